@@ -35,7 +35,13 @@ type VersionHeader struct {
 	// At or below the GC threshold no request looks for a marker any more.
 	Marker        bool
 	ValueRevision shard.Revision // of a marker that is not a tombstone; otherwise 0
+
+	// KeyMeta is zero in a marker. A tombstone has only Version: 1 if it deletes a value, else 0.
+	shard.KeyMeta
 }
+
+// Changes reports whether the version changes its key: it stores a value, or deletes one.
+func (h *VersionHeader) Changes() bool { return !h.Marker && (!h.Tombstone || h.Version != 0) }
 
 const (
 	flagTombstone     byte = 1 << 0
