@@ -75,6 +75,8 @@ func codeOf(err error) (code codes.Code, closed bool) {
 		return codes.DataLoss, true
 	case errors.Is(err, shard.ErrFutureRevision), errors.Is(err, shard.ErrCompacted):
 		return codes.OutOfRange, true
+	case errors.Is(err, shard.ErrLeaseNotFound):
+		return codes.NotFound, true
 	case errors.As(err, &notReady):
 		return codes.FailedPrecondition, true
 	case errors.Is(err, shard.ErrSpansShards), errors.Is(err, shard.ErrRangeTooWide):

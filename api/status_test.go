@@ -50,6 +50,7 @@ func closedSet() []struct {
 		{shard.ErrRangeTooWide, codes.FailedPrecondition},
 		{shard.ErrFutureRevision, codes.OutOfRange},
 		{shard.ErrCompacted, codes.OutOfRange},
+		{shard.ErrLeaseNotFound, codes.NotFound},
 		{shard.ErrConflict, codes.Aborted},
 		{&shard.CarriedOutError{Revision: 7}, codes.Internal}, // only nodes get it
 		{&shard.InvalidError{Field: "key", Reason: "is empty"}, codes.InvalidArgument},

@@ -11,7 +11,7 @@ import (
 type Kind byte
 
 const (
-	KindPut           Kind = 1 // Key, Value
+	KindPut           Kind = 1 // Key, Value, Lease
 	KindDelete        Kind = 2 // Key
 	KindIncrement     Kind = 3 // Key, Delta; system keyspace only
 	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Remove; system keyspace only
@@ -24,6 +24,10 @@ const (
 	// KindAllocate allocates Limit revisions and returns the last. With Limit 0 it returns the newest
 	// revision that was allocated. The meta shard's leader serves it, without its log.
 	KindAllocate Kind = 9
+	// KindDeleteLeased is an operation of a batch that only nodes send. It deletes Key if its value
+	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
+	// nothing, and the list goes on.
+	KindDeleteLeased Kind = 24
 
 	// Internal kinds: only the leader of a shard proposes them. From clients they are refused.
 
@@ -142,6 +146,7 @@ type Command struct {
 
 	Key          []byte // full key
 	Value        []byte
+	Lease        LeaseID // KindPut: the key is deleted when this lease ends
 	Delta        uint64
 	Expect       []byte // KindCompareAndPut: the value that the key must have
 	ExpectAbsent bool   // KindCompareAndPut: the key must have no value
@@ -210,6 +215,7 @@ func AppendCommand(b []byte, c *Command) []byte {
 	b = codec.AppendUvarints(b, c.Op.Sequence, uint64(c.StartRevision))
 	switch c.Kind {
 	case KindPut:
+		b = codec.AppendUvarints(b, uint64(c.Lease))
 		b = codec.AppendBytes(b, c.Key)
 		b = append(b, c.Value...)
 	case KindDelete:
@@ -272,6 +278,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	c.StartRevision = r.revision()
 	switch c.Kind {
 	case KindPut:
+		c.Lease = r.lease()
 		c.Key = r.Bytes()
 		c.Value = r.Rest()
 	case KindDelete:

@@ -33,10 +33,13 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind  Kind   // KindPut, KindDelete, KindGet, or for a range KindScan or KindDeleteRange
+	Kind  Kind   // KindPut, KindDelete, KindDeleteLeased, KindGet, or for a range KindScan or KindDeleteRange
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
 	Value []byte // KindPut
+
+	Lease    LeaseID  // KindPut, KindDeleteLeased
+	Revision Revision // KindDeleteLeased
 
 	// For KindScan:
 	Limit    uint64 // rows; 0: all of the range
@@ -110,7 +113,9 @@ func appendBatchOp(b []byte, o *BatchOp) []byte {
 	b = codec.AppendBytes(b, o.Key)
 	switch o.Kind {
 	case KindPut:
-		b = codec.AppendBytes(b, o.Value)
+		b = codec.AppendUvarints(codec.AppendBytes(b, o.Value), uint64(o.Lease))
+	case KindDeleteLeased:
+		b = codec.AppendUvarints(b, uint64(o.Lease), uint64(o.Revision))
 	case KindDeleteRange:
 		b = codec.AppendBytes(b, o.End)
 	case KindScan:
@@ -166,7 +171,9 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 		o.Kind, o.Key = Kind(r.Byte()), r.Bytes()
 		switch o.Kind {
 		case KindPut:
-			o.Value = r.Bytes()
+			o.Value, o.Lease = r.Bytes(), r.lease()
+		case KindDeleteLeased:
+			o.Lease, o.Revision = r.lease(), r.revision()
 		case KindDelete, KindGet:
 		case KindDeleteRange:
 			o.End = r.Bytes()
@@ -252,8 +259,11 @@ func (x *Compare) check() error {
 }
 
 func (o *BatchOp) check() error {
+	if err := checkLeaseOf(o.Kind, o.Lease); err != nil {
+		return err
+	}
 	switch o.Kind {
-	case KindPut, KindDelete, KindGet:
+	case KindPut, KindDelete, KindDeleteLeased, KindGet:
 		if o.End != nil {
 			return &InvalidError{Field: "batch", Reason: "has an operation on one key with the end of a range"}
 		}

@@ -49,9 +49,14 @@ func (c *Command) checkKey() error {
 	if err := CheckValue(c.Expect); err != nil {
 		return err
 	}
+	if err := checkLeaseOf(c.Kind, c.Lease); err != nil {
+		return err
+	}
 	switch ks := c.Key[0]; {
 	case ks != SystemKeyspace && ks != UserKeyspace:
 		return &InvalidError{Field: "key", Reason: "is in no keyspace"}
+	case c.Lease != 0 && ks != UserKeyspace:
+		return &InvalidError{Field: "lease", Reason: "is set for a key outside the user keyspace"}
 	case (c.Kind == KindIncrement || c.Kind == KindCompareAndPut) && ks != SystemKeyspace:
 		return &InvalidError{Field: "key", Reason: "is outside the system keyspace, which this command is for"}
 	}

@@ -45,6 +45,9 @@ var (
 	// ErrConflict: another transaction holds a key, and this one has to give way. Nothing was done. Begin
 	// anew. Nodes get it, and the callers of batches that do not wait (Command.NoWait).
 	ErrConflict = errors.New("another transaction holds a key; begin anew")
+	// ErrLeaseNotFound: the lease was never granted, has expired or was revoked. Nothing was done. Grant a
+	// new one.
+	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")
 	// ErrCompacted: a read at a revision below the GC threshold. Its versions may be gone.
 	ErrCompacted = errors.New("the revision is compacted: it is older than the retention, and its versions may be gone")
 )
@@ -208,6 +211,7 @@ const (
 	codeDiskFull       errorCode = 20
 	codeConflict       errorCode = 21
 	codeCarriedOut     errorCode = 22
+	codeLeaseNotFound  errorCode = 25
 )
 
 var codesOfErrors = []struct {
@@ -218,6 +222,7 @@ var codesOfErrors = []struct {
 	{codeUnavailable, ErrUnavailable}, {codeStopped, ErrStopped}, {codeFutureRevision, ErrFutureRevision},
 	{codeCompacted, ErrCompacted}, {codeMalformed, ErrMalformed}, {codeNoRevision, ErrNoRevision},
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
+	{codeLeaseNotFound, ErrLeaseNotFound},
 }
 
 // AppendError appends the encoding of err, which may be nil. An error outside the closed set

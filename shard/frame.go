@@ -14,9 +14,9 @@ import "github.com/kiloraft/kiloraft/internal/codec"
 // arrives on it. When a session opens a newer stream, the server drops the operations that are
 // queued from its older streams, and those that still arrive on them.
 const (
-	// The handshakes get new numbers when commands or results change. 1 and 2 were those of the first version.
-	frameServerHandshake byte = 6
-	frameClientHandshake byte = 7
+	// The handshakes get new numbers when commands or results change. 1, 2, 6 and 7 were those of earlier versions.
+	frameServerHandshake byte = 16
+	frameClientHandshake byte = 17
 	frameRequests        byte = 3
 	frameResponses       byte = 4
 	frameNotice          byte = 5

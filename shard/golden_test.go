@@ -60,6 +60,9 @@ func sampleCommands() []struct {
 	}{
 		{"put", Command{Kind: KindPut, Op: op, StartRevision: 7, Key: []byte("\x02key"), Value: []byte("value")}},
 		{"put, empty value, retried", Command{Kind: KindPut, Retry: true, Op: op, StartRevision: MaxRevision, Key: []byte("\x02k"), Value: []byte{}}},
+		{"put with a lease", Command{Kind: KindPut, Op: op, Lease: MaxLeaseID, Key: []byte("\x02key"), Value: []byte("value")}},
+		{"batch with leases", Command{Kind: KindBatch, Op: op, Then: []BatchOp{{Kind: KindPut, Key: []byte("\x02a"), Value: []byte("new"), Lease: 300},
+			{Kind: KindDeleteLeased, Key: []byte("\x02b"), Lease: 301, Revision: 299}}}},
 		{"delete", Command{Kind: KindDelete, Op: op, Key: []byte("\x02key")}},
 		{"increment", Command{Kind: KindIncrement, Op: op, Delta: 1 << 40, Key: []byte("\x01counter")}},
 		{"compare and put", Command{Kind: KindCompareAndPut, Op: op, Key: []byte("\x01k"), Expect: []byte("old"), Value: []byte("new")}},
@@ -132,6 +135,7 @@ func sampleErrors() []struct {
 		{"range too wide", ErrRangeTooWide},
 		{"not ready", &NotReadyError{Shard: 42, Reason: "replica 7 is not caught up"}},
 		{"disk full", &DiskFullError{Node: 12}},
+		{"lease not found", ErrLeaseNotFound},
 		{"conflict", ErrConflict},
 		{"carried out", &CarriedOutError{Revision: 300}},
 	}

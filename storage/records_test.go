@@ -68,7 +68,11 @@ func goldenRecords() []struct {
 		{"entry_conf_change", logKey(300, 1002), entry(raftpb.Entry{Index: 1002, Term: 500, Type: raftpb.EntryConfChange, Data: []byte("cc")})},
 		{"entry_conf_change_v2", logKey(300, 1003), entry(raftpb.Entry{Index: 1003, Term: 500, Type: raftpb.EntryConfChangeV2})},
 		{"version", appendVersionKey(nil, userKey("key\x00"), 123456),
-			version(VersionHeader{Op: shard.OpID{Session: 0x0102030405060708, Sequence: 300}}, "value")},
+			version(VersionHeader{Op: shard.OpID{Session: 0x0102030405060708, Sequence: 300}, KeyMeta: shard.KeyMeta{CreateRevision: 123000, Version: 7}}, "value")},
+		{"version_leased", appendVersionKey(nil, userKey("key"), 123456),
+			version(VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, KeyMeta: shard.KeyMeta{CreateRevision: 123456, Version: 1, Lease: shard.MaxLeaseID}}, "value")},
+		{"version_tombstone_of_value", appendVersionKey(nil, userKey("key"), 123456),
+			version(VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, Tombstone: true, KeyMeta: shard.KeyMeta{Version: 1}}, "")},
 		{"version_tombstone", appendVersionKey(nil, userKey("key"), shard.MaxRevision),
 			version(VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, Tombstone: true}, "")},
 		{"version_marker", appendVersionKey(nil, userKey("key"), 123456),
@@ -127,22 +131,22 @@ func TestRecordsReadBack(t *testing.T) {
 	if got, err := decodeIdentity(appendIdentity(nil, id)); err != nil || got != id {
 		t.Errorf("identity %+v, %v", got, err)
 	}
-	h := VersionHeader{Op: shard.OpID{Session: 1 << 63, Sequence: 1 << 63}}
+	h := VersionHeader{Op: shard.OpID{Session: 1 << 63, Sequence: 1 << 63}, KeyMeta: shard.KeyMeta{CreateRevision: shard.MaxRevision, Version: 1 << 63, Lease: shard.MaxLeaseID}}
 	b := make([]byte, versionHeaderLen(h))
 	b = append(b[:putVersionHeader(b, h)], "value"...)
-	if got, value, err := decodeVersion(b); err != nil || got != h || string(value) != "value" {
+	if got, value, err := decodeVersion(b); err != nil || got != h || string(value) != "value" || !versionHasLease(b) {
 		t.Errorf("version %+v %q, %v", got, value, err)
 	}
-	h.Marker, h.ValueRevision = true, shard.MaxRevision
+	h.Marker, h.ValueRevision, h.KeyMeta = true, shard.MaxRevision, shard.KeyMeta{}
 	b = make([]byte, versionHeaderLen(h))
 	b = b[:putVersionHeader(b, h)]
-	if got, value, err := decodeVersion(b); err != nil || got != h || len(value) != 0 {
+	if got, value, err := decodeVersion(b); err != nil || got != h || len(value) != 0 || versionHasLease(b) {
 		t.Errorf("version %+v %q, %v", got, value, err)
 	}
 	if got, _, err := decodeVersion(append(b, 'v')); !errors.Is(err, shard.ErrMalformed) {
 		t.Errorf("a marker with a value: %+v, %v", got, err)
 	}
-	none := append(bytes.Clone(b[:versionHeaderLen(VersionHeader{Op: h.Op})]), 0)
+	none := append(bytes.Clone(b[:versionHeaderLen(VersionHeader{Op: h.Op, Tombstone: true})]), 0)
 	if got, _, err := decodeVersion(none); !errors.Is(err, shard.ErrMalformed) {
 		t.Errorf("a marker that refers to revision 0: %+v, %v", got, err)
 	}

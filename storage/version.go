@@ -10,11 +10,13 @@ import (
 
 // A version's record is
 //
-//	format(1) flags(1) session(8) sequence(uvarint) value
+//	format(1) flags(1) session(8) sequence(uvarint) rest
 //
-// A marker that is not a tombstone has, instead of the value,
+// where rest depends on the flags:
 //
-//	revision(uvarint)
+//	a value                   version(uvarint) createRevision(uvarint) [lease(uvarint)] value
+//	a marker above a value    valueRevision(uvarint)
+//	a tombstone               nothing
 //
 // An unversioned record is
 //
@@ -44,16 +46,31 @@ type VersionHeader struct {
 func (h *VersionHeader) Changes() bool { return !h.Marker && (!h.Tombstone || h.Version != 0) }
 
 const (
-	flagTombstone     byte = 1 << 0
-	flagMarker        byte = 1 << 1
-	versionFlagsKnown      = flagTombstone | flagMarker
+	flagTombstone    byte = 1 << 0
+	flagMarker       byte = 1 << 1
+	flagLease        byte = 1 << 2 // of a value: it names a lease
+	flagDeletesValue byte = 1 << 3 // of a tombstone that is not a marker
 )
+
+// versionHasLease reports whether a version's record names a lease, without decoding it.
+func versionHasLease(record []byte) bool { return len(record) > 1 && record[1]&flagLease != 0 }
+
+// keyMetaFits reports whether a version of this kind can record h.KeyMeta.
+func (h *VersionHeader) keyMetaFits() bool {
+	switch {
+	case h.Marker:
+		return h.KeyMeta == shard.KeyMeta{}
+	case h.Tombstone:
+		return h.KeyMeta == shard.KeyMeta{Version: min(h.Version, 1)}
+	}
+	return h.CreateRevision <= shard.MaxRevision && h.Lease <= shard.MaxLeaseID
+}
 
 // PutVersion stages a version of key, a full key in the user keyspace, at revision rev.
 // Tombstones and markers have no value. It panics if the arguments contradict each other.
 func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, value []byte) {
 	if !versioned(key) || rev == 0 || rev > shard.MaxRevision || (h.Tombstone || h.Marker) && len(value) > 0 ||
-		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev {
+		(h.ValueRevision != 0) != (h.Marker && !h.Tombstone) || h.ValueRevision >= rev || !h.keyMetaFits() {
 		panic(fmt.Sprintf("storage: version %d of key %x, header %+v, with %d bytes", rev, key, h, len(value)))
 	}
 	op := b.setDeferred(dataKeyLen(key)+versionSuffixLen, versionHeaderLen(h)+len(value))
@@ -86,6 +103,12 @@ func versionHeaderLen(h VersionHeader) int {
 	if h.ValueRevision != 0 {
 		n += codec.UvarintLen(uint64(h.ValueRevision))
 	}
+	if !h.Tombstone && !h.Marker {
+		n += codec.UvarintLen(h.Version) + codec.UvarintLen(uint64(h.CreateRevision))
+	}
+	if h.Lease != 0 {
+		n += codec.UvarintLen(uint64(h.Lease))
+	}
 	return n
 }
 
@@ -99,8 +122,18 @@ func putVersionHeader(b []byte, h VersionHeader) int {
 	}
 	putUint64(b[2:], uint64(h.Op.Session))
 	n := 10 + binary.PutUvarint(b[10:], h.Op.Sequence)
-	if h.ValueRevision != 0 {
+	switch {
+	case h.ValueRevision != 0:
 		n += binary.PutUvarint(b[n:], uint64(h.ValueRevision))
+	case !h.Tombstone:
+		n += binary.PutUvarint(b[n:], h.Version)
+		n += binary.PutUvarint(b[n:], uint64(h.CreateRevision))
+	case h.Version != 0:
+		b[1] |= flagDeletesValue
+	}
+	if h.Lease != 0 {
+		b[1] |= flagLease
+		n += binary.PutUvarint(b[n:], uint64(h.Lease))
 	}
 	return n
 }
@@ -112,17 +145,28 @@ func decodeVersion(b []byte) (h VersionHeader, value []byte, err error) {
 	flags := r.Byte()
 	h.Op.Session, h.Op.Sequence = shard.Session(r.Uint64()), r.Uvarint()
 	h.Tombstone, h.Marker = flags&flagTombstone != 0, flags&flagMarker != 0
-	if h.Marker && !h.Tombstone {
+	switch flags {
+	case 0:
+		h.Version, h.CreateRevision = r.Uvarint(), r.revision()
+	case flagLease:
+		h.Version, h.CreateRevision, h.Lease = r.Uvarint(), r.revision(), shard.LeaseID(r.Uvarint())
+		if h.Lease == 0 || h.Lease > shard.MaxLeaseID {
+			r.Fail("a version names lease %d", uint64(h.Lease))
+		}
+	case flagMarker:
 		if h.ValueRevision = r.revision(); h.ValueRevision == 0 {
 			r.Fail("a marker names revision 0")
 		}
+	case flagTombstone | flagDeletesValue:
+		h.Version = 1
+	case flagTombstone, flagTombstone | flagMarker:
+	default:
+		r.Fail("version flags %#x", flags)
 	}
 	value = r.Rest()
 	switch {
 	case h.Marker && len(value) > 0:
 		r.Fail("a marker with a value of %d bytes", len(value))
-	case flags&^versionFlagsKnown != 0:
-		r.Fail("version flags %#x", flags)
 	case h.Tombstone && len(value) > 0:
 		r.Fail("a tombstone with a value of %d bytes", len(value))
 	}

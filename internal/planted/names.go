@@ -28,6 +28,8 @@ const (
 	ProposedInLaterTerm         Bug = "proposed in a later term than the allocation's"
 	TombstoneCollectedFirst     Bug = "tombstone collected before what it shadows"
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
+	LeaseAtStart                Bug = "lease-at-start: lease checked before the allocation"
+	BlindDelete                 Bug = "blind-delete: key of an ended lease deleted unseen"
 	TombstoneNotWritten         Bug = "tombstone not written"
 	RemovalNotAnnounced         Bug = "removal not announced"
 	VoterRemovedAtOnce          Bug = "voter removed without demotion"
@@ -99,6 +101,7 @@ func Bugs() []Bug {
 		ReadBeforeOwnTerm, UninitializedReplicaAppends, ReadDuringInstall, RetryWithoutLookup, RevisionAllocatedAhead, AllocateWithoutConfirming, UpperBoundNotApplied, ReadFromViewBelow, ReadIndexBySuccessor,
 		ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
+		LeaseAtStart, BlindDelete,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,

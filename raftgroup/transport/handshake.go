@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	handshakeFormat = 2
+	handshakeFormat = 3
 	// handshakeBytesMax bounds a handshake request, its reply, and a refusal.
 	handshakeBytesMax = 4 << 10
 	// addressBytesMax bounds an advertised address.

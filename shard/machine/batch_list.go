@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,6 +31,8 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		case shard.KindPut, shard.KindDelete:
 			l.writes = append(l.writes, *o)
 			res.Revision = shard.OwnRevision
+		case shard.KindDeleteLeased:
+			err = l.deleteLeased(o, res)
 		case shard.KindGet:
 			err = l.get(o, res)
 		case shard.KindScan:
@@ -161,10 +164,24 @@ func (l *batchList) deleteRange(o *shard.BatchOp, res *shard.Result) error {
 		if l.refusal = l.size.Refusal(); l.refusal != nil {
 			return nil
 		}
-		l.writes = append(l.writes, shard.BatchOp{Kind: shard.KindDelete, Key: row.Key})
+		l.writes = append(l.writes, deleteValue(row.Key, row.Revision))
 	}
 	if res.Count = uint64(len(l.writes) - first); res.Count > 0 {
 		res.Revision = shard.OwnRevision
+	}
+	return nil
+}
+
+// deleteLeased deletes a key of a lease that has ended. Since the key was found it may have been put again:
+// with another lease, with none, or with a new lease of the same ID.
+func (l *batchList) deleteLeased(o *shard.BatchOp, res *shard.Result) error {
+	v, err := l.m.valueVersionAt(o.Key, l.at)
+	if err != nil || v.rev == 0 {
+		return err
+	}
+	if v.header.Lease == o.Lease && v.rev <= o.Revision || planted.On(planted.BlindDelete) {
+		l.writes = append(l.writes, deleteValue(o.Key, v.rev))
+		*res = shard.Result{Revision: shard.OwnRevision, Count: 1}
 	}
 	return nil
 }

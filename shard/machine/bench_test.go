@@ -21,7 +21,7 @@ func BenchmarkPut(b *testing.B) {
 				arena := make([]byte, 0, turn*320)
 				for i := range turn {
 					at := len(arena)
-					arena = AppendHeader(arena, Header{Revision: shard.Revision(from + i), EpochVersion: 2})
+					arena = AppendHeader(arena, Header{Revision: shard.Revision(from + i), EpochVersion: 2, HasPrevious: true})
 					arena = shard.AppendCommand(arena, &shard.Command{Kind: shard.KindPut, Op: shard.OpID{Session: 5, Sequence: uint64(from + i)},
 						Key: fmt.Appendf(nil, "\x02k%031d", i), Value: make([]byte, 256)})
 					ops = append(ops, arena[at:len(arena):len(arena)])

@@ -29,7 +29,7 @@ func (m *Machine) evaluate(c *shard.Command, at shard.Revision) (e effect, err e
 	e.kind = c.Kind
 	switch c.Kind {
 	case shard.KindPut, shard.KindDelete:
-		e.writes = []shard.BatchOp{{Kind: c.Kind, Key: c.Key, Value: c.Value}}
+		e.writes = []shard.BatchOp{{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}}
 	case shard.KindBatch:
 		err = m.evaluateBatch(&e, c, at)
 	case shard.KindDeleteRange:
@@ -112,7 +112,7 @@ func (m *Machine) evaluateDeleteRange(e *effect, c *shard.Command, at shard.Revi
 		if row == nil {
 			return nil
 		}
-		e.writes = append(e.writes, shard.BatchOp{Kind: shard.KindDelete, Key: row.Key})
+		e.writes = append(e.writes, deleteValue(row.Key, row.Revision))
 		e.count++
 	}
 	if e.count == 0 {

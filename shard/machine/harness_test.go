@@ -83,6 +83,7 @@ func (b *fixture) load() {
 }
 
 func (b *fixture) close() {
+	b.m.turn.closeView() // of a turn that the test has not ended
 	if err := b.engine.Close(); err != nil {
 		b.t.Fatalf("close: %v", err)
 	}

@@ -243,41 +243,87 @@ func (m *Machine) applyVersioned(b *storage.Batch, h *Header, c *shard.Command) 
 		return raftgroup.Result{Err: ErrBlocked}, nil
 	case len(c.Compares) > 0 && c.NewestCompared() >= h.Revision:
 		return raftgroup.Result{Err: shard.ErrFutureRevision}, nil
+	case c.Kind == shard.KindPut || c.Kind == shard.KindDelete:
+		return m.executeSingle(b, h, c)
 	}
-	var res raftgroup.Result
-	switch c.Kind {
-	case shard.KindPut, shard.KindDelete:
-		// Most commands are these. They depend on no state, and are not evaluated.
-		m.write(b, h.Revision, c.Op, c.Key, c.Value, c.Kind == shard.KindDelete)
-		res.Revision = h.Revision
+	return m.executeEvaluated(b, h, c)
+}
+
+// executeSingle executes a put or a delete. Most commands are these, and most of them read nothing.
+func (m *Machine) executeSingle(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
+	if h.DeadLeaseInThen {
+		return raftgroup.Result{Err: shard.ErrLeaseNotFound}, nil
+	}
+	previous := h.Previous
+	if !h.HasPrevious {
+		v, err := m.valueVersionAt(c.Key, shard.MaxRevision)
+		if err != nil {
+			return raftgroup.Result{}, err
+		}
+		previous = v.header.KeyMeta
+	}
+	m.write(b, h.Revision, c.Op, &shard.BatchOp{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}, previous)
+	m.state.LastRevision = h.Revision
+	return raftgroup.Result{Revision: h.Revision}, nil
+}
+
+// executeEvaluated executes a batch or a delete-range.
+func (m *Machine) executeEvaluated(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
+	e, err := m.evaluate(c, shard.MaxRevision)
+	switch {
+	case err != nil || e.refusal != nil:
+		return raftgroup.Result{Err: e.refusal}, err
+	case h.deadLease(e.found):
+		return raftgroup.Result{Err: shard.ErrLeaseNotFound}, nil
+	case c.Retry && len(e.writes) == 0:
+		err = m.writeMarker(b, h.Revision, c)
 	default:
-		e, err := m.evaluate(c, shard.MaxRevision)
-		if err != nil || e.refusal != nil {
-			return raftgroup.Result{Err: e.refusal}, err
-		}
-		m.writeAll(b, h.Revision, c.Op, e.writes)
-		if c.Retry && len(e.writes) == 0 {
-			if err := m.writeMarker(b, h.Revision, c); err != nil {
-				return raftgroup.Result{}, err
-			}
-		}
-		res = e.result(h.Revision)
+		err = m.writeAll(b, h.Revision, c.Op, e.writes)
+	}
+	if err != nil {
+		return raftgroup.Result{}, err
 	}
 	m.state.LastRevision = h.Revision
-	return res, nil
+	return e.result(h.Revision), nil
 }
 
-// writeAll writes puts and deletes of different keys.
-func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, writes []shard.BatchOp) {
+// deleteValue returns the write that deletes a value which was found at a revision. writeAll does not look
+// for that value again.
+func deleteValue(key []byte, found shard.Revision) shard.BatchOp {
+	return shard.BatchOp{Kind: shard.KindDelete, Key: key, Revision: found}
+}
+
+// writeAll writes puts and deletes of different keys. It reads all keys first: a look-up after each write
+// would have to sort that write into the turn's index.
+func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, writes []shard.BatchOp) error {
+	previous := make([]shard.KeyMeta, 0, 8)
 	for i := range writes {
-		o := &writes[i]
-		m.write(b, rev, op, o.Key, o.Value, o.Kind == shard.KindDelete)
+		if writes[i].Revision != 0 { // by deleteValue
+			previous = append(previous, shard.KeyMeta{Version: 1})
+			continue
+		}
+		v, err := m.valueVersionAt(writes[i].Key, shard.MaxRevision)
+		if err != nil {
+			return err
+		}
+		previous = append(previous, v.header.KeyMeta)
 	}
+	for i := range writes {
+		m.write(b, rev, op, &writes[i], previous[i])
+	}
+	return nil
 }
 
-// write writes a version of a key, which may be a tombstone, with the ID of its operation.
-func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, key, value []byte, tombstone bool) {
-	m.writeVersion(b, rev, key, storage.VersionHeader{Op: op, Tombstone: tombstone}, value)
+// write writes the version of a put or a delete, with the ID of its operation. previous is of the value
+// that it replaces, or zero.
+func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *shard.BatchOp, previous shard.KeyMeta) {
+	h := storage.VersionHeader{Op: op, Tombstone: o.Kind == shard.KindDelete}
+	if h.Tombstone {
+		h.Version = min(previous.Version, 1)
+	} else {
+		h.KeyMeta = previous.AfterPut(rev, o.Lease)
+	}
+	m.writeVersion(b, rev, o.Key, h, o.Value)
 }
 
 func (m *Machine) writeVersion(b *storage.Batch, rev shard.Revision, key []byte, h storage.VersionHeader, value []byte) {

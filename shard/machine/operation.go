@@ -9,10 +9,10 @@ import (
 )
 
 // operationFormat is the first byte of every logged operation.
-const operationFormat = 3
+const operationFormat = 4
 
 // HeaderBytesMax is the largest size of an encoded Header.
-const HeaderBytesMax = 1 + binary.MaxVarintLen64 + binary.MaxVarintLen64
+const HeaderBytesMax = 2 + 4*binary.MaxVarintLen64
 
 // ErrStaleRevision refuses a write whose revision is not larger than the last one applied.
 // Otherwise a write could appear below a revision at which a client has read already. The
@@ -23,20 +23,70 @@ var ErrStaleRevision = errors.New("the revision is not larger than the last one 
 type Header struct {
 	Revision     shard.Revision // 0 for unversioned keys
 	EpochVersion uint64         // of the epoch in which the leader accepted the command
+
+	// HasPrevious says that the leader has read the key of a put or delete, so that no replica needs to.
+	// Previous is of the value that the command replaces, without its lease, or zero if there is none.
+	HasPrevious bool
+	Previous    shard.KeyMeta
+
+	// These say that a put in a list names a lease that is not alive, in whichever shard of a transaction.
+	// The command is refused if that list is chosen. A single put counts as Then.
+	DeadLeaseInThen, DeadLeaseInElse bool
+}
+
+const (
+	headerPrevious = 1 << iota
+	headerDeadLeaseInThen
+	headerDeadLeaseInElse
+	headerFlagsKnown = 1<<iota - 1
+)
+
+// deadLease reports whether the list that the compares have chosen names a lease that is not alive.
+func (h *Header) deadLease(held bool) bool {
+	return held && h.DeadLeaseInThen || !held && h.DeadLeaseInElse
 }
 
 // AppendHeader appends the encoding of h to b. The bytes of the command follow it, as the
 // client encoded them.
 func AppendHeader(b []byte, h Header) []byte {
-	return codec.AppendUvarints(append(b, operationFormat), uint64(h.Revision), h.EpochVersion)
+	b = codec.AppendUvarints(append(b, operationFormat), uint64(h.Revision), h.EpochVersion)
+	var flags byte
+	if h.DeadLeaseInThen {
+		flags |= headerDeadLeaseInThen
+	}
+	if h.DeadLeaseInElse {
+		flags |= headerDeadLeaseInElse
+	}
+	if !h.HasPrevious {
+		return append(b, flags)
+	}
+	return codec.AppendUvarints(append(b, flags|headerPrevious), h.Previous.Version, uint64(h.Previous.CreateRevision))
+}
+
+// readHeader reads what AppendHeader appended.
+func readHeader(r *codec.Reader) Header {
+	if r.Byte() != operationFormat {
+		r.Fail("an operation that does not begin with format %d", operationFormat)
+	}
+	h := Header{Revision: shard.Revision(r.Uvarint()), EpochVersion: r.Uvarint()}
+	flags := r.Byte()
+	h.DeadLeaseInThen, h.DeadLeaseInElse = flags&headerDeadLeaseInThen != 0, flags&headerDeadLeaseInElse != 0
+	if h.HasPrevious = flags&headerPrevious != 0; h.HasPrevious {
+		h.Previous.Version, h.Previous.CreateRevision = r.Uvarint(), shard.Revision(r.Uvarint())
+	}
+	if flags&^headerFlagsKnown != 0 {
+		r.Fail("an operation with flags %#x", flags)
+	}
+	if revision := max(h.Revision, h.Previous.CreateRevision); revision > shard.MaxRevision {
+		r.Fail("an operation with revision %d", revision)
+	}
+	return h
 }
 
 // IsSplit reports whether a logged operation splits the shard. It looks at the kind alone.
 func IsSplit(op []byte) bool {
 	r := codec.NewReader(op)
-	r.Format(operationFormat)
-	r.Uvarint()
-	r.Uvarint()
+	readHeader(&r)
 	return shard.Kind(r.Byte()) == shard.KindSplit
 }
 
@@ -44,16 +94,8 @@ func IsSplit(op []byte) bool {
 // shard.ErrMalformed.
 func DecodeOperation(op []byte, h *Header, c *shard.Command) error {
 	r := codec.NewReader(op)
-	if r.Byte() != operationFormat {
-		r.Fail("an operation that does not begin with format %d", operationFormat)
-	}
-	revision, version := r.Uvarint(), r.Uvarint()
-	if revision > uint64(shard.MaxRevision) {
-		r.Fail("an operation at revision %d", revision)
-	}
-	if r.Err() != nil {
+	if *h = readHeader(&r); r.Err() != nil {
 		return r.Err()
 	}
-	*h = Header{Revision: shard.Revision(revision), EpochVersion: version}
 	return shard.DecodeCommand(r.Rest(), c)
 }

@@ -29,17 +29,21 @@ func TestGoldenOperations(t *testing.T) {
 		h    Header
 		c    shard.Command
 	}{
-		{"put at revision 300 in epoch 2", Header{300, 2}, shard.Command{Kind: shard.KindPut, Op: op, Key: []byte("\x02k"), Value: []byte("v")}},
-		{"delete at the last revision", Header{shard.MaxRevision, 1 << 40}, shard.Command{Kind: shard.KindDelete, Op: op, Key: []byte("\x02k")}},
-		{"increment without a revision", Header{0, 1}, shard.Command{Kind: shard.KindIncrement, Op: op, Delta: 5, Key: []byte("\x01k")}},
-		{"later attempt of a batch", Header{300, 2}, shard.Command{Kind: shard.KindBatch, Op: op, Retry: true, StartRevision: 299,
+		{"put at revision 300 in epoch 2", Header{Revision: 300, EpochVersion: 2}, shard.Command{Kind: shard.KindPut, Op: op, Key: []byte("\x02k"), Value: []byte("v")}},
+		{"put of a key that the leader has read, with a dead lease", Header{Revision: 300, EpochVersion: 2, HasPrevious: true, Previous: shard.KeyMeta{CreateRevision: 200, Version: 7}, DeadLeaseInThen: true},
+			shard.Command{Kind: shard.KindPut, Op: op, Key: []byte("\x02k"), Lease: 9}},
+		{"batch with a dead lease in Else", Header{Revision: 300, EpochVersion: 2, DeadLeaseInElse: true},
+			shard.Command{Kind: shard.KindBatch, Op: op, Else: []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02k"), Lease: 9}}}},
+		{"delete at the last revision", Header{Revision: shard.MaxRevision, EpochVersion: 1 << 40}, shard.Command{Kind: shard.KindDelete, Op: op, Key: []byte("\x02k")}},
+		{"increment without a revision", Header{Revision: 0, EpochVersion: 1}, shard.Command{Kind: shard.KindIncrement, Op: op, Delta: 5, Key: []byte("\x01k")}},
+		{"later attempt of a batch", Header{Revision: 300, EpochVersion: 2}, shard.Command{Kind: shard.KindBatch, Op: op, Retry: true, StartRevision: 299,
 			Compares: []shard.Compare{{Kind: shard.CompareAbsent, Key: []byte("\x02k")}}, Then: batchOps("k=v -l ?m")}},
-		{"delete-range", Header{300, 2}, shard.Command{Kind: shard.KindDeleteRange, Op: op, Limit: 1000, Start: []byte("\x02a"), End: []byte("\x02b")}},
-		{"GC threshold 200", Header{0, 2}, shard.Command{Kind: shard.KindSetGCThreshold, Op: op, Revision: 200}},
-		{"compute a digest", Header{0, 2}, shard.Command{Kind: shard.KindComputeDigest, Op: op}},
-		{"compare digests", Header{0, 2}, shard.Command{Kind: shard.KindCompareDigest, Op: op, DigestIndex: 40, DigestApplied: 41, Value: []byte("digest")}},
+		{"delete-range", Header{Revision: 300, EpochVersion: 2}, shard.Command{Kind: shard.KindDeleteRange, Op: op, Limit: 1000, Start: []byte("\x02a"), End: []byte("\x02b")}},
+		{"GC threshold 200", Header{Revision: 0, EpochVersion: 2}, shard.Command{Kind: shard.KindSetGCThreshold, Op: op, Revision: 200}},
+		{"compute a digest", Header{Revision: 0, EpochVersion: 2}, shard.Command{Kind: shard.KindComputeDigest, Op: op}},
+		{"compare digests", Header{Revision: 0, EpochVersion: 2}, shard.Command{Kind: shard.KindCompareDigest, Op: op, DigestIndex: 40, DigestApplied: 41, Value: []byte("digest")}},
 	} {
-		b := operation(s.h.Revision, s.h.EpochVersion, s.c)
+		b := shard.AppendCommand(AppendHeader(nil, s.h), &s.c)
 		fmt.Fprintf(&text, "%s\n  %s\n", s.name, hex.EncodeToString(b))
 		var h Header
 		var c shard.Command
@@ -59,7 +63,8 @@ func TestGoldenOperations(t *testing.T) {
 }
 
 func TestHeaderFitsItsBound(t *testing.T) {
-	if n := len(AppendHeader(nil, Header{Revision: shard.MaxRevision, EpochVersion: 1<<64 - 1})); n > HeaderBytesMax {
+	if n := len(AppendHeader(nil, Header{Revision: shard.MaxRevision, EpochVersion: 1<<64 - 1, HasPrevious: true,
+		Previous: shard.KeyMeta{CreateRevision: shard.MaxRevision, Version: 1<<64 - 1}})); n > HeaderBytesMax {
 		t.Errorf("%d bytes", n)
 	}
 }
@@ -127,7 +132,7 @@ func FuzzDecodeOperation(f *testing.F) {
 		}
 		var h2 Header
 		var c2 shard.Command
-		if err := DecodeOperation(operation(h.Revision, h.EpochVersion, c), &h2, &c2); err != nil || h2 != h || fmt.Sprintf("%+v", c2) != fmt.Sprintf("%+v", c) {
+		if err := DecodeOperation(shard.AppendCommand(AppendHeader(nil, h), &c), &h2, &c2); err != nil || h2 != h || fmt.Sprintf("%+v", c2) != fmt.Sprintf("%+v", c) {
 			t.Fatalf("%+v %+v became %+v %+v, %v", h, c, h2, c2, err)
 		}
 	})

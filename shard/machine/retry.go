@@ -103,7 +103,8 @@ func (m *Machine) wasWritten(c *shard.Command, e *effect, rev shard.Revision, ke
 		if err != nil {
 			return false, err
 		}
-		if want := (storage.VersionHeader{Op: c.Op, Tombstone: o.Kind == shard.KindDelete}); !found || v.rev != rev || v.header != want || !bytes.Equal(v.value, o.Value) {
+		want := storage.VersionHeader{Op: c.Op, Tombstone: o.Kind == shard.KindDelete, KeyMeta: v.header.KeyMeta}
+		if !found || v.rev != rev || v.header != want || v.header.Lease != o.Lease || !bytes.Equal(v.value, o.Value) {
 			return false, nil
 		}
 	}

@@ -118,11 +118,16 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 	if held = held && t.Held; !held {
 		ops = c.Else
 	}
+	if h.deadLease(held) {
+		return raftgroup.Result{Err: shard.ErrLeaseNotFound}, nil
+	}
 	l := batchList{m: m, at: shard.MaxRevision, size: t.Elsewhere}
 	if err := l.run(ops); err != nil || l.refusal != nil {
 		return raftgroup.Result{Err: l.refusal}, err
 	}
-	m.writeAll(b, h.Revision, c.Op, l.writes)
+	if err := m.writeAll(b, h.Revision, c.Op, l.writes); err != nil {
+		return raftgroup.Result{}, err
+	}
 	if l.written(c.RoutingKey()) == nil && !planted.On(planted.NoMarkerForDecision) {
 		// A later attempt finds the decision at the anchor.
 		if err := m.writeMarker(b, h.Revision, c); err != nil {
@@ -161,7 +166,9 @@ func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 		if err := l.run(writes); err != nil || l.refusal != nil {
 			return raftgroup.Result{}, errors.Join(err, l.refusal)
 		}
-		m.writeAll(b, c.Revision, p.Prepare.Transaction.Op, l.writes)
+		if err := m.writeAll(b, c.Revision, p.Prepare.Transaction.Op, l.writes); err != nil {
+			return raftgroup.Result{}, err
+		}
 		// Also if nothing was written: an operation whose revision was allocated before must not slip
 		// in below what the transaction has read.
 		if !planted.On(planted.ResolveBelowLastRevision) && (len(l.writes) > 0 || !planted.On(planted.ResolveOfReadsForgotten)) {

@@ -107,19 +107,25 @@ func (m *Machine) versionAt(key []byte, at shard.Revision) (v version, found boo
 // valueAt returns the value that a key has at a revision, and the revision that wrote it,
 // or revision 0 if it has none. It skips markers.
 func (m *Machine) valueAt(key []byte, at shard.Revision) (value []byte, rev shard.Revision, err error) {
+	v, err := m.valueVersionAt(key, at)
+	return v.value, v.rev, err
+}
+
+// valueVersionAt returns the version with the value that a key has at a revision. It is zero if the key has none.
+func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error) {
 	v, found, err := m.versionAt(key, at)
 	if err != nil || !found || v.header.Tombstone {
-		return nil, 0, err
+		return version{}, err
 	}
 	if origin := v.header.ValueRevision; origin != 0 {
 		if v, found, err = m.versionAt(key, origin); err != nil {
-			return nil, 0, err
+			return version{}, err
 		}
 		if !found || v.rev != origin {
-			return nil, 0, fmt.Errorf("%w: key %x has a marker that names revision %d, which does not exist", shard.ErrMalformed, key, origin)
+			return version{}, fmt.Errorf("%w: key %x has a marker that names revision %d, which does not exist", shard.ErrMalformed, key, origin)
 		}
 	}
-	return v.value, v.rev, nil
+	return v, nil
 }
 
 // findOp returns the newest revision above another at which op wrote a key, or 0.

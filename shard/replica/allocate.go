@@ -22,6 +22,9 @@ import (
 // One step at a time sends allocations and proposes, so that writes enter the log in the order
 // of their revisions. That step owns batch; state says where it is.
 //
+// Between the allocation and the proposal the leader checks the leases that the writes name (put_leases.go),
+// and reads the keys that they replace (previous.go).
+//
 // Reads at a revision wait here for the writes whose revision may not be above it
 // (read_at_revision.go).
 type revisionAllocator struct {
@@ -38,7 +41,8 @@ type revisionAllocator struct {
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
-	batch []*write // the writes of the allocation in flight
+	batch []*write       // the writes of the allocation in flight
+	first shard.Revision // of batch[0], once it is allocated
 }
 
 // noWrites is above every revision that a read may have.
@@ -50,7 +54,7 @@ const (
 	allocatorIdle     allocatorState = iota
 	allocatorRunning                 // a step prepares an allocation, or proposes its writes
 	allocatorCalling                 // Allocate was called and has not returned
-	allocatorInFlight                // Allocate has returned; allocated will be called
+	allocatorInFlight                // Allocate has returned; endBatch will be called
 )
 
 // spareMax is the number of writes up to which an idle replica keeps its buffers.
@@ -218,7 +222,11 @@ func (a *revisionAllocator) allocate() bool {
 	a.mu.Lock()
 	a.state, a.lowest = allocatorCalling, 0
 	a.mu.Unlock()
-	a.r.store.cfg.Revisions.Allocate(len(kept), a.onAllocated)
+	if planted.On(planted.LeaseAtStart) {
+		a.checkLeases(func(a *revisionAllocator) { a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated) })
+	} else {
+		a.r.store.cfg.Revisions.Allocate(len(kept), a.onAllocated)
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.state == allocatorCalling {
@@ -228,7 +236,7 @@ func (a *revisionAllocator) allocate() bool {
 	return true
 }
 
-// allocated proposes the writes of batch. It is called once, before Allocate returns or later.
+// allocated takes the revisions for batch. It is called once, before Allocate returns or later.
 func (a *revisionAllocator) allocated(first shard.Revision, err error) {
 	lowest := shard.Revision(noWrites)
 	a.mu.Lock()
@@ -238,15 +246,35 @@ func (a *revisionAllocator) allocated(first shard.Revision, err error) {
 	reads := a.advanceLowest(lowest)
 	a.mu.Unlock()
 	confirmAll(reads)
+	a.first = first
+	switch {
+	case err != nil:
+		refuse(a.batch, nil, err)
+		a.endBatch()
+	case planted.On(planted.LeaseAtStart):
+		a.readPrevious()
+	default:
+		a.checkLeases((*revisionAllocator).readPrevious)
+	}
+}
+
+// proposeBatch proposes the writes of batch, in the order of their revisions.
+func (a *revisionAllocator) proposeBatch() {
 	now := a.r.store.slow.now()
 	for i, w := range a.batch {
-		if err != nil {
-			w.finish(shard.Response{Err: err})
+		w.hasRevision = true
+		if w.leases != nil && !w.leases.checked {
+			w.finish(shard.Response{Err: shard.ErrNoRevision})
 			continue
 		}
-		w.hasRevision, w.proposedAt = true, now
-		w.propose(first + shard.Revision(i))
+		w.proposedAt = now
+		w.propose(a.first + shard.Revision(i))
 	}
+	a.endBatch()
+}
+
+// endBatch is called when all writes of batch are proposed or refused.
+func (a *revisionAllocator) endBatch() {
 	clear(a.batch)
 	a.recycle()
 	a.mu.Lock()

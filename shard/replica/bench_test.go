@@ -91,7 +91,7 @@ func BenchmarkApplyPut(b *testing.B) {
 	var op []byte
 	b.ReportAllocs()
 	for n := uint64(1); b.Loop(); n++ {
-		op = append(machine.AppendHeader(op[:0], machine.Header{Revision: shard.Revision(n), EpochVersion: 2}), command...)
+		op = append(machine.AppendHeader(op[:0], machine.Header{Revision: shard.Revision(n), EpochVersion: 2, HasPrevious: true}), command...)
 		at := raftgroup.Position{Index: 10 + n, Term: term}
 		if res, err := g.machine.Apply(batch, at, op); err != nil || res.Err != nil {
 			b.Fatal(res.Err, err)

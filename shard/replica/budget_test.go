@@ -86,7 +86,7 @@ func TestDeleteRangeOfLongKeysIsBounded(t *testing.T) {
 	b := h.engine.NewBatch()
 	defer b.Close()
 	at := raftgroup.Position{Index: g.index + 1, Term: g.term}
-	op := append(machine.AppendHeader(nil, machine.Header{Revision: 5000, EpochVersion: 2}), q.Command...)
+	op := append(machine.AppendHeader(nil, machine.Header{Revision: 5000, EpochVersion: 2, HasPrevious: true}), q.Command...)
 	if _, err := g.machine.Apply(b, at, op); err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,14 @@ type RevisionClient interface {
 	Newest() shard.Revision
 }
 
+// Leases knows which leases on keys are alive. It is safe for concurrent use.
+type Leases interface {
+	// Dead calls done once, perhaps before it returns. Every lease of ids that is not in dead was alive at
+	// a moment after the call. ids is sorted and has no duplicates, and Dead may keep it. done neither
+	// keeps nor modifies dead. After an error the writes with leases get ErrNoRevision.
+	Dead(ids []shard.LeaseID, done func(dead []shard.LeaseID, err error))
+}
+
 // Config configures a node's replicas. Bounds that are 0 take their defaults.
 type Config struct {
 	Node        shard.NodeID
@@ -32,6 +40,7 @@ type Config struct {
 	Env         env.Env
 	Engine      *storage.Engine
 	Revisions   RevisionClient
+	Leases      Leases         // nil: no lease is alive
 	Shards      Shards         // carries out the commands of transactions, on this node, too
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
@@ -47,7 +56,7 @@ type Config struct {
 	Logger            *slog.Logger
 
 	// ReadConcurrency is the number of steps that serve gets at the same time; default 2.
-	// More than DiskPool has workers gain nothing.
+	// More than DiskPool has workers gain nothing. As many read the keys of writes, in a pool of their own.
 	ReadConcurrency int
 	// Bounds of the requests between Execute and their reply, on the whole node. Past them
 	// requests get ErrBusy. Bytes are those of the encoded commands.
@@ -79,6 +88,9 @@ func (c *Config) setDefaults() {
 	if c.ReadConcurrency == 0 {
 		c.ReadConcurrency = 2
 	}
+	if c.Leases == nil {
+		c.Leases = noLeases{}
+	}
 	if c.Address == nil {
 		c.Address = func(shard.NodeID) string { return "" }
 	}
@@ -105,6 +117,7 @@ type group interface {
 // view is a consistent view of the engine; *storage.View is one.
 type view interface {
 	machine.Reader
+	KeyMeta(key []byte) (shard.KeyMeta, error)
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)

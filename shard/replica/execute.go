@@ -65,6 +65,8 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
 	case c.Kind.IsTransactional() && !trusted:
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
+	case c.Kind == shard.KindBatch && !trusted && c.DeletesLeased():
+		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
 	case c.Kind == shard.KindAllocate && c.Limit > 1 && !trusted:
 		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
 	case system && c.Revision != 0:

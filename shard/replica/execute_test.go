@@ -55,7 +55,7 @@ func TestCommandIsProposedUnchanged(t *testing.T) {
 	if &p.Body[0] != &q.Command[0] || len(p.Body) != len(q.Command) || p.Term != term {
 		t.Errorf("%+v", p)
 	}
-	if want := []byte{3, 1, 2}; !bytes.Equal(p.Header, want) { // format, revision 1, epoch version 2
+	if want := []byte{4, 1, 2, 1, 0, 0}; !bytes.Equal(p.Header, want) { // format, revision 1, epoch version 2, the key has no value
 		t.Errorf("header %x, want %x", p.Header, want)
 	}
 }

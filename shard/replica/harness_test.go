@@ -89,6 +89,11 @@ func (s *fakeEnv) run() int {
 	}
 }
 
+// atOnce is an env.Queue that runs a step before Submit returns.
+type atOnce struct{}
+
+func (atOnce) Submit(step func()) { step() }
+
 // fakeRevisions is a RevisionClient that answers at once, or if held when the test calls release.
 type fakeRevisions struct {
 	mu          sync.Mutex
@@ -343,6 +348,7 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 		f(&cfg)
 	}
 	h.store = NewStore(cfg)
+	h.store.previous.pool = atOnce{} // a write is proposed as soon as it has its revision
 	h.env.run()
 	return h
 }

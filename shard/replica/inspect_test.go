@@ -21,9 +21,9 @@ func TestInspectKey(t *testing.T) {
 		t.Errorf("%+v, %v", i, err)
 	}
 	want := []storage.Version{
-		{Revision: 3, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, Tombstone: true}},
-		{Revision: 2, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}}, Bytes: 5},
-		{Revision: 1, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}}, Bytes: 3},
+		{Revision: 3, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, Tombstone: true, KeyMeta: shard.KeyMeta{Version: 1}}},
+		{Revision: 2, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, KeyMeta: shard.KeyMeta{CreateRevision: 1, Version: 2}}, Bytes: 5},
+		{Revision: 1, Header: storage.VersionHeader{Op: shard.OpID{Session: 1, Sequence: 1}, KeyMeta: shard.KeyMeta{CreateRevision: 1, Version: 1}}, Bytes: 3},
 	}
 	if !slices.Equal(i.Versions, want) {
 		t.Errorf("%+v", i.Versions)

@@ -64,9 +64,10 @@ func readAcrossDescriptorChange(t *testing.T, c shard.Command) (p shard.Response
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.write(g, "\x02k", "old")
 	h.onOpenView(func(n int) {
-		views = n
+		views++
 		if n == 1 {
 			h.write(g, "\x02k", "new")
+			views-- // that of the write
 			g.addLearner(t, func() {})
 		}
 	})
@@ -344,6 +345,9 @@ func (brokenView) Get([]byte, shard.Revision) ([]byte, shard.Revision, bool, err
 func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error) { return nil, nil, errBroken }
 func (brokenView) Garbage(storage.GarbageOptions) (storage.Garbage, error) {
 	return storage.Garbage{}, errBroken
+}
+func (brokenView) KeyMeta([]byte) (shard.KeyMeta, error) {
+	return shard.KeyMeta{}, errBroken
 }
 func (brokenView) Versions([]byte, int) ([]storage.Version, error)        { return nil, errBroken }
 func (brokenView) RangeCost(shard.Span, shard.Revision, int) (int, error) { return 0, errBroken }

@@ -215,8 +215,8 @@ func TestOverRealGroups(t *testing.T) {
 		}
 	}
 	n.host.Close()
-	// Reads that were confirmed before are still being served.
-	for n.store.Stats().Reads > 0 {
+	// Reads that were confirmed before are still being served, and the keys of writes are still being read.
+	for s := n.store.Stats(); s.Reads+s.Writes > 0; s = n.store.Stats() {
 		again := make(chan struct{})
 		n.store.cfg.DiskPool.Submit(func() { close(again) })
 		<-again

@@ -18,6 +18,7 @@ type Store struct {
 	newestApplied atomic.Uint64 // newest revision that a replica has applied
 	sessions      sessions
 	reads         readQueue
+	previous      previousReader
 	stats         counters
 	slow          slowRequests
 	transactions  transactions
@@ -46,6 +47,7 @@ func NewStore(cfg Config) *Store {
 	s.pagePool.New = func() any { return new(storage.PageMemory) }
 	s.writePool.New = newWrite
 	s.reads.init(s)
+	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
 	s.openView = func() view { return cfg.Engine.NewView() }

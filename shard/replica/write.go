@@ -21,6 +21,8 @@ type write struct {
 	id           uint64
 	reply        func(shard.Response)
 	command      []byte
+	key          []byte     // of a put or a delete, in command; nil for other writes
+	leases       *putLeases // nil if no put names a lease
 	op           shard.OpID
 	bytes        int    // taken from the budget
 	budgeted     bool   // false in the system keyspace
@@ -39,8 +41,9 @@ type write struct {
 	stream     *Stream // nil if the request belongs to no stream
 	prev, next *write  // on the stream; under its lock
 
-	header   [machine.HeaderBytesMax]byte
-	proposal raftgroup.Proposal
+	header      machine.Header // for the next proposal
+	headerBytes [machine.HeaderBytesMax]byte
+	proposal    raftgroup.Proposal
 }
 
 // newWrite returns a write for the pool. The method value is bound once for all uses.
@@ -66,7 +69,10 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 	w := s.writePool.Get().(*write)
 	w.r, w.id, w.reply, w.command = r, q.ID, reply, q.Command
 	w.bytes, w.budgeted, w.epochVersion, w.term, w.allocations = bytes, budgeted, q.Target.EpochVersion, q.Target.Term, 0
-	w.op, w.transaction = c.Op, nil
+	w.op, w.transaction, w.leases = c.Op, nil, newPutLeases(c)
+	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
+		w.key = c.Key
+	}
 	w.arrivedAt, w.waitedAt, w.preparingAt, w.allocatingAt, w.proposedAt, w.appliedAt = s.slow.now(), 0, 0, 0, 0, 0
 	w.proposal.Cancelled.Store(false)
 	if st != nil && !st.add(w, c.Retry) {
@@ -170,7 +176,9 @@ func (w *write) propose(rev shard.Revision) {
 		return
 	}
 	w.revision = rev
-	w.proposal.Header = machine.AppendHeader(w.header[:0], machine.Header{Revision: rev, EpochVersion: w.epochVersion})
+	w.header.Revision, w.header.EpochVersion = rev, w.epochVersion
+	w.proposal.Header = machine.AppendHeader(w.headerBytes[:0], w.header)
+	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Body = w.command
 	w.proposal.Term = w.term
 	if planted.On(planted.ProposedInLaterTerm) {
@@ -280,6 +288,7 @@ func (w *write) finish(p shard.Response) {
 		s.writeBudget.release(w.bytes)
 	}
 	w.r, w.reply, w.command, w.hasRevision = nil, nil, nil, false
+	w.key, w.leases, w.header = nil, nil, machine.Header{}
 	w.proposal.Header, w.proposal.Body = nil, nil
 	s.writePool.Put(w)
 	if hadRevision {

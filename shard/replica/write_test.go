@@ -195,7 +195,7 @@ func TestWritesAreAnsweredOnce(t *testing.T) {
 		}, "not leader 7: replica 2 on node 22 (node22:7400) in term 9"},
 		{"refused when applied", func(h *testStore, g *fakeGroup) *answer {
 			a := h.send(target(7), put("\x02k", "v"))
-			g.proposals[0].Header = []byte{3, 1, 9}
+			g.proposals[0].Header = []byte{4, 1, 9, 0}
 			g.apply(h.t)
 			return a
 		}, "wrong shard 7 [7]"},

@@ -122,6 +122,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.SplitWithParts:             machineTests,
 	planted.SplitWithDecisions:         machineTests,
 	planted.GCThresholdPassesParts:     machineTests,
+	planted.LeaseAtStart:               replicaTests,
+	planted.BlindDelete:                replicaTests,
 	planted.DecisionForgottenEarly:     replicaTests,
 	planted.PartsEndedUndetermined:     replicaTests,
 	planted.AttemptIDKept:              replicaTests,

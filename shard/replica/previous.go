@@ -1,0 +1,113 @@
+package replica
+
+import (
+	"bytes"
+	"slices"
+	"sync"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// previousReader reads what puts and deletes replace, for all leaders of the node.
+//
+// A version records the create revision and the version number of its key, and these follow from the value
+// before. The simple case is that every replica reads that value when it applies the write. That costs three
+// reads, each on a worker that many groups wait for. So the leader reads before it proposes, and sends the
+// result in machine.Header. The machine does not check it.
+//
+// Invariant: if a write with Header.Previous takes effect, its key was not written since the view was opened.
+// The leader allocates the revisions, then notes the parts of transactions, then opens the view. These could
+// write the key:
+//
+//   - Writes of earlier allocations and of earlier leaders. They were applied before the allocation was sent.
+//   - An earlier write of the same allocation, or a part that was noted. Then the header says nothing.
+//   - A part that was published later. Its decision has a larger revision than the write. So the write is
+//     refused, as blocked or as stale, unless it precedes the part in the log.
+//   - A later leader. Its entries follow the write, or the write is never applied.
+//
+// One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for scans.
+// Each replica is in the queue at most once.
+type previousReader struct {
+	store  *Store
+	pool   env.Queue
+	onStep func() // step, bound once
+
+	mu      sync.Mutex
+	waiting []*revisionAllocator // a step is submitted unless it is empty
+}
+
+func (p *previousReader) init(s *Store) {
+	p.store, p.pool, p.onStep = s, s.cfg.Env.NewPool("previous values", s.cfg.ReadConcurrency), p.step
+}
+
+// readPrevious reads what the writes of batch replace, and proposes them.
+func (a *revisionAllocator) readPrevious() {
+	if a.batch[0].key == nil {
+		a.proposeBatch()
+		return
+	}
+	p := &a.r.store.previous
+	p.mu.Lock()
+	p.waiting = append(p.waiting, a)
+	first := len(p.waiting) == 1
+	p.mu.Unlock()
+	if first {
+		p.pool.Submit(p.onStep)
+	}
+}
+
+// step serves about getsPerView writes from one view.
+func (p *previousReader) step() {
+	var parts [getsPerView]*[]*shard.Part
+	taken := p.take(make([]*revisionAllocator, 0, getsPerView))
+	for i, a := range taken {
+		parts[i] = a.r.parts.Load()
+	}
+	v := p.store.openView()
+	for i, a := range taken {
+		setPrevious(v, a.batch, parts[i])
+		a.proposeBatch()
+	}
+	if err := v.Close(); err != nil {
+		p.store.cfg.Logger.Error("closing a view of the store", "error", err)
+	}
+}
+
+// take appends the work of one step to taken, and submits another step for the rest.
+func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
+	p.mu.Lock()
+	for writes := 0; writes < getsPerView && len(taken) < len(p.waiting); {
+		a := p.waiting[len(taken)]
+		taken, writes = append(taken, a), writes+len(a.batch)
+	}
+	p.waiting = slices.Delete(p.waiting, 0, len(taken))
+	more := len(p.waiting) > 0
+	p.mu.Unlock()
+	if more {
+		p.pool.Submit(p.onStep)
+	}
+	return taken
+}
+
+// setPrevious fills in the headers of the puts and deletes at the start of batch. A write of another kind is
+// taken to write any key. An error of the view is left to the machine, which reads the key again.
+func setPrevious(v view, batch []*write, parts *[]*shard.Part) {
+	if other := slices.IndexFunc(batch, func(w *write) bool { return w.key == nil }); other >= 0 {
+		batch = batch[:other]
+	}
+	byKey := append(make([]*write, 0, getsPerView), batch...)
+	slices.SortStableFunc(byKey, func(a, b *write) int { return bytes.Compare(a.key, b.key) })
+	for i, w := range byKey {
+		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
+			continue
+		}
+		previous, err := v.KeyMeta(w.key)
+		w.header.Previous, w.header.HasPrevious = previous, err == nil
+	}
+}
+
+func anyMayWrite(parts []*shard.Part, key []byte) bool {
+	get := shard.Command{Kind: shard.KindGet, Key: key}
+	return slices.ContainsFunc(parts, func(p *shard.Part) bool { return p.Blocks(&get) })
+}

@@ -1,0 +1,69 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Invariant: a put with a lease takes effect only if the lease was alive after the put's revision was allocated.
+//
+// A lease ends in two steps. First it is marked, and is not alive from then on. Then the newest allocated
+// revision E is noted, and the lease's keys are looked for once all writes up to E have their outcome. By the
+// invariant every put with the lease is among these. If the lease were checked before the allocation, it could
+// end in between. The put would be above E, and its key would stay forever.
+//
+// The leader does not refuse a write with a dead lease. It says so in the header, and the state machine
+// decides: the list with the put may not be chosen, or an earlier attempt may have taken effect.
+//
+// All writes of a transaction have the revision of its decision. So its coordinator checks the leases of all shares.
+
+// putLeases are the leases that the puts of one write name.
+type putLeases struct {
+	then, otherwise []shard.LeaseID
+	checked         bool // the last check was answered
+}
+
+// newPutLeases returns nil if the command has no lease to check.
+func newPutLeases(c *shard.Command) *putLeases {
+	then, otherwise := c.PutLeases()
+	if len(then)+len(otherwise) == 0 {
+		return nil
+	}
+	return &putLeases{then: then, otherwise: otherwise}
+}
+
+// checkLeases asks once for all leases of batch, notes the dead ones in the headers, and calls next. Writes
+// without leases wait, too, because the log has the order of revisions.
+func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
+	var ids []shard.LeaseID
+	for _, w := range a.batch {
+		if l := w.leases; l != nil {
+			ids = append(append(ids, l.then...), l.otherwise...)
+		}
+	}
+	if len(ids) == 0 {
+		next(a)
+		return
+	}
+	slices.Sort(ids)
+	a.r.store.cfg.Leases.Dead(slices.Compact(ids), func(dead []shard.LeaseID, err error) {
+		dead = slices.Sorted(slices.Values(dead))
+		isDead := func(id shard.LeaseID) bool {
+			_, found := slices.BinarySearch(dead, id)
+			return found
+		}
+		for _, w := range a.batch {
+			if l := w.leases; l != nil {
+				l.checked = err == nil
+				w.header.DeadLeaseInThen, w.header.DeadLeaseInElse = slices.ContainsFunc(l.then, isDead), slices.ContainsFunc(l.otherwise, isDead)
+			}
+		}
+		next(a)
+	})
+}
+
+// noLeases is the default of Config.Leases.
+type noLeases struct{}
+
+func (noLeases) Dead(ids []shard.LeaseID, done func([]shard.LeaseID, error)) { done(ids, nil) }

@@ -1,0 +1,152 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// putLeasesTest is a transactionTest that is its own Leases. At first only lease 1 is alive.
+type putLeasesTest struct {
+	*transactionTest
+	alive shard.LeaseID
+	err   error
+	calls int
+}
+
+func newPutLeasesTest(t *testing.T) *putLeasesTest {
+	h := &putLeasesTest{alive: 1}
+	h.transactionTest = newTransactionTest(t, func(c *Config) { c.Leases = h })
+	return h
+}
+
+// Dead implements Leases.
+func (h *putLeasesTest) Dead(ids []shard.LeaseID, done func([]shard.LeaseID, error)) {
+	h.calls++
+	dead := slices.DeleteFunc(ids, func(id shard.LeaseID) bool { return id == h.alive })
+	h.env.Submit(func() { done(dead, h.err) })
+}
+
+func (h *putLeasesTest) expect(c shard.Command, want error) shard.Result {
+	h.t.Helper()
+	a := h.send(target(7), c)
+	h.settleAll(time.Second)
+	if err := a.response(h.t).Err; !errors.Is(err, want) {
+		h.t.Errorf("%+v: %v, want %v", c, err, want)
+	}
+	return a.Result
+}
+
+// writesWithLease returns a put, a batch and a transaction, by the key that gets lease 1.
+func writesWithLease() map[string]shard.Command {
+	single, batch, transaction := put("\x02c", "1"), puts(1, "1", "c", "d"), puts(1, "1", "c", "g")
+	single.Lease, batch.Then[1].Lease, transaction.Then[1].Lease = 1, 1, 1
+	return map[string]shard.Command{"c": single, "d": batch, "g": transaction}
+}
+
+func TestLeaseEndsDuringTheAllocation(t *testing.T) {
+	for key, c := range writesWithLease() {
+		h := newPutLeasesTest(t)
+		h.revisions.held = true
+		a := h.send(target(7), c)
+		h.settleAll(time.Millisecond)
+		h.alive, h.revisions.held = 0, false
+		h.revisions.release(t)
+		h.settleAll(time.Second)
+		if err := a.response(t).Err; !errors.Is(err, shard.ErrLeaseNotFound) {
+			t.Errorf("%s: %v", key, err)
+		}
+		h.expectContent("")
+		h.checkIdle()
+	}
+}
+
+func TestRetryAfterTheLeaseHasEnded(t *testing.T) {
+	for key, c := range writesWithLease() {
+		h := newPutLeasesTest(t)
+		h.revisions.next = 4
+		first := h.expect(c, nil)
+		h.alive, c.Retry = 0, true
+		if again := h.expect(c, nil); again.Revision != first.Revision {
+			t.Errorf("%s: %+v, then %+v", key, first, again)
+		}
+		h.expectKeyMeta(key, shard.KeyMeta{CreateRevision: 5, Version: 1, Lease: 1})
+	}
+}
+
+func TestOnlyTheChosenListNeedsItsLeases(t *testing.T) {
+	for _, key := range []string{"d", "g"} {
+		for _, x := range []struct {
+			compare         shard.CompareKind
+			then, otherwise shard.LeaseID
+			want            error
+		}{{shard.CompareAbsent, 1, 2, nil}, {shard.CompareAbsent, 2, 1, shard.ErrLeaseNotFound}, {shard.ComparePresent, 2, 1, nil}, {shard.ComparePresent, 1, 2, shard.ErrLeaseNotFound}} {
+			c := puts(1, "1", "c", key)
+			c.Compares, c.Else = []shard.Compare{{Kind: x.compare, Key: c.Then[1].Key}}, slices.Clone(c.Then)
+			c.Then[1].Lease, c.Else[1].Lease = x.then, x.otherwise
+			newPutLeasesTest(t).expect(c, x.want)
+		}
+	}
+}
+
+// The writes of an allocation share one check. If it fails, those without leases go on.
+func TestLeasesCannotBeChecked(t *testing.T) {
+	h := newPutLeasesTest(t)
+	h.err = shard.ErrUnavailable
+	var leased []*answer
+	h.sendTogether(h.groups[0], func() {
+		leased = append(leased, h.send(target(7), writesWithLease()["c"]), h.send(target(7), writesWithLease()["d"]))
+		h.send(target(7), put("\x02e", "1"))
+	})
+	h.settleAll(time.Millisecond)
+	for _, a := range leased {
+		if err := a.response(t).Err; !errors.Is(err, shard.ErrNoRevision) || h.calls != 1 {
+			t.Errorf("%v after %d checks", err, h.calls)
+		}
+	}
+	h.expect(writesWithLease()["g"], shard.ErrNoRevision)
+	h.expectContent("e=1 ")
+	h.checkIdle()
+}
+
+// Only keys that still have the ended lease are deleted, in the anchor's shard and in others.
+func TestDeleteLeased(t *testing.T) {
+	h := newPutLeasesTest(t)
+	sequence := uint64(0)
+	write := func(lease shard.LeaseID, keys ...string) shard.Revision {
+		sequence++
+		c := puts(sequence, "1", keys...)
+		for i := range c.Then {
+			c.Then[i].Lease = lease
+		}
+		h.alive = lease
+		return h.expect(c, nil).Revision
+	}
+	keys := []string{"b", "c", "d", "e", "g", "h", "i", "j"}
+	write(1, keys...)
+	write(2, "b", "g")
+	ended := write(0, "c", "h")
+	write(1, "d", "i") // the ID was granted again
+	c := shard.Command{Kind: shard.KindBatch, Op: shard.OpID{Session: 2, Sequence: 1}}
+	for _, key := range append(keys, "never written") {
+		c.Then = append(c.Then, shard.BatchOp{Kind: shard.KindDeleteLeased, Key: []byte("\x02" + key), Lease: 1, Revision: ended})
+	}
+	var refused answer
+	var invalid *shard.InvalidError
+	if h.store.Execute(request(target(7), c), refused.take); !errors.As(refused.Err, &invalid) {
+		t.Errorf("from a client: %v", refused.Err)
+	}
+	for _, c.Retry = range []bool{false, true} {
+		var counts []uint64
+		for _, res := range h.expect(c, nil).Results {
+			counts = append(counts, res.Count)
+		}
+		if !slices.Equal(counts, []uint64{0, 0, 0, 1, 0, 0, 0, 1, 0}) {
+			t.Errorf("retry %v: %v", c.Retry, counts)
+		}
+	}
+	h.expectContent("b=1 c=1 d=1 g=1 h=1 i=1 ")
+}
