@@ -26,6 +26,7 @@ func (s *clusterService) InspectKey(_ context.Context, q *pb.InspectKeyRequest) 
 		r.Versions = append(r.Versions, &pb.KeyVersion{
 			Revision: uint64(v.Revision), Tombstone: v.Header.Tombstone, Marker: v.Header.Marker, Bytes: uint64(v.Bytes),
 			Session: uint64(v.Header.Op.Session), Sequence: v.Header.Op.Sequence,
+			CreateRevision: uint64(v.Header.CreateRevision), Version: v.Header.Version, Lease: uint64(v.Header.Lease),
 		})
 	}
 	for _, p := range seen.Parts {

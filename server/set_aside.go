@@ -21,7 +21,8 @@ func OpenSetAside(dir string) (*Offline, error) {
 }
 
 // UserKeys returns a page of the newest values of all user keys from start on; nil starts at the
-// first one. resume is the start of the next page, or nil at the end.
+// first one. resume is the start of the next page, or nil at the end. Keys with a lease are left out:
+// written back without it they would stay forever, and a lock would never be free again.
 func (o *Offline) UserKeys(start []byte) (rows []shard.Row, resume []byte, err error) {
 	span := shard.UserSpan()
 	if start != nil {
@@ -29,5 +30,18 @@ func (o *Offline) UserKeys(start []byte) (rows []shard.Row, resume []byte, err e
 	}
 	v := o.engine.NewView()
 	defer v.Close()
-	return v.Scan(storage.ScanOptions{Span: span, At: shard.MaxRevision})
+	page, resume, err := v.Scan(storage.ScanOptions{Span: span, At: shard.MaxRevision})
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, row := range page {
+		meta, err := v.KeyMeta(row.Key)
+		if err != nil {
+			return nil, nil, err
+		}
+		if meta.Lease == 0 {
+			rows = append(rows, row)
+		}
+	}
+	return rows, resume, nil
 }

@@ -4357,15 +4357,19 @@ func (x *KeyDecision) GetParts() [][]byte {
 }
 
 type KeyVersion struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Tombstone     bool                   `protobuf:"varint,2,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of the value
-	Session       uint64                 `protobuf:"fixed64,4,opt,name=session,proto3" json:"session,omitempty"` // with sequence: the operation that wrote it
-	Sequence      uint64                 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	Marker        bool                   `protobuf:"varint,6,opt,name=marker,proto3" json:"marker,omitempty"` // of an operation that changed nothing; the key keeps its value
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	Tombstone bool                   `protobuf:"varint,2,opt,name=tombstone,proto3" json:"tombstone,omitempty"`
+	Bytes     uint64                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`      // of the value
+	Session   uint64                 `protobuf:"fixed64,4,opt,name=session,proto3" json:"session,omitempty"` // with sequence: the operation that wrote it
+	Sequence  uint64                 `protobuf:"varint,5,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Marker    bool                   `protobuf:"varint,6,opt,name=marker,proto3" json:"marker,omitempty"` // of an operation that changed nothing; the key keeps its value
+	// Of a value:
+	CreateRevision uint64 `protobuf:"varint,7,opt,name=create_revision,json=createRevision,proto3" json:"create_revision,omitempty"`
+	Version        uint64 `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // of a tombstone: 1 if it deletes a value
+	Lease          uint64 `protobuf:"varint,9,opt,name=lease,proto3" json:"lease,omitempty"`     // 0: none
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *KeyVersion) Reset() {
@@ -4438,6 +4442,27 @@ func (x *KeyVersion) GetMarker() bool {
 		return x.Marker
 	}
 	return false
+}
+
+func (x *KeyVersion) GetCreateRevision() uint64 {
+	if x != nil {
+		return x.CreateRevision
+	}
+	return 0
+}
+
+func (x *KeyVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *KeyVersion) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
 }
 
 // Requests with dry_run are checked like others and change nothing. The answer has a forecast and
@@ -6971,7 +6996,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aattempt\x18\x01 \x01(\tR\aattempt\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04held\x18\x03 \x01(\bR\x04held\x12\x14\n" +
-	"\x05parts\x18\x04 \x03(\fR\x05parts\"\xaa\x01\n" +
+	"\x05parts\x18\x04 \x03(\fR\x05parts\"\x83\x02\n" +
 	"\n" +
 	"KeyVersion\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1c\n" +
@@ -6979,7 +7004,10 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x18\n" +
 	"\asession\x18\x04 \x01(\x06R\asession\x12\x1a\n" +
 	"\bsequence\x18\x05 \x01(\x04R\bsequence\x12\x16\n" +
-	"\x06marker\x18\x06 \x01(\bR\x06marker\"g\n" +
+	"\x06marker\x18\x06 \x01(\bR\x06marker\x12'\n" +
+	"\x0fcreate_revision\x18\a \x01(\x04R\x0ecreateRevision\x12\x18\n" +
+	"\aversion\x18\b \x01(\x04R\aversion\x12\x14\n" +
+	"\x05lease\x18\t \x01(\x04R\x05lease\"g\n" +
 	"\x15TransferLeaderRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1f\n" +
 	"\vtarget_node\x18\x02 \x01(\x04R\n" +

@@ -49,6 +49,11 @@ type versionRecord struct {
 	Bytes    uint64 `json:"bytes"`
 	Session  string `json:"session"` // with Sequence: the operation that wrote the version
 	Sequence uint64 `json:"sequence"`
+
+	// Of a put:
+	CreateRevision uint64 `json:"create_revision,omitempty"`
+	Version        uint64 `json:"version,omitempty"`
+	Lease          string `json:"lease,omitempty"`
 }
 
 // partRecord is a part of a transaction that another shard decides.
@@ -67,14 +72,19 @@ type decisionRecord struct {
 }
 
 func newVersionRecord(v *kiloraftpb.KeyVersion) versionRecord {
-	kind := "put"
+	r := versionRecord{Revision: v.GetRevision(), Bytes: v.GetBytes(), Session: fmt.Sprintf("%016x", v.GetSession()), Sequence: v.GetSequence()}
 	switch {
 	case v.GetMarker():
-		kind = "marker"
+		r.Kind = "marker"
 	case v.GetTombstone():
-		kind = "delete"
+		r.Kind = "delete"
+	default:
+		r.Kind, r.CreateRevision, r.Version = "put", v.GetCreateRevision(), v.GetVersion()
 	}
-	return versionRecord{Revision: v.GetRevision(), Kind: kind, Bytes: v.GetBytes(), Session: fmt.Sprintf("%016x", v.GetSession()), Sequence: v.GetSequence()}
+	if v.GetLease() != 0 {
+		r.Lease = fmt.Sprintf("%016x", v.GetLease())
+	}
+	return r
 }
 
 func (a *app) debugKeyCommand() *cobra.Command {
@@ -278,9 +288,13 @@ func writeVersions(w io.Writer, nodes string, r *keyReplicaRecord) error {
 	fmt.Fprintf(w, "\nversions on %s, newest first:\n", nodes)
 	var rows [][]string
 	for _, v := range r.Versions {
-		rows = append(rows, []string{decimal(v.Revision), v.Kind, bytesText(v.Bytes), fmt.Sprintf("%s/%d", v.Session, v.Sequence)})
+		created, version := "–", "–"
+		if v.Version != 0 {
+			created, version = decimal(v.CreateRevision), decimal(v.Version)
+		}
+		rows = append(rows, []string{decimal(v.Revision), v.Kind, bytesText(v.Bytes), created, version, cmp.Or(v.Lease, "–"), fmt.Sprintf("%s/%d", v.Session, v.Sequence)})
 	}
-	if err := writeTable(w, []string{"REVISION", "KIND", "SIZE", "OPERATION"}, rows); err != nil || !r.More {
+	if err := writeTable(w, []string{"REVISION", "KIND", "SIZE", "CREATED", "VERSION", "LEASE", "OPERATION"}, rows); err != nil || !r.More {
 		return err
 	}
 	_, err := fmt.Fprintln(w, "… and older ones")

@@ -37,7 +37,7 @@ func serveDirectory(t *testing.T, addresses ...string) string {
 func TestDebugKey(t *testing.T) {
 	versions := []*kiloraftpb.KeyVersion{
 		{Revision: 1200, Tombstone: true, Session: 0xbeef, Sequence: 17},
-		{Revision: 1100, Bytes: 2048, Session: 0xcafe, Sequence: 3},
+		{Revision: 1100, Bytes: 2048, Session: 0xcafe, Sequence: 3, CreateRevision: 900, Version: 4, Lease: 0xabc},
 	}
 	leader := &kiloraftpb.InspectKeyResponse{Node: 1, Shard: 2, Replica: 11, Leading: true, GcThreshold: 1000, LastRevision: 1250, Applied: 88, Versions: versions}
 	follower := &kiloraftpb.InspectKeyResponse{Node: 2, Shard: 2, Replica: 12, GcThreshold: 900, LastRevision: 1200, Applied: 80, Versions: versions}
@@ -58,7 +58,7 @@ func TestDebugKey(t *testing.T) {
 	first := got.Replicas[0]
 	if first.Node != 1 || first.Replica != 11 || !first.Leading || first.Role != "voter" || first.GCThreshold != 1000 || first.LastRevision != 1250 || first.Applied != 88 || len(first.Versions) != 2 ||
 		(first.Versions[0] != versionRecord{Revision: 1200, Kind: "delete", Session: "000000000000beef", Sequence: 17}) ||
-		(first.Versions[1] != versionRecord{Revision: 1100, Kind: "put", Bytes: 2048, Session: "000000000000cafe", Sequence: 3}) {
+		(first.Versions[1] != versionRecord{Revision: 1100, Kind: "put", Bytes: 2048, Session: "000000000000cafe", Sequence: 3, CreateRevision: 900, Version: 4, Lease: "0000000000000abc"}) {
 		t.Errorf("%+v", first)
 	}
 	if len(first.Parts) != 2 || first.Parts[0] != (partRecord{"1190.2.1", 130, "zoo", true}) || len(first.Decisions) != 1 || first.Decisions[0].Revision != 1200 || got.Replicas[2].Parts == nil {
@@ -77,8 +77,8 @@ func TestDebugKey(t *testing.T) {
 		"\ntransactions over several shards that block the key:\nNODE  ATTEMPT   AGE     BLOCKS            DECIDED BY THE SHARD OF\n" +
 			"1     1190.2.1  2m 10s  reads and writes  zoo\n1     1195.3.1  1m 5s   writes            y\n2     1190.2.1  –       reads and writes  zoo\n",
 		"\ntransactions that were decided here, and that other shards may still wait for:\nNODE  ATTEMPT   REVISION  A KEY IN EACH OF THEM\n1     1150.1.1  1200      p, q\n",
-		"\nversions on nodes 1, 2, newest first:\nREVISION  KIND    SIZE     OPERATION\n1200      delete  0 B      000000000000beef/17\n1100      put     2.0 KiB  000000000000cafe/3\n",
-		"\nversions on node 3, newest first:\nREVISION  KIND  SIZE     OPERATION\n1100      put   2.0 KiB  000000000000cafe/3\n… and older ones\n",
+		"\nversions on nodes 1, 2, newest first:\nREVISION  KIND    SIZE     CREATED  VERSION  LEASE             OPERATION\n1200      delete  0 B      –        –        –                 000000000000beef/17\n1100      put     2.0 KiB  900      4        0000000000000abc  000000000000cafe/3\n",
+		"\nversions on node 3, newest first:\nREVISION  KIND  SIZE     CREATED  VERSION  LEASE             OPERATION\n1100      put   2.0 KiB  900      4        0000000000000abc  000000000000cafe/3\n… and older ones\n",
 	} {
 		if !strings.Contains(r.stdout, want) {
 			t.Errorf("no\n%s\nin\n%s", want, r.stdout)

@@ -45,7 +45,8 @@ func (a *app) debugRestoreCommand() *cobra.Command {
 			"set-aside/N is a copy from that moment.\n\n" +
 			"This command compares each key of the copy with the cluster, and writes the value if it is newer than the cluster's. " +
 			"It overwrites nothing that was written after the recovery. A key that was deleted after the recovery comes back, and a " +
-			"deletion that only the copy knows is not repeated: look at the list of --dry-run first.\n\n" +
+			"deletion that only the copy knows is not repeated: look at the list of --dry-run first. Keys with a lease are " +
+			"left out: they belong to a program that may be gone.\n\n" +
 			"Run it for the copies of all nodes. Then delete these folders, also while their nodes run: they take as much space as " +
 			"the stores had.",
 		Example: `  kiloraft debug restore --store ./n2/set-aside/1 --dry-run

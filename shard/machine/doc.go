@@ -31,6 +31,12 @@
 // error of Apply itself means bytes that no leader can have proposed, or a view that cannot be
 // read. The replica stops.
 //
+// # What the leader adds
+//
+// Each version records its key's create revision and version number (shard.KeyMeta), which follow from
+// the value before. The machine reads that value, unless the leader has done so. The leader also finds out
+// which leases are alive. Both are in the Header, and so in the log: all replicas use the same facts.
+//
 // # Exactly once
 //
 // A client that loses the answer to an operation sends it again. The operation must take

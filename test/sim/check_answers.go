@@ -21,7 +21,7 @@ func (ck *Checker) checkAnswers(h *History) {
 		ck.checkMultiOp(c)
 	}
 	for _, s := range h.revisionReads {
-		if want := ck.writes.model.get(s.Key, s.Revision); want != s.version() {
+		if want := ck.writes.model.get(s.Key, s.Revision); want.asRead() != s.version() {
 			ck.Fail("a read at a revision contradicts the logs, which have found=%v %q of revision %d: %v", want.found, trimPadding(want.value), want.revision, s)
 		}
 	}

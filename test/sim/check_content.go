@@ -113,7 +113,7 @@ func heldVersions(v *storage.View, key string) ([]version, error) {
 		if err != nil || !found {
 			return held, err
 		}
-		x := version{revision: rev, found: !h.Tombstone, value: string(value)}
+		x := version{revision: rev, found: !h.Tombstone, value: string(value), meta: h.KeyMeta}
 		if h.Marker {
 			x.revision, x.marker = h.ValueRevision, rev
 		}
@@ -135,8 +135,11 @@ func (m *model) differs(key string, held []version, gcThreshold, last shard.Revi
 		for len(written) > 0 && written[0].ownRevision() < v.ownRevision() {
 			written = written[1:]
 		}
-		if len(written) == 0 || written[0] != v {
+		if len(written) == 0 || written[0].asRead() != v.asRead() {
 			return fmt.Sprintf("%v was never written", v)
+		}
+		if written[0].meta != v.meta {
+			return fmt.Sprintf("%v contradicts the logs: it records %+v, not %+v", v, v.meta, written[0].meta)
 		}
 		if len(must) > 0 && must[0] == v {
 			must = must[1:]

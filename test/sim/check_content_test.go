@@ -14,6 +14,8 @@ func TestContentVerdicts(t *testing.T) {
 	for _, v := range []version{one, gone, two, three, later} {
 		m.write("a", v)
 	}
+	one.meta, gone.meta = shard.KeyMeta{CreateRevision: 1, Version: 1}, shard.KeyMeta{Version: 1}
+	two.meta, three.meta = shard.KeyMeta{CreateRevision: 5, Version: 1}, shard.KeyMeta{CreateRevision: 5, Version: 2}
 	m.write("b", one)
 	m.writeMarker("b", 4)
 	m.writeMarker("none", 4)
@@ -61,6 +63,7 @@ func TestContentVerdicts(t *testing.T) {
 		{"a tombstone above the GC threshold is missing", []version{one, two, three}, 2, "tombstone of revision 3 is missing"},
 		{"nothing is left", nil, 8, "\"3\" of revision 7 is missing"},
 		{"one that was not applied yet", []version{one, gone, two, three, later}, 0, "never written"},
+		{"another version number", []version{two, {revision: 7, found: true, value: "3", meta: two.meta}}, 6, "it records"},
 		{"another value", []version{{revision: 1, found: true, value: "x"}, gone, two, three}, 4, "never written"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -22,6 +22,7 @@ type version struct {
 	revision shard.Revision
 	found    bool
 	value    string
+	meta     shard.KeyMeta // as storage.VersionHeader has it
 	// marker is not 0 if this is the marker of an operation that changed nothing; marker is its
 	// revision. revision and found then describe the version that the operation saw, and value is
 	// empty.
@@ -36,6 +37,12 @@ func (v version) ownRevision() shard.Revision {
 	return v.revision
 }
 
+// asRead returns what a get or a scan shows of the version.
+func (v version) asRead() version {
+	v.meta = shard.KeyMeta{}
+	return v
+}
+
 func newModel() *model { return &model{versions: make(map[string][]version)} }
 
 // writeMarker adds a marker that refers to the current version of a key.
@@ -44,11 +51,21 @@ func (m *model) writeMarker(key string, rev shard.Revision) {
 	m.write(key, version{revision: now.revision, found: now.found, marker: rev})
 }
 
-// write adds a version. The caller guarantees that revisions of a key increase.
+// write adds a version, and gives it its create revision and version number.
+// The caller guarantees that revisions of a key increase.
 func (m *model) write(key string, v version) {
 	if m.versions[key] == nil {
 		i, _ := slices.BinarySearch(m.keys, key)
 		m.keys = slices.Insert(m.keys, i, key)
+	}
+	switch before := m.get(key, v.revision); {
+	case v.marker != 0:
+	case v.found && before.found:
+		v.meta.CreateRevision, v.meta.Version = before.meta.CreateRevision, before.meta.Version+1
+	case v.found:
+		v.meta.CreateRevision, v.meta.Version = v.revision, 1
+	case before.found:
+		v.meta.Version = 1
 	}
 	m.versions[key] = append(m.versions[key], v)
 }
@@ -123,7 +140,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 		res := shard.Result{Revision: rev}
 		switch o.Kind {
 		case shard.KindPut:
-			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value)}
+			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: shard.KeyMeta{Lease: o.Lease}}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: rev}
 		default:

@@ -206,7 +206,7 @@ func (l *writeLog) evaluate(rev shard.Revision, c *shard.Command) modelResult {
 		return l.model.deleteRange(c, rev)
 	}
 	return modelResult{result: shard.Result{Revision: rev},
-		changes: map[string]version{string(c.Key): {revision: rev, found: c.Kind == shard.KindPut, value: string(c.Value)}}}
+		changes: map[string]version{string(c.Key): {revision: rev, found: c.Kind == shard.KindPut, value: string(c.Value), meta: shard.KeyMeta{Lease: c.Lease}}}}
 }
 
 // recordRevision records that an operation wrote at a revision. The revision must be unique, and
