@@ -34,7 +34,8 @@ var dataLower, dataUpper = dataBounds()
 func (e *Engine) NewView() *View {
 	for {
 		ended := e.excises.ended.Load()
-		it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper})
+		// Pebble skips the bloom filters of the last level by default. But every put of a new key looks for it.
+		it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper, UseL6Filters: true})
 		if err != nil {
 			return &View{openErr: err}
 		}

@@ -56,7 +56,7 @@ type Config struct {
 	Logger            *slog.Logger
 
 	// ReadConcurrency is the number of steps that serve gets at the same time; default 2.
-	// More than DiskPool has workers gain nothing. As many read the keys of writes, in a pool of their own.
+	// More than DiskPool has workers gain nothing.
 	ReadConcurrency int
 	// Bounds of the requests between Execute and their reply, on the whole node. Past them
 	// requests get ErrBusy. Bytes are those of the encoded commands.

@@ -34,11 +34,17 @@ type previousReader struct {
 	onStep func() // step, bound once
 
 	mu      sync.Mutex
-	waiting []*revisionAllocator // a step is submitted unless it is empty
+	waiting []*revisionAllocator
+	writes  int // in the batches of waiting
+	steps   int // submitted or running; not 0 while something waits
 }
 
+// previousStepsMax bounds the steps that read at the same time. There is one for each getsPerView writes that
+// wait: few large steps are cheapest, and several help when the disk is read.
+const previousStepsMax = 8
+
 func (p *previousReader) init(s *Store) {
-	p.store, p.pool, p.onStep = s, s.cfg.Env.NewPool("previous values", s.cfg.ReadConcurrency), p.step
+	p.store, p.pool, p.onStep = s, s.cfg.Env.NewPool("previous values", previousStepsMax), p.step
 }
 
 // readPrevious reads what the writes of batch replace, and proposes them.
@@ -50,43 +56,61 @@ func (a *revisionAllocator) readPrevious() {
 	p := &a.r.store.previous
 	p.mu.Lock()
 	p.waiting = append(p.waiting, a)
-	first := len(p.waiting) == 1
+	p.writes += len(a.batch)
+	p.unlockAndSubmit()
+}
+
+// unlockAndSubmit submits another step if the writes that wait call for one.
+func (p *previousReader) unlockAndSubmit() {
+	submit := p.steps < previousStepsMax && p.writes > p.steps*getsPerView
+	if submit {
+		p.steps++
+	}
 	p.mu.Unlock()
-	if first {
+	if submit {
 		p.pool.Submit(p.onStep)
 	}
 }
 
 // step serves about getsPerView writes from one view.
 func (p *previousReader) step() {
+	if taken := p.take(make([]*revisionAllocator, 0, getsPerView)); len(taken) > 0 {
+		p.serve(taken)
+	}
+	p.mu.Lock()
+	p.steps--
+	p.unlockAndSubmit()
+}
+
+func (p *previousReader) serve(taken []*revisionAllocator) {
 	var parts [getsPerView]*[]*shard.Part
-	taken := p.take(make([]*revisionAllocator, 0, getsPerView))
 	for i, a := range taken {
 		parts[i] = a.r.parts.Load()
 	}
 	v := p.store.openView()
 	for i, a := range taken {
 		setPrevious(v, a.batch, parts[i])
-		a.proposeBatch()
 	}
 	if err := v.Close(); err != nil {
 		p.store.cfg.Logger.Error("closing a view of the store", "error", err)
 	}
+	// Proposals that arrive together share a round of the workers, its sync and its messages.
+	for _, a := range taken {
+		a.proposeBatch()
+	}
 }
 
-// take appends the work of one step to taken, and submits another step for the rest.
+// take appends the work of one step to taken.
 func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
 	p.mu.Lock()
-	for writes := 0; writes < getsPerView && len(taken) < len(p.waiting); {
+	defer p.mu.Unlock()
+	writes := 0
+	for writes < getsPerView && len(taken) < len(p.waiting) {
 		a := p.waiting[len(taken)]
 		taken, writes = append(taken, a), writes+len(a.batch)
 	}
 	p.waiting = slices.Delete(p.waiting, 0, len(taken))
-	more := len(p.waiting) > 0
-	p.mu.Unlock()
-	if more {
-		p.pool.Submit(p.onStep)
-	}
+	p.writes -= writes
 	return taken
 }
 
@@ -97,7 +121,8 @@ func setPrevious(v view, batch []*write, parts *[]*shard.Part) {
 		batch = batch[:other]
 	}
 	byKey := append(make([]*write, 0, getsPerView), batch...)
-	slices.SortStableFunc(byKey, func(a, b *write) int { return bytes.Compare(a.key, b.key) })
+	// Descending: before a seek forward Pebble tries a few steps, which rarely reach the key.
+	slices.SortStableFunc(byKey, func(a, b *write) int { return bytes.Compare(b.key, a.key) })
 	for i, w := range byKey {
 		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
 			continue
