@@ -75,6 +75,10 @@ func codeOf(err error) (code codes.Code, closed bool) {
 		return codes.DataLoss, true
 	case errors.Is(err, shard.ErrFutureRevision), errors.Is(err, shard.ErrCompacted):
 		return codes.OutOfRange, true
+	case errors.Is(err, shard.ErrLeaseExists):
+		return codes.AlreadyExists, true
+	case errors.Is(err, shard.ErrTooManyLeases):
+		return codes.ResourceExhausted, true
 	case errors.Is(err, shard.ErrLeaseNotFound):
 		return codes.NotFound, true
 	case errors.As(err, &notReady):

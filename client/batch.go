@@ -52,6 +52,7 @@ type BatchOp struct {
 	Key   []byte     // of a range its start
 	End   []byte     // of a range; empty bounds: unbounded
 	Value []byte     // of a put
+	Lease LeaseID    // of a put; see WithLease
 
 	// For a scan:
 	Limit    int  // of rows; 0: none, and the range has at most shard.PageRowsMax keys
@@ -209,7 +210,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 		list := make([]shard.BatchOp, 0, len(ops))
 		for i := range ops {
 			o := &ops[i]
-			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
+			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Lease: o.Lease, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
 			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}

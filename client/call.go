@@ -62,15 +62,32 @@ func (x *call) free() {
 	calls.Put(x)
 }
 
-// write carries out a write that takes WithRetries and WithOperation, and frees x.
+// write carries out a write that takes WithRetries, WithOperation and WithLease, and frees x.
 func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, opts []CallOption) (shard.Result, error) {
-	o, err := collectOptions(takesRetries|takesOperation, opts)
+	o, err := collectOptions(takesRetries|takesOperation|takesLease, opts)
 	if err != nil {
 		x.free()
 		return shard.Result{}, err
 	}
+	if o.lease != 0 {
+		attach(cmd, o.lease)
+	}
 	routing := o.routerOptions()
 	return c.do(ctx, x, cmd, &routing)
+}
+
+// attach gives the puts of a command a lease. The check of a delete refuses it.
+func attach(cmd *shard.Command, lease LeaseID) {
+	if cmd.Kind != shard.KindBatch {
+		cmd.Lease = lease
+	}
+	for _, ops := range [...][]shard.BatchOp{cmd.Then, cmd.Else} {
+		for i := range ops {
+			if o := &ops[i]; o.Kind == shard.KindPut && o.Lease == 0 {
+				o.Lease = lease
+			}
+		}
+	}
 }
 
 // do carries out one command and frees x.

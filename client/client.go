@@ -44,7 +44,8 @@ type Options struct {
 const defaultDialTimeout = 5 * time.Second
 
 // Client reads and writes the keys of one cluster. It is safe for concurrent use. Its methods
-// return an *OpError, which wraps the errors of this package: errors.Is and errors.As find them.
+// return an *OpError or a *LeaseError, which wrap the errors of this package:
+// errors.Is and errors.As find them.
 type Client struct {
 	router *router.Router
 	// env and dialer are closed by Close; nil in a client of FromRouter.
@@ -53,6 +54,7 @@ type Client struct {
 
 	questions revisionQuestions
 	turns     turns // of transactions that are repeated
+	sessions  sessions
 }
 
 // FromRouter returns a client that uses a router that the caller owns: Close does nothing. The
@@ -100,11 +102,12 @@ func (c *Client) waitOpened(ctx context.Context, timeout time.Duration) error {
 }
 
 // Close ends all calls with ErrClosed, which is also ErrUndetermined for writes that may have been
-// sent, and releases all resources. Closing twice is harmless.
+// sent, and releases all resources. Sessions end, and their leases expire. Closing twice is harmless.
 func (c *Client) Close() error {
 	if c.env == nil {
 		return nil
 	}
+	c.sessions.close()
 	closed := make(chan struct{})
 	if !c.router.Shutdown(func() { close(closed) }) {
 		return nil

@@ -26,6 +26,17 @@ var (
 	ErrFutureRevision = shard.ErrFutureRevision
 	// ErrCompacted: a read at a revision that is older than the retention.
 	ErrCompacted = shard.ErrCompacted
+	// ErrLeaseNotFound: the lease has expired, was revoked or was never granted. Nothing was done.
+	ErrLeaseNotFound = shard.ErrLeaseNotFound
+	// ErrLeaseExists: a grant names an ID that is in use. Nothing was done.
+	ErrLeaseExists = shard.ErrLeaseExists
+	// ErrTooManyLeases: the cluster has shard.LeasesMax leases. Grant again when some have ended.
+	ErrTooManyLeases = shard.ErrTooManyLeases
+	// ErrSessionLost: the lease of a session has ended, or may do so at any moment. Stop the work that relies on
+	// it, and make a new session.
+	ErrSessionLost = errors.New("the session is lost")
+	// ErrSessionClosed: the session has ended by its Close.
+	ErrSessionClosed = errors.New("the session is closed")
 	// ErrTxEnded: a Tx was used after its function had returned. The operation had no effect.
 	ErrTxEnded = errors.New("the transaction has ended")
 )

@@ -45,11 +45,11 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 }
 
 // MultiPut writes many pairs at the same time. It is not atomic: revisions[i] and errs[i] belong
-// to pairs[i], and errs is nil if every pair was written. WithRetries applies to each pair. If an
+// to pairs[i], and errs is nil if every pair was written. WithRetries and WithLease apply to each pair. If an
 // option is refused, no pair is written.
 func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOption) (revisions []Revision, errs []error) {
 	revisions = make([]Revision, len(pairs))
-	o, err := collectOptions(takesRetries, opts)
+	o, err := collectOptions(takesRetries|takesLease, opts)
 	if err != nil {
 		for i := range pairs {
 			errs = append(errs, &OpError{Op: "put", Key: pairs[i].Key, Err: err})
@@ -61,7 +61,7 @@ func (c *Client) MultiPut(ctx context.Context, pairs []KeyValue, opts ...CallOpt
 		size: func(i int) int { return len(pairs[i].Key) + len(pairs[i].Value) },
 		command: func(i int, x *call) shard.Command {
 			x.setKey(pairs[i].Key)
-			return shard.Command{Kind: shard.KindPut, Key: x.key, Value: pairs[i].Value}
+			return shard.Command{Kind: shard.KindPut, Key: x.key, Value: pairs[i].Value, Lease: o.lease}
 		},
 		report: func(i int, res *shard.Result, e error) {
 			revisions[i] = res.Revision

@@ -19,6 +19,7 @@ type callOptions struct {
 	anyReplica  bool
 	progress    func(DeleteRangeResult)
 	hasProgress bool
+	lease       LeaseID
 }
 
 // WithRetries replaces Options.MaxRetries for one write: how often it is sent again after an
@@ -45,6 +46,15 @@ func WithRetries(n int) CallOption {
 // operation that is older than the retention ends with an OutcomeLostError.
 func WithOperation(op Operation) CallOption {
 	return func(o *callOptions) { o.operation = &op }
+}
+
+// WithLease attaches the keys of Put, MultiPut, CompareAndSwap and Tx.Put to a lease: they are deleted when it ends. In
+// a Batch it applies to the puts that name no lease themselves. A later put with another lease, or with none, detaches
+// the key. If the lease has ended, the write fails with ErrLeaseNotFound and writes nothing. 0 is no lease.
+//
+// For Grant it is the ID of the new lease.
+func WithLease(id LeaseID) CallOption {
+	return func(o *callOptions) { o.lease = id }
 }
 
 // AtRevision makes Get and MultiGet read the values as they were at a revision: that of a write,
@@ -83,6 +93,7 @@ const (
 	takesRevision
 	takesAnyReplica
 	takesProgress
+	takesLease
 )
 
 // collectOptions applies the options of a call, and checks that it takes them.
@@ -102,7 +113,7 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		option int
 		name   string
 	}{{o.retries != nil, takesRetries, "retries"}, {o.operation != nil, takesOperation, "operation"}, {o.revision != nil, takesRevision, "revision"},
-		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}} {
+		{o.anyReplica, takesAnyReplica, "any replica"}, {o.hasProgress, takesProgress, "progress"}, {o.lease != 0, takesLease, "lease"}} {
 		if x.given && taken&x.option == 0 {
 			return o, &shard.InvalidError{Field: x.name, Reason: "is not an option of this call"}
 		}

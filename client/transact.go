@@ -185,8 +185,15 @@ func (tx *Tx) Scan(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o,
 // ScanSnapshot is Scan for rows that may change before the commit: that is no conflict.
 func (tx *Tx) ScanSnapshot(o ScanOptions) iter.Seq2[KeyValue, error] { return tx.scan(o, false) }
 
-// Put writes a value when the transaction commits. It keeps neither slice.
-func (tx *Tx) Put(key, value []byte) error { return tx.write("put", PutOp(key, value)) }
+// Put writes a value when the transaction commits. It keeps neither slice. It takes WithLease; the commit checks
+// that the lease is alive.
+func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
+	o, err := collectOptions(takesLease, opts)
+	if err != nil && tx.check("put", key) == nil {
+		return tx.fail(&OpError{Op: "put", Key: key, Err: err})
+	}
+	return tx.write("put", BatchOp{Kind: shard.KindPut, Key: key, Value: value, Lease: o.lease})
+}
 
 // Delete removes a key when the transaction commits, whether it has a value or not. It does not keep the
 // slice.

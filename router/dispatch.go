@@ -17,6 +17,10 @@ func (r *Router) dispatch(q *Request) {
 		r.wait(&r.unready, q)
 		return
 	}
+	if q.onlyNode != 0 {
+		r.dispatchToNode(q)
+		return
+	}
 	route, ok := r.routeOf(q)
 	if !ok {
 		r.waitForRoute(q)
@@ -43,6 +47,14 @@ func (r *Router) dispatch(q *Request) {
 	q.setTarget(route, replica)
 	q.detour = false
 	r.enqueue(n, q)
+}
+
+func (r *Router) dispatchToNode(q *Request) {
+	if n := r.usableNode(q.onlyNode); n != nil {
+		r.enqueue(n, q)
+		return
+	}
+	r.finish(q, shard.Result{}, shard.ErrUnavailable)
 }
 
 func (r *Router) wait(l *requestList, q *Request) {

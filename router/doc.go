@@ -87,7 +87,8 @@
 //   - The start revision is below the GC threshold, or a batch or delete-range now lies in several
 //     shards: no attempt can find out more (shard.OutcomeLostError).
 //   - The write is in the system keyspace. Its keys have no versions in which an attempt could be
-//     found, so the router does not send it again after a lost answer.
+//     found, so the router does not send it again after a lost answer. Grants and revokes of leases are
+//     sent again: package shard/lessor recognizes them.
 //
 // Reads have no effect and are simply sent again.
 //

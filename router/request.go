@@ -25,11 +25,12 @@ type Request struct {
 	key []byte
 	// rangeCommand is a scan or delete-range with the caller's bounds; nil for other kinds.
 	rangeCommand *shard.Command
-	system       bool  // in the system keyspace, which the meta shard holds
-	oneShard     bool  // see Options.OneShard
-	onlyRoute    bool  // the request ends when it has a route; see Locate
-	size         int   // bytes that count against Config.QueueBytesMax; 0: not counted
-	deadline     timer // set if the caller named a timeout
+	system       bool         // in the system keyspace, which the meta shard holds
+	oneShard     bool         // see Options.OneShard
+	onlyRoute    bool         // the request ends when it has a route; see Locate
+	onlyNode     shard.NodeID // see Options.Node
+	size         int          // bytes that count against Config.QueueBytesMax; 0: not counted
+	deadline     timer        // set if the caller named a timeout
 	completer    Completer
 	// internal is called within the turn, in place of a completer: the router's own request.
 	internal func(shard.Result, error)

@@ -84,6 +84,8 @@ func (r *Router) failed(q *Request, err error) {
 	}
 	q.lastError = err
 	switch {
+	case q.onlyNode != 0:
+		r.finish(q, shard.Result{}, err)
 	case errors.As(err, &notLeader):
 		r.stats.retriesNotLeader.Add(1)
 		r.notLeader(q, notLeader)
@@ -157,7 +159,7 @@ func (r *Router) notLeader(q *Request, e *shard.NotLeaderError) {
 // target of q's last attempt.
 func (r *Router) hasOtherLeader(route *Route, q *Request) bool {
 	t := route.Target()
-	if !q.kind.IsWrite() {
+	if !q.kind.IsWrite() && !q.kind.ChangesLease() {
 		t.Term = q.target.Term // servers compare the term of writes only
 	}
 	return route.Leader.Node != 0 && t != q.target && r.usableNode(route.Leader.Node) != nil

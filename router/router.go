@@ -178,6 +178,9 @@ type Options struct {
 	// OneShard ends a scan whose range is not within one shard with shard.ErrSpansShards,
 	// before anything is read.
 	OneShard bool
+	// Node, if it is not 0, sends a command that changes nothing to that node instead of a shard. Every
+	// refusal ends it. The error is shard.ErrUnavailable if the node cannot be reached now.
+	Node shard.NodeID
 }
 
 // Operation identifies one write forever. However many clients send it, it takes effect once.
@@ -264,6 +267,7 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		q.deadline.at = r.clock() + timeout
 	}
 	q.system, q.anyReplica, q.oneShard = cmd.System(), cmd.AnyReplica, options.OneShard
+	q.onlyNode = options.Node
 	if cmd.Retry {
 		q.outcome = marked
 	}

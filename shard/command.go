@@ -77,11 +77,11 @@ func (c *Command) StoresValue() bool {
 	return false
 }
 
-// MayWrite reports whether the command can change a key. A batch of gets goes through the log, and
+// MayWrite reports whether the command can change a key or a lease. A batch of gets goes through the log, and
 // cannot.
 func (c *Command) MayWrite() bool {
 	if c.Kind != KindBatch {
-		return c.Kind.IsWrite()
+		return c.Kind.IsWrite() || c.Kind.ChangesLease()
 	}
 	return c.anyOp((*BatchOp).IsWrite)
 }
@@ -182,7 +182,8 @@ type Command struct {
 	// batches that meet, the older one has priority.
 	Age Revision
 
-	Transaction *Transaction // of KindPrepare to KindForget
+	Transaction *Transaction  // of KindPrepare to KindForget
+	Leases      *LeaseRequest // of the kinds about leases (lease.go)
 }
 
 const (
@@ -244,6 +245,8 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendBatch(codec.AppendUvarints(b, uint64(c.Revision)), c)
 	case KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
 		b = appendTransaction(b, c)
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+		b = appendLeaseRequest(b, c.Leases)
 	case KindAllocate:
 		b = codec.AppendUvarints(b, c.Limit)
 	case KindSetGCThreshold:
@@ -311,6 +314,8 @@ func DecodeCommand(b []byte, c *Command) error {
 		r.batch(c)
 	case KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
 		r.transaction(c)
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+		c.Leases = r.leaseRequest()
 	case KindAllocate:
 		c.Limit = r.Uvarint()
 	case KindComputeDigest:

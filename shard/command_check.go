@@ -26,6 +26,10 @@ func (c *Command) Check() error {
 		if key := c.RoutingKey(); len(key) == 0 || key[0] != UserKeyspace {
 			return &InvalidError{Field: "transaction", Reason: "is outside the user keyspace"}
 		}
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
+		if err := c.checkLeases(); err != nil {
+			return err
+		}
 	case KindAllocate:
 		if c.Limit > AllocateMax {
 			return &InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limit is %s", c.Limit, withCommas(AllocateMax))}
@@ -99,6 +103,10 @@ func (c *Command) RoutingKey() []byte {
 		return c.Start
 	case KindBatch, KindEvaluate, KindPrepare, KindDecide:
 		return c.anchor()
+	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans:
+		return SystemSpan().Start
+	case KindFindLeased:
+		return c.Start // of its read in one shard; the command itself goes to a node
 	case KindAllocate:
 		return SystemSpan().Start
 	}
@@ -120,7 +128,7 @@ func (c *Command) Within(s Span) bool {
 		}
 		return !c.anyOp(func(o *BatchOp) bool { return !o.keys().within(s) })
 	}
-	return s.Contains(c.Key)
+	return c.Kind.IsAboutLeases() || s.Contains(c.Key)
 }
 
 // anchor returns the first key that a batch may write: in Then, or in Else if that writes none. For a

@@ -180,3 +180,6 @@ func (r *reader) descriptor() Descriptor {
 	}
 	return d
 }
+
+// WasRecovered reports whether the shard, or one that it was split from, was ever recovered after a lost majority.
+func (d *Descriptor) WasRecovered() bool { return ReplicaID(0).RecoveredBefore(d.NextReplica) }

@@ -45,6 +45,10 @@ var (
 	// ErrConflict: another transaction holds a key, and this one has to give way. Nothing was done. Begin
 	// anew. Nodes get it, and the callers of batches that do not wait (Command.NoWait).
 	ErrConflict = errors.New("another transaction holds a key; begin anew")
+	// ErrLeaseExists: a grant names the ID of a lease that exists, or is still ending. Nothing was done.
+	ErrLeaseExists = errors.New("a lease with this ID exists; name another ID, or let the cluster choose one")
+	// ErrTooManyLeases: the cluster has LeasesMax leases. Nothing was done. Grant again when some have ended.
+	ErrTooManyLeases = errors.New("the cluster has reached its limit of " + withCommas(LeasesMax) + " leases; revoke some, or let keys share a lease")
 	// ErrLeaseNotFound: the lease was never granted, has expired or was revoked. Nothing was done. Grant a
 	// new one.
 	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")
@@ -212,6 +216,8 @@ const (
 	codeConflict       errorCode = 21
 	codeCarriedOut     errorCode = 22
 	codeLeaseNotFound  errorCode = 25
+	codeLeaseExists    errorCode = 26
+	codeTooManyLeases  errorCode = 27
 )
 
 var codesOfErrors = []struct {
@@ -222,7 +228,7 @@ var codesOfErrors = []struct {
 	{codeUnavailable, ErrUnavailable}, {codeStopped, ErrStopped}, {codeFutureRevision, ErrFutureRevision},
 	{codeCompacted, ErrCompacted}, {codeMalformed, ErrMalformed}, {codeNoRevision, ErrNoRevision},
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
-	{codeLeaseNotFound, ErrLeaseNotFound},
+	{codeLeaseNotFound, ErrLeaseNotFound}, {codeLeaseExists, ErrLeaseExists}, {codeTooManyLeases, ErrTooManyLeases},
 }
 
 // AppendError appends the encoding of err, which may be nil. An error outside the closed set

@@ -182,6 +182,8 @@ func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
 		return is(KeyRange{Start: c.Key}, true)
 	case KindGet:
 		return is(KeyRange{Start: c.Key}, false)
+	case KindFindLeased:
+		return is(KeyRange{c.Start, c.End}, false)
 	case KindDeleteRange, KindScan:
 		if c.Kind == KindScan && planted.On(planted.ScanWaitsForPageOnly) {
 			return is(KeyRange{Start: c.Start}, false) // a page of one row

@@ -17,7 +17,8 @@ type Batch struct {
 	pebble *pebble.Batch // nil once consumed
 	// appended are the log entries in the batch. The entry cache may evict them once the
 	// batch is committed, because they can be read from the engine from then on.
-	appended []cachedRun
+	appended     []cachedRun
+	leaseEntries uint64 // staged for the lease index
 }
 
 // NewBatch returns an empty batch. The caller commits or closes it.

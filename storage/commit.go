@@ -10,6 +10,7 @@ import (
 // consumes b. An error means that the engine has failed and that Config.Fatal was called.
 func (e *Engine) Commit(b *Batch) error {
 	p := b.take()
+	defer e.leases.committed(b)
 	if e.cfg.Simulated {
 		return e.applySimulated(b, p)
 	}
@@ -30,6 +31,7 @@ func (e *Engine) Commit(b *Batch) error {
 // called: Config.Fatal is.
 func (e *Engine) CommitSync(b *Batch, lane int, done func()) error {
 	p := b.take()
+	defer e.leases.committed(b)
 	if e.cfg.Simulated {
 		return e.commitSimulated(b, p, done)
 	}

@@ -34,6 +34,8 @@
 //	0x01 's' 'a' node(8) 0x00                  address of a node, and its incarnation
 //	0x01 's' 'u' 0x00                          the longest support for another node (package raftgroup)
 //
+//	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)
+//
 //	0x01 'r' shard(8) 0x01 0x00                replicated state: applied index and term, last
 //	                                           revision, GC threshold, size counters, descriptor
 //	0x01 'r' shard(8) 0x02 0x00                vote: term, vote, and the replica ID that they

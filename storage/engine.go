@@ -28,6 +28,7 @@ type Engine struct {
 	records atomic.Uint64 // in these commits
 	imports atomic.Uint64 // counts imports, to name their files
 	excises exciseTracker
+	leases  leaseIndex
 	copies  atomic.Pointer[setAsideSize]
 
 	syncWaiters []*syncWaiter // by lane modulo len; none if simulated

@@ -26,13 +26,14 @@ type Import struct {
 	shard   shard.ID
 	replica shard.ReplicaID
 
-	state    ReplicaState
-	counts   transactionCounts
-	sequence uint64 // of the next chunk
-	totals   totals
-	finished bool
-	failed   error // the first error; no chunk is accepted after it
-	closed   bool
+	state     ReplicaState
+	counts    transactionCounts
+	sequence  uint64 // of the next chunk
+	totals    totals
+	finished  bool
+	failed    error // the first error; no chunk is accepted after it
+	closed    bool
+	hasLeases bool // it has added entries to the lease index
 
 	lastKey []byte // the last record's key in the engine
 	key     []byte // buffer
@@ -130,6 +131,8 @@ func (i *Import) addTransactions(payload []byte) error {
 }
 
 func (i *Import) addData(payload []byte) error {
+	index := i.engine.NewBatch()
+	defer index.Close()
 	fields := newReader(payload)
 	for fields.Len() > 0 {
 		r := fields.dataRecord()
@@ -146,10 +149,16 @@ func (i *Import) addData(payload []byte) error {
 		if err := i.addRecord(r); err != nil {
 			return err
 		}
+		if err := i.stageLeaseEntry(index, r); err != nil {
+			return err
+		}
 		i.totals.addRecord(r.key, r.value)
 		i.lastKey, i.key = i.key, i.lastKey
 	}
-	return fields.Done()
+	if err := fields.Done(); err != nil || index.Empty() {
+		return err
+	}
+	return i.engine.Commit(index)
 }
 
 // addRecord adds the record whose key in the engine is i.key.
@@ -223,13 +232,16 @@ func (i *Import) Finish() (ReplicaState, error) {
 // Small reports whether the content is small enough for StageInstall.
 func (i *Import) Small() bool { return i.ssts == nil }
 
-// Close discards the import, or frees its resources after the installation. It may be
+// Close discards the import, or frees its resources after the installation is committed. It may be
 // called more than once.
 func (i *Import) Close() error {
 	if i.closed {
 		return nil
 	}
 	i.closed = true
+	if i.hasLeases {
+		i.engine.leases.importEnded()
+	}
 	i.buffered = nil
 	if i.ssts == nil {
 		return nil

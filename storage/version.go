@@ -77,6 +77,9 @@ func (b *Batch) PutVersion(key []byte, rev shard.Revision, h VersionHeader, valu
 	appendVersionKey(op.Key[:0], key, rev)
 	copy(op.Value[putVersionHeader(op.Value, h):], value)
 	must(op.Finish())
+	if h.Lease != 0 {
+		b.putLeaseEntry(h.Lease, key, rev)
+	}
 }
 
 // PutUnversioned stages the value of a full key in the system keyspace.

@@ -42,6 +42,9 @@ func Run(t *testing.T, open func(t *testing.T) *client.Client) {
 		{"Operations", operations},
 		{"OperationsWithoutEffect", operationsWithoutEffect},
 		{"BatchesOverShards", batchesOverShards},
+		{"LeasedKeys", leasedKeys},
+		{"ListOfLeases", listOfLeases},
+		{"BadLeases", badLeases},
 		{"EndedContexts", endedContexts},
 		{"Closed", closed},
 	}

@@ -51,6 +51,7 @@ func newApp(stdin io.Reader, stdout, stderr io.Writer, lookupEnv func(string) (s
 // kvClient is the part of the client library that commands use.
 type kvClient interface {
 	bench.Client
+	leaseClient
 	Delete(ctx context.Context, key []byte, opts ...client.CallOption) (shard.Revision, error)
 	CompareAndSwap(ctx context.Context, key []byte, condition client.Condition, value []byte, opts ...client.CallOption) (client.SwapResult, error)
 	Batch(ctx context.Context, b client.BatchRequest, opts ...client.CallOption) (client.BatchResult, error)

@@ -78,7 +78,7 @@ func (a *app) finish(cmd *cobra.Command, err error) int {
 		name = cmd.Root().Name()
 	}
 	a.printMessage("%s: %s", name, a.nameVariables(a.errorText(err)))
-	if errors.Is(err, client.ErrNotFound) {
+	if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
 		return exitNotFound
 	}
 	return exitFailed

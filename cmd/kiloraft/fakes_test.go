@@ -248,6 +248,8 @@ func deadAddress(t *testing.T) string {
 
 // fakeClient is a cluster in memory. It keeps the state at every revision.
 type fakeClient struct {
+	leaseClient // nil: package e2e tests the commands about leases
+
 	mu       sync.Mutex
 	values   map[string]client.KeyValue
 	history  []map[string]client.KeyValue // state by revision

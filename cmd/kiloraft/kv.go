@@ -24,6 +24,7 @@ Keys are text. Write any other byte as \xNN, and a backslash as \\.`
 
 func (a *app) kvPutCommand() *cobra.Command {
 	var valueFile string
+	var lease leaseFlag
 	cmd := &cobra.Command{
 		Use:   "put KEY VALUE",
 		Short: "Write a value",
@@ -42,7 +43,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 				return err
 			}
 			return a.withClient(cmd.Context(), operationOn("put", key), func(ctx context.Context, c kvClient) error {
-				r, err := c.Put(ctx, key, value)
+				r, err := c.Put(ctx, key, value, client.WithLease(lease.id))
 				if err != nil {
 					return err
 				}
@@ -51,6 +52,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&valueFile, "value-file", "", "read the value from `FILE`; - is standard input")
+	cmd.Flags().Var(&lease, "lease", "delete the key when the lease with this `ID` ends")
 	return cmd
 }
 
@@ -198,6 +200,10 @@ func withoutOperation(err error) error {
 	var named *client.OpError
 	if errors.As(err, &named) {
 		return named.Err
+	}
+	var ofLease *client.LeaseError
+	if errors.As(err, &ofLease) {
+		return ofLease.Err
 	}
 	return err
 }

@@ -31,6 +31,8 @@ func (a *app) commands() []*cobra.Command {
 		commandGroup("kv", "Read and write keys",
 			a.kvPutCommand(), a.kvGetCommand(), a.kvDelCommand(), a.kvCasCommand(), a.kvScanCommand(), a.kvDelRangeCommand()),
 		a.txnCommand(),
+		commandGroup("lease", "Grant, keep alive and revoke leases on keys",
+			a.leaseGrantCommand(), a.leaseRevokeCommand(), a.leaseKeepAliveCommand(), a.leaseListCommand(), a.leaseShowCommand()),
 		a.statusCommand(),
 		a.doctorCommand(),
 		a.topCommand(),

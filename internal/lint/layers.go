@@ -15,7 +15,7 @@ var layers = [][]string{
 	{"raftgroup", "router"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey"},
 	{"shard/replica", "placement/catalog"},
-	{"shard/revision"},
+	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "client"},
 	{"server", "test/sim", "internal/bench"},

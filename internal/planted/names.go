@@ -88,6 +88,7 @@ const (
 	PartsNotedAfterView         Bug = "parts noted after the view is opened"
 	ScanWaitsForPageOnly        Bug = "scan waits for parts in its page only"
 	SnapshotWithoutParts        Bug = "snapshot without parts"
+	StaleScan                   Bug = "stale-scan"
 	SplitWithParts              Bug = "shard with parts is split"
 	SplitWithDecisions          Bug = "shard with decisions is split"
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"
@@ -99,7 +100,7 @@ const (
 func Bugs() []Bug {
 	return []Bug{AckBeforeQuorum, NoFsyncBeforeAck, VoteBeforeEarlierSync, StateApartFromData, EpochNotChecked, DescriptorNotRechecked,
 		ReadBeforeOwnTerm, UninitializedReplicaAppends, ReadDuringInstall, RetryWithoutLookup, RevisionAllocatedAhead, AllocateWithoutConfirming, UpperBoundNotApplied, ReadFromViewBelow, ReadIndexBySuccessor,
-		ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
+		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		LeaseAtStart, BlindDelete,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,

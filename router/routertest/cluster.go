@@ -39,6 +39,7 @@ type Cluster struct {
 	revision shard.Revision // the last one that was allocated
 	executed map[shard.OpID]int
 	commands int
+	leases   map[shard.LeaseID]lease
 	newest   map[sessionOnNode]uint64 // number of the newest stream
 }
 
@@ -54,6 +55,7 @@ type Shard struct {
 // date.
 func NewCluster(id byte, nodes, count int) *Cluster {
 	c := &Cluster{ID: shard.ClusterID{id, 15: 1}, Nodes: nodes, values: map[string][]version{}, executed: map[shard.OpID]int{}, revision: shard.InitialRevision, newest: map[sessionOnNode]uint64{}}
+	c.leases = map[shard.LeaseID]lease{}
 	c.shards = append(c.shards, c.newShard(shard.MetaID, shard.SystemSpan()))
 	for i := range count {
 		span := shard.UserSpan()

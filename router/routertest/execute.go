@@ -13,6 +13,7 @@ type version struct {
 	revision  shard.Revision
 	op        shard.OpID
 	tombstone bool // the version deletes the key
+	lease     shard.LeaseID
 	bytes     []byte
 	// marker: the version changes nothing and records the outcome of an operation. It repeats the
 	// value before it, which was written at valueRevision, if there is one.
@@ -59,6 +60,7 @@ func (c *Cluster) put(key string, v version) {
 // write is one write of a command.
 type write struct {
 	key       string
+	lease     shard.LeaseID
 	bytes     []byte
 	tombstone bool
 }
@@ -68,6 +70,10 @@ func (c *Cluster) Apply(cmd *shard.Command) { _, _ = c.execute(cmd) }
 
 func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 	c.commands++
+	if cmd.Kind.IsAboutLeases() {
+		res, err := c.executeLeases(cmd)
+		return shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, err
+	}
 	if !cmd.Kind.IsWrite() {
 		return c.executeRead(cmd), nil
 	}
@@ -82,8 +88,11 @@ func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 	c.executed[cmd.Op]++
 	c.revision++
 	res, writes := c.evaluate(cmd, c.revision-1)
+	if slices.ContainsFunc(writes, c.namesDeadLease) {
+		return shard.Result{}, shard.ErrLeaseNotFound
+	}
 	for _, w := range writes {
-		c.put(w.key, version{revision: c.revision, op: cmd.Op, tombstone: w.tombstone, bytes: bytes.Clone(w.bytes)})
+		c.put(w.key, version{revision: c.revision, op: cmd.Op, tombstone: w.tombstone, lease: w.lease, bytes: bytes.Clone(w.bytes)})
 	}
 	if cmd.Retry && len(writes) == 0 {
 		c.leaveMarker(cmd)
@@ -102,7 +111,7 @@ func (c *Cluster) leaveMarker(cmd *shard.Command) {
 	v, found := c.read(key, shard.MaxRevision)
 	marker := version{revision: c.revision, op: cmd.Op, tombstone: !found, marker: true}
 	if found {
-		marker.bytes, marker.valueRevision = v.bytes, v.revision
+		marker.bytes, marker.valueRevision, marker.lease = v.bytes, v.revision, v.lease
 	}
 	c.put(key, marker)
 }
@@ -174,7 +183,7 @@ func (c *Cluster) repeatResult(cmd *shard.Command, v version) (shard.Result, err
 func (c *Cluster) evaluate(cmd *shard.Command, revision shard.Revision) (res shard.Result, writes []write) {
 	switch cmd.Kind {
 	case shard.KindPut:
-		return res, []write{{key: string(cmd.Key), bytes: cmd.Value}}
+		return res, []write{{key: string(cmd.Key), bytes: cmd.Value, lease: cmd.Lease}}
 	case shard.KindDelete:
 		return res, []write{{key: string(cmd.Key), tombstone: true}}
 	case shard.KindDeleteRange:
@@ -256,7 +265,7 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 	}
 	switch o.Kind {
 	case shard.KindPut, shard.KindDelete:
-		return res, []write{{key: string(o.Key), bytes: bytes.Clone(o.Value), tombstone: o.Kind == shard.KindDelete}}
+		return res, []write{{key: string(o.Key), bytes: bytes.Clone(o.Value), lease: o.Lease, tombstone: o.Kind == shard.KindDelete}}
 	case shard.KindGet:
 		if v, ok := read(string(o.Key)); ok {
 			res = shard.Result{Found: true, Value: v.bytes, Revision: v.revision}

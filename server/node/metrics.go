@@ -22,6 +22,7 @@ func (n *Node) Gauges() []Gauge {
 func (n *Node) gauges(engine storage.Stats, host raftgroup.HostStats, peers transport.Stats, replicas *replica.Stats) []Gauge {
 	capacity, available := n.cfg.Engine.DiskSpace()
 	copies, copyBytes := n.cfg.Engine.SetAsideCopies()
+	leases := n.lessor.Stats()
 	all := []Gauge{
 		{"capacity_bytes", "Size of the disk that holds the store. 0: unknown.", float64(capacity)},
 		{"available_bytes", "Free bytes on the disk that holds the store.", float64(available)},
@@ -39,6 +40,8 @@ func (n *Node) gauges(engine storage.Stats, host raftgroup.HostStats, peers tran
 		{"snapshots_receiving", "Snapshots being received or installed.", float64(host.SnapshotsIn)},
 		{"replicas_different", "Replicas on this node whose data differs from their leader's.", float64(n.countDiffering())},
 		{"replicas_asleep", "Replicas on this node that have nothing to do, and get no ticks.", float64(host.Asleep)},
+		{"leases", "Leases on keys in the cluster. Only the leader of the meta shard counts them.", float64(leases.Leases)},
+		{"leases_ending", "Those of them that have ended, until all their keys are deleted. They stay while any shard is unavailable.", float64(leases.Ending)},
 		{"transactions_running", "Transactions over several shards that this node coordinates now.", float64(replicas.TransactionsRunning)},
 		{"parts_held", "Parts of transactions without an outcome yet, in shards that this node leads. They block keys.", float64(replicas.PartsHeld)},
 		{"oldest_part_seconds", "Age of the oldest of these parts. Above 10 seconds `kiloraft doctor` names it, and what to do.", replicas.OldestPart.Seconds()},

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/lessor"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/shard/revision"
 	"github.com/kiloraft/kiloraft/storage"
@@ -96,6 +97,7 @@ type Node struct {
 	directoryUpdater *driver.DirectoryUpdater
 	oracle           *revision.Oracle
 	revisions        *revision.Client
+	lessor           *lessor.Lessor
 	driver           *driver.Driver
 	prober           prober
 	maintenance      maintenance
@@ -124,9 +126,11 @@ func New(cfg Config) (*Node, error) {
 	// The oracle reads n.store, which is set before the first allocation.
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, AdvanceBy: cfg.AdvanceBoundBy})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n)})
+	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger})
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.oracle,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup,
+		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
 	n.disks = newDisks(n)
@@ -157,6 +161,12 @@ func New(cfg Config) (*Node, error) {
 func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 	n.router.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term)
 	n.revisions.MetaLeaderChanged(l.Leader)
+	n.lessor.MetaLeaderChanged()
+}
+
+func (n *Node) metaRecovered() bool {
+	d, _, _ := n.Meta()
+	return d.WasRecovered()
 }
 
 func (n *Node) newMachine(g *raftgroup.Group, state *storage.ReplicaState) (raftgroup.Machine, error) {
@@ -190,6 +200,7 @@ func (n *Node) Close() {
 	n.stopMaintenance()
 	n.driver.Stop(math.MaxUint64)
 	n.directoryUpdater.Close()
+	n.lessor.Close()
 	n.router.Close()
 	n.store.Close()
 	n.host.Close()

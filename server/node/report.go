@@ -161,6 +161,7 @@ func (n *Node) nodeInfo() *pb.NodeInfo {
 	replicas := n.store.Stats()
 	requests, allocated := n.revisions.Allocations()
 	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
+	leases := n.lessor.Stats()
 	info := &pb.NodeInfo{
 		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
 		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
@@ -190,6 +191,11 @@ func (n *Node) nodeInfo() *pb.NodeInfo {
 			"parts_recovered_total":       float64(replicas.PartsRecovered),
 			"blocked_reads_total":         float64(replicas.BlockedReads),
 			"blocked_writes_total":        float64(replicas.BlockedWrites),
+
+			"leases_granted_total":    float64(leases.Granted),
+			"leases_revoked_total":    float64(leases.Revoked),
+			"leases_expired_total":    float64(leases.Expired),
+			"lease_keep_alives_total": float64(leases.KeepAlives),
 
 			"gc_thresholds_proposed_total": float64(replicas.GCThresholdsProposed),
 			"gc_runs_total":                float64(replicas.GCRuns),

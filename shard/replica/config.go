@@ -41,6 +41,7 @@ type Config struct {
 	Engine      *storage.Engine
 	Revisions   RevisionClient
 	Leases      Leases         // nil: no lease is alive
+	Lessor      Lessor         // nil if this node never keeps the leases
 	Shards      Shards         // carries out the commands of transactions, on this node, too
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
@@ -50,6 +51,9 @@ type Config struct {
 	// DescriptorChanged is called with each applied descriptor, and when this replica begins to
 	// lead, so that the directory can be updated. It must not block.
 	DescriptorChanged func(d shard.Descriptor, leading bool, term uint64)
+	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority. nil: keys
+	// whose leases were lost in a recovery are not looked for.
+	MetaRecovered func() bool
 	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
 	// or is ready to lead. It must not block.
 	MetaLeaderChanged func(raftgroup.Leadership)

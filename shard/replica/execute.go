@@ -23,6 +23,10 @@ func (s *Store) ExecuteTrusted(q shard.Request, reply func(shard.Response)) {
 func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(shard.Response)) {
 	var c shard.Command
 	err := decode(q.Command, trusted, &c)
+	if err == nil && c.Kind == shard.KindFindLeased {
+		s.findLeased(q, c.Leases, reply)
+		return
+	}
 	var r *Replica
 	if err == nil {
 		r, err = s.admit(&q.Target, &c)
@@ -42,6 +46,9 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		}
 	case c.Kind.IsWrite():
 		s.write(r, q, &c, st, reply)
+		return
+	case c.Kind.IsAboutLeases():
+		s.serveLeases(r, q, &c, st, reply)
 		return
 	case c.Kind == shard.KindAllocate:
 		s.serveAllocation(r, q.ID, &c, reply)
@@ -67,6 +74,8 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
 	case c.Kind == shard.KindBatch && !trusted && c.DeletesLeased():
 		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
+	case c.Kind.IsAboutLeases() && c.Kind >= shard.KindDeadLeases && !trusted:
+		return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
 	case c.Kind == shard.KindAllocate && c.Limit > 1 && !trusted:
 		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
 	case system && c.Revision != 0:
@@ -97,7 +106,7 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	if matches && c.AnyReplica {
 		return r, nil // a read at a revision, which needs no leader
 	}
-	if !l.Leading || t.Replica != r.replicaID || c.Kind.IsWrite() && t.Term != l.Term {
+	if !l.Leading || t.Replica != r.replicaID || (c.Kind.IsWrite() || c.Kind.ChangesLease()) && t.Term != l.Term {
 		return nil, r.notLeader()
 	}
 	if !c.Within(d.Span) {

@@ -25,12 +25,13 @@ type maintenance struct {
 	diskPressure atomic.Int32
 
 	// Owned by the queue:
-	timer       env.Timer
-	timerNumber uint64 // of the last timer; the steps of earlier ones do nothing
-	collector   collector
-	reclaimer   reclaimer
-	measurer    sizeMeasurer
-	loadMonitor loadMonitor
+	timer        env.Timer
+	timerNumber  uint64 // of the last timer; the steps of earlier ones do nothing
+	collector    collector
+	reclaimer    reclaimer
+	measurer     sizeMeasurer
+	loadMonitor  loadMonitor
+	leaseSweeper leaseSweeper
 }
 
 // The interval between ticks is a tenth of the retention, within these bounds. A GC threshold
@@ -45,7 +46,7 @@ func (m *maintenance) init(s *Store) {
 	m.queue = s.cfg.Env.NewQueue("replica/maintenance")
 	m.retention.Store(int64(s.cfg.Retention))
 	m.gcRate.Store(max(s.cfg.GCRate, 0))
-	m.collector.m, m.measurer.m, m.loadMonitor.m = m, m, m
+	m.collector.m, m.measurer.m, m.loadMonitor.m, m.leaseSweeper.m = m, m, m, m
 	m.reclaimer.init(m)
 	m.queue.Submit(m.arm)
 }
@@ -112,6 +113,7 @@ func (m *maintenance) tick() {
 	m.collector.schedule()
 	m.reclaimer.startAny()
 	m.measurer.startAny()
+	m.leaseSweeper.start()
 	m.store.NotifyStreams()
 	m.store.checker.startDue()
 	m.arm()

@@ -152,7 +152,7 @@ func (rd *read) serve(v view) {
 		rd.retry()
 		return
 	}
-	if err == nil {
+	if err == nil && rd.command.Kind != shard.KindFindLeased {
 		r.load.read(&rd.command, res.Resume)
 	}
 	rd.finish(shard.Response{Err: err, Result: res})
@@ -202,6 +202,8 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 		return shard.Result{}, err
 	}
 	switch c.Kind {
+	case shard.KindFindLeased:
+		return shard.Result{}, nil // it only had to wait; see leasedKeysSearch
 	case shard.KindBatch, shard.KindEvaluate:
 		return rd.evaluateBatch(v, at)
 	case shard.KindScan:

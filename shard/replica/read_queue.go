@@ -66,7 +66,7 @@ func (q *readQueue) add(rd *read) {
 
 func (q *readQueue) push(rd *read, now time.Duration) (scans int) {
 	rd.queuedAt, rd.servedAt = now, 0
-	if rd.command.Kind != shard.KindGet {
+	if k := rd.command.Kind; k != shard.KindGet && k != shard.KindFindLeased {
 		q.scans.push(rd)
 		return 1
 	}

@@ -132,6 +132,8 @@ func kindName(k shard.Kind) string {
 		return "resolve"
 	case shard.KindFence:
 		return "fence"
+	case shard.KindFindLeased:
+		return "find-leased"
 	case shard.KindEvaluate:
 		return "evaluate"
 	}

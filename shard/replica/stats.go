@@ -111,6 +111,7 @@ func errorKind(err error) int {
 		{shard.ErrUnavailable, errorUnavailable}, {shard.ErrStopped, errorStopped}, {shard.ErrMalformed, errorInvalid},
 		{shard.ErrFutureRevision, errorRevision}, {shard.ErrCompacted, errorRevision},
 		{shard.ErrSpansShards, errorInvalid}, {shard.ErrNoRevision, errorUnavailable},
+		{shard.ErrLeaseExists, errorInvalid}, {shard.ErrTooManyLeases, errorBusy},
 		{shard.ErrRangeTooWide, errorInvalid},
 	} {
 		if errors.Is(err, k.err) {

@@ -81,6 +81,7 @@ const (
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
 	planted.DescriptorNotRechecked:     "a read is one step of a run; shard/replica's tests cover it",
+	planted.StaleScan:                  "TestPutRacesLeaseEnd covers it",
 	planted.ChildIDNotReserved:         "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:       "from one round to the next; shard/replica's tests cover it",
 	planted.SupportCountedFromAnswer:   leaseTests,

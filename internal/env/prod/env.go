@@ -39,6 +39,9 @@ func New() *Env {
 // Now returns a time that includes suspend where the operating system shows it.
 func (e *Env) Now() time.Duration { return readClock() - e.origin }
 
+// Clock reads the clock of Now, with another origin, for callers that have no Env.
+func Clock() time.Duration { return readClock() }
+
 // Elapsed is a cheaper Now, which may stop during suspend; see env.Stopwatch.
 func (e *Env) Elapsed() time.Duration { return time.Since(e.began) }
 

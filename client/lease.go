@@ -1,0 +1,157 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+type (
+	// LeaseID identifies a lease on keys while it exists. IDs are from 1 to 1<<63-1; 0 is no lease.
+	LeaseID = shard.LeaseID
+	// Lease is the state of a lease at one moment.
+	Lease = shard.Lease
+)
+
+// Limits of a lease's time to live.
+const (
+	LeaseTTLMin = shard.LeaseTTLMin
+	LeaseTTLMax = shard.LeaseTTLMax
+)
+
+// Grant creates a lease. Keys that are put WithLease are deleted when it ends: by Revoke, or when ttl has passed
+// since the grant or the last KeepAlive. A new leader of the meta shard may give it up to ttl more. NewSession
+// grants a lease and keeps it alive.
+//
+// A ttl below LeaseTTLMin becomes that; one above LeaseTTLMax is an InvalidError. The cluster chooses the ID, unless
+// WithLease names one. Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
+// ErrUndetermined a lease may exist, and expires by itself.
+func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOption) (Lease, error) {
+	o, err := collectOptions(takesLease, opts)
+	if err != nil {
+		return Lease{}, leaseError("grant", 0, err)
+	}
+	l, err := c.oneLease(ctx, shard.KindGrant, &shard.LeaseRequest{ID: o.lease, TTL: max(ttl, 0)})
+	return l, leaseError("grant", o.lease, err)
+}
+
+// KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended. For
+// many leases use sessions, whose keep-alives share commands.
+func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
+	l, err := c.oneLease(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}})
+	if err == nil && l.TTL == 0 {
+		l, err = Lease{}, ErrLeaseNotFound
+	}
+	return l, leaseError("keep alive", id, err)
+}
+
+// Revoke ends a lease, and returns when all its keys are deleted. Up to 1,000 keys in up to 64 shards are deleted at one
+// revision. It fails with ErrLeaseNotFound if there is no such lease.
+//
+// Every shard has to answer. If one does not, or if ctx ends, the error is ErrUndetermined. The cluster completes an end
+// that has begun, and Revoke may be called again to wait for it.
+func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
+	_, err := c.askLessor(ctx, shard.KindRevoke, &shard.LeaseRequest{ID: id})
+	return leaseError("revoke", id, err)
+}
+
+// TimeToLive returns the state of a lease. It fails with ErrLeaseNotFound if the lease has ended. LeaseKeys returns its
+// keys.
+func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
+	l, err := c.oneLease(ctx, shard.KindTimeToLive, &shard.LeaseRequest{ID: id})
+	return l, leaseError("read", id, err)
+}
+
+// LeaseKeys returns the keys whose values have a lease, in order. They belong to the caller. They are read in pages, for
+// which every shard has to answer. A key that gets or loses the lease meanwhile may be listed or not. An error ends the
+// sequence: ErrLeaseNotFound if the lease has ended.
+func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, error] {
+	return func(yield func([]byte, error) bool) {
+		for page, err := range c.leasePages(ctx, shard.KindLeaseKeys, id) {
+			if err != nil {
+				yield(nil, leaseError("list keys of", id, err))
+				return
+			}
+			for _, k := range page.Keys {
+				if !yield(k.Key[1:], nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Leases returns all leases in order of ID, also those that are ending. They are read in pages. A lease that begins or
+// ends meanwhile may be listed or not. An error ends the sequence.
+func (c *Client) Leases(ctx context.Context) iter.Seq2[Lease, error] {
+	return func(yield func(Lease, error) bool) {
+		for page, err := range c.leasePages(ctx, shard.KindListLeases, 0) {
+			if err != nil {
+				yield(Lease{}, leaseError("list every", 0, err))
+				return
+			}
+			for _, l := range page.Leases {
+				if !yield(l, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID) iter.Seq2[shard.LeaseResult, error] {
+	return func(yield func(shard.LeaseResult, error) bool) {
+		for from := (shard.LeasedKey{Lease: first}); ; {
+			page, err := c.askLessor(ctx, kind, &shard.LeaseRequest{From: from})
+			if from = page.Next; !yield(page, err) || err != nil || from.Lease == 0 {
+				return
+			}
+		}
+	}
+}
+
+func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
+	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
+	if err != nil {
+		return shard.LeaseResult{}, err
+	}
+	return shard.DecodeLeaseResult(res.Value)
+}
+
+func (c *Client) oneLease(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (Lease, error) {
+	res, err := c.askLessor(ctx, kind, q)
+	switch {
+	case err != nil:
+		return Lease{}, err
+	case len(res.Leases) != 1:
+		return Lease{}, fmt.Errorf("%w: %d leases instead of one", shard.ErrMalformed, len(res.Leases))
+	}
+	return res.Leases[0], nil
+}
+
+// LeaseError is what the methods about leases return: which operation failed, on which lease, and why.
+type LeaseError struct {
+	Op    string  // "grant", "keep alive", "revoke"
+	Lease LeaseID // 0: none in particular
+	Err   error
+}
+
+func leaseError(op string, id LeaseID, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &LeaseError{Op: op, Lease: id, Err: err}
+}
+
+func (e *LeaseError) Error() string {
+	if e.Lease == 0 {
+		return fmt.Sprintf("%s lease: %v", e.Op, e.Err)
+	}
+	return fmt.Sprintf("%s lease %v: %v", e.Op, e.Lease, e.Err)
+}
+
+func (e *LeaseError) Unwrap() error { return e.Err }

@@ -1,0 +1,205 @@
+package shard
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
+)
+
+// Kinds of commands about leases on keys. Their arguments are in Command.Leases, and Result.Value is an
+// encoded LeaseResult. None of them enters a log. The meta shard's leader serves all but the last
+// (package shard/lessor).
+const (
+	KindGrant      Kind = 26 // ID or 0, TTL; returns the lease
+	KindRevoke     Kind = 27 // ID; returns when the lease and its keys are gone
+	KindKeepAlive  Kind = 28 // IDs; returns a lease for each, with TTL 0 if it is not alive
+	KindTimeToLive Kind = 29 // ID; returns the lease
+	KindLeaseKeys  Kind = 30 // From; returns a page of the keys of From.Lease
+	KindListLeases Kind = 31 // From.Lease; returns a page of leases
+
+	// Only nodes send the following kinds.
+
+	KindDeadLeases Kind = 32 // IDs; returns those that are not alive
+	KindEndOrphans Kind = 33 // IDs that keys name; ends those without a record
+	// KindFindLeased is for a node, not for a shard: IDs in order, From, Start, Closed. It returns the spans of the
+	// shards that the node leads from Start on, and a page of the keys in them that have one of the leases.
+	KindFindLeased Kind = 34
+)
+
+// IsAboutLeases reports whether commands of this kind have a LeaseRequest.
+func (k Kind) IsAboutLeases() bool { return k >= KindGrant && k <= KindFindLeased }
+
+// ChangesLease reports whether commands of this kind begin or end a lease. They are repeated like writes: with
+// the retry mark, and each attempt for one term.
+func (k Kind) ChangesLease() bool { return k == KindGrant || k == KindRevoke }
+
+// Limits of leases. Those of the time to live are etcd's.
+const (
+	LeaseTTLMin = 2 * time.Second             // a shorter time to live becomes this
+	LeaseTTLMax = 9_000_000_000 * time.Second // about 285 years
+	LeasesMax   = 1_000_000                   // in a cluster
+	LeaseIDsMax = 10_000                      // in one command
+)
+
+// String returns id as 16 hexadecimal digits, as etcdctl does.
+func (id LeaseID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
+
+// ParseLeaseID parses the notation that String returns. Leading zeros may be missing.
+func ParseLeaseID(s string) (LeaseID, error) {
+	id, err := strconv.ParseUint(s, 16, 63)
+	if err != nil || id == 0 {
+		return 0, &InvalidError{Field: "lease", Reason: fmt.Sprintf("%.40q is not a hexadecimal number from 1 to %v", s, MaxLeaseID)}
+	}
+	return LeaseID(id), nil
+}
+
+// Lease is the state of a lease on keys at one moment.
+type Lease struct {
+	ID        LeaseID
+	TTL       time.Duration // what a grant and each keep-alive give it
+	Remaining time.Duration // until it expires, on the clock of the meta shard's leader
+	Ending    bool          // it has expired or is revoked, and some of its keys may not be deleted yet
+}
+
+// LeasedKey is a full key whose newest value names a lease, or a position in a list of such keys.
+type LeasedKey struct {
+	Lease LeaseID
+	Key   []byte
+}
+
+// Compare orders leased keys by lease, then by key.
+func (k LeasedKey) Compare(o LeasedKey) int {
+	return cmp.Or(cmp.Compare(k.Lease, o.Lease), bytes.Compare(k.Key, o.Key))
+}
+
+// LeaseRequest has the arguments of a command about leases. Each kind names those that it uses.
+type LeaseRequest struct {
+	ID     LeaseID
+	IDs    []LeaseID // at most LeaseIDsMax
+	TTL    time.Duration
+	From   LeasedKey // where the page begins
+	Start  []byte    // full key
+	Closed Revision  // the shards must have all their writes up to this revision
+}
+
+// LeaseResult is the result of a command about leases.
+type LeaseResult struct {
+	Leases []Lease
+	Keys   []LeasedKey // in order
+	Spans  []Span      // in order
+	Next   LeasedKey   // From of the next page; its Lease is 0 after the last one
+}
+
+func (c *Command) checkLeases() error {
+	q := c.Leases
+	switch {
+	case q == nil:
+		return &InvalidError{Field: "lease", Reason: "is missing"}
+	case q.TTL < 0 || q.TTL > LeaseTTLMax:
+		return &InvalidError{Field: "time to live", Reason: "is negative or above the limit of 9,000,000,000 seconds (285 years)"}
+	case len(q.IDs) > LeaseIDsMax:
+		return &InvalidError{Field: "request", Reason: fmt.Sprintf("names %s leases, the limit is %s", withCommas(len(q.IDs)), withCommas(LeaseIDsMax))}
+	case max(len(q.From.Key), len(q.Start)) > 1+KeyBytesMax:
+		return &InvalidError{Field: "page", Reason: "begins at a position that is longer than any key"}
+	case c.Kind == KindFindLeased && q.Closed == 0:
+		return &InvalidError{Field: "revision", Reason: "is missing"}
+	}
+	largest := max(q.ID, q.From.Lease)
+	for _, id := range q.IDs {
+		largest = max(largest, id)
+	}
+	if largest > MaxLeaseID {
+		return &InvalidError{Field: "lease", Reason: fmt.Sprintf("has the ID %v, the limit is %v", largest, MaxLeaseID)}
+	}
+	return nil
+}
+
+func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
+	b = codec.AppendUvarints(b, uint64(q.ID), uint64(q.TTL), uint64(q.Closed))
+	b = codec.AppendBytes(appendLeasedKey(b, q.From), q.Start)
+	b = codec.AppendUvarints(b, uint64(len(q.IDs)))
+	for _, id := range q.IDs {
+		b = binary.BigEndian.AppendUint64(b, uint64(id))
+	}
+	return b
+}
+
+func (r *reader) leaseRequest() *LeaseRequest {
+	return &LeaseRequest{ID: LeaseID(r.Uvarint()), TTL: r.duration(), Closed: r.revision(), From: r.leasedKey(), Start: r.Bytes(),
+		IDs: readList(r, 8, func() LeaseID { return LeaseID(r.Uint64()) })}
+}
+
+// AppendLeaseResult appends the encoding of res to b.
+func AppendLeaseResult(b []byte, res *LeaseResult) []byte {
+	b = codec.AppendUvarints(b, uint64(len(res.Leases)))
+	for _, l := range res.Leases {
+		b = binary.BigEndian.AppendUint64(b, uint64(l.ID))
+		b = appendBool(codec.AppendUvarints(b, uint64(l.TTL), uint64(l.Remaining)), l.Ending)
+	}
+	b = codec.AppendUvarints(b, uint64(len(res.Keys)))
+	for _, k := range res.Keys {
+		b = appendLeasedKey(b, k)
+	}
+	b = codec.AppendUvarints(b, uint64(len(res.Spans)))
+	for _, s := range res.Spans {
+		b = codec.AppendBytes(codec.AppendBytes(b, s.Start), s.End)
+	}
+	return appendLeasedKey(b, res.Next)
+}
+
+// DecodeLeaseResult decodes what AppendLeaseResult appended. The result's keys alias b.
+func DecodeLeaseResult(b []byte) (LeaseResult, error) {
+	r := newReader(b)
+	res := LeaseResult{
+		Leases: readList(&r, 11, func() Lease {
+			return Lease{ID: LeaseID(r.Uint64()), TTL: r.duration(), Remaining: r.duration(), Ending: r.bool()}
+		}),
+		Keys: readList(&r, 11, func() LeasedKey {
+			k := r.leasedKey()
+			if err := CheckKey(k.Key); err != nil {
+				r.Fail("%v", err)
+			}
+			return k
+		}),
+		Spans: readList(&r, 2, func() Span { return Span{Start: r.Bytes(), End: r.Bytes()} }),
+		Next:  r.leasedKey(),
+	}
+	return res, r.Done()
+}
+
+func appendLeasedKey(b []byte, k LeasedKey) []byte {
+	return codec.AppendBytes(binary.BigEndian.AppendUint64(b, uint64(k.Lease)), k.Key)
+}
+
+func (r *reader) leasedKey() LeasedKey { return LeasedKey{Lease: LeaseID(r.Uint64()), Key: r.Bytes()} }
+
+func (r *reader) duration() time.Duration {
+	v := r.Uvarint()
+	if v > math.MaxInt64 {
+		r.Fail("duration of %d ns", v)
+		return 0
+	}
+	return time.Duration(v)
+}
+
+// readList reads a count, and as many elements. Each has at least bytesMin bytes.
+func readList[T any](r *reader, bytesMin int, element func() T) []T {
+	n := r.Uvarint()
+	if n > uint64(r.Len()/bytesMin) {
+		r.Fail("%d elements in %d bytes", n, r.Len())
+	}
+	if n == 0 || r.Err() != nil {
+		return nil
+	}
+	list := make([]T, n)
+	for i := range list {
+		list[i] = element()
+	}
+	return list
+}

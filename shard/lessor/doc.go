@@ -1,0 +1,48 @@
+// Package lessor keeps the leases on keys. A key that is put with a lease is deleted when the lease ends: by a revoke,
+// or when nobody has kept it alive for its time to live (TTL). The leases of raft leaders are another thing.
+//
+// Every node has a Lessor, which works while the node leads the meta shard. Commands reach it through the router
+// (shard.KindGrant and those that follow). Every node also has a Client, by which its writes ask whether leases are alive.
+//
+// # The simple case
+//
+// A lease is a record in the system keyspace, and a deadline in the leader's memory. A keep-alive moves the deadline
+// and writes nothing. The lessor does not know the keys: each version names its lease, and each store has an index of
+// these versions (storage/lease_index.go).
+//
+// # A put must not slip past the end
+//
+// A put finds its lease alive. The lease ends, and its keys are deleted. Then the put is applied, and its key stays
+// forever. To prevent that, a put gets its revision first and asks for the lease afterwards. And a lease ends so:
+//
+//	1  write "ending" into the record. When that is applied, the lease is dead for puts and keep-alives
+//	2  E = the newest revision. No put that has found the lease alive is above it
+//	3  ask all nodes for the lease's keys, in shards that have all their writes up to E (search.go)
+//	4  delete each key if its newest value still names the lease and is not above E
+//	5  if the answers covered all shards and all deletes succeeded, remove the record; else go to 2
+//
+// The condition of step 4 protects keys that have moved to another lease, and those of a later lease with the same ID.
+// While a shard is unavailable, the keys in the other shards are deleted, and the lease stays in the state "ending".
+//
+// # A new leader
+//
+// A new leader reads all records, and goes on at step 2 with the leases that are ending. It does not know the last
+// keep-alives, so every lease gets its whole TTL again. A lease of an hour would never end if leaders changed hourly.
+// So a lease that was never kept alive gets only its rest, on a clock that is logged once a minute (expiry.go).
+//
+// # Repeated commands
+//
+// A record names the operation that granted it, and a chosen ID follows from the operation's ID. So a repeated grant
+// finds its lease. A revoke with the retry mark succeeds if the lease is gone. If the ID was granted anew between two
+// attempts of a revoke, the second attempt ends that lease, too.
+//
+// # Invariants
+//
+//   - A command is served only after the leadership was confirmed after it arrived. Otherwise a deposed leader would let
+//     a session believe that it holds its locks.
+//   - A record is proposed in the term whose leader has read it, or never. One write of a record is in flight at a time.
+//   - A lease does not expire before its TTL has passed, on the leaders' clocks, since a grant or an answered keep-alive
+//     was sent.
+//   - A lease that was reported dead is not alive again without a grant.
+//   - Without leases there is no timer.
+package lessor

@@ -1,0 +1,185 @@
+package lessor
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sort"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// ends deletes the keys of the leases that are ending, in rounds. A round is one search for many leases, and the deletes
+// of what it has found. The rounds run in three lanes, so that neither a lease with a million keys nor an unavailable
+// shard delays the leases that end next.
+//
+// Invariant: a lease is removed only after a pass over all its pages in which every shard has answered and every delete
+// has succeeded.
+type ends struct {
+	fresh   lane // passes that begin
+	large   lane // passes that go on with another page
+	stalled lane // passes that are repeated
+}
+
+// lane is a queue of passes. The next round takes those that wait when the last round has ended.
+type lane struct {
+	waiting []*pass
+	rounds  int       // that run
+	timer   env.Timer // of the next round; nil: none is planned
+}
+
+// pass is one attempt to delete all keys of a lease.
+type pass struct {
+	lease    *lease
+	from     []byte            // key at which the next page begins; nil: the first page
+	leftOver []shard.LeasedKey // of earlier pages: fewer than one transaction takes
+	failed   bool
+}
+
+const (
+	roundLeasesMax = 1000
+	// freshRoundsMax rounds of the fresh lane may overlap, a tick apart, while shards are slow to answer.
+	freshRoundsMax = 8
+	stalledPause   = 500 * time.Millisecond
+	deleteTimeout  = 5 * time.Second
+	// deleteBytesMax bounds the keys of one transaction. The rest of a request is for their encoding.
+	deleteBytesMax = shard.RequestBytesMax - 128<<10
+)
+
+// beginEnd is called when the record that marks the lease as ending is applied.
+func (t *term) beginEnd(l *lease) {
+	l.state = stateEnding
+	t.stats.ending.Add(1)
+	t.enqueue(&t.fresh, &pass{lease: l})
+}
+
+func (t *term) enqueue(n *lane, p *pass) {
+	n.waiting = append(n.waiting, p)
+	t.planRound(n)
+}
+
+// planRound arranges for the next round of a lane. It is a step of its own, so that the leases of one log entry share it.
+func (t *term) planRound(n *lane) {
+	if n.timer != nil || len(n.waiting) == 0 {
+		return
+	}
+	var pause time.Duration
+	switch {
+	case n == &t.fresh && n.rounds > 0 && n.rounds < freshRoundsMax:
+		pause = tickInterval
+	case n.rounds > 0:
+		return
+	case n == &t.stalled:
+		pause = stalledPause
+	}
+	n.timer = t.after(pause, func() {
+		n.timer = nil
+		t.runRound(n)
+		t.planRound(n)
+	})
+}
+
+func (t *term) runRound(n *lane) {
+	count := min(len(n.waiting), roundLeasesMax)
+	if n == &t.large {
+		count = 1 // a search has one position
+	}
+	passes := slices.Clone(n.waiting[:count])
+	n.waiting = slices.Delete(n.waiting, 0, count)
+	slices.SortFunc(passes, func(a, b *pass) int { return cmp.Compare(a.lease.id, b.lease.id) })
+	ids := make([]shard.LeaseID, count)
+	for i, p := range passes {
+		ids[i] = p.lease.id
+	}
+	n.rounds++
+	passDone := func() {
+		if count--; count == 0 {
+			if n.rounds--; n.rounds == 0 && n.timer != nil && n.timer.Stop() {
+				n.timer = nil // the next round need not wait for its tick
+			}
+			t.planRound(n)
+		}
+	}
+	t.search(ids, shard.LeasedKey{Lease: ids[0], Key: passes[0].from}, func(found *page) {
+		keys, complete := found.keys, found.complete()
+		for _, p := range passes {
+			if found.next.Lease != 0 && found.next.Lease < p.lease.id { // the page was full before
+				n.waiting = append(n.waiting, p)
+				passDone()
+				continue
+			}
+			own := sort.Search(len(keys), func(i int) bool { return keys[i].Lease > p.lease.id })
+			p.failed = p.failed || !complete
+			t.deletePage(p, found, keys[:own], passDone)
+			keys = keys[own:]
+		}
+	})
+}
+
+// deletePage deletes the keys that a page has of one lease, and lets the pass go on.
+func (t *term) deletePage(p *pass, found *page, keys []shard.LeasedKey, done func()) {
+	transactions := divide(append(p.leftOver, keys...), found.spans)
+	p.from, p.leftOver = nil, nil
+	if found.next.Lease == p.lease.id {
+		p.from = bytes.Clone(found.next.Key)
+		if last := len(transactions) - 1; last >= 0 && len(t.large.waiting) < leftOversMax {
+			transactions, p.leftOver = transactions[:last], transactions[last]
+		}
+	}
+	waiting := len(transactions) + 1
+	deleted := func(err error) {
+		p.failed = p.failed || err != nil
+		if waiting--; waiting == 0 {
+			t.continuePass(p)
+			done()
+		}
+	}
+	for _, keys := range transactions {
+		c := shard.Command{Kind: shard.KindBatch, Then: make([]shard.BatchOp, len(keys))}
+		for i, k := range keys {
+			c.Then[i] = shard.BatchOp{Kind: shard.KindDeleteLeased, Key: k.Key, Lease: k.Lease, Revision: found.closed}
+		}
+		t.cfg.KV.DoWith(c, router.Options{Timeout: deleteTimeout}, func(_ shard.Result, err error) { t.submit(func() { deleted(err) }) })
+	}
+	deleted(nil)
+}
+
+// leftOversMax bounds the waiting passes that keep keys in memory. Beyond it a transaction ends with its page.
+const leftOversMax = 32
+
+func (t *term) continuePass(p *pass) {
+	switch l := p.lease; {
+	case p.from != nil:
+		t.enqueue(&t.large, p)
+	case p.failed:
+		// The callers ask again if they still wait. Otherwise their requests would pile up during an outage.
+		for _, q := range l.revokes {
+			t.fail(q, shard.ErrUndetermined)
+		}
+		l.revokes = nil
+		t.enqueue(&t.stalled, &pass{lease: l})
+	default:
+		t.remove(l)
+	}
+}
+
+// divide divides keys into as few transactions as their limits allow. Keys and the spans of the shards are in order.
+func divide(keys []shard.LeasedKey, spans []shard.Span) (transactions [][]shard.LeasedKey) {
+	first, size, shards, lastShard := 0, 0, 0, -1
+	for i, k := range keys {
+		if at := sort.Search(len(spans), func(n int) bool { return bytes.Compare(k.Key, spans[n].Start) < 0 }); at != lastShard {
+			shards, lastShard = shards+1, at
+		}
+		if size += len(k.Key); i-first == shard.BatchOpsMax || size > deleteBytesMax || shards > shard.TransactionShardsMax {
+			transactions = append(transactions, keys[first:i])
+			first, size, shards = i, len(k.Key), 1
+		}
+	}
+	if first < len(keys) {
+		transactions = append(transactions, keys[first:])
+	}
+	return transactions
+}

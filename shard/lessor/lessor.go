@@ -1,0 +1,254 @@
+package lessor
+
+import (
+	"cmp"
+	"container/list"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
+
+// KV carries out commands on shards and nodes. *router.Router implements it.
+type KV interface {
+	DoWith(c shard.Command, o router.Options, done func(shard.Result, error)) (cancel func())
+}
+
+// Config configures a node's Lessor.
+type Config struct {
+	Env       env.Env
+	Meta      func() (Meta, bool) // returns this node's replica of the meta shard, if it has one
+	KV        KV
+	Nodes     func() []shard.NodeID // returns all nodes of the cluster, in order
+	Logger    *slog.Logger
+	LeasesMax int // 0: shard.LeasesMax
+}
+
+// Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
+// for concurrent use and never blocks.
+type Lessor struct {
+	cfg    Config
+	queue  env.Queue
+	closed atomic.Bool
+	stats  counters
+
+	// Bytes of the requests that have no answer yet. Sessions and writes depend on the urgent ones, so a flood of others
+	// must not refuse them.
+	urgentBytes, otherBytes atomic.Int64
+
+	term *term // owned by the queue; nil while this node does not lead
+}
+
+const (
+	requestBytes    = 512 // about what a request takes in memory, without its IDs and keys
+	requestBytesMax = 16 << 20
+)
+
+// request is a command between Serve and its answer.
+type request struct {
+	*shard.LeaseRequest
+	kind  shard.Kind
+	op    shard.OpID
+	retry bool
+	done  func(shard.LeaseResult, error)
+
+	place   *list.Element // in term.requests
+	changed bool          // it may have changed a lease
+}
+
+var _ replica.Lessor = (*Lessor)(nil)
+
+// New returns a node's lessor. The caller closes it.
+func New(cfg Config) *Lessor {
+	cfg.LeasesMax = cmp.Or(cfg.LeasesMax, shard.LeasesMax)
+	return &Lessor{cfg: cfg, queue: cfg.Env.NewQueue("lessor")}
+}
+
+// Close ends the lessor's work, and refuses the requests that wait.
+func (l *Lessor) Close() {
+	l.closed.Store(true)
+	l.MetaLeaderChanged()
+}
+
+// MetaLeaderChanged is called when this node's replica of the meta shard leads, or follows another leader.
+func (l *Lessor) MetaLeaderChanged() { l.queue.Submit(func() { l.currentTerm() }) }
+
+// Serve implements replica.Lessor. The command was checked. The only error that it returns is ErrBusy.
+func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error {
+	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start))
+	if c.Kind == shard.KindKeepAlive || c.Kind == shard.KindDeadLeases {
+		budget = &l.urgentBytes
+	}
+	if budget.Add(size) > requestBytesMax {
+		budget.Add(-size)
+		return shard.ErrBusy
+	}
+	q := &request{LeaseRequest: c.Leases, kind: c.Kind, op: c.Op, retry: c.Retry, done: func(res shard.LeaseResult, err error) {
+		budget.Add(-size)
+		done(res, err)
+	}}
+	l.queue.Submit(func() {
+		if t := l.currentTerm(); t != nil && t.number == term {
+			t.accept(q)
+			return
+		}
+		q.done(shard.LeaseResult{}, errNotLeader)
+	})
+	return nil
+}
+
+var errNotLeader = &shard.NotLeaderError{Shard: shard.MetaID}
+
+// currentTerm ends a term that is over, and begins one if this node leads. Every step calls it first.
+func (l *Lessor) currentTerm() *term {
+	var number uint64
+	meta, here := l.cfg.Meta()
+	if here && !l.closed.Load() {
+		if leadership := meta.Leadership(); leadership.Leading {
+			number = leadership.Term
+		}
+	}
+	if l.term != nil && l.term.number != number {
+		l.term.close()
+		l.term = nil
+	}
+	if l.term == nil && number != 0 {
+		l.term = &term{lessor: l, cfg: &l.cfg, stats: &l.stats, meta: meta, number: number, leases: map[shard.LeaseID]*lease{}}
+		l.term.load(clockID, nil)
+	}
+	return l.term
+}
+
+// term is what a lessor knows while it leads in one term. It belongs to the lessor's queue. None of its steps runs
+// after the term has ended.
+type term struct {
+	lessor *Lessor
+	cfg    *Config
+	stats  *counters
+	meta   Meta
+	number uint64
+
+	leases map[shard.LeaseID]*lease
+
+	requests    list.List  // all without an answer
+	unconfirmed []*request // wait for the next confirmation
+	mayConfirm  bool       // the records are read, and no confirmation is in flight
+	pages       int        // of leases or keys that are being read for requests
+
+	expiry
+	ends
+}
+
+func (t *term) ifCurrent(step func()) func() {
+	return func() {
+		if t.lessor.currentTerm() == t {
+			step()
+		}
+	}
+}
+
+// submit may be called from any step.
+func (t *term) submit(step func()) { t.lessor.queue.Submit(t.ifCurrent(step)) }
+
+func (t *term) after(d time.Duration, step func()) env.Timer {
+	return t.cfg.Env.AfterFunc(d, t.lessor.queue, t.ifCurrent(step))
+}
+
+// loadPause is the time before records are read again after an error.
+const loadPause = time.Second
+
+// load reads all records. Requests wait until then.
+func (t *term) load(first shard.LeaseID, records []record) {
+	t.readRecords(first, func(page []record, next shard.LeaseID, err error) {
+		switch {
+		case err != nil:
+			t.cfg.Logger.Warn("the records of leases could not be read; trying again", "error", err)
+			t.after(loadPause, func() { t.load(first, records) })
+		case next != 0:
+			t.load(next, append(records, page...))
+		default:
+			t.takeOver(append(records, page...))
+			t.mayConfirm = true
+			t.confirm()
+		}
+	})
+}
+
+func (t *term) close() {
+	for t.requests.Len() > 0 {
+		q, err := t.requests.Front().Value.(*request), error(errNotLeader)
+		if q.changed {
+			err = shard.ErrUndetermined
+		}
+		t.fail(q, err)
+	}
+	t.stopTimer()
+	t.stats.leases.Store(0)
+	t.stats.ending.Store(0)
+}
+
+func (t *term) accept(q *request) {
+	q.place = t.requests.PushBack(q)
+	t.unconfirmed = append(t.unconfirmed, q)
+	t.confirm()
+}
+
+// confirm confirms the leadership for all requests that wait now, and serves them. The replica leads in this term before
+// and afterwards, so the confirmation is of this term.
+func (t *term) confirm() {
+	if !t.mayConfirm || len(t.unconfirmed) == 0 {
+		return
+	}
+	requests := t.unconfirmed
+	t.unconfirmed, t.mayConfirm = nil, false
+	confirmed := func(_ uint64, err error) {
+		t.submit(func() {
+			for _, q := range requests {
+				if err != nil {
+					t.fail(q, err)
+				} else {
+					t.serve(q)
+				}
+			}
+			t.mayConfirm = true
+			t.confirm()
+		})
+	}
+	if err := t.meta.ConfirmLeadership(confirmed); err != nil {
+		confirmed(0, err)
+	}
+}
+
+func (t *term) answer(q *request, res shard.LeaseResult) {
+	t.requests.Remove(q.place)
+	q.done(res, nil)
+}
+
+func (t *term) fail(q *request, err error) {
+	t.requests.Remove(q.place)
+	q.done(shard.LeaseResult{}, err)
+}
+
+// Stats are the numbers of one node's lessor.
+type Stats struct {
+	// Leases that exist now, and those of them that are ending. Both are 0 unless the node leads the meta shard.
+	Leases, Ending int64
+	// Since the start of the node. KeepAlives counts each lease of a command.
+	Granted, Revoked, Expired, KeepAlives uint64
+}
+
+type counters struct {
+	leases, ending                        atomic.Int64
+	granted, revoked, expired, keepAlives atomic.Uint64
+}
+
+// Stats returns the current numbers.
+func (l *Lessor) Stats() Stats {
+	c := &l.stats
+	return Stats{Leases: c.leases.Load(), Ending: c.ending.Load(),
+		Granted: c.granted.Load(), Revoked: c.revoked.Load(), Expired: c.expired.Load(), KeepAlives: c.keepAlives.Load()}
+}

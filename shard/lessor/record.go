@@ -1,0 +1,97 @@
+package lessor
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// The records in the system keyspace are
+//
+//	"lease/" id(8)     format(1) flags(1) ttl clock session sequence
+//
+// with unsigned varints, and times in nanoseconds. The record with ID 0 has only the lease clock.
+const (
+	recordPrefix = string(shard.SystemKeyspace) + "lease/"
+	recordFormat = 1
+
+	flagRenewed = 1 << 0
+	flagEnding  = 1 << 1
+
+	clockID shard.LeaseID = 0
+)
+
+type record struct {
+	id      shard.LeaseID
+	ttl     time.Duration
+	clock   time.Duration // the lease clock at the grant
+	op      shard.OpID    // of the grant
+	renewed bool          // a keep-alive may have been answered
+	ending  bool
+}
+
+func recordKey(id shard.LeaseID) []byte {
+	return binary.BigEndian.AppendUint64([]byte(recordPrefix), uint64(id))
+}
+
+// put returns the command that writes the record.
+func (r *record) put() *shard.Command {
+	var flags byte
+	if r.renewed {
+		flags |= flagRenewed
+	}
+	if r.ending {
+		flags |= flagEnding
+	}
+	value := codec.AppendUvarints([]byte{recordFormat, flags}, uint64(r.ttl), uint64(r.clock), uint64(r.op.Session), r.op.Sequence)
+	return &shard.Command{Kind: shard.KindPut, Key: recordKey(r.id), Value: value}
+}
+
+func decodeRecord(key, value []byte) (record, error) {
+	r := codec.NewReader(value)
+	r.Format(recordFormat)
+	flags, ttl, clock := r.Byte(), r.Uvarint(), r.Uvarint()
+	op := shard.OpID{Session: shard.Session(r.Uvarint()), Sequence: r.Uvarint()}
+	if len(key) != len(recordPrefix)+8 || flags&^(flagRenewed|flagEnding) != 0 || ttl > uint64(shard.LeaseTTLMax) || clock > math.MaxInt64 {
+		r.Fail("key of %d bytes, flags %#x, TTL %d, clock %d", len(key), flags, ttl, clock)
+	}
+	if err := r.Done(); err != nil {
+		return record{}, fmt.Errorf("record %s: %w", shard.FormatKey(key), err)
+	}
+	return record{id: shard.LeaseID(binary.BigEndian.Uint64(key[len(recordPrefix):])), ttl: time.Duration(ttl), clock: time.Duration(clock), op: op,
+		renewed: flags&flagRenewed != 0, ending: flags&flagEnding != 0}, nil
+}
+
+// readRecords reads a page of records, from an ID on. next is the first ID of the next page, or 0.
+func (t *term) readRecords(first shard.LeaseID, done func(page []record, next shard.LeaseID, err error)) {
+	scan := &shard.Command{Kind: shard.KindScan, Start: recordKey(first), End: recordKey(shard.MaxLeaseID + 1)}
+	t.meta.Execute(t.number, scan, func(res shard.Result, err error) {
+		page := make([]record, len(res.Rows))
+		for i := 0; i < len(page) && err == nil; i++ {
+			page[i], err = decodeRecord(res.Rows[i].Key, res.Rows[i].Value)
+		}
+		var next shard.LeaseID
+		if n := len(page); res.Resume != nil && n > 0 && page[n-1].id < shard.MaxLeaseID {
+			next = page[n-1].id + 1
+		}
+		t.submit(func() { done(page, next, err) })
+	})
+}
+
+// write repeats a put or delete of a record until it is applied, or the term ends. An attempt whose outcome is
+// undetermined precedes the next one in the log, so it cannot undo a later write.
+func (t *term) write(c *shard.Command, applied func()) {
+	t.meta.Execute(t.number, c, func(_ shard.Result, err error) {
+		t.submit(func() {
+			if err != nil {
+				t.after(tickInterval, func() { t.write(c, applied) })
+				return
+			}
+			applied()
+		})
+	})
+}

@@ -1,0 +1,135 @@
+package lessor
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// page is what a search has found of the keys of some leases.
+//
+// Invariant: keys has each key before next that lies in one of spans and got one of the leases at a revision up to
+// closed, unless it was written again since.
+type page struct {
+	closed shard.Revision
+	spans  []shard.Span      // of the shards that have answered, in order; they may overlap
+	keys   []shard.LeasedKey // in order
+	next   shard.LeasedKey   // where the next page begins; its Lease is 0 after the last
+}
+
+// firstGap returns the first key that no shard has answered for, or the end of the keyspace.
+func (p *page) firstGap() []byte {
+	gap := shard.UserSpan().Start
+	for _, s := range p.spans {
+		if s.Contains(gap) {
+			gap = s.End
+		}
+	}
+	return gap
+}
+
+func (p *page) complete() bool { return bytes.Equal(p.firstGap(), shard.UserSpan().End) }
+
+// add adds the answer of a node. The page ends where the shortest answer does, or where it is full.
+func (p *page) add(res *shard.LeaseResult) {
+	p.spans = append(p.spans, res.Spans...)
+	slices.SortStableFunc(p.spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
+	p.spans = slices.CompactFunc(p.spans, shard.Span.Equal)
+	p.keys = append(p.keys, res.Keys...)
+	slices.SortFunc(p.keys, shard.LeasedKey.Compare)
+	p.keys = slices.CompactFunc(p.keys, func(a, b shard.LeasedKey) bool { return a.Compare(b) == 0 })
+	if res.Next.Lease != 0 && p.includes(res.Next) {
+		p.next = res.Next
+	}
+	size := 0
+	for i, k := range p.keys {
+		if size += len(k.Key); p.includes(k) && (i == shard.PageRowsMax || size > shard.PageBytesMax) {
+			p.next = k
+		}
+		if !p.includes(k) {
+			p.keys = p.keys[:i]
+			break
+		}
+	}
+}
+
+// includes reports whether a position is before the end of the page.
+func (p *page) includes(k shard.LeasedKey) bool { return p.next.Lease == 0 || k.Compare(p.next) < 0 }
+
+// search asks each node once, for all shards that it leads. A question to each of 10,000 shards would be the largest
+// load of an idle cluster. The search ends as soon as the answers cover the keyspace, so a silent node without leaders
+// delays nothing.
+type search struct {
+	page
+	t       *term
+	request shard.LeaseRequest
+	done    func(*page) // nil once it was called
+	waiting int         // for nodes
+	repeats int
+}
+
+const (
+	searchTimeout = 2 * time.Second // for the answer of a node
+	// A shard may be between two leaders, or in a split. So a gap is asked for again, a few times.
+	searchRepeatsMax = 2
+	searchPause      = 20 * time.Millisecond
+)
+
+// search finds a page of the keys of leases, whose IDs are in order. The page is closed up to the newest revision of a
+// moment in this term, after the call. In a later term an ID may have been granted anew.
+func (t *term) search(ids []shard.LeaseID, from shard.LeasedKey, done func(*page)) {
+	t.meta.Execute(t.number, &shard.Command{Kind: shard.KindAllocate}, func(res shard.Result, err error) {
+		t.submit(func() {
+			if err != nil {
+				done(&page{})
+				return
+			}
+			s := &search{page: page{closed: res.Revision}, t: t, request: shard.LeaseRequest{IDs: ids, From: from, Closed: res.Revision}, done: done}
+			s.ask()
+		})
+	})
+}
+
+func (s *search) ask() {
+	nodes := s.t.cfg.Nodes()
+	s.request.Start, s.waiting = s.firstGap(), len(nodes)
+	for _, node := range nodes {
+		s.t.cfg.KV.DoWith(shard.Command{Kind: shard.KindFindLeased, Leases: &s.request}, router.Options{Node: node, Timeout: searchTimeout}, func(res shard.Result, err error) {
+			s.t.submit(func() { s.answered(decodeResult(res, err)) })
+		})
+	}
+}
+
+func (s *search) answered(res shard.LeaseResult, err error) {
+	if s.waiting--; s.done == nil {
+		return
+	}
+	if err == nil {
+		s.add(&res)
+	}
+	if !s.complete() {
+		if s.waiting > 0 {
+			return
+		}
+		if bytes.Equal(s.firstGap(), s.request.Start) {
+			s.repeats++
+		}
+		if s.repeats < searchRepeatsMax {
+			s.t.after(searchPause, s.ask)
+			return
+		}
+	}
+	done := s.done
+	s.done = nil
+	done(&s.page)
+}
+
+func decodeResult(res shard.Result, err error) (shard.LeaseResult, error) {
+	if err != nil {
+		return shard.LeaseResult{}, err
+	}
+	return shard.DecodeLeaseResult(res.Value)
+}

@@ -1,0 +1,193 @@
+package lessor
+
+import (
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// serve carries out a request after the leadership was confirmed for it. A request that has to wait for the write of a
+// record is served again afterwards.
+func (t *term) serve(q *request) {
+	switch q.kind {
+	case shard.KindGrant:
+		t.grant(q)
+	case shard.KindRevoke:
+		t.revoke(q)
+	case shard.KindKeepAlive:
+		t.keepAlive(q)
+	case shard.KindTimeToLive:
+		t.timeToLive(q)
+	case shard.KindLeaseKeys:
+		t.listKeys(q)
+	case shard.KindListLeases:
+		t.listLeases(q)
+	case shard.KindDeadLeases:
+		t.listDead(q)
+	case shard.KindEndOrphans:
+		t.endOrphans(q)
+	default:
+		t.fail(q, &shard.InvalidError{Field: "command", Reason: "is not for the lessor"})
+	}
+}
+
+func (t *term) grant(q *request) {
+	id := q.ID
+	if id == 0 {
+		id = t.chooseID(q.op)
+	}
+	l := t.leases[id]
+	if l == nil {
+		if len(t.leases) >= t.cfg.LeasesMax {
+			t.fail(q, shard.ErrTooManyLeases)
+			return
+		}
+		ttl := max(q.TTL, shard.LeaseTTLMin)
+		// The logged clock is too coarse for a short lease. So its first keep-alive need not be recorded.
+		l = t.add(record{id: id, ttl: ttl, clock: t.clock(), op: q.op, renewed: ttl <= clockInterval})
+		t.save(l, stateGranting)
+		t.stats.granted.Add(1)
+		q.changed = true
+	}
+	switch {
+	case l.state == stateGranting:
+		l.waiting = append(l.waiting, q)
+	case l.op != q.op:
+		t.fail(q, shard.ErrLeaseExists)
+	default:
+		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{l.describe(t.cfg.Env.Now())}})
+	}
+}
+
+// chooseID returns the same ID for each attempt of an operation. Sessions are random, so the first candidate is free
+// unless somebody has asked for just that ID.
+func (t *term) chooseID(op shard.OpID) shard.LeaseID {
+	const stride = 0x9e3779b97f4a7c15 // odd, and far from the next operations of the session
+	for n := uint64(op.Session) + op.Sequence; ; n += stride {
+		id := shard.LeaseID(n) & shard.MaxLeaseID
+		if l := t.leases[id]; id != 0 && (l == nil || l.op == op) {
+			return id
+		}
+	}
+}
+
+func (t *term) revoke(q *request) {
+	switch l := t.leases[q.ID]; {
+	case l == nil && q.retry:
+		t.answer(q, shard.LeaseResult{})
+	case l == nil:
+		t.fail(q, shard.ErrLeaseNotFound)
+	case l.state == stateGranting || l.state == stateRenewing:
+		l.waiting = append(l.waiting, q)
+	default:
+		if l.state == stateAlive {
+			t.save(l, stateMarking)
+			t.stats.revoked.Add(1)
+		}
+		q.changed = true
+		l.revokes = append(l.revokes, q)
+	}
+}
+
+func (t *term) keepAlive(q *request) {
+	now := t.cfg.Env.Now()
+	leases := make([]shard.Lease, len(q.IDs))
+	var saving *lease // the last one whose record is being written
+	for i, id := range q.IDs {
+		leases[i].ID = id
+		switch l := t.leases[id]; {
+		case !l.alive():
+		case l.state != stateAlive:
+			saving = l
+		case !l.renewed:
+			t.save(l, stateRenewing)
+			saving = l
+		default:
+			t.extend(l, now)
+			leases[i] = l.describe(now)
+		}
+	}
+	if saving != nil {
+		saving.waiting = append(saving.waiting, q)
+		return
+	}
+	t.stats.keepAlives.Add(uint64(len(leases)))
+	t.answer(q, shard.LeaseResult{Leases: leases})
+}
+
+func (t *term) timeToLive(q *request) {
+	if l := t.leases[q.ID]; l.alive() {
+		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{l.describe(t.cfg.Env.Now())}})
+		return
+	}
+	t.fail(q, shard.ErrLeaseNotFound)
+}
+
+// listDead never waits: the end of a lease waits for the writes that ask.
+func (t *term) listDead(q *request) {
+	var res shard.LeaseResult
+	for _, id := range q.IDs {
+		if !t.leases[id].alive() {
+			res.Leases = append(res.Leases, shard.Lease{ID: id})
+		}
+	}
+	t.answer(q, res)
+}
+
+// endOrphans gives each unknown ID a lease that is ending. It needs no record: the next leader is told again.
+func (t *term) endOrphans(q *request) {
+	for _, id := range q.IDs {
+		if id != 0 && t.leases[id] == nil && len(t.leases) < t.cfg.LeasesMax {
+			t.beginEnd(t.add(record{id: id, ending: true}))
+		}
+	}
+	t.answer(q, shard.LeaseResult{})
+}
+
+// pagesMax bounds the pages of leases or keys that are read at the same time.
+const pagesMax = 4
+
+// beginPage counts a page, or refuses its request.
+func (t *term) beginPage(q *request) bool {
+	if t.pages == pagesMax {
+		t.fail(q, shard.ErrBusy)
+		return false
+	}
+	t.pages++
+	return true
+}
+
+// listLeases takes the order of the IDs from the records.
+func (t *term) listLeases(q *request) {
+	if !t.beginPage(q) {
+		return
+	}
+	t.readRecords(q.From.Lease, func(page []record, next shard.LeaseID, err error) {
+		if t.pages--; err != nil {
+			t.fail(q, err)
+			return
+		}
+		res, now := shard.LeaseResult{Next: shard.LeasedKey{Lease: next}}, t.cfg.Env.Now()
+		for i := range page {
+			if l := t.leases[page[i].id]; l != nil && l.state != stateGranting {
+				res.Leases = append(res.Leases, l.describe(now))
+			}
+		}
+		t.answer(q, res)
+	})
+}
+
+func (t *term) listKeys(q *request) {
+	if !t.leases[q.From.Lease].alive() {
+		t.fail(q, shard.ErrLeaseNotFound)
+		return
+	}
+	if !t.beginPage(q) {
+		return
+	}
+	t.search([]shard.LeaseID{q.From.Lease}, q.From, func(p *page) {
+		if t.pages--; !p.complete() {
+			t.fail(q, shard.ErrUnavailable)
+			return
+		}
+		t.answer(q, shard.LeaseResult{Keys: p.keys, Next: p.next})
+	})
+}

@@ -1,0 +1,138 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// leasedKeysSearch serves a KindFindLeased for all shards that this node leads.
+//
+// Invariant: the answer names a span only if the keys were read from a view that has all versions up to
+// LeaseRequest.Closed that the span will ever have.
+//
+// That is what a scan at the revision waits for (read_at_revision.go). So each shard gets a read that waits like a scan
+// of its whole span, and reads nothing. Under a leader's lease that takes no message, and the group sleeps on. Then one
+// view serves all shards. A shard that takes too long is left out, so that it does not hold back the others.
+type leasedKeysSearch struct {
+	store   *Store
+	request *shard.LeaseRequest
+	done    func(*shard.LeaseResult, error)
+
+	mu      sync.Mutex
+	waiting int // for shards; 0 once the view is to be opened
+	closed  []searchedShard
+	timer   env.Timer
+}
+
+type searchedShard struct {
+	r          *Replica
+	sequence   uint64 // of its seqlock, before the descriptor was loaded
+	descriptor *shard.Descriptor
+}
+
+const (
+	searchWaitMax      = 500 * time.Millisecond // for shards
+	searchSpanBytesMax = 2 << 20                // of the spans in one answer
+)
+
+func (s *Store) findLeased(q *shard.Request, request *shard.LeaseRequest, reply func(shard.Response)) {
+	id, size := q.ID, len(q.Command)
+	if !s.readBudget.take(size) {
+		s.fail(id, shard.ErrBusy, reply)
+		return
+	}
+	f := &leasedKeysSearch{store: s, request: request, done: func(res *shard.LeaseResult, err error) {
+		s.replyLeases(id, res, err, reply)
+		s.readBudget.release(size)
+	}}
+	// One question to the oracle, instead of one from each read. A read finds an error again.
+	s.cfg.Revisions.IsAllocated(request.Closed, func(bool, error) { s.cfg.DiskPool.Submit(f.closeShards) })
+}
+
+// shards returns the shards that this node leads from the request's start on, as many as fit an answer.
+func (f *leasedKeysSearch) shards() (led []searchedShard) {
+	for _, r := range f.store.replicas.all() {
+		sequence, ok := r.seq.begin()
+		if d := r.descriptor.Load(); ok && d != nil && d.ID != shard.MetaID && r.leadership.Load().Leading && bytes.Compare(f.request.Start, d.Span.End) < 0 {
+			led = append(led, searchedShard{r, sequence, d})
+		}
+	}
+	slices.SortFunc(led, searchedShard.compare)
+	size := 0
+	for i, x := range led {
+		if size += len(x.descriptor.Span.Start) + len(x.descriptor.Span.End); size > searchSpanBytesMax {
+			return led[:i]
+		}
+	}
+	return led
+}
+
+func (x searchedShard) compare(o searchedShard) int {
+	return bytes.Compare(x.descriptor.Span.Start, o.descriptor.Span.Start)
+}
+
+func (f *leasedKeysSearch) closeShards() {
+	s, shards := f.store, f.shards()
+	if len(shards) == 0 || planted.On(planted.StaleScan) {
+		f.closed = shards
+		f.readKeys()
+		return
+	}
+	f.waiting = len(shards)
+	f.timer = s.cfg.Env.AfterFunc(searchWaitMax, s.cfg.DiskPool, f.stopWaiting)
+	for _, x := range shards {
+		d := x.descriptor
+		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed}
+		s.read(x.r, &shard.Request{Target: shard.Target{EpochVersion: d.Epoch.Version}}, &c, func(p shard.Response) { f.shardAnswered(x, p.Err) })
+	}
+}
+
+func (f *leasedKeysSearch) shardAnswered(x searchedShard, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.waiting == 0 {
+		return
+	}
+	if err == nil || errors.Is(err, shard.ErrCompacted) { // nothing is written below the GC threshold any more
+		f.closed = append(f.closed, x)
+	}
+	if f.waiting--; f.waiting == 0 {
+		f.timer.Stop()
+		f.store.cfg.DiskPool.Submit(f.readKeys)
+	}
+}
+
+func (f *leasedKeysSearch) stopWaiting() {
+	f.mu.Lock()
+	waited := f.waiting > 0
+	f.waiting = 0
+	f.mu.Unlock()
+	if waited {
+		f.readKeys()
+	}
+}
+
+func (f *leasedKeysSearch) readKeys() {
+	slices.SortFunc(f.closed, searchedShard.compare)
+	v := f.store.cfg.Engine.NewView()
+	var res shard.LeaseResult
+	for _, x := range f.closed {
+		if !x.r.seq.changed(x.sequence) { // so the view has the data of this descriptor
+			res.Spans = append(res.Spans, x.descriptor.Span)
+		}
+	}
+	var err error
+	res.Keys, res.Next, err = v.LeasedKeys(f.request.IDs, f.request.From, func(key []byte) bool {
+		i := sort.Search(len(res.Spans), func(i int) bool { return bytes.Compare(key, res.Spans[i].End) < 0 })
+		return i < len(res.Spans) && res.Spans[i].Contains(key)
+	})
+	f.done(&res, errors.Join(err, v.Close()))
+}

@@ -1,0 +1,45 @@
+package replica
+
+import "github.com/kiloraft/kiloraft/shard"
+
+// Lessor keeps the leases on keys, on the node whose replica leads the meta shard; lessor.Lessor is one.
+type Lessor interface {
+	// Serve carries out a command about leases in the given term of the meta shard, or never. Commands begin in the
+	// order of the calls. done is called once, from another step, unless Serve returns an error. The command's
+	// slices are kept until then.
+	Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error
+}
+
+// serveLeases passes a command on to the lessor. A grant or revoke on a superseded stream is refused, as a write is:
+// it must not follow a later attempt of its operation.
+func (s *Store) serveLeases(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
+	id, term := q.ID, r.leadership.Load().Term
+	if c.Kind.ChangesLease() {
+		term = q.Target.Term
+	}
+	done := func(res shard.LeaseResult, err error) { s.replyLeases(id, &res, r.withAddress(err), reply) }
+	var err error
+	switch {
+	case s.cfg.Lessor == nil:
+		err = &shard.InvalidError{Field: "lease", Reason: "is not served by this node"}
+	case st == nil:
+		err = s.cfg.Lessor.Serve(term, *c, done)
+	default:
+		st.mu.Lock()
+		if err = shard.ErrDropped; !st.closed {
+			err = s.cfg.Lessor.Serve(term, *c, done)
+		}
+		st.mu.Unlock()
+	}
+	if err != nil {
+		s.fail(id, err, reply)
+	}
+}
+
+func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply func(shard.Response)) {
+	if err != nil {
+		s.fail(id, err, reply)
+		return
+	}
+	reply(shard.Response{ID: id, Result: shard.Result{Value: shard.AppendLeaseResult(nil, res)}})
+}
