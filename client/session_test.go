@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -23,6 +24,10 @@ type sessionTest struct {
 }
 
 func testSessions(t *testing.T, test func(*testing.T, *sessionTest)) {
+	// The channel of a reused call must not enter or leave the bubble.
+	forgetCalls := func() { calls = sync.Pool{New: calls.New} }
+	forgetCalls()
+	defer forgetCalls()
 	synctest.Test(t, func(t *testing.T) {
 		c, cluster, began := &sessionTest{t: t}, routertest.NewCluster(1, 3, 1), time.Now()
 		cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {

@@ -26,6 +26,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		f.Add(b)
 		f.Add(b[:len(b)/2])
 	}
+	f.Add(AppendCommand(nil, sampleLeaseCommand(KindFindLeased)))
 	f.Add([]byte{})
 	f.Add(bytes.Repeat([]byte{0xff}, 40))
 	f.Fuzz(func(t *testing.T, b []byte) {

@@ -45,8 +45,6 @@ const (
 	freshRoundsMax = 8
 	stalledPause   = 500 * time.Millisecond
 	deleteTimeout  = 5 * time.Second
-	// deleteBytesMax bounds the keys of one transaction. The rest of a request is for their encoding.
-	deleteBytesMax = shard.RequestBytesMax - 128<<10
 )
 
 // beginEnd is called when the record that marks the lease as ending is applied.
@@ -138,11 +136,7 @@ func (t *term) deletePage(p *pass, found *page, keys []shard.LeasedKey, done fun
 		}
 	}
 	for _, keys := range transactions {
-		c := shard.Command{Kind: shard.KindBatch, Then: make([]shard.BatchOp, len(keys))}
-		for i, k := range keys {
-			c.Then[i] = shard.BatchOp{Kind: shard.KindDeleteLeased, Key: k.Key, Lease: k.Lease, Revision: found.closed}
-		}
-		t.cfg.KV.DoWith(c, router.Options{Timeout: deleteTimeout}, func(_ shard.Result, err error) { t.submit(func() { deleted(err) }) })
+		t.cfg.KV.DoWith(deleteCommand(keys, found.closed), router.Options{Timeout: deleteTimeout}, func(_ shard.Result, err error) { t.submit(func() { deleted(err) }) })
 	}
 	deleted(nil)
 }
@@ -167,19 +161,28 @@ func (t *term) continuePass(p *pass) {
 }
 
 // divide divides keys into as few transactions as their limits allow. Keys and the spans of the shards are in order.
+// Bytes need no count: shard.BatchOpsMax of the longest keys fit a request.
 func divide(keys []shard.LeasedKey, spans []shard.Span) (transactions [][]shard.LeasedKey) {
-	first, size, shards, lastShard := 0, 0, 0, -1
+	first, shards, lastShard := 0, 0, -1
 	for i, k := range keys {
 		if at := sort.Search(len(spans), func(n int) bool { return bytes.Compare(k.Key, spans[n].Start) < 0 }); at != lastShard {
 			shards, lastShard = shards+1, at
 		}
-		if size += len(k.Key); i-first == shard.BatchOpsMax || size > deleteBytesMax || shards > shard.TransactionShardsMax {
+		if i-first == shard.BatchOpsMax || shards > shard.TransactionShardsMax {
 			transactions = append(transactions, keys[first:i])
-			first, size, shards = i, len(k.Key), 1
+			first, shards = i, 1
 		}
 	}
 	if first < len(keys) {
 		transactions = append(transactions, keys[first:])
 	}
 	return transactions
+}
+
+func deleteCommand(keys []shard.LeasedKey, closed shard.Revision) shard.Command {
+	c := shard.Command{Kind: shard.KindBatch, Then: make([]shard.BatchOp, len(keys))}
+	for i, k := range keys {
+		c.Then[i] = shard.BatchOp{Kind: shard.KindDeleteLeased, Key: k.Key, Lease: k.Lease, Revision: closed}
+	}
+	return c
 }
