@@ -251,8 +251,9 @@ func sameCommand(a, b *Command) bool {
 		if c.Transaction != nil {
 			t = *c.Transaction
 		}
-		c.Transaction = nil // printed, it would be an address
-		return fmt.Sprintf("%+v %+v", c, t)
+		leases := c.Leases
+		c.Transaction, c.Leases = nil, nil // printed, they would be addresses
+		return fmt.Sprintf("%+v %+v %+v", c, t, leases)
 	}
 	return text(*a) == text(*b)
 }
