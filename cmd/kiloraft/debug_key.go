@@ -82,7 +82,7 @@ func newVersionRecord(v *kiloraftpb.KeyVersion) versionRecord {
 		r.Kind, r.CreateRevision, r.Version = "put", v.GetCreateRevision(), v.GetVersion()
 	}
 	if v.GetLease() != 0 {
-		r.Lease = fmt.Sprintf("%016x", v.GetLease())
+		r.Lease = shard.LeaseID(v.GetLease()).String()
 	}
 	return r
 }

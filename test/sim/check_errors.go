@@ -26,6 +26,11 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 		}
 	case errors.Is(err, shard.ErrUndetermined):
 	case errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision): // see Workload.checkRefusedRead
+	case errors.Is(err, shard.ErrLeaseExists) && c.Kind == shard.KindGrant && c.Leases.ID != 0:
+	case errors.Is(err, shard.ErrLeaseNotFound) && c.Kind == shard.KindRevoke: // see workloadClient.revoke
+	case errors.Is(err, shard.ErrLeaseNotFound):
+		then, otherwise := c.PutLeases()
+		checker.check(checker.writes.leases.notFound(append(then, otherwise...)...))
 	case errors.As(err, &full):
 		w.RefusedFull++
 		if w.cluster.net.injected[FillDisks] == 0 || !c.StoresValue() {

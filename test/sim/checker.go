@@ -104,6 +104,13 @@ func (ck *Checker) Fail(format string, args ...any) {
 	}
 }
 
+// check records err as a violation, unless it is nil.
+func (ck *Checker) check(err error) {
+	if err != nil {
+		ck.Fail("%w", err)
+	}
+}
+
 func isCorruption(arg any) bool {
 	err, ok := arg.(error)
 	return ok && (pebble.IsCorruptionError(err) || errors.Is(err, storage.ErrDamaged))

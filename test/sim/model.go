@@ -143,6 +143,11 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: shard.KeyMeta{Lease: o.Lease}}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: rev}
+		case shard.KindDeleteLeased:
+			res = shard.Result{}
+			if v := m.get(string(o.Key), rev-1); v.meta.Lease == o.Lease && v.revision <= o.Revision {
+				out.changes[string(o.Key)], res = version{revision: rev}, shard.Result{Revision: rev, Count: 1}
+			}
 		default:
 			v, written := out.changes[string(o.Key)]
 			if !written {

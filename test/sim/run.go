@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -78,6 +79,7 @@ type Report struct {
 	MultiOps, RevisionReads, Compacted  int // see Workload
 	Operations                          int // that returned, including those of the raw client
 	Histories                           int // keys whose operations were found linearizable
+	LeasesEnded, LeasedKeysDeleted      int
 	Injected                            FaultCounts
 	DiskFailures                        int    // nodes that ended because of one
 	CorruptionsFound                    int    // times that a flipped bit was detected
@@ -88,8 +90,8 @@ type Report struct {
 }
 
 func (r *Report) String() string {
-	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v; %v; the bound advances by %d; faults %v; injected: %v",
-		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
+	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v; %v; the bound advances by %d; faults %v; injected: %v",
+		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
 }
 
 // Failure is the error of a run that violated an invariant.
@@ -252,6 +254,7 @@ func randomWorkloadConfig(l *Loop) WorkloadConfig {
 		ValueBytes:        []int{300, 300, 300, 8 << 10}[l.rand.IntN(4)],
 		Think:             []time.Duration{20 * time.Millisecond, 60 * time.Millisecond, 60 * time.Millisecond, time.Second}[l.rand.IntN(4)],
 		RawClientInterval: []time.Duration{10 * time.Millisecond, 30 * time.Millisecond}[l.rand.IntN(2)],
+		LeaseInterval:     []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second}[l.rand.IntN(3)],
 		Transactions:      []int{0, 0, 45}[l.rand.IntN(3)]}
 }
 
@@ -320,7 +323,7 @@ func (r *run) converge() error {
 		if r.checker.violation != nil {
 			return nil // the loop runs no further step after a violation
 		}
-		why := r.cluster.WhyNotConverged()
+		why := cmp.Or(r.cluster.WhyNotConverged(), r.checker.writes.leases.whyNotEnded())
 		if why == "" {
 			return nil
 		}
@@ -368,6 +371,7 @@ func (r *run) report() Report {
 		Acked: r.workload.Acked, Undetermined: r.workload.Undetermined, Refused: r.workload.Refused, Reads: r.workload.Reads,
 		MultiOps: r.workload.MultiOps, RevisionReads: r.workload.RevisionReads, Compacted: r.workload.Compacted,
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
+		LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared()}
 }
 

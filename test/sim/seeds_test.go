@@ -164,22 +164,23 @@ const repeatEvery = 100
 
 // summary is the sum over all seeds.
 type summary struct {
-	mu        sync.Mutex // guards what follows
-	began     time.Time
-	seeds     int
-	repeated  int
-	ops       int
-	keys      int
-	injected  FaultCounts
-	faults    int
-	splits    int
-	moves     int
-	simulated time.Duration
-	cpuTime   time.Duration
-	hashes    map[uint64]uint64
-	orders    map[uint64]uint64 // see Trace.Order
-	failed    []uint64
-	unknown   int
+	mu                 sync.Mutex // guards what follows
+	began              time.Time
+	seeds              int
+	repeated           int
+	ops                int
+	keys               int
+	injected           FaultCounts
+	faults             int
+	leases, leasedKeys int
+	splits             int
+	moves              int
+	simulated          time.Duration
+	cpuTime            time.Duration
+	hashes             map[uint64]uint64
+	orders             map[uint64]uint64 // see Trace.Order
+	failed             []uint64
+	unknown            int
 }
 
 // runSeeds runs many seeds. The last line that it prints is the summary.
@@ -244,6 +245,8 @@ func (f *summary) add(j *job, r result) {
 		f.injected[k] += n
 	}
 	f.faults += r.Report.Injected.Total()
+	f.leases += r.Report.LeasesEnded
+	f.leasedKeys += r.Report.LeasedKeysDeleted
 	f.splits += r.Report.Splits
 	f.moves += r.Report.Moves
 	if f.seeds%50 == 0 {
@@ -264,6 +267,7 @@ const (
 
 func (f *summary) print() int {
 	fmt.Printf("sim: injected: %v\n", &f.injected)
+	fmt.Printf("sim: %d leases ended and deleted %d keys\n", f.leases, f.leasedKeys)
 	took := time.Since(f.began)
 	fmt.Printf("sim: %d seeds run twice with equal results; %.1f seeds/s, %d operations and %d histories per seed, %v of real time\n",
 		f.repeated, float64(f.seeds)/took.Seconds(), f.ops/max(f.seeds, 1), f.keys/max(f.seeds, 1), took.Round(time.Second))

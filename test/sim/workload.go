@@ -21,6 +21,7 @@ type Workload struct {
 	keys        [][]byte // full keys, in order
 	valuesMade  int      // number of unique values and keys so far
 	observed    observations
+	leases      [leaseSlots]shard.LeaseID
 	started     bool
 	stopped     bool
 
@@ -58,11 +59,13 @@ type WorkloadConfig struct {
 	ResumableOf8      int           // share of resumable writes, in eighths; 0: one eighth
 	BasicOpsOnly      bool          // only puts, deletes, gets and scans of the latest state
 	Transactions      int           // share of batches on keys of any shards in all operations, in percent
+	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
 }
 
 // NewWorkload creates the clients. Start starts them.
 func NewWorkload(c *Cluster, cfg WorkloadConfig) *Workload {
 	w := &Workload{cluster: c, cfg: cfg, history: &History{}, observed: observations{loop: c.loop, values: make(map[string]version)}}
+	c.checker.writes.leases.onDelete = w.recordLeaseDelete
 	for i := range cfg.Keys {
 		w.keys = append(w.keys, shard.UserKey(fmt.Appendf([]byte{byte(i * 256 / cfg.Keys)}, "key%d", i)))
 	}
@@ -132,6 +135,9 @@ func (wc *workloadClient) start() {
 	for range wc.workload.cfg.Concurrent {
 		wc.scheduleNext()
 	}
+	if wc.workload.cfg.LeaseInterval > 0 {
+		wc.scheduleLeaseOp()
+	}
 }
 
 func (wc *workloadClient) scheduleNext() {
@@ -185,7 +191,7 @@ func (wc *workloadClient) runRandomWrite(key []byte, timeout, cancelAt time.Dura
 		wc.runMultiOp(wc.deleteRange(key), timeout, cancelAt, then)
 	default:
 		value := wc.workload.value(wc.id)
-		wc.write(&Op{Kind: shard.KindPut, Value: value}, shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}, timeout, cancelAt, then)
+		wc.write(&Op{Kind: shard.KindPut, Value: value}, shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value), Lease: wc.workload.randomLease()}, timeout, cancelAt, then)
 	}
 }
 

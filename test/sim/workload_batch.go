@@ -68,7 +68,7 @@ func (wc *workloadClient) randomCompare(key []byte) shard.Compare {
 // the key.
 func (wc *workloadClient) compareAndSwap(key []byte) shard.Command {
 	return shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{wc.randomCompare(key)},
-		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: key, Value: []byte(wc.workload.value(wc.id))}},
+		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: key, Value: []byte(wc.workload.value(wc.id)), Lease: wc.workload.randomLease()}},
 		Else: []shard.BatchOp{{Kind: shard.KindGet, Key: key}}}
 }
 
@@ -116,7 +116,7 @@ func (wc *workloadClient) batchOp(key []byte) shard.BatchOp {
 	case 1:
 		return shard.BatchOp{Kind: shard.KindGet, Key: key}
 	}
-	return shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(wc.workload.value(wc.id))}
+	return shard.BatchOp{Kind: shard.KindPut, Key: key, Value: []byte(wc.workload.value(wc.id)), Lease: wc.workload.randomLease()}
 }
 
 // deleteRange returns a delete-range that starts at a key and removes a few keys.

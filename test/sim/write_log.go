@@ -30,12 +30,13 @@ type writeLog struct {
 	byRevision   map[shard.Revision]*loggedWrite // every write
 	answers      map[loggedOpPosition]string     // result on the first replica, where results could differ
 	transactions loggedTransactions
+	leases       leaseLog
 }
 
 func newWriteLog() writeLog {
 	return writeLog{model: newModel(), byOp: make(map[shard.OpID]*loggedWrite), byValue: make(map[keyValue]*loggedWrite), deletes: make(map[string][]shard.Revision),
 		multiOps: make(map[string]*loggedWrite), noOps: make(map[string][]*loggedResult), lastApplied: make(map[shard.ID]opPosition), lastRevision: make(map[shard.ID]shard.Revision),
-		byRevision: make(map[shard.Revision]*loggedWrite), answers: make(map[loggedOpPosition]string), transactions: newLoggedTransactions()}
+		byRevision: make(map[shard.Revision]*loggedWrite), answers: make(map[loggedOpPosition]string), transactions: newLoggedTransactions(), leases: newLeaseLog()}
 }
 
 // opPosition is the position of an operation in a log. An entry holds several operations.
@@ -97,7 +98,7 @@ func multiOpName(c *shard.Command) string {
 func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Position, op []byte, res raftgroup.Result) {
 	var h machine.Header
 	var c shard.Command
-	if machine.DecodeOperation(op, &h, &c) != nil || !inUserKeyspace(&c) {
+	if machine.DecodeOperation(op, &h, &c) != nil || !inUserKeyspace(&c) && leaseOfRecord(c.Key) == 0 {
 		return
 	}
 	here := loggedOpPosition{o.shard, opPosition{position.Index, o.currentOps}}
@@ -122,9 +123,11 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 		ck.Fail("shard %d: at index %d an operation for version %d is applied to version %d, which covers %v: %+v", o.shard, position.Index, h.EpochVersion, d.Epoch.Version, d.Span, c)
 		return
 	}
-	if err := ck.writes.apply(here, &h, &c, &res); err != nil {
-		ck.Fail("%w", err)
+	if c.System() {
+		ck.check(ck.writes.leases.applyRecord(&c, ck.writes.model, ck.loop.now))
+		return
 	}
+	ck.check(ck.writes.apply(here, &h, &c, &res))
 }
 
 // inUserKeyspace reports whether a command is about user keys. A leader's maintenance commands
@@ -262,6 +265,9 @@ func (l *writeLog) add(write *loggedWrite, c *shard.Command, changes map[string]
 	}
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
 		v := changes[key]
+		if err := l.leases.checkWrite(key, l.model.get(key, shard.MaxRevision), v, c.DeletesLeased()); err != nil {
+			return err
+		}
 		if v.found {
 			l.byValue[keyValue{key, v.value}] = write
 		}

@@ -55,6 +55,13 @@ func putNames(c *shard.Command) (names []string) {
 
 // find returns the batch that some shares belong to.
 func (x *loggedTransactions) find(shares []*shard.Command) *shard.Command {
+	if shares[0].DeletesLeased() { // of the lessor: it has no compares, and its order does not matter
+		whole := &shard.Command{Kind: shard.KindBatch}
+		for _, share := range shares {
+			whole.Then = append(whole.Then, share.Then...)
+		}
+		return whole
+	}
 	var names []string
 	for _, share := range shares {
 		names = append(names, putNames(share)...)

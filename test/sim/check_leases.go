@@ -1,0 +1,161 @@
+package sim
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// leaseLog is what the log of the meta shard says about leases on keys. An entry counts from the moment when
+// the first replica applies it. These must hold at every moment:
+//
+//   - A value names only a lease that has a record. So no key outlives its lease.
+//   - The end of a lease deletes keys only while the record says that it is ending. The model checks which.
+//   - A lease that nobody revokes does not end before its TTL has passed since the grant, and since each
+//     answered keep-alive was sent.
+//   - What clients are told about a lease was true at some moment of their call.
+type leaseLog struct {
+	lives map[shard.LeaseID][]*leaseLife // oldest first: an ID may be granted again
+	// revokes counts those that were sent and may still take effect.
+	revokes map[shard.LeaseID]int
+	// onDelete is called for each key that the end of a lease deletes; may be nil.
+	onDelete func(key string, rev shard.Revision)
+
+	ended, keysDeleted int
+}
+
+// leaseLife is one lease from its grant on. Times are true ones.
+type leaseLife struct {
+	ttl                            time.Duration // as the fastest clock counts it
+	grantedAt, endingAt, removedAt time.Duration // notYet until then
+	promisedUntil                  time.Duration
+	revoked                        bool // perhaps
+}
+
+const notYet time.Duration = math.MaxInt64
+
+// The record of a lease (package lessor) is "lease/" id(8): format(1) flags(1) ttl(uvarint) and more.
+const (
+	leaseRecordPrefix = string(shard.SystemKeyspace) + "lease/"
+	leaseRecordEnding = 1 << 1
+)
+
+func newLeaseLog() leaseLog {
+	return leaseLog{lives: make(map[shard.LeaseID][]*leaseLife), revokes: make(map[shard.LeaseID]int)}
+}
+
+// leaseOfRecord returns the lease whose record has a key, or 0.
+func leaseOfRecord(key []byte) shard.LeaseID {
+	if id, ok := bytes.CutPrefix(key, []byte(leaseRecordPrefix)); ok {
+		return shard.LeaseID(binary.BigEndian.Uint64(id))
+	}
+	return 0
+}
+
+// current returns the lease that has a record now, or nil.
+func (l *leaseLog) current(id shard.LeaseID) *leaseLife {
+	if all := l.lives[id]; len(all) > 0 && all[len(all)-1].removedAt == notYet {
+		return all[len(all)-1]
+	}
+	return nil
+}
+
+// applyRecord follows a put or a delete of a lease's record.
+func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration) error {
+	id := leaseOfRecord(c.Key)
+	life := l.current(id)
+	if c.Kind == shard.KindDelete {
+		if life != nil {
+			life.endingAt, life.removedAt = min(life.endingAt, now), now
+			l.ended++
+		}
+		for _, key := range m.keys {
+			if v := m.get(key, shard.MaxRevision); v.meta.Lease == id {
+				return fmt.Errorf("key %q outlives its lease %v, whose record is removed: %v", key, id, v)
+			}
+		}
+		return nil
+	}
+	if life == nil {
+		ttl, _ := binary.Uvarint(c.Value[2:])
+		life = &leaseLife{ttl: time.Duration(ttl) / (exactClockRate + clockDriftMaxPPM) * exactClockRate, grantedAt: now, endingAt: notYet, removedAt: notYet}
+		life.promisedUntil = now + life.ttl
+		l.lives[id] = append(l.lives[id], life)
+	}
+	switch ending := c.Value[1]&leaseRecordEnding != 0; {
+	case ending && life.endingAt == notYet:
+		life.endingAt, life.revoked = now, l.revokes[id] > 0
+	case !ending && life.endingAt != notYet:
+		return fmt.Errorf("lease %v is alive again after it began to end at %v", id, life.endingAt)
+	}
+	return life.checkPromise(id)
+}
+
+func (life *leaseLife) checkPromise(id shard.LeaseID) error {
+	if !life.revoked && life.endingAt < life.promisedUntil {
+		return fmt.Errorf("lease %v ends before its time: at %v, and it was promised until %v", id, life.endingAt, life.promisedUntil)
+	}
+	return nil
+}
+
+// checkWrite checks a new version of a key, which replaces before. byEnd says that the end of a lease writes it.
+func (l *leaseLog) checkWrite(key string, before, v version, byEnd bool) error {
+	if id := v.meta.Lease; id != 0 && l.current(id) == nil {
+		return fmt.Errorf("key %q outlives its lease %v, which has no record when it is put: %v", key, id, v)
+	}
+	if !byEnd {
+		return nil
+	}
+	if life := l.current(before.meta.Lease); life == nil || life.endingAt == notYet {
+		return fmt.Errorf("key %q is deleted at revision %d, and its lease %v is not ending", key, v.revision, before.meta.Lease)
+	}
+	if l.keysDeleted++; l.onDelete != nil {
+		l.onDelete(key, v.revision)
+	}
+	return nil
+}
+
+// keptAlive checks a keep-alive that was sent at some time and has just succeeded. If the ID had several lives
+// since, the last one gets the promise. It keeps that anyway, because it was granted later.
+func (l *leaseLog) keptAlive(id shard.LeaseID, sent time.Duration) error {
+	all := l.lives[id]
+	if len(all) == 0 || all[len(all)-1].endingAt < sent {
+		return fmt.Errorf("lease %v was kept alive by a call at %v, after its end", id, sent)
+	}
+	life := all[len(all)-1]
+	life.promisedUntil = max(life.promisedUntil, sent+life.ttl)
+	return life.checkPromise(id)
+}
+
+// notFound checks the answer that one of some leases is not alive. Clients use an ID only after a grant was
+// answered. So that is wrong if each is in its first life.
+func (l *leaseLog) notFound(ids ...shard.LeaseID) error {
+	if slices.ContainsFunc(ids, func(id shard.LeaseID) bool { return len(l.lives[id]) == 0 || l.lives[id][0].endingAt != notYet }) {
+		return nil
+	}
+	return fmt.Errorf("one of the leases %v was not found, and all are alive", ids)
+}
+
+// revoked checks a revoke that was sent at some time and has just succeeded.
+func (l *leaseLog) revoked(id shard.LeaseID, sent time.Duration) error {
+	if life := l.current(id); life != nil && life.grantedAt < sent {
+		return fmt.Errorf("a revoke of lease %v has returned, and the lease is not gone", id)
+	}
+	return nil
+}
+
+// whyNotEnded names a lease that still has a record, or returns "".
+func (l *leaseLog) whyNotEnded() string {
+	for _, id := range slices.Sorted(maps.Keys(l.lives)) {
+		if life := l.current(id); life != nil {
+			return fmt.Sprintf("lease %v, granted at %v, is not gone; it is ending: %v", id, life.grantedAt, life.endingAt != notYet)
+		}
+	}
+	return ""
+}
