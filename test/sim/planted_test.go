@@ -65,6 +65,9 @@ var plantedBugs = []struct {
 	{planted.PartsIgnoredAtApply, 20, "transactions are in one order", wrongResult, "", ""},
 	{planted.ReadsIgnoreParts, 40, "histories are linearizable", wrongResult, "", ""},
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
+	{planted.LeaseAtStart, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
+	{planted.StaleScan, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
+	{planted.BlindDelete, 5, "a lease deletes only its own keys", "was never written|" + wrongResult, "", "LeasesEndUnderLoad"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")
@@ -81,7 +84,6 @@ const (
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
 	planted.DescriptorNotRechecked:     "a read is one step of a run; shard/replica's tests cover it",
-	planted.StaleScan:                  "TestPutRacesLeaseEnd covers it",
 	planted.ChildIDNotReserved:         "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:       "from one round to the next; shard/replica's tests cover it",
 	planted.SupportCountedFromAnswer:   leaseTests,
@@ -123,8 +125,6 @@ var pendingBugs = map[planted.Bug]string{
 	planted.SplitWithParts:             machineTests,
 	planted.SplitWithDecisions:         machineTests,
 	planted.GCThresholdPassesParts:     machineTests,
-	planted.LeaseAtStart:               replicaTests,
-	planted.BlindDelete:                replicaTests,
 	planted.DecisionForgottenEarly:     replicaTests,
 	planted.PartsEndedUndetermined:     replicaTests,
 	planted.AttemptIDKept:              replicaTests,

@@ -33,6 +33,7 @@ var scenarios = map[string]func(*Scenario){
 	"SplitComesAfterTheRemoval":    lateSplits,
 	"SplitsDuringGC":               splitsDuringGC,
 	"LeaderDiesAfterLeave":         leaderDiesAfterLeave,
+	"LeasesEndUnderLoad":           slowFrames,
 	"AllDisksFill":                 allDisksFill,
 }
 
@@ -52,6 +53,8 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.Keys, cfg.Workload.ResumableOf8, cfg.Workload.Concurrent = 2, 7, 6
 	case "SplitComesAfterTheRemoval":
 		cfg.Nodes, cfg.Duration = 4, 8*time.Second
+	case "LeasesEndUnderLoad":
+		cfg.Workload.LeaseInterval, cfg.Workload.Keys, cfg.Duration = 10*time.Millisecond, 24, 5*time.Second
 	case "SplitsDuringGC":
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 	case "ReadsDuringInstall":
@@ -72,6 +75,11 @@ func TestScenarios(t *testing.T) {
 			runSeed(t, scenarioConfig(t, firstSeed, name))
 		})
 	}
+}
+
+// slowFrames delays some frames, so that the whole end of a lease fits between two stages of a put.
+func slowFrames(s *Scenario) {
+	s.run.cluster.net.faults = NetworkFaults{DelayPerMille: 100, DelayMax: 50 * time.Millisecond}
 }
 
 // allDisksFill fills the disks of all nodes and frees them again, while leaders change. Values are
