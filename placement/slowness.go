@@ -1,13 +1,15 @@
 package placement
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
 
 // A node may answer, and yet be too slow to lead: its process is stopped for most of each second,
-// its machine swaps, its network loses packets. No election replaces its leaders, because it always
-// returns in time. So nodes measure one another, and leaders leave a node that the others find slow.
+// its machine swaps, its network loses packets, its disk is failing. No election replaces its leaders,
+// because it always returns in time. So nodes measure one another, and leaders
+// leave a node that the others find slow.
 //
 // One measurement proves little: a slow node finds all others slow, and a bad link makes two nodes
 // find each other slow. So a node is slow if more than half of the other live nodes find it slow. It
@@ -26,6 +28,10 @@ const (
 	// SlowDelay is how much longer than the fastest recent answer a slow one takes. The distance
 	// between nodes does not count that way.
 	SlowDelay = 250 * time.Millisecond
+	// SlowSync is how long a sync of a slow disk takes at least. It also takes slowSyncFactor times as long
+	// as one of the node that judges: a load that saturates all disks makes no node slow.
+	SlowSync       = 50 * time.Millisecond
+	slowSyncFactor = 4
 
 	delaysJudged = 40 // the last answers
 	slowBegin    = 10 // slow ones among them that make a node slow
@@ -33,25 +39,33 @@ const (
 	wellTime     = time.Minute
 )
 
+// Answer is what a probe has found out.
+type Answer struct {
+	Delay time.Duration // since the probe was sent
+	// The mean time of the last syncs of the node that answers, and of the one that asks; 0: there were none.
+	Sync, OwnSync time.Duration
+}
+
 // Delays are those of one node's last answers to another, which measures them. The zero value is
 // that of a node that has not answered yet.
 type Delays struct {
-	last      [delaysJudged]time.Duration
+	last      [delaysJudged]Answer
 	count     int // of all answers
 	slow      bool
 	slowSince time.Duration
 	wellSince time.Duration // only while it is slow
 }
 
-// Add adds the delay of an answer that arrived at now. A node that does not answer is silent, which
+// Add adds an answer that arrived at now. A node that does not answer is silent, which
 // is not judged here.
-func (d *Delays) Add(delay, now time.Duration) {
-	d.last[d.count%delaysJudged] = delay
+func (d *Delays) Add(a Answer, now time.Duration) {
+	d.last[d.count%delaysJudged] = a
 	d.count++
 	judged := d.last[:min(d.count, delaysJudged)]
-	limit, slow := slices.Min(judged)+SlowDelay, 0
+	fastest := slices.MinFunc(judged, func(a, b Answer) int { return cmp.Compare(a.Delay, b.Delay) })
+	slow := 0
 	for _, one := range judged {
-		if one > limit {
+		if one.Delay > fastest.Delay+SlowDelay || one.Sync > max(SlowSync, slowSyncFactor*one.OwnSync) {
 			slow++
 		}
 	}

@@ -39,7 +39,7 @@ func TestDelays(t *testing.T) {
 		answer := func(delay func(i int) time.Duration, duration time.Duration) {
 			for i := range int(duration / ProbeInterval) {
 				now += ProbeInterval
-				d.Add(delay(i), now)
+				d.Add(Answer{Delay: delay(i)}, now)
 			}
 		}
 		answer(c.first, 5*time.Minute)

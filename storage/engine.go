@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	dto "github.com/prometheus/client_model/go"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
@@ -30,6 +31,8 @@ type Engine struct {
 	excises exciseTracker
 	leases  leaseIndex
 	copies  atomic.Pointer[setAsideSize]
+
+	syncTimes interface{ Write(*dto.Metric) error } // Pebble's histogram; nil if simulated
 
 	syncWaiters []*syncWaiter // by lane modulo len; none if simulated
 	waitersDone sync.WaitGroup

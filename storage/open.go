@@ -97,6 +97,9 @@ func (e *Engine) openLocked(status storeStatus) error {
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
 	}
 	e.db = db
+	if !e.cfg.Simulated {
+		e.syncTimes = db.Metrics().LogWriter.FsyncLatency
+	}
 	opts.EnsureDefaults()
 	e.sstOptions = opts
 	if status != storeReady {

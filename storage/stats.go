@@ -25,9 +25,10 @@ type Stats struct {
 // call it on a hot path.
 func (e *Engine) Stats() Stats {
 	m := e.db.Metrics()
+	syncs, syncTime := e.WALSyncs()
 	return Stats{
-		WALSyncs:      e.fs.syncs.Load(),
-		WALSyncTime:   syncTime(m),
+		WALSyncs:      syncs,
+		WALSyncTime:   syncTime,
 		WALBytes:      m.WAL.BytesWritten,
 		Commits:       e.commits.Load(),
 		Records:       e.records.Load(),
@@ -42,21 +43,20 @@ func (e *Engine) Stats() Stats {
 	}
 }
 
+// WALSyncs returns two figures of Stats, without a lock. The time of a simulated engine is 0.
+func (e *Engine) WALSyncs() (count uint64, total time.Duration) {
+	var read dto.Metric
+	if e.syncTimes != nil && e.syncTimes.Write(&read) == nil {
+		total = time.Duration(read.GetHistogram().GetSampleSum()) // Pebble's histogram is in nanoseconds
+	}
+	return e.fs.syncs.Load(), total
+}
+
 func tableBytes(m *pebble.Metrics) (n int64) {
 	for i := range m.Levels {
 		n += m.Levels[i].TablesSize
 	}
 	return n
-}
-
-// syncTime returns the total duration of all WAL syncs. Pebble's histogram is in
-// nanoseconds.
-func syncTime(m *pebble.Metrics) time.Duration {
-	var read dto.Metric
-	if m.LogWriter.FsyncLatency == nil || m.LogWriter.FsyncLatency.Write(&read) != nil {
-		return 0
-	}
-	return time.Duration(read.GetHistogram().GetSampleSum())
 }
 
 // SpanBytes estimates the size of a span on disk, in bytes. Data that is only in memtables

@@ -347,9 +347,9 @@ func checkSlowNodes(s *clusterState) []finding {
 		if n.GetSlowSeconds() == 0 {
 			return nil
 		}
-		f := &finding{Severity: severityWarning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its answers", durationText(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
+		f := &finding{Severity: severityWarning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its answers, or its disk is far slower than theirs", durationText(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
 			Doing: "its leaders have moved to faster nodes: it has none left, and gets some again when it has been well for a minute",
-			Todo:  "look at its machine and its network: a stopped process, swapping, a busy processor, lost packets"}
+			Todo:  "look at its machine and its network: a stopped process, swapping, a busy processor or disk, lost packets"}
 		if n.GetLeaders() > 0 {
 			f.Doing = fmt.Sprintf("it still leads %s, which move to faster nodes that have a voter", plural(n.GetLeaders(), "shard"))
 		}
@@ -395,13 +395,12 @@ func checkCertificates(s *clusterState) []finding {
 
 // checkDiskLatency judges the syncs of the write-ahead log between the two samples.
 func checkDiskLatency(s *clusterState) []finding {
-	const slow = 50 * time.Millisecond
 	const minSyncs = 5 // fewer have no meaningful average
 	return s.checkLiveNodes(func(n *kiloraftpb.NodeInfo) *finding {
 		before := s.before.node(n.GetId()).GetCounters()
 		syncs := n.GetCounters()["wal_syncs_total"] - before["wal_syncs_total"]
 		seconds := n.GetCounters()["wal_sync_seconds_total"] - before["wal_sync_seconds_total"]
-		if syncs < minSyncs || seconds/syncs < slow.Seconds() {
+		if syncs < minSyncs || seconds/syncs < placement.SlowSync.Seconds() {
 			return nil
 		}
 		return &finding{Severity: severityWarning, What: fmt.Sprintf("a sync of its WAL takes %.0f ms, and every write on it waits for one", 1000*seconds/syncs),

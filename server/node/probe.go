@@ -13,10 +13,12 @@ import (
 
 // Each node sends probes to all others and measures how long the answers take. Probes are datagrams
 // that travel among the raft messages, so they wait for what these wait for: the network and the
-// process, but not the disk. Placement judges what all nodes have measured.
+// process. For the disk, an answer says how long the node's last syncs took. Placement judges what all
+// nodes have measured.
 //
-// A datagram of a probe is its kind and the probe's number, 8 bytes in big endian.
-const probeBytes = 1 + 8
+// A datagram of a probe is its kind, the probe's number and the sender's sync time in nanoseconds, each
+// 8 bytes in big endian.
+const probeBytes = 1 + 8 + 8
 
 // probesPending is the number of last probes whose answers count. After a long silence a node
 // answers all probes of that time at once, and most of them say nothing new.
@@ -32,10 +34,30 @@ type prober struct {
 	sentAt [probesPending]time.Duration // by number modulo probesPending
 	valid  uint64                       // answers to earlier probes do not count
 	peers  map[shard.NodeID]*probedPeer
+
+	syncs     uint64        // of the WAL, until the last probe
+	syncTotal time.Duration // of these
+	sync      time.Duration // mean between the last two probes; 0 if there was no sync
+	lastSync  time.Duration // the last mean that was not 0
+}
+
+// synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
+func (p *prober) synced(count uint64, total time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.sync = 0; count > p.syncs {
+		p.sync = (total - p.syncTotal) / time.Duration(count-p.syncs)
+		p.syncs, p.syncTotal, p.lastSync = count, total, p.sync
+	}
+}
+
+// datagram is called under mu.
+func (p *prober) datagram(kind byte, number uint64) []byte {
+	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte{kind}, number), uint64(p.sync))
 }
 
 type probedPeer struct {
-	answers []time.Duration // delays of answers since the last probe
+	answers []placement.Answer // since the last probe
 	delays  placement.Delays
 }
 
@@ -46,7 +68,7 @@ func (p *prober) probe(nodes []shard.NodeID) {
 	p.judge(now)
 	p.number++
 	p.sentAt[p.number%probesPending] = now
-	datagram := binary.BigEndian.AppendUint64([]byte{datagramProbe}, p.number)
+	datagram := p.datagram(datagramProbe, p.number)
 	peers := make(map[shard.NodeID]*probedPeer, len(nodes))
 	for _, id := range nodes {
 		if peers[id] = p.peers[id]; peers[id] == nil {
@@ -68,9 +90,9 @@ func (p *prober) judge(now time.Duration) {
 		p.valid = p.number + 1
 	}
 	for _, peer := range p.peers { //order-free: each is judged alone
-		for _, delay := range peer.answers {
+		for _, answer := range peer.answers {
 			if !stalled {
-				peer.delays.Add(delay, now)
+				peer.delays.Add(answer, now)
 			}
 		}
 		peer.answers = peer.answers[:0]
@@ -84,7 +106,10 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	}
 	number := binary.BigEndian.Uint64(datagram[1:])
 	if datagram[0] == datagramProbe {
-		p.send(source, binary.BigEndian.AppendUint64([]byte{datagramProbeAnswer}, number))
+		p.mu.Lock()
+		answer := p.datagram(datagramProbeAnswer, number)
+		p.mu.Unlock()
+		p.send(source, answer)
 		return
 	}
 	now := p.now()
@@ -92,7 +117,8 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	defer p.mu.Unlock()
 	peer := p.peers[source]
 	if peer != nil && number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
-		peer.answers = append(peer.answers, now-p.sentAt[number%probesPending])
+		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
+			Sync: time.Duration(binary.BigEndian.Uint64(datagram[9:])), OwnSync: p.lastSync})
 	}
 }
 
@@ -112,6 +138,7 @@ func (p *prober) slowPeers() (slow []*pb.SlowPeer) {
 // probeNodes probes all other nodes, and repeats that.
 func (n *Node) probeNodes() {
 	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
+	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
 	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

@@ -94,10 +94,28 @@ func TestProberIgnoresFalseAnswers(t *testing.T) {
 	c.run(time.Second, func() bool { return false })
 	before := len(c.probers[1].peers[2].answers)
 	for _, datagram := range [][]byte{{datagramProbe}, {datagramProbeAnswer, 0, 0},
-		{datagramProbeAnswer, 0, 0, 0, 0, 0, 0, 0, 0}, {datagramProbeAnswer, 0, 0, 0, 0, 0, 0, 0, 200}} {
+		c.probers[2].datagram(datagramProbeAnswer, 0), c.probers[2].datagram(datagramProbeAnswer, 200)} {
 		c.probers[1].receive(2, datagram)
 		if got := len(c.probers[1].peers[2].answers); got != before {
 			t.Errorf("%v counts as an answer", datagram)
+		}
+	}
+}
+
+// TestProberFindsSlowDisk: a disk is slow if its syncs take long, and far longer than those of others.
+func TestProberFindsSlowDisk(t *testing.T) {
+	const ms = time.Millisecond
+	for _, tc := range []struct {
+		others, third time.Duration
+		want          []uint64
+	}{{ms, 100 * ms, []uint64{3}}, {ms, 20 * ms, nil}, {80 * ms, 100 * ms, nil}} {
+		c := newProbedNodes()
+		for i, sync := range []time.Duration{tc.others, tc.others, tc.third} {
+			c.probers[i+1].synced(10, 10*sync)
+		}
+		c.run(10*time.Second, func() bool { return false })
+		if a, b, d := c.found(1), c.found(2), c.found(3); !slices.Equal(a, tc.want) || !slices.Equal(b, tc.want) || d != nil {
+			t.Errorf("with syncs of %v and %v, %v, %v, %v are slow", tc.others, tc.third, a, b, d)
 		}
 	}
 }
