@@ -260,15 +260,22 @@ func (s *sleepers) tick() {
 	s.wake(nodes)
 }
 
-// wake wakes the groups that have a replica on one of the nodes, wakesPerTickMax with each tick.
+// wake wakes the groups that have a replica on one of the nodes, wakesPerTickMax with each tick. Those whose leader
+// is there come first: they may serve nobody until they have elected another one.
 func (s *sleepers) wake(nodes []shard.NodeID) {
 	if len(nodes) > 0 {
+		var orphans []*Group
 		for _, g := range s.h.sortedGroups() {
 			if !g.sleep.waking && slices.ContainsFunc(*g.replicas.nodes.Load(), func(r replicaNode) bool { return slices.Contains(nodes, r.node) }) {
 				g.sleep.waking = true
-				s.waking = append(s.waking, g)
+				if slices.Contains(nodes, g.status.current.Load().LeaderNode) {
+					orphans = append(orphans, g)
+				} else {
+					s.waking = append(s.waking, g)
+				}
 			}
 		}
+		s.waking = append(orphans, s.waking...)
 	}
 	n := min(len(s.waking), wakesPerTickMax)
 	for _, g := range s.waking[:n] {
