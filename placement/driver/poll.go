@@ -92,12 +92,7 @@ func (d *Driver) pollScope(now time.Duration) (only []shard.ID, quiet bool) {
 	if p.nextFull || !p.everFull || now >= p.fullAt+d.fullPollInterval() {
 		return nil, false
 	}
-	for _, s := range d.shards.sorted {
-		if d.plan != nil && d.plan.WaitsForLearners(&s.Shard) {
-			only = append(only, s.Descriptor.ID)
-		}
-	}
-	if len(only) > 0 || d.fullPollInterval() == fullPollIntervalMin {
+	if only = d.waitingForLearners(); len(only) > 0 || d.fullPollInterval() == fullPollIntervalMin {
 		return only, false
 	}
 	quiet = p.idle && now < p.askedAt+idlePollInterval && d.cluster.Quiet()
@@ -105,6 +100,20 @@ func (d *Driver) pollScope(now time.Duration) (only []shard.ID, quiet bool) {
 		quiet = quiet && (n.isLive(now) || !n.isExpected())
 	}
 	return []shard.ID{shard.MetaID}, quiet
+}
+
+// waitingForLearners returns the shards whose next step waits for a learner. An idle cluster has none: a leader with a
+// learner does not sleep.
+func (d *Driver) waitingForLearners() (ids []shard.ID) {
+	if d.plan == nil || d.poll.idle {
+		return nil
+	}
+	for _, s := range d.shards.sorted {
+		if d.plan.WaitsForLearners(&s.Shard) {
+			ids = append(ids, s.Descriptor.ID)
+		}
+	}
+	return ids
 }
 
 // startPoll asks nodes for reports.
@@ -167,13 +176,8 @@ func (d *Driver) decideAfterPoll(only []shard.ID) {
 
 func (d *Driver) scheduleNextPoll() {
 	pause := env.UntilNext(d.env, fullPollIntervalMin) // with other periodic work
-	if d.poll.nextSoon || d.poll.nextFull {
+	if d.poll.nextSoon || d.poll.nextFull || pause > catchUpPollInterval && len(d.waitingForLearners()) > 0 {
 		pause = catchUpPollInterval
-	}
-	for _, s := range d.shards.sorted {
-		if pause > catchUpPollInterval && d.plan != nil && d.plan.WaitsForLearners(&s.Shard) {
-			pause = catchUpPollInterval
-		}
 	}
 	// A poll for some shards does not delay the next one for all.
 	if untilFull := d.poll.fullAt + d.fullPollInterval() - d.env.Now(); untilFull < pause {

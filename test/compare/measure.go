@@ -23,8 +23,9 @@ const (
 	// keys first.
 	loadTimeout = 5 * time.Minute
 	fillPause   = 3 * time.Second
-	// An idle cluster has settleTime to finish what its start has begun, before idleTime is measured.
-	settleTime, idleTime = 15 * time.Second, 15 * time.Second
+	// An idle cluster has settleTime to finish what its start has begun, before idleTime is measured. That includes
+	// one of placement's polls for all shards.
+	settleTime, idleTime = 30 * time.Second, 30 * time.Second
 )
 
 func (c *config) warmup() time.Duration { return min(time.Second, c.duration/2) }

@@ -16,7 +16,7 @@ const (
 	// much on the stores' own machine: overloadClients operations are always under way.
 	overloadFactor  = 10
 	overloadClients = 50_000
-	overloadTime    = 15 * time.Second
+	overloadTime    = time.Minute
 	// A store has recovered when it serves recoveredShare of its peak again. It has recoveryTimeout.
 	recoveredShare  = 0.8
 	recoveryTimeout = 30 * time.Second
