@@ -19,6 +19,10 @@ import (
 // begins anew with its old age. So transactions do not wait for each other in a circle. An operation that
 // holds nothing always waits.
 //
+// The command that ends a part waits here in the opposite case: while nobody needs the keys. The transaction's
+// caller has its answer, and an entry for each part would cost each of three nodes a sync. So all leaders of a
+// node propose these commands at the same moments, or as soon as an operation meets a part.
+//
 // Invariant: an operation is in the queue only if the published parts have blocked it while mu was held.
 // release is called after other parts are published, and takes mu. So no operation misses the end of the
 // part that blocks it.
@@ -29,6 +33,47 @@ type blockedQueue struct {
 	writes []*write
 	reads  []*read
 	timer  env.Timer // while operations wait
+
+	resolves []deferredResolve // only while no operation waits
+}
+
+type deferredResolve struct {
+	w       *write
+	attempt shard.AttemptID
+}
+
+// resolveDelay is the time between two moments at which deferred resolves are proposed.
+const resolveDelay = 20 * time.Millisecond
+
+// deferResolve takes the command that ends the part of a decided attempt, unless somebody waits for a part.
+func (q *blockedQueue) deferResolve(w *write, attempt shard.AttemptID) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.writes)+len(q.reads) > 0 {
+		return false
+	}
+	if s := q.r.store; len(q.resolves) == 0 {
+		s.cfg.Env.AfterFunc(env.UntilNext(s.cfg.Env, resolveDelay), s.transactions.queue, q.proposeResolves)
+	}
+	q.resolves = append(q.resolves, deferredResolve{w, attempt})
+	return true
+}
+
+func (q *blockedQueue) proposeResolves() {
+	q.mu.Lock()
+	resolves := q.resolves
+	q.resolves = nil
+	q.mu.Unlock()
+	for _, d := range resolves {
+		d.w.enter()
+	}
+}
+
+// precedesLocked reports whether a transaction has to give way to a part. One that is decided waits for nobody,
+// so anybody may wait for it.
+func (q *blockedQueue) precedesLocked(p *shard.Part, t *shard.Transaction) bool {
+	return p.Prepare.Transaction.Age.Compare(t.Age) < 0 &&
+		!slices.ContainsFunc(q.resolves, func(d deferredResolve) bool { return d.attempt == p.Attempt() })
 }
 
 // blockedMax is how long an operation waits here. Then its caller gets ErrBusy, and tries again. The deciding
@@ -79,7 +124,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 	blocking := q.r.blockingParts(&c)
 	wait := len(blocking) > 0
 	if c.Transaction != nil && !c.Transaction.Alone && !planted.On(planted.NobodyGivesWay) {
-		wait = wait && !slices.ContainsFunc(blocking, func(p *shard.Part) bool { return p.Prepare.Transaction.Age.Compare(c.Transaction.Age) < 0 })
+		wait = wait && !slices.ContainsFunc(blocking, func(p *shard.Part) bool { return q.precedesLocked(p, c.Transaction) })
 	}
 	if wait {
 		q.r.store.stats.blockedWrites.Add(1)
@@ -94,14 +139,19 @@ func (q *blockedQueue) addWrite(w *write) bool {
 		q.armLocked()
 	}
 	q.mu.Unlock()
-	if len(blocking) > 0 && !wait {
+	if len(blocking) == 0 {
+		return false
+	}
+	q.proposeResolves()
+	if !wait {
 		w.giveWay()
 	}
-	return len(blocking) > 0
+	return true
 }
 
 // addRead takes a read if a part blocks it that was there before the read's view was opened.
 func (q *blockedQueue) addRead(rd *read) bool {
+	defer q.proposeResolves()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.r.leadership.Load().Leading || !rd.blockedBy(q.r.parts.Load()) {

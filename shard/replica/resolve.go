@@ -110,7 +110,9 @@ func (x *resolver) statePublished(before, s *storage.ReplicaState) {
 func (x *resolver) armLocked() {
 	if !x.armed {
 		x.armed = true
-		x.r.store.cfg.Env.AfterFunc(resolveInterval, x.r.store.transactions.queue, x.look)
+		// All leaders of the node look at the same moments, so that the entries which remove decisions share a sync.
+		e := x.r.store.cfg.Env
+		e.AfterFunc(env.UntilNext(e, resolveInterval), x.r.store.transactions.queue, x.look)
 	}
 }
 

@@ -91,6 +91,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		w.finish(shard.Response{Err: shard.ErrConflict}) // it ends its other parts, for which another split may wait
 	case c.Kind == shard.KindPrepare && !r.admitsPart(len(q.Command)), c.Kind == shard.KindFence && s.transactions.coordinates(c.Transaction.Attempt):
 		w.finish(shard.Response{Err: shard.ErrBusy})
+	case c.Kind == shard.KindResolve && c.Revision != 0 && r.blocked.deferResolve(w, c.Transaction.Attempt):
 	case c.HasRanges():
 		w.checkWidth(c)
 	default:
