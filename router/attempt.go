@@ -55,6 +55,9 @@ const (
 func (q *Request) setTarget(route *Route, replica shard.ReplicaID) {
 	q.target = route.Target()
 	q.target.Replica = replica
+	if q.subscription != nil {
+		q.subscription.resume(route.Descriptor.Span.End)
+	}
 	if q.rangeCommand == nil || q.outcome.marked() {
 		return
 	}

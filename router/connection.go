@@ -52,6 +52,8 @@ type connection struct {
 	outstanding   map[uint64]*Request
 	bytes         int // of outstanding
 	lastID        uint64
+	subscriptions int            // among outstanding
+	controls      []watchControl // wait to be sent
 }
 
 const (
@@ -275,5 +277,11 @@ func (conn *connection) outstandingLocked() []*Request {
 func (conn *connection) forget(q *Request) {
 	delete(conn.outstanding, q.id)
 	conn.bytes -= q.size
+	if q.subscription != nil {
+		conn.subscriptions--
+	}
 	q.conn = nil
 }
+
+// awaitedLocked returns the number of requests whose response is due. A subscription may be silent forever.
+func (conn *connection) awaitedLocked() int { return len(conn.outstanding) - conn.subscriptions }

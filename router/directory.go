@@ -163,7 +163,7 @@ func (r *Router) lookupEnded(l *lookup, rows []shard.Row, err error) {
 func (r *Router) sendDetour(q *Request, e *DirectoryRecord) {
 	route := &Route{Descriptor: e.Descriptor, Leader: Leader{Replica: e.Leader.Replica, Node: e.Leader.Node}, Term: e.Leader.Term}
 	n, replica := r.chooseReplica(q, route)
-	if n == nil || q.rangeCommand != nil {
+	if n == nil || q.rangeCommand != nil || q.subscription != nil {
 		r.backOff(q, routeBackoff)
 		return
 	}

@@ -57,13 +57,15 @@ func (r *Router) checkHealth(conn *connection) {
 		return
 	}
 	conn.node.mu.Lock()
-	waiting := len(conn.outstanding) > 0 || conn.fillPending
+	waiting, subscribed := conn.awaitedLocked() > 0 || conn.fillPending, conn.subscriptions > 0
 	conn.node.mu.Unlock()
 	due := conn.receivedAt + silenceMax
 	if conn.unanswered {
 		due = conn.offeredAt + silenceMax
 	}
 	switch {
+	case !waiting && !conn.unanswered && subscribed:
+		r.pingIfSilent(conn)
 	case !waiting && !conn.unanswered: // watched again from the next frame on
 	case r.now < due:
 		r.timers.set(&conn.healthTimer, due)
@@ -76,6 +78,15 @@ func (r *Router) checkHealth(conn *connection) {
 			})
 		})
 	}
+}
+
+// pingIfSilent asks for a sign of life on a connection that has only subscriptions. These cannot tell a dead node from
+// one without events. All of them share one small frame.
+func (r *Router) pingIfSilent(conn *connection) {
+	if r.now >= conn.receivedAt+healthPause {
+		conn.sendControl(watchControl{})
+	}
+	r.timers.set(&conn.healthTimer, r.now+silenceMax)
 }
 
 // probed ends a health check. alive: something arrived on the connection meanwhile. A node

@@ -85,7 +85,7 @@ func (r *Router) leave(conn *connection) {
 // closeIfAnswered ends a connection that is being left once nothing is outstanding on it.
 func (r *Router) closeIfAnswered(conn *connection) {
 	conn.node.mu.Lock()
-	answered := len(conn.outstanding) == 0
+	answered := conn.awaitedLocked() == 0
 	conn.node.mu.Unlock()
 	if conn.leaving && answered {
 		r.disconnect(conn, errLeaving)

@@ -32,6 +32,7 @@ type Request struct {
 	size         int          // bytes that count against Config.QueueBytesMax; 0: not counted
 	deadline     timer        // set if the caller named a timeout
 	completer    Completer
+	subscription *subscription // of a watch; nil for other requests
 	// internal is called within the turn, in place of a completer: the router's own request.
 	internal func(shard.Result, error)
 

@@ -32,8 +32,14 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 		if q == nil {
 			return
 		}
-		conn.forget(q)
-		q.state, q.node = stateRouting, nil
+		if q.subscription == nil || p.Err != nil {
+			conn.forget(q)
+			q.state, q.node = stateRouting, nil
+		}
+		if q.subscription != nil && errors.Is(p.Err, shard.ErrBusy) {
+			// It may stand for events that found the node's queue full. The subscription lives on there.
+			conn.controls = append(conn.controls, watchControl{id: p.ID, cancel: true})
+		}
 		responses = append(responses, response{q, p.Result, p.Err})
 	})
 	n.mu.Unlock()
@@ -58,10 +64,14 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	}
 }
 
-// succeeded ends a request with its result.
+// succeeded ends a request with its result. A subscription goes on.
 func (r *Router) succeeded(q *Request, res shard.Result, frameBytes int) {
 	q.setResume(&res)
 	detach(&res, frameBytes)
+	if q.subscription != nil {
+		q.subscription.received(&res)
+		return
+	}
 	r.finish(q, res, nil)
 }
 

@@ -92,6 +92,7 @@ type Router struct {
 	unrouted   requestList // wait for the directory
 	backingOff requestList // wait for their backoff timer
 	finished   []*Request  // completed at the end of the turn
+	watchesDue []*Watch    // served at the end of the turn
 	directory  directory
 	discovery  discovery
 	listening  listening

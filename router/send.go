@@ -58,11 +58,11 @@ func (r *Router) flush() {
 
 // hasWorkLocked reports whether a frame could be filled.
 func (conn *connection) hasWorkLocked() bool {
-	return conn.node.queued.head != nil && conn.windowOpenLocked()
+	return len(conn.controls) > 0 || conn.node.queued.head != nil && conn.windowOpenLocked()
 }
 
 func (conn *connection) windowOpenLocked() bool {
-	return len(conn.outstanding) < windowRequests && conn.bytes < windowBytes
+	return conn.awaitedLocked() < windowRequests && conn.bytes < windowBytes
 }
 
 // fill packs what is queued into one frame. The stream calls it, from any goroutine. A request
@@ -91,12 +91,15 @@ func (conn *connection) fill(buf []byte) []byte {
 
 func (conn *connection) packLocked(buf []byte) []byte {
 	n, start := conn.node, len(buf)
-	count := 0
+	count, controls := 0, 0
+	if len(conn.controls) > 0 {
+		buf, controls = conn.packControlsLocked(shard.BeginRequests(buf))
+	}
 	for q := n.queued.head; q != nil && conn.windowOpenLocked(); q = n.queued.head {
-		if count > 0 && len(buf)-start+len(q.command)+frameOverhead > frameBytes {
+		if count+controls > 0 && len(buf)-start+len(q.command)+frameOverhead > frameBytes {
 			break
 		}
-		if count == 0 {
+		if count+controls == 0 {
 			buf = shard.BeginRequests(buf)
 		}
 		count++
@@ -109,6 +112,9 @@ func (conn *connection) packLocked(buf []byte) []byte {
 		}
 		conn.outstanding[q.id] = q
 		conn.bytes += q.size
+		if q.subscription != nil {
+			conn.subscriptions++
+		}
 		buf = shard.AppendRequest(buf, &shard.Request{ID: q.id, Target: q.target, Command: q.command})
 	}
 	if count > 0 {

@@ -23,6 +23,7 @@ func (r *Router) turn() {
 	}
 	r.batch.reset()
 	r.fireTimers()
+	r.serveWatches()
 	r.askDirectory()
 	r.flush()
 	r.setEnvTimer()

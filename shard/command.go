@@ -157,6 +157,7 @@ type Command struct {
 	Bytes      uint64 // bytes of keys and values; 0: PageBytesMax
 	Reverse    bool   // from End down to Start
 	KeysOnly   bool   // rows without values
+	Watch      WatchFlags
 	// AnyReplica lets a follower serve a read at a revision, if its last revision is not
 	// below that. Otherwise it returns a NotLeaderError.
 	AnyReplica bool
@@ -235,6 +236,10 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = codec.AppendUvarints(b, c.Limit, c.Bytes, uint64(c.Revision))
 		b = codec.AppendBytes(b, c.Start)
 		b = append(b, c.End...)
+	case KindWatch, KindWatchControl:
+		b = codec.AppendUvarints(append(b, byte(c.Watch)), c.Bytes, uint64(c.Revision))
+		b = codec.AppendBytes(b, c.Start)
+		b = append(b, c.End...)
 	case KindDeleteRange:
 		b = codec.AppendUvarints(b, c.Limit)
 		b = codec.AppendBytes(b, c.Start)
@@ -298,6 +303,12 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Key = r.Rest()
 	case KindScan:
 		c.Limit = r.Uvarint()
+		c.Bytes = r.Uvarint()
+		c.Revision = r.revision()
+		c.Start = r.Bytes()
+		c.End = r.Rest()
+	case KindWatch, KindWatchControl:
+		c.Watch = WatchFlags(r.Byte())
 		c.Bytes = r.Uvarint()
 		c.Revision = r.revision()
 		c.Start = r.Bytes()

@@ -18,6 +18,9 @@ func (c *Command) Check() error {
 		if err := c.checkSpan(); err != nil {
 			return err
 		}
+	case KindWatch:
+		return c.checkWatch()
+	case KindWatchControl:
 	case KindBatch:
 		if err := c.checkBatch(); err != nil {
 			return err
@@ -96,7 +99,7 @@ func (c *Command) System() bool {
 // the meta shard. Commands that only a leader proposes have none.
 func (c *Command) RoutingKey() []byte {
 	switch c.Kind {
-	case KindScan, KindDeleteRange:
+	case KindScan, KindDeleteRange, KindWatch:
 		if c.Reverse {
 			return c.End
 		}
@@ -118,7 +121,7 @@ func (c *Command) Within(s Span) bool {
 	switch c.Kind {
 	case KindSetGCThreshold, KindAllocate, KindComputeDigest, KindCompareDigest, KindSplit, KindForget:
 		return true
-	case KindScan, KindDeleteRange:
+	case KindScan, KindDeleteRange, KindWatch:
 		return bytes.Compare(c.Start, c.End) < 0 && s.Covers(Span{Start: c.Start, End: c.End})
 	case KindBatch, KindEvaluate, KindPrepare, KindDecide:
 		for i := range c.Compares {

@@ -64,6 +64,17 @@ type InvalidError struct {
 
 func (e *InvalidError) Error() string { return e.Field + " " + e.Reason }
 
+// CompactedError is ErrCompacted for a watch: events up to the GC threshold of a shard may be gone. Other shards may
+// have higher thresholds. Read the latest state, and watch from its revision.
+type CompactedError struct{ Threshold Revision }
+
+func (e *CompactedError) Error() string {
+	return fmt.Sprintf("the revision is compacted: events up to revision %d are older than the retention, and may be gone", e.Threshold)
+}
+
+// Unwrap returns ErrCompacted.
+func (e *CompactedError) Unwrap() error { return ErrCompacted }
+
 // CarriedOutError: an earlier attempt of the transaction was decided at Revision. Nothing was done. Only
 // nodes get it, which then read what the attempt returned.
 type CarriedOutError struct{ Revision Revision }
@@ -215,6 +226,7 @@ const (
 	codeDiskFull       errorCode = 20
 	codeConflict       errorCode = 21
 	codeCarriedOut     errorCode = 22
+	codeCompactedUpTo  errorCode = 23
 	codeLeaseNotFound  errorCode = 25
 	codeLeaseExists    errorCode = 26
 	codeTooManyLeases  errorCode = 27
@@ -247,7 +259,10 @@ func AppendError(b []byte, err error) []byte {
 	var noCluster *NoClusterError
 	var diskFull *DiskFullError
 	var carriedOut *CarriedOutError
+	var compacted *CompactedError
 	switch {
+	case errors.As(err, &compacted):
+		return codec.AppendUvarints(append(b, byte(codeCompactedUpTo)), uint64(compacted.Threshold))
 	case errors.As(err, &carriedOut):
 		return codec.AppendUvarints(append(b, byte(codeCarriedOut)), uint64(carriedOut.Revision))
 	case errors.As(err, &diskFull):
@@ -345,6 +360,8 @@ func (r *reader) error() error {
 		return &NotReadyError{Shard: ID(r.Uvarint()), Reason: string(r.Bytes())}
 	case codeInternal:
 		return &InternalError{Reason: string(r.Bytes())}
+	case codeCompactedUpTo:
+		return &CompactedError{Threshold: r.revision()}
 	case codeCarriedOut:
 		return &CarriedOutError{Revision: r.revision()}
 	case codeDiskFull:

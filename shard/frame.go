@@ -62,7 +62,8 @@ type Request struct {
 	Command []byte // see AppendCommand; aliases the frame when decoded
 }
 
-// Response is the answer to the request with the same ID. Each request gets exactly one.
+// Response is the answer to the request with the same ID. Each request gets exactly one, except those of
+// watches (watch.go).
 type Response struct {
 	ID     uint64
 	Err    error // one of the closed set, or nil

@@ -21,8 +21,9 @@ const (
 	// the start key.
 	StartKeyBytesMax = KeyBytesMax - 4
 
-	// FrameBytesMax bounds a frame on any stream. One command of the largest size fits.
-	FrameBytesMax = RequestBytesMax + 64<<10
+	// FrameBytesMax bounds a frame on any stream. One command of the largest size fits. So does an event with two values of the
+	// largest size, behind some small responses.
+	FrameBytesMax = RequestBytesMax + 128<<10
 )
 
 // CheckKey returns an InvalidError if a full key is empty or too long.

@@ -46,10 +46,11 @@ type deferredResolve struct {
 const resolveDelay = 20 * time.Millisecond
 
 // deferResolve takes the command that ends the part of a decided attempt, unless somebody waits for a part.
+// A watch of the shard does.
 func (q *blockedQueue) deferResolve(w *write, attempt shard.AttemptID) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if len(q.writes)+len(q.reads) > 0 {
+	if len(q.writes)+len(q.reads) > 0 || q.r.source.Load() != nil {
 		return false
 	}
 	if s := q.r.store; len(q.resolves) == 0 {

@@ -69,6 +69,8 @@ type Config struct {
 	WritesMax     int64 // default 262,144
 	WriteBytesMax int64 // default 128 MiB
 
+	FeedBytes int // see feed.Config.MemoryBytes
+
 	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
 	Retention     time.Duration // default 10 minutes
 	GCRate        int64         // versions per second; default 50,000; below 0: no GC

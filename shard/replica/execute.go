@@ -27,6 +27,11 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		s.findLeased(q, c.Leases, reply)
 		return
 	}
+	if err == nil && (c.Kind == shard.KindWatch || c.Kind == shard.KindWatchControl) {
+		if err = s.watch(q, &c, st, reply); err == nil {
+			return
+		}
+	}
 	var r *Replica
 	if err == nil {
 		r, err = s.admit(&q.Target, &c)
@@ -123,7 +128,7 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 // a transaction.
 func (s *Store) checkSpan(r *Replica, d *shard.Descriptor, c *shard.Command) error {
 	switch {
-	case c.Kind == shard.KindPrepare || c.Kind == shard.KindEvaluate:
+	case c.Kind == shard.KindPrepare || c.Kind == shard.KindEvaluate || c.Kind == shard.KindWatch:
 		return shard.ErrSpansShards
 	case c.Kind != shard.KindDeleteRange:
 		return nil

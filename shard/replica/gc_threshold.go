@@ -111,6 +111,9 @@ func (h *revisionHistory) proposeThreshold(until time.Duration) {
 	r := h.r
 	l, d := r.leadership.Load(), r.descriptor.Load()
 	threshold := h.samples[n-1].revision
+	if x := r.source.Load(); x != nil {
+		threshold = min(threshold, x.feed.Needed())
+	}
 	if !l.Leading || d == nil || threshold <= shard.Revision(r.gcThreshold.Load()) || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}

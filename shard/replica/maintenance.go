@@ -115,6 +115,7 @@ func (m *maintenance) tick() {
 	m.measurer.startAny()
 	m.leaseSweeper.start()
 	m.store.NotifyStreams()
+	m.store.feeds.Tick()
 	m.store.checker.startDue()
 	m.arm()
 }

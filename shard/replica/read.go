@@ -35,19 +35,28 @@ type read struct {
 }
 
 func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) {
-	if !s.readBudget.take(len(q.Command)) {
+	rd := s.newRead(r, len(q.Command), reply)
+	if rd == nil {
 		s.fail(q.ID, shard.ErrBusy, reply)
 		return
 	}
 	s.stats.read(c)
-	rd := s.readPool.Get().(*read)
-	rd.r, rd.id, rd.reply, rd.epochVersion, rd.bytes, rd.command = r, q.ID, reply, q.Target.EpochVersion, len(q.Command), *c
-	rd.arrivedAt = s.slow.now()
+	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
 	if c.Revision != 0 {
 		rd.readAtRevision()
 		return
 	}
 	rd.confirm()
+}
+
+// newRead returns nil if the budget is used up.
+func (s *Store) newRead(r *Replica, bytes int, reply func(shard.Response)) *read {
+	if !s.readBudget.take(bytes) {
+		return nil
+	}
+	rd := s.readPool.Get().(*read)
+	rd.r, rd.reply, rd.bytes, rd.arrivedAt = r, reply, bytes, s.slow.now()
+	return rd
 }
 
 // Confirmed queues the reads whose read index is confirmed and applied here; with err it

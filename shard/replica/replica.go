@@ -46,7 +46,8 @@ type Replica struct {
 	allocator revisionAllocator
 	blocked   blockedQueue
 	resolver  resolver
-	splitting atomic.Bool // a split waits for the end of transactions, and none may begin
+	source    atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
+	splitting atomic.Bool                // a split waits for the end of transactions, and none may begin
 
 	history  revisionHistory
 	gc       gcState

@@ -60,6 +60,8 @@ func (m stateMachine) answerConfirmations(confirmed []raftgroup.ReadRequest, err
 	for _, x := range confirmed {
 		if c, ok := x.(*confirmation); ok {
 			c.done(m.leadership.Load().Term, err)
+		} else if rd := x.(*read); rd.command.Kind == shard.KindWatch { // closes a feed, and needs no view
+			rd.finish(shard.Response{Err: err})
 		} else {
 			reads = append(reads, x)
 		}

@@ -114,6 +114,8 @@ func kindName(k shard.Kind) string {
 	switch k {
 	case shard.KindGet:
 		return "get"
+	case shard.KindWatch:
+		return "close for watches"
 	case shard.KindScan:
 		return "scan"
 	case shard.KindPut:

@@ -31,6 +31,9 @@ func (m stateMachine) Applied() raftgroup.Position { return m.machine.Applied() 
 func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []byte) (raftgroup.Result, error) {
 	if !m.applying {
 		m.applying, m.applyBegan = true, m.store.slow.now()
+		if x := m.source.Load(); x != nil {
+			x.batchStart = b.Savepoint()
+		}
 	}
 	res, err := m.machine.Apply(b, position, op)
 	if detail, ok := res.Detail.(*shard.Result); ok {
@@ -88,6 +91,9 @@ func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Posit
 
 // EndApply stages the replicated state.
 func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
+	if x := m.source.Load(); x != nil && m.applying {
+		x.record(b)
+	}
 	if err := m.machine.EndApply(b, position); err != nil {
 		panic(fmt.Sprintf("shard %d, replica %d: %v", m.shardID, m.replicaID, err))
 	}
@@ -107,10 +113,16 @@ func (m stateMachine) Published() {
 		m.publishDescriptor()
 		m.endWrite()
 	}
+	m.updateFeed()
 }
 
 // InstallBegin is called before the installation of a snapshot changes any data.
-func (m stateMachine) InstallBegin() { m.seq.beginWrite() }
+func (m stateMachine) InstallBegin() {
+	m.seq.beginWrite()
+	if x := m.source.Load(); x != nil {
+		x.end(shard.ErrUnavailable) // a snapshot brings versions without events
+	}
+}
 
 // InstallEnd takes over the state of the installed snapshot. The state is nil if the installation
 // was abandoned.
@@ -135,6 +147,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.leadership.Store(&l)
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)
+	m.updateFeed()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
 	}
@@ -161,6 +174,7 @@ func (m stateMachine) Stopped(err error) {
 	m.leadership.Store(&l)
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)
+	m.updateFeed()
 	for _, rd := range m.seq.stop() {
 		rd.fail(shard.ErrUnavailable)
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/feed"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -22,6 +23,7 @@ type Store struct {
 	stats         counters
 	slow          slowRequests
 	transactions  transactions
+	feeds         *feed.Hub
 
 	fullNodes   atomic.Pointer[[]shard.NodeID] // nil if no disk is full
 	readBudget  budget
@@ -50,6 +52,7 @@ func NewStore(cfg Config) *Store {
 	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
+	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.checker.store = s
 	s.checker.interval.Store(int64(max(cfg.CheckInterval, 0)))

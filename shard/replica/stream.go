@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/feed"
 )
 
 // Stream is a client's stream of operations. Its methods are safe for concurrent use.
@@ -24,6 +25,7 @@ type Stream struct {
 	session shard.Session
 	number  uint64
 	trusted bool
+	watches *feed.Stream
 
 	mu       sync.Mutex
 	closed   bool   // or superseded: no write is accepted
@@ -49,7 +51,7 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 	if session == 0 || number == 0 {
 		return nil, &shard.InvalidError{Field: "stream", Reason: "has no session or no number"}
 	}
-	st := &Stream{store: s, session: session, number: number, trusted: trusted}
+	st := &Stream{store: s, session: session, number: number, trusted: trusted, watches: s.feeds.NewStream()}
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	if older := s.sessions.streams[session]; older != nil {
@@ -121,13 +123,14 @@ func (s *Store) revisionApplied(r shard.Revision) {
 }
 
 // Execute carries out one request of the stream; see Store.Execute. On a stream that is closed
-// or superseded a write gets ErrDropped.
+// or superseded a write gets ErrDropped. The commands of watches get any number of replies (shard.KindWatch).
 func (st *Stream) Execute(q shard.Request, reply func(shard.Response)) {
 	st.store.execute(&q, st.trusted, st, reply)
 }
 
-// Close ends the stream. Its operations continue until a newer stream of the session is opened.
+// Close ends the stream and its watches. Its operations continue until a newer stream of the session is opened.
 func (st *Stream) Close() {
+	st.watches.Close()
 	st.mu.Lock()
 	st.closed = true
 	idle := st.writes == nil
@@ -141,6 +144,7 @@ func (st *Stream) Close() {
 // packs an entry (see raftgroup.Proposal). A later attempt arrives on the newer stream, so it is
 // proposed after the flag is set here.
 func (st *Stream) supersede() {
+	st.watches.Close()
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.closed = true

@@ -272,7 +272,7 @@ func (s *serverStream) receive(frame []byte) {
 			if answered || p.ID != q.ID {
 				s.node.cluster.checker.Fail("node %d answers request %d with %d, before: %v", s.node.ID, q.ID, p.ID, answered)
 			}
-			answered = true
+			answered = p.Err != nil || shard.Kind(q.Command[0]) != shard.KindWatch
 			s.respond(&p)
 		})
 	})

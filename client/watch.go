@@ -1,0 +1,181 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// WatchOptions say what a watch delivers. The zero value watches all keys from now on.
+type WatchOptions struct {
+	// Key is one key to watch. If it is nil, the keys are those in [Start, End); an empty End means no end.
+	Key        []byte
+	Start, End []byte
+	// From is the first revision whose events are delivered. It must be within the retention, or in the future. To
+	// follow a scan or an earlier watch, pass its revision plus one. 0: the writes that begin after Watch has returned,
+	// and none that was acknowledged before it was called.
+	From Revision
+
+	Previous  bool // events have the value that they replace
+	NoPuts    bool // puts are left out
+	NoDeletes bool // deletes are left out
+
+	// ProgressInterval is how long Next waits for events before it requests progress; 0: forever.
+	ProgressInterval time.Duration
+	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Later ones wait on the nodes' disks. A revision is
+	// always held whole.
+	BufferBytes int
+}
+
+// Event is a put, or the delete of a key that had a value. A delete has only Key, Revision and Previous.
+type Event struct {
+	KeyValue
+	KeyMeta
+	Deleted bool
+	// Previous is the put whose value the event replaces. It is nil if the event creates the key, or without
+	// WatchOptions.Previous.
+	Previous *Event
+}
+
+// KeyMeta is what a put records besides the value: when the key was created, how often it was put since, and its lease.
+type KeyMeta = shard.KeyMeta
+
+// CompactedError ends a watch whose next events are older than the retention. It wraps ErrCompacted. Scan the range
+// again, and watch from the scan's revision plus one.
+type CompactedError = shard.CompactedError
+
+// WatchResponse is the next part of a watch. It belongs to the caller.
+type WatchResponse struct {
+	// Events are in order of revision, and of key within one. A revision is never divided between responses. There are
+	// none in a report of progress.
+	Events []Event
+	// Revision says how far the watch has come: all events up to it were delivered.
+	Revision Revision
+}
+
+// Watcher is an open watch. One goroutine at a time may call Next. The other methods are safe for concurrent use.
+type Watcher struct {
+	client   *Client
+	watch    *router.Watch
+	ctx      context.Context
+	cancel   context.CancelCauseFunc
+	interval time.Duration
+	from     Revision
+	answers  chan watchAnswer
+}
+
+type watchAnswer struct {
+	events []shard.Event
+	closed Revision
+	err    error
+}
+
+// Watch begins to watch keys, until ctx ends or the watcher is closed. It keeps none of the options' slices. It fails with
+// an InvalidError if the range is empty or inverted.
+//
+// The watcher delivers every event once, in the one order of all writes, whichever shards hold the keys. It goes on by
+// itself after splits, moves, elections and lost connections. While a shard of the range has no majority, it waits.
+func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
+	options, err := o.routerOptions()
+	if err == nil && o.From == 0 {
+		options.After, err = c.newestRevision(ctx)
+	}
+	w := &Watcher{client: c, interval: o.ProgressInterval, from: options.After + 1, answers: make(chan watchAnswer, 1)}
+	if err == nil {
+		w.watch, err = c.router.Watch(options)
+	}
+	if err != nil {
+		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
+	}
+	w.ctx, w.cancel = context.WithCancelCause(ctx)
+	context.AfterFunc(w.ctx, func() { w.watch.Cancel(context.Cause(w.ctx)) })
+	return w, nil
+}
+
+func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
+	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes}
+	if o.Previous {
+		r.Flags |= shard.WatchPrevious
+	}
+	if o.NoPuts {
+		r.Flags |= shard.WatchNoPuts
+	}
+	if o.NoDeletes {
+		r.Flags |= shard.WatchNoDeletes
+	}
+	switch {
+	case o.Key != nil && len(o.Start)+len(o.End) > 0:
+		return r, &InvalidError{Field: "watch", Reason: "has both a key and a range"}
+	case o.Key != nil:
+		r.Span = shard.Span{Start: shard.UserKey(o.Key), End: append(shard.UserKey(o.Key), 0)}
+		return r, shard.CheckKey(r.Span.Start)
+	case len(o.End) > 0:
+		r.Span.End = shard.UserKey(o.End)
+	}
+	return r, nil
+}
+
+// From returns the first revision whose events the watcher delivers.
+func (w *Watcher) From() Revision { return w.from }
+
+// Next waits for events, or for progress that was requested. An error ends the watch, and later calls return it again:
+//   - a CompactedError if the watch began before the retention, or has fallen behind it;
+//   - the cause of the watch's context, or ErrClosed if the watcher or the client was closed;
+//   - an InvalidError if the client has more than about 120,000 watches on one node. A watch counts once for each shard.
+func (w *Watcher) Next() (WatchResponse, error) {
+	a := watchAnswer{err: context.Cause(w.ctx)}
+	if a.err == nil {
+		a = w.await()
+	}
+	if a.err != nil {
+		w.cancel(a.err)
+		return WatchResponse{}, &OpError{Op: "watch", Err: context.Cause(w.ctx)}
+	}
+	res := WatchResponse{Revision: a.closed, Events: make([]Event, len(a.events))}
+	for i := range a.events {
+		res.Events[i] = eventOf(&a.events[i])
+	}
+	return res, nil
+}
+
+func (w *Watcher) await() watchAnswer {
+	w.watch.Next(func(events []shard.Event, closed Revision, err error) { w.answers <- watchAnswer{events, closed, err} })
+	if w.interval <= 0 {
+		return <-w.answers
+	}
+	for {
+		select {
+		case a := <-w.answers:
+			return a
+		case <-time.After(w.interval):
+			ctx, cancel := context.WithTimeout(w.ctx, max(w.interval, time.Second))
+			go func() { // events must not wait for the meta shard
+				defer cancel()
+				_, _ = w.RequestProgress(ctx) // it is repeated after the next interval
+			}()
+		}
+	}
+}
+
+func eventOf(e *shard.Event) Event {
+	out := Event{KeyValue: KeyValue{Key: e.Key[1:], Value: e.Value, Revision: e.Revision}, KeyMeta: e.KeyMeta, Deleted: e.Deleted()}
+	if e.Previous != nil {
+		out.Previous = new(eventOf(e.Previous))
+	}
+	return out
+}
+
+// RequestProgress returns the newest revision of the cluster, as Client.Revision does. Next will return a response whose
+// Revision is not below it, also if there are no events. A cache that follows the watch is up to date then.
+func (w *Watcher) RequestProgress(ctx context.Context) (Revision, error) {
+	newest, err := w.client.Revision(ctx)
+	if err == nil {
+		w.watch.RequestProgress(newest)
+	}
+	return newest, err
+}
+
+// Close ends the watch, and releases what it holds in the client and on the nodes. Closing twice is harmless.
+func (w *Watcher) Close() { w.cancel(ErrClosed) }

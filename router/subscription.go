@@ -1,0 +1,164 @@
+package router
+
+import (
+	"bytes"
+	"sort"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// subscription is the part of a watch that lies in one shard. It belongs to the turn.
+//
+// It is a request that gets many responses. When one has an error, or the connection is lost, the request is routed again
+// like any read. The next attempt begins after the closed revision. Two rules keep events from arriving twice:
+//
+//   - Events above the closed revision are dropped. They are the beginning of a revision that fills several responses.
+//   - Responses to the earlier attempt are ignored from the moment when it has failed. Its request ID is forgotten then.
+//
+// The node sends events while it has credit, which is the free part of this subscription's share of the buffer. Events that
+// are not closed take no room there. So the subscription that holds the others back always gets credit.
+type subscription struct {
+	watch   *Watch
+	span    shard.Span
+	request Request
+
+	closed     shard.Revision
+	events     []shard.Event // that were not delivered, in order
+	complete   int           // the first so many are closed
+	closedSize int           // of these
+
+	// Of the current attempt:
+	answered bool // the request is sent, and stays so until the turn changes that
+	credit   int
+	asked    shard.Revision
+}
+
+// firstCreditMax is small, because the number of a watch's shards is not known when the first ones are asked.
+const firstCreditMax = 16 << 10
+
+// subscribe adds a subscription, which the watch starts when it is served.
+func (w *Watch) subscribe(span shard.Span, closed shard.Revision) *subscription {
+	s := &subscription{watch: w, span: span, closed: closed}
+	q := &s.request
+	*q = Request{router: w.router, kind: shard.KindWatch, key: span.Start, subscription: s, internal: func(_ shard.Result, err error) { w.fail(err) }}
+	q.backoff.owner, q.startRevision = q, shard.MaxRevision
+	w.subscriptions = append(w.subscriptions, s)
+	return s
+}
+
+func (s *subscription) command() shard.Command {
+	return shard.Command{Kind: shard.KindWatch, Start: s.span.Start, End: s.span.End, Revision: s.closed, Watch: s.watch.options.Flags, Bytes: uint64(s.credit)}
+}
+
+// resume prepares an attempt in a shard. Another subscription takes over what lies beyond its end.
+func (s *subscription) resume(end []byte) {
+	clear(s.events[s.complete:])
+	s.events = s.events[:s.complete]
+	if bytes.Compare(end, s.span.End) < 0 {
+		s.watch.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
+		s.watch.serveLater()
+		s.span.End = end
+	}
+	s.answered, s.asked, s.credit = false, 0, min(max(s.share()-s.closedSize, 0), firstCreditMax)
+	s.request.command = shard.AppendCommand(s.request.command[:0], new(s.command()))
+}
+
+// share returns the subscription's part of the watch's buffer.
+func (s *subscription) share() int {
+	return min(s.watch.options.BufferBytes/len(s.watch.subscriptions)+1, shard.WatchCreditMax)
+}
+
+// received takes a response without an error, and keeps its memory.
+func (s *subscription) received(res *shard.Result) {
+	w, q, before := s.watch, &s.request, len(s.events)
+	var err error
+	if s.events, err = shard.DecodeEvents(s.events, res.Value); err != nil {
+		w.fail(err)
+		return
+	}
+	for i := before; i < len(s.events); i++ {
+		s.credit -= s.events[i].Size(w.options.Flags)
+		w.wanted = max(w.wanted, s.events[i].Revision)
+	}
+	if res.Revision > s.closed { // the attempt works, so the next failure is the first one
+		q.backoffs, q.immediateRetries, q.readFaults, q.askedDirectory = 0, 0, 0, false
+	}
+	s.answered, s.closed = true, res.Revision
+	for ; s.complete < len(s.events) && s.events[s.complete].Revision <= s.closed; s.complete++ {
+		s.closedSize += s.events[s.complete].Size(w.options.Flags)
+	}
+	w.serveLater()
+}
+
+// take moves the events up to a closed revision to the end of events.
+func (s *subscription) take(events []shard.Event, upTo shard.Revision) []shard.Event {
+	n := sort.Search(s.complete, func(i int) bool { return s.events[i].Revision > upTo })
+	taken := s.events[:n]
+	for i := range taken {
+		s.closedSize -= taken[i].Size(s.watch.options.Flags)
+	}
+	if s.events, s.complete = s.events[n:], s.complete-n; len(s.events) == 0 {
+		if s.events = nil; events == nil {
+			return taken
+		}
+	}
+	events = append(events, taken...)
+	clear(taken)
+	return events
+}
+
+// control renews the credit when half of the share is free, and passes the watch's question on.
+func (s *subscription) control() {
+	if !s.answered || s.request.node == nil {
+		return
+	}
+	c := watchControl{id: s.request.id}
+	if free := s.share() - s.closedSize - s.credit; free > s.share()/2 {
+		c.credit = free
+		s.credit += free
+	}
+	if asked := s.watch.asked; asked > max(s.asked, s.closed) {
+		s.asked, c.closeUpTo = asked, asked
+	}
+	if c.credit != 0 || c.closeUpTo != 0 {
+		s.request.conn.sendControl(c)
+	}
+}
+
+func (s *subscription) cancel() {
+	q, n := &s.request, s.request.node
+	if q.router.withdraw(q) {
+		n.conn.sendControl(watchControl{id: q.id, cancel: true})
+	}
+	q.state = stateDone
+}
+
+// watchControl is a command of shard.KindWatchControl. The zero value asks for a sign of life.
+type watchControl struct {
+	id        uint64
+	credit    int
+	closeUpTo shard.Revision
+	cancel    bool
+}
+
+func (conn *connection) sendControl(c watchControl) {
+	conn.node.mu.Lock()
+	conn.controls = append(conn.controls, c)
+	conn.node.mu.Unlock()
+	conn.router.flushLater(conn.node)
+}
+
+// controlsPerFrameMax leaves room in a frame for requests.
+const controlsPerFrameMax = frameBytes / 2 / frameOverhead
+
+// packControlsLocked adds controls to a frame of requests, and returns their number.
+func (conn *connection) packControlsLocked(buf []byte) ([]byte, int) {
+	var scratch [commandOverhead]byte
+	n := min(len(conn.controls), controlsPerFrameMax)
+	for _, c := range conn.controls[:n] {
+		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Bytes: uint64(c.credit), Revision: c.closeUpTo, Remove: c.cancel})
+		buf = shard.AppendRequest(buf, &shard.Request{ID: c.id, Command: command})
+	}
+	conn.controls = conn.controls[n:]
+	return buf, n
+}

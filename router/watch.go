@@ -1,0 +1,165 @@
+package router
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// WatchOptions say what a watch delivers.
+type WatchOptions struct {
+	Span  shard.Span     // in the user keyspace
+	After shard.Revision // events above it; it may be in the future
+	Flags shard.WatchFlags
+	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Each shard may exceed its share by one revision.
+	BufferBytes int
+}
+
+// Watch delivers the events of a span in order of revision, each of them once. Its methods are safe for concurrent use
+// and do not block.
+//
+// A watch has a subscription in each shard of its span (subscription.go). Each receives its shard's events in order, and
+// hears up to which revision the shard is closed. The lowest of these revisions is the frontier: all events up to it have
+// arrived, and are delivered.
+//
+// Within one shard every event arrives closed. Otherwise an event at X waits for the other shards, which may have nothing
+// to say. So the watch asks them to close up to X. It has one such question at a time, which is for its newest event. A
+// watch without events sends nothing.
+type Watch struct {
+	router  *Router
+	options WatchOptions
+
+	// Owned by the turn:
+	subscriptions []*subscription  // their spans divide that of the watch
+	started       int              // the first so many were dispatched
+	wanted        shard.Revision   // the newest event or request for progress
+	asked         shard.Revision   // what subscriptions are asked to close
+	progress      []shard.Revision // requests without an answer: the oldest and the newest
+	next          func([]shard.Event, shard.Revision, error)
+	err           error
+	due           bool // in Router.watchesDue
+}
+
+const defaultWatchBufferBytes = 8 << 20
+
+// Watch begins a watch, and keeps none of the options' slices. The caller cancels the watch unless Next has failed. The
+// error is an InvalidError or ErrClosed.
+func (r *Router) Watch(o WatchOptions) (*Watch, error) {
+	o.Span = shard.Span{Start: bytes.Clone(o.Span.Start), End: bytes.Clone(o.Span.End)}
+	if o.BufferBytes <= 0 {
+		o.BufferBytes = defaultWatchBufferBytes
+	}
+	w := &Watch{router: r, options: o}
+	c := w.subscribe(o.Span, o.After).command()
+	if err := c.Check(); err != nil {
+		return nil, err
+	}
+	if !w.post(func() {}) {
+		return nil, ErrClosed
+	}
+	return w, nil
+}
+
+// Next calls done once, when there are events or requested progress. The events are in order of revision and key, and
+// belong to the caller. With them it has all events up to closed. done must not block. Next must not be called again
+// before done.
+//
+// An error ends the watch: a shard.CompactedError, an InvalidError if a node has too many watches of this router, an
+// error of a replica whose disk fails, the cause of Cancel, or ErrClosed. The watch outlasts all other failures.
+func (w *Watch) Next(done func(events []shard.Event, closed shard.Revision, err error)) {
+	if !w.post(func() { w.next = done }) {
+		done(nil, 0, ErrClosed)
+	}
+}
+
+// RequestProgress makes Next report when the watch is closed up to a revision, also without events. The revision must
+// have been allocated. Several requests may get one answer.
+func (w *Watch) RequestProgress(revision shard.Revision) {
+	w.post(func() {
+		w.wanted = max(w.wanted, revision)
+		w.progress = append(w.progress[:min(len(w.progress), 1)], w.wanted)
+	})
+}
+
+// Cancel ends the watch with an error that is not nil. It does nothing if the watch has ended.
+func (w *Watch) Cancel(cause error) { w.post(func() { w.fail(cause) }) }
+
+// post changes the watch in the next turn. It reports false if the router is closed.
+func (w *Watch) post(change func()) bool {
+	return w.router.addEvent(event{run: func() {
+		change()
+		w.serveLater()
+	}})
+}
+
+func (w *Watch) fail(err error) {
+	w.err = cmp.Or(w.err, err)
+	w.serveLater()
+}
+
+// serveLater makes the turn serve the watch once, after all responses.
+func (w *Watch) serveLater() {
+	if !w.due {
+		w.due = true
+		w.router.watchesDue = append(w.router.watchesDue, w)
+	}
+}
+
+func (r *Router) serveWatches() {
+	for _, w := range r.watchesDue {
+		w.serve()
+		w.due = false
+	}
+	r.watchesDue = emptied(r.watchesDue)
+}
+
+func (w *Watch) serve() {
+	for ; w.err == nil && w.started < len(w.subscriptions); w.started++ {
+		w.router.start(&w.subscriptions[w.started].request) // adds one for what lies beyond its shard
+	}
+	if w.err != nil {
+		for _, s := range w.subscriptions {
+			s.cancel()
+		}
+		w.subscriptions = nil
+		w.answer(nil, 0)
+		return
+	}
+	frontier := shard.MaxRevision
+	for _, s := range w.subscriptions {
+		frontier = min(frontier, s.closed)
+	}
+	if w.next != nil {
+		w.deliver(frontier)
+	}
+	if frontier >= w.asked {
+		w.asked = w.wanted
+	}
+	for _, s := range w.subscriptions {
+		s.control()
+	}
+}
+
+func (w *Watch) deliver(frontier shard.Revision) {
+	var events []shard.Event
+	for _, s := range w.subscriptions {
+		events = s.take(events, frontier)
+	}
+	if len(w.subscriptions) > 1 {
+		slices.SortFunc(events, shard.CompareEvents)
+	}
+	requests := len(w.progress)
+	w.progress = slices.DeleteFunc(w.progress, func(r shard.Revision) bool { return r <= frontier })
+	if len(events) > 0 || len(w.progress) < requests {
+		w.answer(events, frontier)
+	}
+}
+
+func (w *Watch) answer(events []shard.Event, closed shard.Revision) {
+	if done := w.next; done != nil {
+		w.next = nil
+		done(events, closed, w.err)
+	}
+}

@@ -1,0 +1,38 @@
+// Package feed sends the events of a node's shards to the clients that watch them.
+//
+// A watch has one subscription in each shard of its range, at the shard's leader. The client merges them
+// (router/watch.go). A [Hub] serves all subscriptions of a node. It has a [Feed] for each shard that is watched,
+// and a [Stream] for each client.
+//
+// # The simple case
+//
+// A shard is closed up to a revision if it has applied all events up to it, and no other one can follow.
+// The leader publishes the events that it has applied, and its closed revision (shard/replica/watch.go). The
+// feed puts them into a ring, in order, and offers each closed one to the subscriptions of its key:
+//
+//	leader                    feed                             client
+//	Publish(events, closed)   ring, index of subscriptions ->  events, "closed up to R"
+//	Source.CloseUpTo(X)       <- waits for X               <-  "tell me when you are closed up to X"
+//
+// A client asks for X if it holds an event of another shard at X. Subscriptions without events and
+// questions get nothing, and cost only their memory.
+//
+// # A client that is behind
+//
+// A subscription has no buffer. It has a position, and a credit that its client renews. Without credit it
+// stops at its position. Later it goes on from the ring, or from the disk if the ring does not reach back
+// that far (history.go). A watch that begins in the past is the same case.
+//
+// # What ends a feed
+//
+// A feed belongs to one term and one span. Another leader or a split ends it with all its subscriptions.
+// Clients subscribe again from the revision that they were last told to be closed.
+//
+// # Invariants
+//
+//   - A subscription was sent exactly the selected events before its position, in order. None of them is above
+//     the feed's closed revision.
+//   - A ring has every published event above its floor. The disk has every closed event above the GC threshold.
+//   - All state belongs to the hub's queue, except what its lock guards. Leaders and streams only leave mail.
+//   - Rings, mail, lists of history and subscriptions are each bounded for the whole node.
+package feed

@@ -1,0 +1,236 @@
+package feed
+
+import (
+	"container/list"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Source is the leader of a shard, in one term and with one span. Only Read may block.
+type Source interface {
+	// Target identifies the source. Sources with the same target are interchangeable.
+	Target() shard.Target
+	// Start makes the source publish its state to f, and every change until Stop. It calls f.End when its
+	// term or span is over.
+	Start(f *Feed)
+	Stop()
+	// CloseUpTo makes the source publish a closed revision that is not below r, which was allocated.
+	CloseUpTo(r shard.Revision)
+	// Read calls read with a view that has all that was published. The outcome counts only if Read returns
+	// nil. It returns a shard.CompactedError if the view may lack the state at a revision, or a later one.
+	Read(at shard.Revision, read func(*storage.View) error) error
+}
+
+// Update is what a source has applied since its last one.
+type Update struct {
+	Events []shard.Event  // in any order; all are above the closed revisions of earlier updates
+	Last   shard.Revision // no applied event is above it
+	Closed shard.Revision // counts if it is above those of earlier updates
+}
+
+// Feed distributes the events of one source. Its exported methods are safe for concurrent use and never block.
+type Feed struct {
+	hub    *Hub
+	serial uint64
+	source Source
+
+	// Guarded by the hub's lock:
+	mail      feedMail
+	published bool // there was an update
+
+	// Owned by the hub's queue:
+	subscriptions spanIndex // empty once the feed has ended
+	ring          ring
+	closed        shard.Revision
+	asked         shard.Revision // of the last CloseUpTo
+	waiting       list.List      // live subscriptions that want a revision above closed
+	touched       []*subscription
+
+	needed   atomic.Uint64
+	heldBack atomic.Int64 // the length of waiting
+	askedAt  atomic.Int64
+}
+
+type feedMail struct {
+	listed        bool // in the inbox
+	events        []shard.Event
+	bytes         int
+	floor, closed shard.Revision // events up to floor may be missing
+	err           error
+}
+
+// Publish hands an update to the feed, which keeps the events but not their slice. The first update has no events.
+func (f *Feed) Publish(u Update) {
+	bytes := sizeOf(u.Events)
+	h, m := f.hub, &f.mail
+	h.mu.Lock()
+	if !f.published || h.mailBytes+bytes > h.cfg.MemoryBytes {
+		f.published, m.floor = true, u.Last
+	} else {
+		m.events = append(m.events, u.Events...)
+		m.bytes += bytes
+		h.mailBytes += bytes
+	}
+	m.closed = max(m.closed, u.Closed)
+	f.unlockAndWake()
+}
+
+// End ends all subscriptions with an error that tells their clients where to go on.
+func (f *Feed) End(err error) {
+	f.hub.mu.Lock()
+	f.mail.err = err
+	f.unlockAndWake()
+}
+
+// Needed returns the highest GC threshold with which all subscriptions can catch up. Those that have been behind
+// for more than a minute do not count.
+func (f *Feed) Needed() shard.Revision { return shard.Revision(f.needed.Load()) }
+
+const gcHoldMax = time.Minute
+
+// HeldBack returns the number of watches that wait until the shard is closed, and how long the source has been at it.
+func (f *Feed) HeldBack() (watches int, since time.Duration) {
+	if watches = int(f.heldBack.Load()); watches > 0 {
+		since = f.hub.cfg.Env.Now() - time.Duration(f.askedAt.Load())
+	}
+	return watches, since
+}
+
+func (f *Feed) unlockAndWake() {
+	if !f.mail.listed {
+		f.mail.listed = true
+		f.hub.inbox.feeds = append(f.hub.inbox.feeds, f)
+	}
+	f.hub.unlockAndWake()
+}
+
+func (f *Feed) takeMail() {
+	f.hub.mu.Lock()
+	m := f.mail
+	f.mail = feedMail{}
+	f.hub.mailBytes -= m.bytes
+	f.hub.mu.Unlock()
+	if f.subscriptions.empty() {
+		return
+	}
+	f.ring.dropUpTo(m.floor)
+	f.ring.add(m.events)
+	if m.closed > f.closed {
+		f.advance(m.closed)
+	}
+	if m.err != nil {
+		for _, s := range f.subscriptions.all() {
+			s.end(m.err)
+		}
+	}
+}
+
+// advance sends live subscriptions what has become closed.
+func (f *Feed) advance(closed shard.Revision) {
+	before := f.closed
+	f.closed = closed
+	if f.ring.floor <= before {
+		f.distribute(f.ring.between(after(before), closed))
+	} else {
+		for _, s := range f.subscriptions.all() {
+			if s.state == live {
+				s.skipTo(after(before))
+				s.catchUp()
+			}
+		}
+	}
+	for range f.waiting.Len() {
+		f.await(first(&f.waiting))
+	}
+}
+
+// distribute offers events to the live subscriptions of their keys.
+func (f *Feed) distribute(events []shard.Event) {
+	var matches []*subscription
+	for i := range events {
+		matches = f.subscriptions.appendContaining(matches[:0], events[i].Key)
+		for _, s := range matches {
+			if s.state != live {
+				continue
+			}
+			untouched := len(s.unsent) == 0
+			if s.offer(&events[i]) && untouched && len(s.unsent) > 0 {
+				f.touched = append(f.touched, s)
+			}
+		}
+	}
+	for _, s := range f.touched {
+		if s.state == live {
+			s.sendClosed()
+		}
+	}
+	clear(f.touched)
+	f.touched = f.touched[:0]
+}
+
+// await tells a live subscription when the feed is closed up to the revision that it wants, which was allocated.
+// The source has one question at a time.
+func (f *Feed) await(s *subscription) {
+	if s.wanted <= f.closed {
+		s.waitIn(nil)
+		if s.closed() < s.wanted {
+			s.sendClosed()
+		}
+		return
+	}
+	if f.asked <= f.closed {
+		f.asked = s.wanted
+		for e := f.waiting.Front(); e != nil; e = e.Next() {
+			f.asked = max(f.asked, e.Value.(*subscription).wanted)
+		}
+		f.askedAt.Store(int64(f.hub.cfg.Env.Now()))
+		f.source.CloseUpTo(f.asked)
+	}
+	s.waitIn(&f.waiting)
+}
+
+// loadPrevious adds the previous value to an event of the ring, for all subscriptions. The leader has just read that
+// version to apply the event, so it is cached.
+func (f *Feed) loadPrevious(e *shard.Event) error {
+	var previous *shard.Event
+	err := f.source.Read(e.Revision-1, func(v *storage.View) (err error) {
+		previous, err = v.Previous(e)
+		return err
+	})
+	if err == nil {
+		f.ring.setPrevious(e, previous)
+	}
+	return err
+}
+
+func (f *Feed) tick() {
+	needed, now := shard.MaxRevision, f.hub.cfg.Env.Now()
+	for _, s := range f.subscriptions.all() {
+		switch {
+		case s.state == live:
+			if s.closed() < f.closed {
+				s.sendClosed()
+			}
+		case now-s.behindSince < gcHoldMax:
+			needed = min(needed, s.closed())
+		case s.state == stalled:
+			f.hub.history.forget(s)
+		}
+	}
+	f.needed.Store(uint64(needed))
+}
+
+// remove removes a subscription. The feed ends with the last one.
+func (f *Feed) remove(s *subscription) {
+	if f.subscriptions.remove(s); f.subscriptions.empty() {
+		delete(f.hub.feeds, f.source.Target())
+		f.ring.dropUpTo(shard.MaxRevision)
+		f.source.Stop()
+	}
+}
+
+// after returns the position that follows all events up to a revision.
+func after(r shard.Revision) shard.EventPosition { return shard.EventPosition{Revision: r + 1} }

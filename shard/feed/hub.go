@@ -1,0 +1,170 @@
+package feed
+
+import (
+	"cmp"
+	"container/list"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Config configures a node's Hub. Its functions must not block.
+type Config struct {
+	Env env.Env
+	// Newest returns a revision that is known to be allocated.
+	Newest func() shard.Revision
+	// AskNewest calls done once, with a revision that none was above when it was called.
+	AskNewest func(done func(shard.Revision, error))
+	// MemoryBytes bounds each of these for the whole node: all rings, the events on their way there, and the
+	// lists of history. Default 8 MiB. Less makes subscriptions read more from the disk.
+	MemoryBytes int
+}
+
+// Hub serves the subscriptions of a node. Its methods are safe for concurrent use and never block.
+type Hub struct {
+	cfg      Config
+	queue    env.Queue
+	turnStep func() // turn
+
+	mu                sync.Mutex // also guards the mail of feeds and subscriptions, and streams
+	inbox             inbox
+	scheduled         bool // a turn was submitted and has not taken the inbox
+	mailBytes         int  // of events that feeds have not taken
+	subscriptionBytes int
+
+	// Owned by the queue:
+	feeds      map[shard.Target]*Feed
+	serial     uint64     // of the last feed or subscription
+	unverified *list.List // subscriptions that ask for a revision which may be in the future
+	verifying  bool       // AskNewest has not answered
+	history    historyReader
+	response   []byte // scratch
+
+	subscriptions, behind, ringBytes atomic.Int64
+	events, diskReads                atomic.Uint64
+}
+
+// inbox lists those who have mail.
+type inbox struct {
+	feeds         []*Feed
+	subscriptions []*subscription
+}
+
+// NewHub returns a hub without subscriptions. It has no timer and need not be closed.
+func NewHub(cfg Config) *Hub {
+	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
+	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
+	h.turnStep = h.turn
+	h.history.hub, h.history.pool = h, cfg.Env.NewPool("history", historyReadsMax)
+	return h
+}
+
+// Stats are figures of a hub for metrics.
+type Stats struct {
+	Subscriptions int64  // one for each watch and shard
+	Behind        int64  // subscriptions that wait for their client or for the disk
+	RingBytes     int64  // of all rings
+	Events        uint64 // sent so far
+	DiskReads     uint64 // pages of history read so far
+}
+
+// Stats returns current figures.
+func (h *Hub) Stats() Stats {
+	return Stats{h.subscriptions.Load(), h.behind.Load(), h.ringBytes.Load(), h.events.Load(), h.diskReads.Load()}
+}
+
+// Tick must be called several times per retention. It tells subscriptions without events how far their shard
+// has come. Otherwise they would have to resume from below the GC threshold.
+func (h *Hub) Tick() {
+	if h.subscriptions.Load() == 0 {
+		return
+	}
+	h.queue.Submit(func() {
+		for _, f := range h.sortedFeeds() {
+			f.tick()
+		}
+	})
+}
+
+// unlockAndWake submits a turn if none is scheduled.
+func (h *Hub) unlockAndWake() {
+	wake := !h.scheduled
+	h.scheduled = true
+	h.mu.Unlock()
+	if wake {
+		h.queue.Submit(h.turnStep)
+	}
+}
+
+func (h *Hub) turn() {
+	h.mu.Lock()
+	in := h.inbox
+	h.inbox, h.scheduled = inbox{}, false
+	h.mu.Unlock()
+	for _, f := range in.feeds {
+		f.takeMail()
+	}
+	for _, s := range in.subscriptions {
+		s.takeMail()
+	}
+	h.finishStep()
+}
+
+// finishStep begins what subscriptions have come to wait for, and restores the bound of the rings.
+func (h *Hub) finishStep() {
+	h.history.begin()
+	h.verify()
+	for h.ringBytes.Load() > int64(h.cfg.MemoryBytes) {
+		for _, f := range h.sortedFeeds() {
+			f.ring.halve()
+		}
+	}
+}
+
+// verify finds out whether the revisions that clients have asked for were allocated. A shard must not be closed up
+// to one that a later write could get.
+func (h *Hub) verify() {
+	if h.verifying || h.unverified.Len() == 0 {
+		return
+	}
+	asked := h.unverified
+	h.unverified, h.verifying = list.New(), true
+	h.cfg.AskNewest(func(newest shard.Revision, err error) {
+		h.queue.Submit(func() {
+			h.verifying = false
+			for asked.Len() > 0 {
+				if s := first(asked); err != nil || s.wanted > newest {
+					s.end(cmp.Or(err, shard.ErrFutureRevision))
+				} else {
+					s.feed.await(s)
+				}
+			}
+			h.finishStep()
+		})
+	})
+}
+
+// feedOf returns the feed of a source's target. It starts the source if there is none.
+func (h *Hub) feedOf(source Source) *Feed {
+	f := h.feeds[source.Target()]
+	if f == nil {
+		f = &Feed{hub: h, serial: h.nextSerial(), source: source, ring: ring{bytes: &h.ringBytes}}
+		f.needed.Store(uint64(shard.MaxRevision))
+		h.feeds[source.Target()] = f
+		source.Start(f)
+	}
+	return f
+}
+
+func (h *Hub) nextSerial() uint64 {
+	h.serial++
+	return h.serial
+}
+
+func (h *Hub) sortedFeeds() []*Feed {
+	return slices.SortedFunc(maps.Values(h.feeds), func(a, b *Feed) int { return cmp.Compare(a.serial, b.serial) })
+}

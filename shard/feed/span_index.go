@@ -1,0 +1,97 @@
+package feed
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// spanIndex finds the subscriptions whose spans contain a key, in logarithmic time for each. It is an interval tree: a
+// treap in order of start keys, in which each node knows the largest end key below it.
+type spanIndex struct{ root *subscription }
+
+type indexNode struct {
+	left, right *subscription
+	priority    uint64 // not below those of the children
+	serial      uint64 // orders equal start keys
+	maxEnd      []byte
+}
+
+func (x *spanIndex) empty() bool { return x.root == nil }
+
+// add adds a subscription with a number that no other one has.
+func (x *spanIndex) add(s *subscription, serial uint64) {
+	mixed := serial * 0x9e3779b97f4a7c15
+	s.indexNode = indexNode{priority: (mixed ^ mixed>>32) * 0xbf58476d1ce4e5b9, serial: serial, maxEnd: s.span.End}
+	before, behind := split(x.root, s)
+	x.root = join(join(before, s), behind)
+}
+
+func (x *spanIndex) remove(s *subscription) {
+	x.root = join(split(x.root, s))
+	s.indexNode = indexNode{}
+}
+
+func (x *spanIndex) appendContaining(found []*subscription, key []byte) []*subscription {
+	for n := x.root; n != nil && bytes.Compare(key, n.maxEnd) < 0; n = n.right {
+		found = (&spanIndex{n.left}).appendContaining(found, key)
+		if bytes.Compare(key, n.span.Start) < 0 {
+			break
+		}
+		if bytes.Compare(key, n.span.End) < 0 {
+			found = append(found, n)
+		}
+	}
+	return found
+}
+
+// all returns a new list of all subscriptions.
+func (x *spanIndex) all() []*subscription { return appendTree(nil, x.root) }
+
+func appendTree(all []*subscription, n *subscription) []*subscription {
+	for ; n != nil; n = n.right {
+		all = append(appendTree(all, n.left), n)
+	}
+	return all
+}
+
+// split divides a tree into the nodes before and behind a pivot, which is left out.
+func split(n, pivot *subscription) (before, behind *subscription) {
+	switch {
+	case n == nil:
+		return nil, nil
+	case n == pivot:
+		return n.left, n.right
+	case cmp.Or(bytes.Compare(n.span.Start, pivot.span.Start), cmp.Compare(n.serial, pivot.serial)) < 0:
+		n.right, behind = split(n.right, pivot)
+		return withMaxEnd(n), behind
+	default:
+		before, n.left = split(n.left, pivot)
+		return before, withMaxEnd(n)
+	}
+}
+
+// join is the opposite of split.
+func join(before, behind *subscription) *subscription {
+	switch {
+	case before == nil || behind == nil:
+		return cmp.Or(before, behind)
+	case before.priority > behind.priority:
+		before.right = join(before.right, behind)
+		return withMaxEnd(before)
+	default:
+		behind.left = join(before, behind.left)
+		return withMaxEnd(behind)
+	}
+}
+
+func withMaxEnd(n *subscription) *subscription {
+	n.maxEnd = n.span.End
+	for _, child := range [...]*subscription{n.left, n.right} {
+		if child != nil {
+			n.maxEnd = shard.MaxKey(n.maxEnd, child.maxEnd)
+		}
+	}
+	return n
+}

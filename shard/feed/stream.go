@@ -1,0 +1,87 @@
+package feed
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A subscription counts as its two keys and subscriptionOverhead. A stream may have about 120,000.
+const (
+	subscriptionOverhead = 512
+	streamBytesMax       = 64 << 20
+	nodeBytesMax         = 256 << 20
+)
+
+// Stream holds the subscriptions of one client stream. Its methods are safe for concurrent use and never block.
+type Stream struct {
+	hub *Hub
+
+	// Guarded by the hub's lock:
+	subscriptions map[uint64]*subscription // by request ID
+	bytes         int
+	closed        bool
+}
+
+// NewStream returns a stream, which the caller closes.
+func (h *Hub) NewStream() *Stream { return &Stream{hub: h, subscriptions: map[uint64]*subscription{}} }
+
+// Subscribe serves a checked command of shard.KindWatch that lies in the source's span. It keeps nothing of c. reply
+// is called from steps, one at a time; a response's slices are valid only during the call.
+//
+// After an error reply is never called. It is an InvalidError if the ID is in use or the stream has too many
+// subscriptions, ErrBusy if the node has, and ErrDropped if the stream is closed.
+func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply func(shard.Response)) error {
+	s := &subscription{stream: st, id: id, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
+		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}}
+	h := st.hub
+	h.mu.Lock()
+	defer h.unlockAndWake()
+	switch {
+	case st.closed:
+		return shard.ErrDropped
+	case id == 0 || st.subscriptions[id] != nil:
+		return &shard.InvalidError{Field: "request", Reason: "of a watch has no ID of its own"}
+	case st.bytes+s.bytes() > streamBytesMax:
+		return &shard.InvalidError{Field: "watch", Reason: "is one too many for this client and node; watch a range instead of its keys"}
+	case h.subscriptionBytes+s.bytes() > nodeBytesMax:
+		return shard.ErrBusy
+	}
+	st.subscriptions[id] = s
+	st.bytes += s.bytes()
+	h.subscriptionBytes += s.bytes()
+	s.postLocked(&shard.Command{Bytes: c.Bytes})
+	return nil
+}
+
+// Control serves a command of shard.KindWatchControl. It does nothing if the subscription has ended.
+func (st *Stream) Control(id uint64, c *shard.Command) {
+	st.hub.mu.Lock()
+	defer st.hub.unlockAndWake()
+	if s := st.subscriptions[id]; s != nil {
+		s.postLocked(c)
+	}
+}
+
+// Close ends all subscriptions without a response. Closing twice is harmless.
+func (st *Stream) Close() {
+	st.hub.mu.Lock()
+	if st.closed = true; len(st.subscriptions) == 0 {
+		st.hub.mu.Unlock()
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(st.subscriptions)) {
+		st.subscriptions[id].postLocked(&shard.Command{Remove: true})
+	}
+	st.hub.unlockAndWake()
+}
+
+func (st *Stream) remove(s *subscription) {
+	st.hub.mu.Lock()
+	defer st.hub.mu.Unlock()
+	delete(st.subscriptions, s.id)
+	st.bytes -= s.bytes()
+	st.hub.subscriptionBytes -= s.bytes()
+}

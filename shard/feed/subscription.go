@@ -1,0 +1,241 @@
+package feed
+
+import (
+	"bytes"
+	"container/list"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// subscription is the part of a watch that lies in one shard.
+type subscription struct {
+	stream *Stream
+	id     uint64
+	reply  func(shard.Response)
+	source Source // until it has a feed
+	span   shard.Span
+	flags  shard.WatchFlags
+
+	mail subscriptionMail // guarded by the hub's lock
+
+	// Owned by the hub's queue:
+	feed  *Feed
+	state state
+	// next is the position of the first event that may not have been sent. A live subscription has no event between
+	// it and the feed's closed revision.
+	next        shard.EventPosition
+	credit      int
+	wanted      shard.Revision // the client waits to hear that this is closed
+	unsent      []*shard.Event // of the next response; empty between steps
+	unsentSize  int
+	behindSince time.Duration
+	history     *keptHistory // from next on; nil if there is none
+
+	waitsIn *list.List // nil: none
+	element *list.Element
+	indexNode
+}
+
+type state byte
+
+const (
+	arriving state = iota // it has no feed yet
+	live                  // it is offered events when they become closed
+	stalled               // it is behind, and waits for credit
+	reading               // it is behind, and waits for the disk
+	ended
+)
+
+func (s state) isBehind() bool { return s == stalled || s == reading }
+
+// subscriptionMail is the sum of a client's commands, so a flood of them takes no memory.
+type subscriptionMail struct {
+	listed    bool // in the inbox
+	cancelled bool
+	credit    uint64
+	wanted    shard.Revision
+}
+
+// responseSizeMax bounds a response of several events.
+const responseSizeMax = 32 << 10
+
+func (s *subscription) bytes() int { return subscriptionOverhead + len(s.span.Start) + len(s.span.End) }
+
+// closed returns the revision up to which all events were sent.
+func (s *subscription) closed() shard.Revision { return s.next.Revision - 1 }
+
+func (s *subscription) postLocked(c *shard.Command) {
+	m, in := &s.mail, &s.stream.hub.inbox
+	if !m.listed {
+		in.subscriptions = append(in.subscriptions, s)
+	}
+	*m = subscriptionMail{listed: true, cancelled: m.cancelled || c.Remove, wanted: max(m.wanted, c.Revision),
+		credit: m.credit + min(c.Bytes, creditGrantMax-m.credit)}
+}
+
+// creditGrantMax makes up for the largest event, which may have overdrawn the credit.
+const creditGrantMax = shard.WatchCreditMax + shard.FrameBytesMax
+
+func (s *subscription) takeMail() {
+	h := s.stream.hub
+	h.mu.Lock()
+	m := s.mail
+	s.mail = subscriptionMail{}
+	h.mu.Unlock()
+	asks := m.wanted > s.wanted
+	s.credit, s.wanted = min(s.credit+int(m.credit), shard.WatchCreditMax), max(s.wanted, m.wanted)
+	switch {
+	case s.state == ended:
+	case m.cancelled:
+		s.end(nil)
+	case s.state == arriving:
+		s.feed, s.source = h.feedOf(s.source), nil
+		s.feed.subscriptions.add(s, h.nextSerial())
+		h.subscriptions.Add(1)
+		s.catchUp()
+	case s.state == stalled && s.credit > 0:
+		s.catchUp()
+	case s.state == live && asks:
+		s.ask()
+	}
+}
+
+// catchUp goes on from the subscription's position, as far as its credit and the ring allow.
+func (s *subscription) catchUp() {
+	f := s.feed
+	if s.next.Revision <= min(f.ring.floor, f.closed) {
+		if s.credit <= 0 {
+			s.stall()
+			return
+		}
+		s.setState(reading)
+		s.waitIn(&f.hub.history.waiting)
+		return
+	}
+	f.hub.history.forget(s)
+	events := f.ring.between(s.next, f.closed)
+	for i := range events {
+		if s.span.Contains(events[i].Key) && !s.offer(&events[i]) {
+			return
+		}
+	}
+	s.setState(live)
+	s.sendClosed()
+	s.ask()
+}
+
+// ask lets a live subscription wait for the revision that its client wants.
+func (s *subscription) ask() {
+	switch h := s.feed.hub; {
+	case s.wanted <= s.closed():
+		s.waitIn(nil)
+	case s.wanted <= max(s.feed.closed, h.cfg.Newest()):
+		s.feed.await(s)
+	default:
+		s.waitIn(h.unverified)
+	}
+}
+
+// offer adds the next event of the span to the response, if the client wants it. It returns false if the subscription
+// has stalled or ended instead.
+func (s *subscription) offer(e *shard.Event) bool {
+	if e.Revision < s.next.Revision || !s.flags.Selects(e) {
+		return true
+	}
+	s.next = e.EventPosition
+	if s.credit <= 0 {
+		s.stall()
+		return false
+	}
+	if s.flags&shard.WatchPrevious != 0 && e.Previous == nil && !e.Created() {
+		if err := s.feed.loadPrevious(e); err != nil {
+			s.end(err)
+			return false
+		}
+	}
+	size := e.Size(s.flags)
+	if len(s.unsent) > 0 && s.unsentSize+size > responseSizeMax {
+		s.send()
+	}
+	s.unsent = append(s.unsent, e)
+	s.unsentSize += size
+	s.credit -= size
+	return true
+}
+
+func (s *subscription) stall() {
+	s.next.Key = bytes.Clone(s.next.Key) // an event's key keeps its value in memory
+	s.setState(stalled)
+	s.send()
+}
+
+// skipTo advances the position, unless the watch begins later.
+func (s *subscription) skipTo(p shard.EventPosition) {
+	if p.Compare(s.next) > 0 {
+		s.next = p
+	}
+}
+
+// sendClosed is called when a subscription was offered all closed events.
+func (s *subscription) sendClosed() {
+	s.skipTo(after(s.feed.closed))
+	s.send()
+}
+
+// send sends a response. All its events are before the subscription's position.
+func (s *subscription) send() {
+	h := s.feed.hub
+	b := h.response[:0]
+	for _, e := range s.unsent {
+		b = shard.AppendEvent(b, e, s.flags)
+	}
+	if len(b) <= responseSizeMax {
+		h.response = b
+	}
+	h.events.Add(uint64(len(s.unsent)))
+	s.unsent, s.unsentSize = nil, 0
+	s.reply(shard.Response{ID: s.id, Result: shard.Result{Revision: s.closed(), Value: b}})
+}
+
+// end ends the subscription, and tells its client unless err is nil.
+func (s *subscription) end(err error) {
+	if f := s.feed; f != nil {
+		s.setState(ended)
+		f.hub.history.forget(s)
+		f.hub.subscriptions.Add(-1)
+		f.remove(s)
+	}
+	s.state = ended
+	s.stream.remove(s)
+	if err != nil {
+		s.reply(shard.Response{ID: s.id, Err: err})
+	}
+}
+
+// setState also ends the wait in a list.
+func (s *subscription) setState(next state) {
+	switch f := s.feed; {
+	case next.isBehind() && !s.state.isBehind():
+		s.behindSince = f.hub.cfg.Env.Now()
+		f.needed.Store(uint64(min(f.Needed(), s.closed())))
+		f.hub.behind.Add(1)
+	case s.state.isBehind() && !next.isBehind():
+		f.hub.behind.Add(-1)
+	}
+	s.state = next
+	s.waitIn(nil)
+}
+
+// waitIn moves the subscription to the end of a list, or out of the one that it is in if l is nil.
+func (s *subscription) waitIn(l *list.List) {
+	if s.waitsIn != nil {
+		s.waitsIn.Remove(s.element)
+	}
+	if s.waitsIn, s.element = l, nil; l != nil {
+		s.element = l.PushBack(s)
+	}
+	s.feed.heldBack.Store(int64(s.feed.waiting.Len()))
+}
+
+func first(l *list.List) *subscription { return l.Front().Value.(*subscription) }

@@ -1,0 +1,179 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/feed"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// feedSource is a leader as its feed sees it (package shard/feed). It publishes the events that the replica applies, and
+// up to which revision the shard is closed.
+//
+// The simple case needs no message. Apply refuses revisions that are not above the last one, so the shard is closed up
+// to that. Only a part of a transaction may write below it, and not below the last revision of its prepare.
+//
+// A shard without writes has to be closed up to the revision X of another shard's event. That is what a read at X finds
+// out (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. Under a
+// lease a sleeping group does it without waking. The parts that exist at that moment may still write below X, so X counts
+// when they have ended. Later parts get revisions above X.
+//
+// Invariant: events and closed revisions are published on the group's turn, in the order in which they come about. So
+// no closed revision overtakes an event, or the split that ends the feed.
+type feedSource struct {
+	r      *Replica
+	target shard.Target
+	feed   *feed.Feed
+
+	// Owned by the group's turn:
+	batchStart storage.Savepoint // of what this replica is applying
+	events     []shard.Event     // of that batch
+	confirmed  shard.Revision    // is closed once parts have ended
+	parts      []*shard.Part
+}
+
+var _ feed.Source = (*feedSource)(nil)
+
+func (s *Store) newHub() *feed.Hub {
+	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision,
+		AskNewest: func(done func(shard.Revision, error)) {
+			s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) { done(first-1, err) })
+		}})
+}
+
+// watch serves the commands of watches. After an error the caller replies.
+func (s *Store) watch(q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) error {
+	switch {
+	case st == nil:
+		return &shard.InvalidError{Field: "watch", Reason: "needs a stream"}
+	case c.Kind == shard.KindWatch:
+		r, err := s.admit(&q.Target, c)
+		if err != nil {
+			return err
+		}
+		source := &feedSource{r: r, target: q.Target}
+		source.target.Term = r.leadership.Load().Term
+		return st.watches.Subscribe(q.ID, c, source, reply)
+	case q.ID == 0:
+		reply(shard.Response{})
+	default:
+		st.watches.Control(q.ID, c)
+	}
+	return nil
+}
+
+// WatchStats returns figures of the watches that this node serves.
+func (s *Store) WatchStats() feed.Stats { return s.feeds.Stats() }
+
+// WatchesHeldBack returns how many watches wait until this leader has closed its shard, and since when.
+func (r *Replica) WatchesHeldBack() (watches int, since time.Duration) {
+	if x := r.source.Load(); x != nil {
+		return x.feed.HeldBack()
+	}
+	return 0, 0
+}
+
+func (x *feedSource) Target() shard.Target { return x.target }
+
+func (x *feedSource) Start(f *feed.Feed) {
+	x.feed = f
+	x.r.group.RunOnTurn(func() {
+		if !x.endIfOver() {
+			x.r.source.Store(x)
+			x.publish()
+		}
+	}, f.End)
+}
+
+func (x *feedSource) Stop() {
+	x.r.group.RunOnTurn(func() { x.r.source.CompareAndSwap(x, nil) }, func(error) {})
+}
+
+func (x *feedSource) CloseUpTo(revision shard.Revision) {
+	rd := x.r.store.newRead(x.r, 0, func(p shard.Response) {
+		switch {
+		case p.Err != nil:
+			x.feed.End(p.Err)
+		case x.r.source.Load() == x && revision > x.confirmed: // on the turn; see answerConfirmations
+			x.confirmed, x.parts = revision, x.r.machine.State().Parts
+			x.publish()
+		}
+	})
+	if rd == nil {
+		x.feed.End(shard.ErrBusy)
+		return
+	}
+	rd.command = shard.Command{Kind: shard.KindWatch, Revision: revision}
+	x.r.allocator.awaitWrites(rd)
+}
+
+func (x *feedSource) Read(at shard.Revision, read func(*storage.View) error) error {
+	r := x.r
+	sequence, ok := r.seq.begin()
+	if !ok || r.descriptor.Load().Epoch.Version != x.target.EpochVersion {
+		return shard.ErrDropped
+	}
+	v := r.store.cfg.Engine.NewView()
+	// The GC threshold is published before anything below it is removed.
+	if threshold := shard.Revision(r.gcThreshold.Load()); at < threshold {
+		_ = v.Close() // nothing was read
+		return &shard.CompactedError{Threshold: threshold}
+	}
+	switch err := errors.Join(read(v), v.Close()); {
+	case r.seq.changed(sequence):
+		return shard.ErrDropped
+	case err != nil:
+		return &shard.InternalError{Reason: "reading the store: " + err.Error()}
+	}
+	return nil
+}
+
+// record copies the events of the batch that is being applied.
+func (x *feedSource) record(b *storage.Batch) {
+	b.VersionsSince(x.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
+		if h.Changes() {
+			x.events = append(x.events, h.Event(key, rev, value))
+		}
+	})
+}
+
+// updateFeed is called on the group's turn when another state or leadership is visible.
+func (r *Replica) updateFeed() {
+	if x := r.source.Load(); x != nil && !x.endIfOver() {
+		x.publish()
+	}
+}
+
+func (x *feedSource) publish() {
+	s, confirmed := x.r.machine.State(), x.confirmed
+	for _, p := range x.parts {
+		if s.Part(p.Attempt()) != nil {
+			confirmed = min(confirmed, p.Last)
+		}
+	}
+	if confirmed == x.confirmed {
+		x.parts = nil
+	}
+	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, s.LastFinalRevision())})
+	x.events = nil
+}
+
+// endIfOver ends the feed if the replica has another term or span, and reports whether it did.
+func (x *feedSource) endIfOver() bool {
+	switch r, l, d := x.r, x.r.leadership.Load(), x.r.descriptor.Load(); {
+	case !l.Leading || l.Term != x.target.Term:
+		x.end(r.notLeader())
+	case d.Epoch.Version != x.target.EpochVersion:
+		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
+	default:
+		return false
+	}
+	return true
+}
+
+func (x *feedSource) end(err error) {
+	x.r.source.CompareAndSwap(x, nil)
+	x.feed.End(err)
+}

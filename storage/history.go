@@ -1,0 +1,170 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/cockroachkvs"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A watch needs versions in order of revision, and they are stored in order of key. A second index would cost
+// every write. So the history of a span is read in two steps:
+//
+//	ListHistory    passes over the span, and keeps the lowest positions that fit into a bound
+//	ReadEvents     looks some of these positions up
+//
+// Positions are small, so one pass serves many pages of events. Both steps skip the tables and blocks that have
+// no version in the wanted revisions, by Pebble's block properties.
+
+// History lists all versions of a span from some position on, up to End.
+type History struct {
+	Positions []shard.EventPosition // in order; those of one key share its memory
+	End       shard.EventPosition   // exclusive
+	Bytes     int                   // of memory
+}
+
+// positionBytes is the size of a shard.EventPosition.
+const positionBytes = 32
+
+// ListHistory lists the versions of a span in the user keyspace, from a position up to a revision. The list ends
+// earlier if it would take more than bytesMax, but never before its first version.
+func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard.Revision, bytesMax int) (h History, err error) {
+	v = v.between(from.Revision, upTo)
+	defer func() { err = errors.Join(err, v.Close()) }()
+	if err := v.prepareSpan(span); err != nil {
+		return h, err
+	}
+	h.End = shard.EventPosition{Revision: upTo + 1}
+	newer := 0 // successive versions after End
+	for ok := v.it.First(); ok; {
+		var p shard.EventPosition
+		if p.Key, p.Revision, err = parseDataKey(v.it.Key()); err != nil {
+			return h, err
+		}
+		switch {
+		case p.Compare(from) < 0:
+			ok, newer = v.it.NextPrefix(), 0
+		case p.Compare(h.End) < 0:
+			if h.add(p, bytes.Clone); h.Bytes > bytesMax && len(h.Positions) > 1 {
+				h.shorten()
+			}
+			ok, newer = v.it.Next(), 0
+		case newer < historyStepsMax || p.Revision == h.End.Revision:
+			ok, newer = v.it.Next(), newer+1
+		default:
+			v.key = appendVersionKey(v.key[:0], p.Key, h.End.Revision)
+			ok, newer = v.it.SeekGE(v.key), 0
+		}
+	}
+	slices.SortFunc(h.Positions, shard.EventPosition.Compare)
+	return h, v.it.Error()
+}
+
+// historyStepsMax is the number of steps of an iterator that cost about as much as a seek.
+const historyStepsMax = 16
+
+// add adds a position, in order of key. keep returns a key that the list may keep.
+func (h *History) add(p shard.EventPosition, keep func([]byte) []byte) {
+	if n := len(h.Positions); n > 0 && bytes.Equal(h.Positions[n-1].Key, p.Key) {
+		p.Key = h.Positions[n-1].Key
+	} else {
+		p.Key = keep(p.Key)
+		h.Bytes += len(p.Key)
+	}
+	h.Positions = append(h.Positions, p)
+	h.Bytes += positionBytes
+}
+
+// shorten drops about the last quarter of at least two positions. A sample says where that begins.
+func (h *History) shorten() {
+	all := h.Positions
+	sample := make([]shard.EventPosition, min(len(all), 127))
+	for i := range sample {
+		sample[i] = all[i*len(all)/len(sample)]
+	}
+	slices.SortFunc(sample, shard.EventPosition.Compare)
+	*h = History{Positions: all[:0], End: sample[len(sample)*3/4]}
+	for _, p := range all {
+		if p.Compare(h.End) < 0 {
+			h.add(p, slices.Clip)
+		}
+	}
+	clear(all[len(h.Positions):])
+}
+
+// ReadEvents returns the events at the first n of some positions of a History, as far as flags select them. It
+// stops when their size has reached sizeMax. The caller owns the events, and makes sure that the GC threshold is below
+// the positions.
+func (v *View) ReadEvents(positions []shard.EventPosition, flags shard.WatchFlags, sizeMax int) (events []shard.Event, n int, err error) {
+	if len(positions) == 0 {
+		return nil, 0, nil
+	}
+	narrow := v.between(positions[0].Revision, positions[len(positions)-1].Revision)
+	defer func() { err = errors.Join(err, narrow.Close()) }()
+	for size := 0; n < len(positions) && size < sizeMax; n++ {
+		p := positions[n]
+		h, value, rev, _, err := narrow.VersionAt(p.Key, p.Revision)
+		if err == nil && rev != p.Revision {
+			err = malformed("key %x has lost its version at revision %d", p.Key, p.Revision)
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		e := h.Event(p.Key, rev, value)
+		if !h.Changes() || !flags.Selects(&e) {
+			continue
+		}
+		if flags&shard.WatchPrevious != 0 {
+			if e.Previous, err = v.Previous(&e); err != nil {
+				return nil, 0, err
+			}
+		}
+		events = append(events, e)
+		size += e.Size(flags)
+	}
+	return events, n, nil
+}
+
+// Previous returns the put whose value an event has replaced, or nil if the event has created its key. The caller
+// makes sure that the GC threshold is below the event.
+func (v *View) Previous(e *shard.Event) (*shard.Event, error) {
+	if e.Created() {
+		return nil, nil
+	}
+	h, value, rev, found, err := v.VersionAt(e.Key, e.Revision-1)
+	if err == nil && h.ValueRevision != 0 {
+		h, value, rev, found, err = v.VersionAt(e.Key, h.ValueRevision)
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case !found || h.Tombstone:
+		return nil, malformed("key %x has lost its value before revision %d", e.Key, e.Revision)
+	}
+	return new(h.Event(e.Key, rev, value)), nil
+}
+
+// Event returns the event of a version that Changes its key. Key and value are copied.
+func (h *VersionHeader) Event(key []byte, rev shard.Revision, value []byte) shard.Event {
+	both := append(append(make([]byte, 0, len(key)+len(value)), key...), value...)
+	e := shard.Event{EventPosition: shard.EventPosition{Revision: rev, Key: both[:len(key):len(key)]}}
+	if !h.Tombstone {
+		e.KeyMeta, e.Value = h.KeyMeta, both[len(key):]
+	}
+	return e
+}
+
+// between returns a view of the same state that may lack versions outside of [lowest, highest]. The caller closes it.
+func (v *View) between(lowest, highest shard.Revision) *View {
+	if v.openErr != nil {
+		return &View{openErr: v.openErr}
+	}
+	// Pebble appends a filter of its own.
+	filters := append(make([]pebble.BlockPropertyFilter, 0, 2), cockroachkvs.NewMVCCTimeIntervalFilter(uint64(lowest), uint64(highest)))
+	it, err := v.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper, PointKeyFilters: filters}})
+	return &View{it: it, openErr: err, excised: v.excised}
+}
