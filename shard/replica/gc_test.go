@@ -43,6 +43,7 @@ func (h *testStore) stored(keys ...string) (all []string) {
 func (h *testStore) do(g *fakeGroup, c shard.Command) {
 	h.t.Helper()
 	a := h.send(target(g.id), c)
+	g.machine.(stateMachine).blocked.proposeResolves()
 	g.apply(h.t)
 	if p := a.response(h.t); p.Err != nil {
 		h.t.Fatal(p.Err)

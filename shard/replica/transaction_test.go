@@ -541,3 +541,28 @@ func TestWaitingWritesFillTheBudget(t *testing.T) {
 	h.expectContent("g=next ")
 	h.checkIdle()
 }
+
+// The end of a part waits for others to share its sync, but not when somebody needs the key.
+func TestResolveIsDeferredUntilNeeded(t *testing.T) {
+	for name, need := range map[string]func(*transactionTest, *fakeGroup){
+		"nobody": func(h *transactionTest, _ *fakeGroup) { h.env.pass(2 * resolveDelay) },
+		"write":  func(h *transactionTest, _ *fakeGroup) { h.send(target(8), put("\x02j", "")) },
+		"read": func(h *transactionTest, g *fakeGroup) {
+			h.send(target(8), get("\x02j"))
+			g.confirm(nil)
+			h.env.run()
+		},
+		"younger transaction": func(h *transactionTest, _ *fakeGroup) {
+			h.send(target(8), shard.Command{Kind: shard.KindPrepare, Then: puts(0, "", "j").Then,
+				Transaction: &shard.Transaction{Attempt: deadAttempt(51), Age: deadAttempt(51)}}).pending(t)
+		},
+	} {
+		h := newTransactionTest(t)
+		g := h.partBelow()
+		h.send(target(8), resolvePart(50, "j", 4))
+		before := len(g.proposals)
+		if need(h, g); before != 0 || len(g.proposals) != 1 {
+			t.Errorf("%s: %d proposals before, %d afterwards", name, before, len(g.proposals))
+		}
+	}
+}
