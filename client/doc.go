@@ -41,6 +41,11 @@
 // A program that must know the outcome of a write after a restart of its own chooses the
 // operation itself (WithOperation).
 //
+// # Leases
+//
+// A key that is put WithLease is deleted when the lease ends. NewSession returns a lease that the
+// client keeps alive, and that reports its loss. Grant, KeepAlive and Revoke are the single steps.
+//
 // # Errors
 //
 // Methods return an *OpError that wraps the reason, which errors.Is and errors.As find. A call

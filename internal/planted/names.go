@@ -88,7 +88,7 @@ const (
 	PartsNotedAfterView         Bug = "parts noted after the view is opened"
 	ScanWaitsForPageOnly        Bug = "scan waits for parts in its page only"
 	SnapshotWithoutParts        Bug = "snapshot without parts"
-	StaleScan                   Bug = "stale-scan"
+	StaleScan                   Bug = "stale-scan: keys of a lease looked for too early"
 	SplitWithParts              Bug = "shard with parts is split"
 	SplitWithDecisions          Bug = "shard with decisions is split"
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"

@@ -23,5 +23,6 @@ func TestPlantedBugsOfTransactions(t *testing.T) {
 		{Bug: planted.SnapshotWithoutParts, Test: TestSnapshotCarriesParts},
 		{Bug: planted.DigestPassesParts, Test: TestDigestAmidParts},
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
+		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},
 	})
 }

@@ -2,7 +2,7 @@
 //
 //	make bench-elastic PART=churn DURATION=60s
 //
-// There are four parts:
+// There are five parts:
 //
 //   - churn: a steady load at half the peak, first alone, then while shards are split and replicas
 //     are moved at even intervals. No operation may fail, and p99 may at most double. Placement is
@@ -11,6 +11,7 @@
 //     leaders move by themselves.
 //   - join: a node joins three others that have data, until it has its share of bytes and leaders.
 //   - death: a node is killed that leads a third of 10,000 idle shards, until all answer again.
+//   - leases: one client keeps 100,000 leases alive, each every 5 s, with at most 10 % of a core.
 //
 // Each part has a cluster of its own, which `kiloraft demo --exec` runs. The command that the demo
 // executes is this program again: it finds its task in the environment, measures, and prints a

@@ -30,12 +30,12 @@ type config struct {
 type scale struct {
 	Peak     time.Duration `json:"peak"`  // measuring the peak
 	Quiet    time.Duration `json:"quiet"` // churn: load without events
-	Busy     time.Duration `json:"busy"`  // churn: load with splits and moves
+	Busy     time.Duration `json:"busy"`  // churn: load with splits and moves; leases: keep-alives
 	Splits   int           `json:"splits"`
 	Moves    int           `json:"moves"`
 	Spread   time.Duration `json:"spread"` // at most
 	Join     time.Duration `json:"join"`   // at most
-	Keys     uint64        `json:"keys"`   // churn and spread
+	Keys     uint64        `json:"keys"`   // churn, spread and leases
 	Bytes    uint64        `json:"bytes"`  // join: of values
 	Settings settings      `json:"settings"`
 	// Strict: being too slow is a failure. A failed operation always is.
@@ -90,7 +90,7 @@ func readFlags(args []string) (config, error) {
 	part := f.String("part", strings.Join(names, ","), "run these `PARTS`: name,name,...")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	tiny := f.Bool("quick", false, "only test that everything works: little data, short times, and no limits on latency")
-	duration := f.Duration("duration", 0, "churn: time with splits and moves; 0 is 1m")
+	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; 0 is 1m")
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	var set settings
 	f.Func("set", "change a setting of the cluster first, `NAME=VALUE`; may be repeated", func(text string) error {

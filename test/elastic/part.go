@@ -24,6 +24,7 @@ var parts = []part{
 	{"spread", 4, 1, spread},
 	{"join", 3, 16, join},
 	{"death", 3, 10_000, death},
+	{"leases", 3, 48, leases},
 }
 
 // task is what the process within the demo has to measure.

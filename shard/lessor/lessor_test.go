@@ -1,0 +1,240 @@
+package lessor
+
+import (
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Package test/sim tests the lessor in a cluster. Here are the rules that need many leases, or one exact moment.
+
+// world is the environment, the meta shard and the only node of a lessor.
+type world struct {
+	env.Env
+	*Lessor
+	now       time.Duration
+	steps     []*step // in order of time
+	number    uint64  // of the term
+	records   map[string][]byte
+	writeErr  error
+	searches  int
+	keys      []shard.LeasedKey
+	deleteErr error
+}
+
+type step struct {
+	w   *world
+	at  time.Duration
+	run func()
+}
+
+func newWorld(leasesMax int) *world {
+	w := &world{number: 1, records: map[string][]byte{}}
+	w.Lessor = New(Config{Env: w, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
+		Logger: slog.Default(), LeasesMax: leasesMax})
+	return w
+}
+
+func (w *world) Now() time.Duration        { return w.now }
+func (w *world) NewQueue(string) env.Queue { return w }
+func (w *world) Submit(run func())         { w.AfterFunc(0, w, run) }
+
+func (w *world) AfterFunc(d time.Duration, _ env.Queue, run func()) env.Timer {
+	s, i := &step{w, w.now + max(d, 0), run}, len(w.steps)
+	for i > 0 && w.steps[i-1].at > s.at {
+		i--
+	}
+	w.steps = slices.Insert(w.steps, i, s)
+	return s
+}
+
+func (s *step) Stop() bool {
+	i := slices.Index(s.w.steps, s)
+	if i >= 0 {
+		s.w.steps = slices.Delete(s.w.steps, i, i+1)
+	}
+	return i >= 0
+}
+
+func (w *world) pass(d time.Duration) {
+	end := w.now + d
+	for len(w.steps) > 0 && w.steps[0].at <= end {
+		s := w.steps[0]
+		w.steps, w.now = w.steps[1:], s.at
+		s.run()
+	}
+	w.now = end
+}
+
+func (w *world) Leadership() raftgroup.Leadership {
+	return raftgroup.Leadership{Leading: true, Term: w.number}
+}
+
+func (w *world) ConfirmLeadership(done func(uint64, error)) error {
+	done(w.number, nil)
+	return nil
+}
+
+func (w *world) Execute(_ uint64, c *shard.Command, done func(shard.Result, error)) {
+	res := shard.Result{Revision: 1}
+	switch {
+	case c.Kind.IsWrite() && w.writeErr != nil:
+		done(res, w.writeErr)
+		return
+	case c.Kind == shard.KindPut:
+		w.records[string(c.Key)] = c.Value
+	case c.Kind == shard.KindDelete:
+		delete(w.records, string(c.Key))
+	case c.Kind == shard.KindScan:
+		for _, key := range slices.Sorted(maps.Keys(w.records)) {
+			if len(res.Rows) == 1000 {
+				res.Resume = []byte(key)
+				break
+			}
+			if key >= string(c.Start) {
+				res.Rows = append(res.Rows, shard.Row{Key: []byte(key), Value: w.records[key]})
+			}
+		}
+	}
+	done(res, nil)
+}
+
+// DoWith answers at once, and delivers the answer after a millisecond.
+func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result, error)) func() {
+	reply := func(res shard.LeaseResult, err error) {
+		w.AfterFunc(time.Millisecond, w, func() { done(shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, errors.Join(err, c.Check())) })
+	}
+	if c.Kind == shard.KindFindLeased {
+		w.searches++
+		reply(shard.LeaseResult{Spans: []shard.Span{shard.UserSpan()}, Keys: w.keys}, nil)
+	} else if c.Kind == shard.KindBatch {
+		reply(shard.LeaseResult{}, w.deleteErr)
+	} else if err := w.Serve(w.number, c, reply); err != nil {
+		reply(shard.LeaseResult{}, err)
+	}
+	return func() {}
+}
+
+var errPending = errors.New("no answer yet")
+
+type answer struct {
+	shard.LeaseResult
+	err error
+}
+
+func (w *world) ask(kind shard.Kind, id shard.LeaseID) *answer {
+	a := &answer{err: errPending}
+	c := shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, IDs: []shard.LeaseID{id}, From: shard.LeasedKey{Lease: id}}}
+	if err := w.Serve(w.number, c, func(res shard.LeaseResult, err error) { *a = answer{res, err} }); err != nil {
+		a.err = err
+	}
+	w.pass(0)
+	return a
+}
+
+func (w *world) nextTerm() {
+	w.number++
+	w.MetaLeaderChanged()
+	w.pass(0)
+}
+
+func TestManyLeasesEndAtABoundedRate(t *testing.T) {
+	const leases = 2500
+	w := newWorld(leases)
+	for id := range shard.LeaseID(leases) {
+		w.ask(shard.KindGrant, id+1)
+	}
+	w.nextTerm()
+	if a := w.ask(shard.KindGrant, leases+1); a.err != shard.ErrTooManyLeases {
+		t.Errorf("one lease too many: %v", a.err)
+	}
+	if a := w.ask(shard.KindListLeases, 1001); len(a.Leases) != 1000 || a.Leases[0].ID != 1001 || a.Next.Lease != 2001 {
+		t.Errorf("a page of %d leases, then %v: %v", len(a.Leases), a.Next, a.err)
+	}
+	w.pass(shard.LeaseTTLMin - 1)
+	for _, want := range []int64{2500, 1500, 500, 0} {
+		if got := w.Stats().Leases; got != want {
+			t.Errorf("%d leases at %v, want %d", got, w.now, want)
+		}
+		w.pass(time.Second)
+	}
+	if w.searches != leases/expiriesPerTickMax || len(w.steps) > 0 || len(w.records) > 0 {
+		t.Errorf("%d searches; %d timers and %d records are left", w.searches, len(w.steps), len(w.records))
+	}
+}
+
+// Until the mark "ending" is applied, the lease may end or live on. Nobody is promised either.
+func TestLeaseWhoseMarkIsProposed(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		w := newWorld(0)
+		w.ask(shard.KindGrant, 1)
+		w.writeErr = shard.ErrUndetermined
+		revoke, keepAlive, dead := w.ask(shard.KindRevoke, 1), w.ask(shard.KindKeepAlive, 1), w.ask(shard.KindDeadLeases, 1)
+		if keepAlive.err != errPending || dead.err != nil || len(dead.Leases) > 0 || w.searches > 0 {
+			t.Fatalf("keep-alive %+v, dead %+v, %d searches", keepAlive, dead, w.searches)
+		}
+		if w.writeErr = nil; lost {
+			w.nextTerm()
+		}
+		w.pass(time.Second)
+		if lost && (revoke.err != shard.ErrUndetermined || keepAlive.err != errNotLeader || w.ask(shard.KindTimeToLive, 1).err != nil) ||
+			!lost && (revoke.err != nil || keepAlive.Leases[0].TTL != 0 || len(w.steps) > 0) {
+			t.Errorf("lost: %v; revoke %+v, keep-alive %+v, %d timers", lost, revoke, keepAlive, len(w.steps))
+		}
+	}
+}
+
+func TestLeaseStaysUntilItsDeletesSucceed(t *testing.T) {
+	w := newWorld(0)
+	w.keys, w.deleteErr = []shard.LeasedKey{leased("a")}, shard.ErrUndetermined
+	w.ask(shard.KindGrant, 1)
+	for _, want := range []int{1, 0} {
+		if w.pass(time.Minute); len(w.records) != want || w.Stats().Ending != int64(want) {
+			t.Errorf("deletes end with %v: %d records, %+v", w.deleteErr, len(w.records), w.Stats())
+		}
+		w.deleteErr = nil
+	}
+}
+
+func TestFloodOfGrantsRefusesNoKeepAlive(t *testing.T) {
+	w := newWorld(0)
+	w.ask(shard.KindGrant, 1)
+	w.writeErr = shard.ErrBusy
+	for range requestBytesMax / requestBytes {
+		w.ask(shard.KindGrant, 2)
+	}
+	if grant, keepAlive := w.ask(shard.KindGrant, 2), w.ask(shard.KindKeepAlive, 1); grant.err != shard.ErrBusy || keepAlive.err != nil {
+		t.Errorf("grant: %v, keep-alive: %v", grant.err, keepAlive.err)
+	}
+	w.Close()
+	if w.pass(time.Second); w.otherBytes.Load() != 0 || len(w.steps) > 0 {
+		t.Errorf("%d bytes and %d timers are left", w.otherBytes.Load(), len(w.steps))
+	}
+}
+
+func TestCallerSharesNoEarlierQuestion(t *testing.T) {
+	w := newWorld(0)
+	c, ids := NewClient(w), make([]shard.LeaseID, shard.LeaseIDsMax+1)
+	for i := range ids {
+		ids[i] = shard.LeaseID(i + 1)
+	}
+	var counts []int
+	count := func(dead []shard.LeaseID, _ error) { counts = append(counts, len(dead)) }
+	w.ask(shard.KindGrant, 1)
+	c.Dead(ids[:1], count)
+	w.pass(0)
+	w.ask(shard.KindRevoke, 1)
+	c.Dead(ids[:1], count)
+	c.Dead(ids, count)
+	if w.pass(time.Second); !slices.Equal(counts, []int{0, 1, len(ids)}) {
+		t.Errorf("dead leases: %v", counts)
+	}
+}
