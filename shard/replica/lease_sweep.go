@@ -10,8 +10,11 @@ import (
 )
 
 // leaseSweeper removes stale entries from the store's lease index, page by page. With each tick of the maintenance it
-// reads one page, and two entries for each one that was added since the last tick. So it keeps up with any rate of
-// writes. An index that was found empty is not read until it gets an entry.
+// reads at least one page. Reading valid entries gains nothing, so it stops when it has read one of them for each
+// addedPerValid entries that were added since the last tick. Whatever the rate of writes, that bounds the stale entries
+// by about addedPerValid times the valid ones, and those of one tick.
+//
+// An index that was found empty is not read until it gets an entry.
 //
 // The sweep also finds orphans: keys whose lease has no record, and would never end. Only a recovery leaves them, if
 // it loses a grant in the meta shard or a delete in the key's shard.
@@ -25,7 +28,10 @@ type leaseSweeper struct {
 	resume  []byte
 }
 
-const endOrphansTimeout = 5 * time.Second
+const (
+	addedPerValid     = 8
+	endOrphansTimeout = 5 * time.Second
+)
 
 func (w *leaseSweeper) start() {
 	added := w.m.store.cfg.Engine.LeaseEntriesAdded()
@@ -33,11 +39,11 @@ func (w *leaseSweeper) start() {
 		return
 	}
 	w.running, w.empty = true, false
-	w.sweep(2 * int(added-w.added))
+	w.sweep(int(added-w.added) / addedPerValid)
 	w.added = added
 }
 
-// sweep reads pages until it has read a number of entries, or the last page.
+// sweep reads pages until it has read more than a number of valid entries, or the last page.
 func (w *leaseSweeper) sweep(entries int) {
 	s, resume := w.m.store, w.resume
 	s.cfg.DiskPool.Submit(func() {
@@ -46,7 +52,7 @@ func (w *leaseSweeper) sweep(entries int) {
 		}
 		page, err := s.cfg.Engine.SweepLeaseIndex(resume)
 		s.reportPossibleOrphans(page.Valid)
-		w.m.queue.Submit(func() { w.swept(&page, entries-len(page.Valid)-page.Removed, err) })
+		w.m.queue.Submit(func() { w.swept(&page, entries-len(page.Valid), err) })
 	})
 }
 
@@ -56,11 +62,11 @@ func (w *leaseSweeper) swept(page *storage.LeaseSweep, entriesLeft int, err erro
 		w.empty = w.resume == nil && page.Resume == nil && len(page.Valid) == 0
 		w.resume = page.Resume
 	case errors.Is(err, storage.ErrReplaced):
-		w.added -= uint64(max(entriesLeft, 0) / 2) // the next tick makes up for it
+		w.added -= uint64(max(entriesLeft, 0) * addedPerValid) // the next tick makes up for it
 	default:
 		w.m.store.cfg.Logger.Warn("the index of leased keys could not be swept; trying again", "error", err)
 	}
-	if w.running = err == nil && page.Resume != nil && entriesLeft > 0; w.running {
+	if w.running = err == nil && page.Resume != nil && entriesLeft >= 0; w.running {
 		w.sweep(entriesLeft)
 	}
 }
