@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -67,6 +68,12 @@ func (c *lessorCall) end(res shard.Result, err error) {
 
 func (s *lessorTest) send(cmd shard.Command) *lessorCall {
 	c := &lessorCall{s: s}
+	switch log := &s.run.checker.writes; cmd.Kind {
+	case shard.KindBatch:
+		log.transactions.register(&cmd)
+	case shard.KindRevoke:
+		log.leases.revokes[cmd.Leases.ID]++
+	}
 	s.client.Do(cmd, 0, c.end)
 	return c
 }
@@ -431,6 +438,7 @@ func TestKeysOfALostLeaseAreDeleted(t *testing.T) {
 		s.put(id+1, int(id), 1).expect(nil)
 	}
 	n := s.metaLeader()
+	s.run.checker.ignore = func(err error) bool { return strings.Contains(err.Error(), "its lease "+shard.LeaseID(1).String()) }
 	loseRecord := shard.Command{Kind: shard.KindDelete, Key: []byte("\x01lease/\x00\x00\x00\x00\x00\x00\x00\x01")} // as a recovery may
 	s.sendTo(n, n.store().ExecuteTrusted, loseRecord).expect(nil)
 	s.crashMetaLeader()
