@@ -51,6 +51,8 @@ func closedSet() []struct {
 		{shard.ErrFutureRevision, codes.OutOfRange},
 		{shard.ErrCompacted, codes.OutOfRange},
 		{shard.ErrLeaseNotFound, codes.NotFound},
+		{shard.ErrLeaseExists, codes.AlreadyExists},
+		{shard.ErrTooManyLeases, codes.ResourceExhausted},
 		{shard.ErrConflict, codes.Aborted},
 		{&shard.CarriedOutError{Revision: 7}, codes.Internal}, // only nodes get it
 		{&shard.InvalidError{Field: "key", Reason: "is empty"}, codes.InvalidArgument},
