@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 
@@ -33,7 +34,7 @@ const positionBytes = 32
 // ListHistory lists the versions of a span in the user keyspace, from a position up to a revision. The list ends
 // earlier if it would take more than bytesMax, but never before its first version.
 func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard.Revision, bytesMax int) (h History, err error) {
-	v = v.between(from.Revision, upTo)
+	v = v.between(from.Revision, upTo, false)
 	defer func() { err = errors.Join(err, v.Close()) }()
 	if err := v.prepareSpan(span); err != nil {
 		return h, err
@@ -96,37 +97,81 @@ func (h *History) shorten() {
 	clear(all[len(h.Positions):])
 }
 
-// ReadEvents returns the events at the first n of some positions of a History, as far as flags select them. It
-// stops when their size has reached sizeMax. The caller owns the events, and makes sure that the GC threshold is below
-// the positions.
+// ReadEvents returns the events at the first n of some positions of a History, as far as flags select them. n is at least 1
+// if there are positions. Without the last event their size is below sizeMax, which is positive. The caller owns the events, and
+// makes sure that the GC threshold is below the positions.
 func (v *View) ReadEvents(positions []shard.EventPosition, flags shard.WatchFlags, sizeMax int) (events []shard.Event, n int, err error) {
 	if len(positions) == 0 {
 		return nil, 0, nil
 	}
-	narrow := v.between(positions[0].Revision, positions[len(positions)-1].Revision)
-	defer func() { err = errors.Join(err, narrow.Close()) }()
-	for size := 0; n < len(positions) && size < sizeMax; n++ {
-		p := positions[n]
-		h, value, rev, _, err := narrow.VersionAt(p.Key, p.Revision)
-		if err == nil && rev != p.Revision {
-			err = malformed("key %x has lost its version at revision %d", p.Key, p.Revision)
-		}
-		if err != nil {
-			return nil, 0, err
-		}
-		e := h.Event(p.Key, rev, value)
-		if !h.Changes() || !flags.Selects(&e) {
+	lowest, highest := positions[0].Revision, positions[len(positions)-1].Revision
+	r := eventReader{view: v, flushed: v.between(lowest, highest, true), all: v.between(lowest, highest, false), unflushed: highest + 1, flags: flags}
+	defer func() { err = errors.Join(err, r.flushed.Close(), r.all.Close()) }()
+
+	// The first event shows about how many fit. The others are read in order of key, which is faster by a third.
+	first, size, err := r.read(positions[0])
+	if err != nil {
+		return nil, 0, err
+	}
+	n = min(len(positions), (sizeMax-1)/max(size, 1)+1)
+	events, sizes := make([]shard.Event, n), make([]int, n)
+	events[0], sizes[0] = first, size
+	for _, i := range inKeyOrder(positions[:n]) {
+		if i == 0 || i >= n {
 			continue
 		}
-		if flags&shard.WatchPrevious != 0 {
-			if e.Previous, err = v.Previous(&e); err != nil {
-				return nil, 0, err
-			}
+		if events[i], sizes[i], err = r.read(positions[i]); err != nil {
+			return nil, 0, err
 		}
-		events = append(events, e)
-		size += e.Size(flags)
+		for size += sizes[i]; size-sizes[n-1] >= sizeMax; n-- {
+			size, events[n-1] = size-sizes[n-1], shard.Event{}
+		}
 	}
-	return events, n, nil
+	return slices.DeleteFunc(events, func(e shard.Event) bool { return e.Key == nil }), n, nil
+}
+
+// inKeyOrder returns the indexes of positions in the order in which their versions are stored.
+func inKeyOrder(positions []shard.EventPosition) []int {
+	order := make([]int, len(positions))
+	for i := range order {
+		order[i] = i
+	}
+	slices.SortFunc(order, func(a, b int) int { return cmp.Or(bytes.Compare(positions[a].Key, positions[b].Key), b-a) })
+	return order
+}
+
+// eventReader looks up versions that are known to exist. Block properties cannot rule out a memtable, and a seek
+// there costs as much as the one in a table. So tables are asked first, until the versions are too new for them.
+type eventReader struct {
+	view         *View
+	flushed, all *View          // of the wanted revisions
+	unflushed    shard.Revision // the lowest that flushed has lacked
+	flags        shard.WatchFlags
+}
+
+// read returns the event at a position and its size, or zeros if the flags select none there.
+func (r *eventReader) read(p shard.EventPosition) (e shard.Event, size int, err error) {
+	source := r.all
+	if p.Revision < r.unflushed {
+		source = r.flushed
+	}
+	h, value, rev, _, err := source.VersionAt(p.Key, p.Revision)
+	switch {
+	case err != nil:
+		return e, 0, err
+	case rev != p.Revision && source == r.flushed:
+		r.unflushed = p.Revision
+		return r.read(p)
+	case rev != p.Revision:
+		return e, 0, malformed("key %x has lost its version at revision %d", p.Key, p.Revision)
+	}
+	if e = h.Event(p.Key, rev, value); !h.Changes() || !r.flags.Selects(&e) {
+		return shard.Event{}, 0, nil
+	}
+	if r.flags&shard.WatchPrevious != 0 {
+		e.Previous, err = r.view.Previous(&e)
+	}
+	return e, e.Size(r.flags), err
 }
 
 // Previous returns the put whose value an event has replaced, or nil if the event has created its key. The caller
@@ -158,13 +203,15 @@ func (h *VersionHeader) Event(key []byte, rev shard.Revision, value []byte) shar
 	return e
 }
 
-// between returns a view of the same state that may lack versions outside of [lowest, highest]. The caller closes it.
-func (v *View) between(lowest, highest shard.Revision) *View {
+// between returns a view of the same state that may lack versions outside of [lowest, highest], and with onlyFlushed
+// those in memtables. The caller closes it.
+func (v *View) between(lowest, highest shard.Revision, onlyFlushed bool) *View {
 	if v.openErr != nil {
 		return &View{openErr: v.openErr}
 	}
 	// Pebble appends a filter of its own.
 	filters := append(make([]pebble.BlockPropertyFilter, 0, 2), cockroachkvs.NewMVCCTimeIntervalFilter(uint64(lowest), uint64(highest)))
-	it, err := v.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper, PointKeyFilters: filters}})
+	it, err := v.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper,
+		PointKeyFilters: filters, OnlyReadGuaranteedDurable: onlyFlushed}})
 	return &View{it: it, openErr: err, excised: v.excised}
 }
