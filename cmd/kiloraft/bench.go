@@ -42,8 +42,8 @@ func (a *app) benchCommand() *cobra.Command {
 		Use:   "bench WORKLOAD",
 		Short: "Measure throughput and latency",
 		Long: "Measure the throughput and latency of a workload: put, get, mixed (half puts, half gets), reads (95 % gets), scan (100 rows each), " +
-			"transfer (an atomic batch puts two keys, which lie in different shards if --shards is above 1) " +
-			"or txn (a transaction reads 4 keys and writes 2 of them). " +
+			"transfer (an atomic batch puts two keys, which lie in different shards if --shards is above 1), " +
+			"txn (a transaction reads 4 keys and writes 2 of them) or watch (puts, and how soon their events reach the watchers). " +
 			"Without --rate each client starts its next operation when the last one is answered. With --rate operations are due " +
 			"at fixed times, and latency counts from the time an operation was due. The exit code is 1 after any error.\n\n" +
 			"All keys begin with " + benchPrefix + ". A run that has written removes all of them in the end, also those of other runs, " +
@@ -80,8 +80,11 @@ func (a *app) benchCommand() *cobra.Command {
 	f.BoolVar(&c.keep, "keep", false, "leave the keys in the cluster, for a later run")
 	f.IntVar(&c.shards, "shards", 0, "divide the keys into `N` shards first, which remain; 0: leave the shards as they are")
 	f.Uint64Var(&c.Seed, "seed", 1, "runs with the same seed `N` choose the same keys")
+	f.IntVar(&c.Watchers, "watchers", 1, "open `N` watches, each of all keys")
+	f.BoolVar(&c.WatchKeys, "watch-keys", false, "give each watch one key instead")
 	groupFlags(cmd, "Load", "clients", "duration", "warmup", "rate")
 	groupFlags(cmd, "Data", "keys", "value-size", "distribution", "load", "keep", "shards", "seed")
+	groupFlags(cmd, "Watch", "watchers", "watch-keys")
 	return cmd
 }
 

@@ -135,6 +135,9 @@ func config(w Workload) Config {
 
 func TestWorkloads(t *testing.T) {
 	for _, w := range Workloads {
+		if w == Watch {
+			continue // see TestWatch
+		}
 		if w == Txn {
 			continue // TestTxns: a fake cannot make a client.Tx
 		}

@@ -24,6 +24,8 @@ const (
 	Transfer Workload = "transfer"
 	// Txn is a transaction that reads txnReads keys, and writes the first txnWrites of them.
 	Txn Workload = "txn"
+	// Watch is Put, while Config.Watchers watch the keys. Nobody else may write them.
+	Watch Workload = "watch"
 )
 
 const txnReads, txnWrites = 4, 2
@@ -51,7 +53,7 @@ func (w Workload) keysPerOp() uint64 {
 }
 
 // Workloads are all workloads, in the order of the help.
-var Workloads = []Workload{Put, Get, Mixed, Reads, Scan, Transfer, Txn}
+var Workloads = []Workload{Put, Get, Mixed, Reads, Scan, Transfer, Txn, Watch}
 
 // ScanRows is the number of rows that one operation of Scan reads.
 const ScanRows = 100
@@ -88,6 +90,10 @@ type Config struct {
 	Timeout      time.Duration
 	Seed         uint64 // of the choice of keys
 
+	// For Watch:
+	Watchers  int  // 1 to 100,000
+	WatchKeys bool // watcher i watches only key i modulo Keys; otherwise each watches all keys
+
 	// Status reads the counters of the cluster, from which the report says what the servers did
 	// per operation. Without it (nil), or if it fails, the report leaves that out.
 	Status StatusFunc
@@ -100,7 +106,7 @@ type Config struct {
 // Writes reports whether the run writes keys.
 func (c *Config) Writes() bool {
 	switch c.Workload {
-	case Put, Transfer, Txn:
+	case Put, Transfer, Txn, Watch:
 		return true
 	}
 	return c.Load || c.Workload.putPercent() > 0
@@ -136,6 +142,8 @@ func (c *Config) Check() error {
 		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), join(Distributions))
 	case c.Clients < 1 || c.Clients > 1_000_000:
 		return invalid("--clients", "is %d; it is between 1 and 1,000,000", c.Clients)
+	case c.Workload == Watch && (c.Watchers < 1 || c.Watchers > 100_000):
+		return invalid("--watchers", "is %d; it is between 1 and 100,000", c.Watchers)
 	case c.Duration <= 0:
 		return invalid("--duration", "is %v; it must be above 0", c.Duration)
 	case c.Warmup < 0:

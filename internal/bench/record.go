@@ -115,8 +115,12 @@ func (r *recorder) record(o outcome) {
 	t.attempts += o.attempts
 	t.rows += o.rows
 	t.missing += o.missing
+	recordLatency(t.latency, o.latency)
+}
+
+func recordLatency(h *hdrhistogram.Histogram, d time.Duration) {
 	// An error means that a value is out of bounds, and this one is not.
-	_ = t.latency.RecordValue(min(max(o.latency.Microseconds(), 1), maxLatency.Microseconds()))
+	_ = h.RecordValue(min(max(d.Microseconds(), 1), maxLatency.Microseconds()))
 }
 
 // records holds all that a run has recorded. Only one goroutine at a time may call collect.

@@ -39,7 +39,16 @@ func Run(ctx context.Context, store Client, c Config) (*Report, error) {
 			return nil, err
 		}
 	}
+	var watching *watchers
+	if c.Workload == Watch {
+		var err error
+		if watching, err = startWatchers(ctx, store, &c); err != nil {
+			return nil, err
+		}
+		defer watching.stop()
+	}
 	r := newRun(&c, store)
+	r.watchers = watching
 	finished := r.start(ctx)
 	before := r.reportProgress(ctx, finished)
 	after := time.Now()
@@ -56,6 +65,7 @@ type run struct {
 	client   Client
 	batches  BatchClient // client, for Transfer
 	txns     TxnClient   // client, for Txn
+	watchers *watchers   // for Watch
 	values   values
 	chooser  chooser
 	halves   [2]chooser // for Transfer
@@ -149,12 +159,13 @@ func (r *run) runClient(ctx context.Context, number int) {
 		if r.schedule.interval != 0 {
 			began = time.Now()
 		}
+		ops.measured = !due.Before(r.schedule.measureStart)
 		o := ops.execute(deadlines.context(began))
 		if o.err != nil && ctx.Err() != nil {
 			return // the interrupt has failed the operation, not the cluster
 		}
 		o.latency = time.Since(due)
-		if !due.Before(r.schedule.measureStart) {
+		if ops.measured {
 			recorder.record(o)
 			if o.err != nil {
 				r.records.errors.add(o.err)
@@ -176,6 +187,8 @@ type executor struct {
 	rand *rand.Rand
 	keys []keyBuilder     // one for each key of an operation
 	puts []client.BatchOp // of Transfer; every operation uses it again
+
+	measured bool // the current operation is not one of the warmup
 
 	// For Txn: attempt, which is allocated once, and what it found last.
 	attemptTxn func(*client.Tx) error
@@ -209,6 +222,8 @@ func (o *executor) execute(ctx context.Context) outcome {
 		return o.transfer(ctx)
 	case Txn:
 		return o.transact(ctx)
+	case Watch:
+		return o.watchedPut(ctx)
 	}
 	key := o.keys[0].key(o.chooser.next(o.rand))
 	switch kind {

@@ -13,6 +13,9 @@ func (c *Config) Intro() string {
 	if c.Rate > 0 {
 		loop = fmt.Sprintf("open loop at %s/s", Count(uint64(c.Rate+0.5)))
 	}
+	if c.Workload == Watch {
+		loop += ", watchers: " + Count(uint64(c.Watchers))
+	}
 	first := "loading nothing"
 	if c.Load {
 		first = "loading all keys first"
@@ -55,8 +58,12 @@ func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-9s %s in %.1f s   %s/s   %s errors\n", r.Workload, Count(r.Ops), r.Seconds, Count(uint64(r.OpsPerSec)), Count(r.Errors))
 	if r.Ops > 0 {
-		fmt.Fprintf(&b, "%-9s p50 %s   p95 %s   p99 %s   p99.9 %s   max %s ms\n", "latency",
-			threeDigits(r.Latency.P50), threeDigits(r.Latency.P95), threeDigits(r.Latency.P99), threeDigits(r.Latency.P999), threeDigits(r.Latency.Max))
+		fmt.Fprintf(&b, "%-9s %s\n", "latency", r.Latency.text())
+	}
+	if f := r.Watch; f != nil {
+		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", Count(f.Events), Count(uint64(f.EventsPerSec)), Count(f.BeforeAnswer))
+		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.text())
+		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.text())
 	}
 	if r.Rate > 0 {
 		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", Count(uint64(r.Rate+0.5)), Count(r.NeverBegun))
@@ -83,6 +90,10 @@ func (r *Report) WriteText(w io.Writer) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+func (l Latency) text() string {
+	return fmt.Sprintf("p50 %s   p95 %s   p99 %s   p99.9 %s   max %s ms", threeDigits(l.P50), threeDigits(l.P95), threeDigits(l.P99), threeDigits(l.P999), threeDigits(l.Max))
 }
 
 // figures returns the texts of the known figures.

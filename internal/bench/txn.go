@@ -31,6 +31,8 @@ func supports(store Client, w Workload) bool {
 		_, ok = store.(BatchClient)
 	case Txn:
 		_, ok = store.(TxnClient)
+	case Watch:
+		ok = watchClient(store) != nil
 	}
 	return ok
 }

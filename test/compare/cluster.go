@@ -33,6 +33,7 @@ type cluster struct {
 // node is a process.
 type node struct {
 	address string // for clients
+	http    string // for profiles; only of Kiloraft
 	cmd     *exec.Cmd
 	exited  chan struct{} // closed when the process has ended
 }

@@ -31,6 +31,8 @@ type config struct {
 	kiloraft, etcd string // paths of the binaries under test
 	workloads      []bench.Workload
 	overload, idle bool
+	watchSteps     []string // empty without the part watch
+	watchEvents    uint64   // of its step catch-up
 	clients        []int
 	shards         []int // of each Kiloraft that gets a load
 	idleShards     []int // of each idle one
@@ -70,7 +72,7 @@ func run(ctx context.Context, args []string) int {
 		logf("this takes about %v", c.expectedTime().Round(time.Minute))
 		err = c.measure(ctx, r)
 	}
-	if r != nil && len(r.Figures)+len(r.Overload)+len(r.Idle) > 0 {
+	if r != nil && len(r.Figures)+len(r.Watch)+len(r.Overload)+len(r.Idle) > 0 {
 		err = errors.Join(err, r.write(os.Stdout, c.json)) // after an interrupt, what there is
 	}
 	if err != nil {
@@ -91,7 +93,9 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts")
+	parts := f.String("parts", "put,get,reads,scan,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts")
+	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
+	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "1,64,256,1024", "measure with these `NUMBERS` of clients")
 	shards := f.String("shards", "1,48", "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	idleShards := f.String("idle-shards", "1,100,1000,10000", "measure idle clusters with these `NUMBERS` of shards")
@@ -121,6 +125,8 @@ func readFlags(args []string) (*config, error) {
 			c.overload = true
 		case name == idlePart:
 			c.idle = true
+		case w == bench.Watch:
+			c.watchSteps = strings.Split(*steps, ",")
 		case slices.Contains(bench.Workloads, w):
 			c.workloads = append(c.workloads, w)
 		default:
@@ -133,6 +139,10 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("unexpected argument %q", f.Arg(0))
 	case *output != "table" && *output != "json":
 		return nil, fmt.Errorf("-o: it is %q and must be table or json", *output)
+	case slices.ContainsFunc(c.watchSteps, unknownWatchStep):
+		return nil, fmt.Errorf("-watch: it is %q and must be some of %s", *steps, f.Lookup("watch").DefValue)
+	case c.watchEvents < 1 || c.watchEvents > 10_000_000:
+		return nil, fmt.Errorf("-watch-events: it is %d and must be between 1 and 10000000", c.watchEvents)
 	case c.rounds < 1 || c.rounds > 100:
 		return nil, fmt.Errorf("-rounds: it is %d and must be between 1 and 100", c.rounds)
 	case c.duration < 100*time.Millisecond || c.duration > time.Hour:

@@ -50,6 +50,7 @@ func (c *config) expectedTime() time.Duration {
 	if len(c.workloads) > 0 {
 		total = time.Duration(len(c.systems())*c.rounds) * turn
 	}
+	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 4 * c.duration
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
 	}
@@ -73,6 +74,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 			if err := c.turn(ctx, r, s, round); err != nil {
 				return fmt.Errorf("%s: %w", s.name, err)
 			}
+		}
+	}
+	for _, s := range c.systems() {
+		if err := c.measureWatches(ctx, r, s); err != nil {
+			return fmt.Errorf("%s, watch: %w", s.name, err)
 		}
 	}
 	if c.overload {

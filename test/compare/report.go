@@ -26,6 +26,7 @@ type report struct {
 	Systems  []string          `json:"systems"`
 	Seconds  float64           `json:"seconds"` // of each figure
 	Figures  []*figure         `json:"figures"`
+	Watch    []watchFigure     `json:"watch"`
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
 }
@@ -46,7 +47,7 @@ type figure struct {
 }
 
 func newReport(c *config) (*report, error) {
-	r := &report{Seconds: c.duration.Seconds(), Figures: []*figure{}, Overload: []overloadFigures{}, Idle: []idleFigures{}}
+	r := &report{Seconds: c.duration.Seconds(), Figures: []*figure{}, Watch: []watchFigure{}, Overload: []overloadFigures{}, Idle: []idleFigures{}}
 	for _, s := range c.systems() {
 		r.Systems = append(r.Systems, s.name)
 	}
@@ -142,6 +143,9 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 	b := bufio.NewWriter(w)
 	if len(r.Figures) > 0 {
 		writeTable(b, r.loadTable())
+	}
+	if len(r.Watch) > 0 {
+		writeTable(b, r.watchTable())
 	}
 	if len(r.Overload) > 0 {
 		writeTable(b, r.overloadTable())

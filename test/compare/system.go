@@ -80,18 +80,19 @@ func answersOK(ctx context.Context, url string) bool {
 }
 
 func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int, timeout time.Duration) error {
-	addresses, err := freeAddresses(clusterNodes)
+	addresses, err := freeAddresses(2 * clusterNodes)
 	if err != nil {
 		return err
 	}
-	for i, address := range addresses {
-		args := []string{"start", "--insecure", "--store", cluster.store(i), "--listen", address, "--http", ""}
+	for i, address := range addresses[:clusterNodes] {
+		args := []string{"start", "--insecure", "--store", cluster.store(i), "--listen", address, "--http", addresses[clusterNodes+i]}
 		if i > 0 {
 			args = append(args, "--join", addresses[0])
 		}
 		if err := cluster.start(address, c.kiloraft, args...); err != nil {
 			return err
 		}
+		cluster.nodes[i].http = addresses[clusterNodes+i]
 	}
 	init := exec.CommandContext(ctx, c.kiloraft, "init", "--endpoints", addresses[0], "--shards", strconv.Itoa(shards), "--timeout", timeout.String())
 	init.Env = withoutFlagVariables()

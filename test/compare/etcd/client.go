@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"iter"
@@ -90,4 +91,25 @@ func (c *etcdClient) scanEnd(start []byte) string {
 		return "\x00" // for etcd, behind the last key
 	}
 	return string(binary.BigEndian.AppendUint64(nil, first+c.scanWidth))
+}
+
+// OpenWatch implements bench.WatchClient. All watches share one stream.
+func (c *etcdClient) OpenWatch(ctx context.Context, o client.WatchOptions) (bench.NextEvents, error) {
+	key, options := string(o.Key), []clientv3.OpOption{clientv3.WithCreatedNotify()}
+	if o.Key == nil {
+		key, options = cmp.Or(string(o.Start), "\x00"), append(options, clientv3.WithRange(cmp.Or(string(o.End), "\x00")))
+	}
+	responses := c.Client.Watch(ctx, key, options...)
+	next := func(revisions []shard.Revision) ([]shard.Revision, error) {
+		res, open := <-responses
+		if !open {
+			return nil, client.ErrClosed
+		}
+		for _, e := range res.Events {
+			revisions = append(revisions, shard.Revision(e.Kv.ModRevision))
+		}
+		return revisions, res.Err()
+	}
+	_, err := next(nil) // says that the watch was created
+	return next, err
 }

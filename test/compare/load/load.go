@@ -45,6 +45,9 @@ type Task struct {
 	// Rate is the number of operations per second that are due. Those for which no client is free in time
 	// never begin. 0: each client begins one when its last one is answered.
 	Rate float64 `json:"rate"`
+	// For the workload watch; see bench.Config.
+	Watchers  int  `json:"watchers"`
+	WatchKeys bool `json:"watch_keys"`
 }
 
 // Result is what was measured.
@@ -60,6 +63,8 @@ type Result struct {
 	ServerMicros float64 `json:"server_cpu_us_per_op"`
 	ClientMicros float64 `json:"client_cpu_us_per_op"`
 	BytesWritten float64 `json:"bytes_written_per_op"`
+
+	Watch *bench.WatchFigures `json:"watch,omitempty"`
 }
 
 // Main carries out the task of this process. It returns the exit code.
@@ -95,7 +100,7 @@ func runTask(ctx context.Context, open Open, in io.Reader, out io.Writer) error 
 // before and after the last run.
 func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	c := bench.Config{Workload: t.Workload, Clients: t.Clients, Keys: t.Keys, ValueBytes: t.ValueBytes,
-		Distribution: bench.Uniform, Timeout: operationTimeout, Seed: t.Seed, Duration: t.Warmup}
+		Distribution: bench.Uniform, Timeout: operationTimeout, Seed: t.Seed, Duration: t.Warmup, Watchers: t.Watchers, WatchKeys: t.WatchKeys}
 	if t.Fill {
 		filling := c
 		filling.Load, filling.Clients, filling.Duration = true, fillClients, time.Millisecond
@@ -145,7 +150,7 @@ func (t *Task) readCosts() (c costs, err error) {
 
 func newResult(r *bench.Report, before, after *costs) *Result {
 	result := &Result{Ops: r.Ops - r.NotFound, Errors: r.Errors + r.NotFound, FirstErrors: r.FirstErrors,
-		P50Millis: r.Latency.P50, P99Millis: r.Latency.P99}
+		P50Millis: r.Latency.P50, P99Millis: r.Latency.P99, Watch: r.Watch}
 	if r.NotFound > 0 {
 		result.FirstErrors = append(result.FirstErrors, "a key was not found")
 	}

@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/test/compare/load"
+)
+
+const (
+	watchClients = 256
+	keyWatches   = 1000
+	keepUpRate   = 20_000 // puts per second
+)
+
+// watchStep is a step of the part watch.
+type watchStep struct {
+	name         string
+	kiloraftOnly bool
+	measure      func(*watchTurn, context.Context) error
+}
+
+// watchSteps share a cluster. The first one needs it quiet, and the last one leaves it busy with compactions.
+var watchSteps = []watchStep{
+	{"idle", true, (*watchTurn).idle},
+	{"latency", false, (*watchTurn).latency},
+	{"cost", false, (*watchTurn).cost},
+	{"rate", false, (*watchTurn).rate},
+	{"catch-up", true, (*watchTurn).catchUp},
+}
+
+func unknownWatchStep(name string) bool {
+	return !slices.ContainsFunc(watchSteps, func(s watchStep) bool { return s.name == name })
+}
+
+// watchFigure is a row of the table of watches.
+type watchFigure struct {
+	Name   string             `json:"name"`
+	Values map[string]float64 `json:"values"` // by system
+}
+
+// watchTurn measures the watches of one system.
+type watchTurn struct {
+	*config
+	report  *report
+	system  system
+	cluster *cluster
+}
+
+func (c *config) measureWatches(ctx context.Context, r *report, s system) (err error) {
+	steps := slices.DeleteFunc(slices.Clone(watchSteps), func(step watchStep) bool {
+		return !slices.Contains(c.watchSteps, step.name) || step.kiloraftOnly && s.name == etcdSystem
+	})
+	if len(steps) == 0 {
+		return nil
+	}
+	cluster, err := newCluster()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cluster.stop()) }()
+	if err := s.start(ctx, cluster, readyTimeout); err != nil {
+		return err
+	}
+	if s.name != etcdSystem { // the figures are for a fixed number of shards
+		pause := exec.CommandContext(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
+		pause.Env = withoutFlagVariables()
+		if text, err := pause.CombinedOutput(); err != nil {
+			return fmt.Errorf("kiloraft placement pause: %w: %s", err, text)
+		}
+	}
+	for _, step := range steps {
+		if err := errors.Join(step.measure(&watchTurn{c, r, s, cluster}, ctx), cluster.exitError()); err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+	}
+	return nil
+}
+
+// note adds a figure to the report.
+func (w *watchTurn) note(name string, value float64) {
+	r := w.report
+	i := slices.IndexFunc(r.Watch, func(f watchFigure) bool { return f.Name == name })
+	if i < 0 {
+		i, r.Watch = len(r.Watch), append(r.Watch, watchFigure{name, map[string]float64{}})
+	}
+	r.Watch[i].Values[w.system.name] = value
+	logf("%-10s  %s: %s", w.system.name, name, numberText(value))
+}
+
+// putTask returns a task of puts, with some watchers of all keys or none.
+func (w *watchTurn) putTask(clients, watchers int, d time.Duration) load.Task {
+	t := w.task(w.cluster, bench.Put, clients)
+	if t.Warmup, t.Duration = d/5, d; watchers > 0 {
+		t.Workload, t.Watchers = bench.Watch, watchers
+	}
+	return t
+}
+
+// run fails if a put has failed or an event is missing.
+func (w *watchTurn) run(ctx context.Context, t load.Task) (*load.Result, error) {
+	r, err := runLoad(ctx, w.system.loader, t)
+	if err == nil && r.Errors > 0 {
+		err = fmt.Errorf("%d errors: %s", r.Errors, strings.Join(r.FirstErrors, "; "))
+	}
+	return r, err
+}
+
+// follow measures one watch over everything.
+func (w *watchTurn) follow(ctx context.Context, name string, clients int, rate float64, d time.Duration) error {
+	t := w.putTask(clients, 1, d)
+	t.Rate = rate
+	r, err := w.run(ctx, t)
+	if err != nil {
+		return err
+	}
+	w.note(name+": puts/s", r.OpsPerSec)
+	w.note(name+": events/s", r.Watch.EventsPerSec)
+	w.note(name+": send to event, p50, ms", r.Watch.FromSend.P50)
+	w.note(name+": send to event, p99, ms", r.Watch.FromSend.P99)
+	w.note(name+": answer to event, p50, ms", r.Watch.FromAnswer.P50)
+	return nil
+}
+
+// latency measures with one client, and at half the puts that the system serves without a watch.
+func (w *watchTurn) latency(ctx context.Context) error {
+	if err := w.follow(ctx, "one client", 1, 0, w.duration/2); err != nil {
+		return err
+	}
+	peak, err := w.run(ctx, w.putTask(watchClients, 0, w.duration/2))
+	if err != nil {
+		return err
+	}
+	return w.follow(ctx, "half load", watchClients, peak.OpsPerSec/2, w.duration)
+}
+
+func (w *watchTurn) rate(ctx context.Context) error {
+	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", peakClients, keepUpRate, w.duration)
+}
+
+// cost compares puts with and without watches of single keys, in pairs of short runs whose order alternates.
+// At first every put has a watcher. Then the puts go to all keys.
+func (w *watchTurn) cost(ctx context.Context) error {
+	for _, keys := range slices.Compact([]uint64{keyWatches, w.keys}) {
+		var percents []float64
+		for round := range w.rounds {
+			var rates [2]float64 // without and with watches
+			for _, with := range []int{round % 2, 1 - round%2} {
+				t := w.putTask(watchClients, with*keyWatches, w.duration/4)
+				t.Keys, t.WatchKeys = keys, true
+				r, err := w.run(ctx, t)
+				if err != nil {
+					return err
+				}
+				rates[with] = r.OpsPerSec
+			}
+			logf("%-10s  %s puts/s without watches, %s with them", w.system.name, numberText(rates[0]), numberText(rates[1]))
+			percents = append(percents, 100*rates[1]/rates[0])
+		}
+		w.note(fmt.Sprintf("%s of %s keys watched: puts/s, %% of unwatched", bench.Count(keyWatches), bench.Count(keys)), median(percents))
+	}
+	return nil
+}
+
+func (r *report) watchTable() [][]string {
+	rows := [][]string{append([]string{"watch"}, r.Systems...)}
+	for _, f := range r.Watch {
+		row := []string{f.Name}
+		for _, s := range r.Systems {
+			v, measured := f.Values[s]
+			if !measured {
+				v = math.NaN()
+			}
+			row = append(row, numberText(v))
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
