@@ -59,10 +59,10 @@ func TestFlags(t *testing.T) {
 	if err != nil || len(c.workloads) != 1 || !c.idle || len(c.clients) != 2 || c.duration != 500*time.Millisecond || !c.json {
 		t.Errorf("%+v, %v", c, err)
 	}
-	if got := c.expectedTime(); got < time.Minute || got > 5*time.Minute {
+	if got := c.expectedTime(); got.Round(time.Minute) != 5*time.Minute {
 		t.Errorf("expected time: %v", got)
 	}
-	for _, wrong := range []string{"-parts nothing", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more"} {
+	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)
 		}
