@@ -20,6 +20,9 @@ import (
 // The reverse does not hold. An entry stays when its key is overwritten or deleted, or when its replica leaves. So
 // readers check each entry against the data, and a sweep removes the stale ones. Only a snapshot can make a stale entry
 // valid. Therefore a sweep removes nothing if it overlaps an import that has entries.
+//
+// After an abandoned snapshot the log may bring the same version, while a sweep is about to remove the snapshot's entry.
+// So the entries of snapshots have other keys than those of the log (importedBit).
 type leaseIndex struct {
 	added atomic.Uint64 // entries since the store was opened
 
@@ -31,6 +34,8 @@ type leaseIndex struct {
 const (
 	leaseEntries   byte = 'l'
 	leasePrefixLen      = 2 + 8
+
+	importedBit = shard.MaxRevision + 1 // is set in the revision of an entry that a snapshot has brought
 
 	// Bounds of a page of the index: the entries that are read, and the bytes of their keys.
 	leasePageEntriesMax = 4096
@@ -83,7 +88,7 @@ func (i *Import) stageLeaseEntry(b *Batch, r dataRecord) error {
 		x.importsBegun++
 		x.mu.Unlock()
 	}
-	b.putLeaseEntry(h.Lease, r.key, r.revision)
+	b.putLeaseEntry(h.Lease, r.key, r.revision|importedBit)
 	return nil
 }
 
@@ -214,7 +219,7 @@ func (v *View) stageLeaseSweep(b *Batch, resume []byte) (sweep LeaseSweep, err e
 		switch {
 		case err != nil:
 			return sweep, err
-		case lease == x.Lease && rev == x.revision:
+		case lease == x.Lease && rev == x.revision&^importedBit:
 			sweep.Valid = append(sweep.Valid, x.LeasedKey)
 		default:
 			b.delete(x.key())

@@ -102,6 +102,27 @@ func TestSnapshotBringsItsLeaseEntries(t *testing.T) {
 	}
 }
 
+// A snapshot is abandoned, and the replica gets the same version from its log. That happens between the view of a sweep
+// and its commit.
+func TestSweepOfAnAbandonedSnapshotKeepsTheEntriesOfTheLog(t *testing.T) {
+	source, target := open(t, Config{}), open(t, Config{})
+	put := func(b *Batch) { stageLeased(b, "ax", 1, 7) }
+	fill(t, source, userSpan("a", "b"), 1, "", 0)
+	commit(t, source, put)
+	must(receive(t, target, testShard, 2, export(t, source, testShard)).Close())
+	v := target.NewView()
+	defer v.Close()
+	commit(t, target, put)
+	commit(t, target, func(b *Batch) {
+		if sweep, err := v.stageLeaseSweep(b, nil); err != nil || sweep.Removed != 1 {
+			t.Fatal(sweep, err)
+		}
+	})
+	if got := allLeasedKeys(t, target, 7); len(got) != 1 {
+		t.Errorf("the lease has %q", got)
+	}
+}
+
 func FuzzParseLeaseEntry(f *testing.F) {
 	sample := leaseEntry{shard.LeasedKey{Lease: 7, Key: userKey("k")}, 3}.key()
 	if got := fmt.Sprintf("%x", sample); got != "016c0000000000000007026b00000000000000000309" {
