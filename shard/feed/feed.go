@@ -85,11 +85,8 @@ func (f *Feed) End(err error) {
 	f.unlockAndWake()
 }
 
-// Needed returns the highest GC threshold with which all subscriptions can catch up. Those that have been behind
-// for more than a minute do not count.
+// Needed returns the highest GC threshold with which all subscriptions can catch up. It rises only with Hub.Tick.
 func (f *Feed) Needed() shard.Revision { return shard.Revision(f.needed.Load()) }
-
-const gcHoldMax = time.Minute
 
 // HeldBack returns the number of watches that wait until the shard is closed, and how long the source has been at it.
 func (f *Feed) HeldBack() (watches int, since time.Duration) {
@@ -207,17 +204,13 @@ func (f *Feed) loadPrevious(e *shard.Event) error {
 }
 
 func (f *Feed) tick() {
-	needed, now := shard.MaxRevision, f.hub.cfg.Env.Now()
+	needed := shard.MaxRevision
 	for _, s := range f.subscriptions.all() {
 		switch {
-		case s.state == live:
-			if s.closed() < f.closed {
-				s.sendClosed()
-			}
-		case now-s.behindSince < gcHoldMax:
+		case s.state.isBehind():
 			needed = min(needed, s.closed())
-		case s.state == stalled:
-			f.hub.history.forget(s)
+		case s.closed() < f.closed:
+			s.sendClosed()
 		}
 	}
 	f.needed.Store(uint64(needed))

@@ -3,7 +3,6 @@ package feed
 import (
 	"bytes"
 	"container/list"
-	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,13 +23,12 @@ type subscription struct {
 	state state
 	// next is the position of the first event that may not have been sent. A live subscription has no event between
 	// it and the feed's closed revision.
-	next        shard.EventPosition
-	credit      int
-	wanted      shard.Revision // the client waits to hear that this is closed
-	unsent      []*shard.Event // of the next response; empty between steps
-	unsentSize  int
-	behindSince time.Duration
-	history     *keptHistory // from next on; nil if there is none
+	next       shard.EventPosition
+	credit     int
+	wanted     shard.Revision // the client waits to hear that this is closed
+	unsent     []*shard.Event // of the next response; empty between steps
+	unsentSize int
+	history    *keptHistory // from next on; nil if there is none
 
 	waitsIn *list.List // nil: none
 	element *list.Element
@@ -217,7 +215,6 @@ func (s *subscription) end(err error) {
 func (s *subscription) setState(next state) {
 	switch f := s.feed; {
 	case next.isBehind() && !s.state.isBehind():
-		s.behindSince = f.hub.cfg.Env.Now()
 		f.needed.Store(uint64(min(f.Needed(), s.closed())))
 		f.hub.behind.Add(1)
 	case s.state.isBehind() && !next.isBehind():

@@ -98,21 +98,26 @@ func (h *revisionHistory) forget(threshold shard.Revision) {
 	}
 }
 
+// revisionAt returns the revision of the newest sample that was taken at or before a time, or 0.
+func (h *revisionHistory) revisionAt(at time.Duration) (revision shard.Revision) {
+	for i := 0; i < len(h.samples) && h.samples[i].takenAt <= at; i++ {
+		revision = h.samples[i].revision
+	}
+	return revision
+}
+
+// watchHoldMax is how long versions outlive the retention for watches that are behind. A bound for each subscription
+// would be none: its client could subscribe again.
+const watchHoldMax = time.Minute
+
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
 // until, if this replica leads and the threshold is lower.
 func (h *revisionHistory) proposeThreshold(until time.Duration) {
-	n := 0
-	for n < len(h.samples) && h.samples[n].takenAt <= until {
-		n++
-	}
-	if n == 0 {
-		return
-	}
 	r := h.r
 	l, d := r.leadership.Load(), r.descriptor.Load()
-	threshold := h.samples[n-1].revision
+	threshold := h.revisionAt(until)
 	if x := r.source.Load(); x != nil {
-		threshold = min(threshold, x.feed.Needed())
+		threshold = max(min(threshold, x.feed.Needed()), h.revisionAt(until-watchHoldMax))
 	}
 	if !l.Leading || d == nil || threshold <= shard.Revision(r.gcThreshold.Load()) || !h.proposing.CompareAndSwap(false, true) {
 		return
