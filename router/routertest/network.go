@@ -112,6 +112,17 @@ func (n *Network) SendNotice(address string, leaving bool, nodes map[shard.NodeI
 	n.sendUnasked(address, func(*Cluster) []byte { return shard.AppendNotice(nil, &shard.Notice{Nodes: nodes, Leaving: leaving}) })
 }
 
+// SendResponses makes the node at an address send one frame on all streams, as nodes do for watches.
+func (n *Network) SendResponses(address string, responses ...shard.Response) {
+	n.sendUnasked(address, func(*Cluster) []byte {
+		frame := shard.BeginResponses(nil, 0)
+		for i := range responses {
+			frame = shard.AppendResponse(frame, &responses[i])
+		}
+		return frame
+	})
+}
+
 func (n *Network) sendUnasked(address string, makeFrame func(*Cluster) []byte) {
 	for _, s := range slices.Clone(n.streams) {
 		if m, ok := s.member(); ok && s.address == address && s.server != nil && s.server.session != 0 {

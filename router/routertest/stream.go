@@ -41,7 +41,9 @@ func (s *Stream) Handle(frame []byte) ([]byte, error) {
 		if !replaced {
 			p = c.answer(s.node, &q)
 		}
-		out = shard.AppendResponse(out, &p)
+		if q.ID == 0 || shard.Kind(q.Command[0]) != shard.KindWatchControl {
+			out = shard.AppendResponse(out, &p)
+		}
 	})
 	return out, err
 }

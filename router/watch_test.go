@@ -1,0 +1,209 @@
+package router_test
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// watchHarness is a watch of all keys after revision 1. The test plays the nodes' feeds.
+type watchHarness struct {
+	*harness
+	watch    *router.Watch
+	attempts []*watchAttempt
+
+	waiting bool // for Next
+	answer  string
+	err     error
+}
+
+// watchAttempt is what a node knows of a subscription.
+type watchAttempt struct {
+	w             *watchHarness
+	address       string
+	id            uint64
+	span          shard.Span
+	after, wanted shard.Revision
+	credit        int
+	cancelled     bool
+}
+
+func newWatchHarness(t *testing.T, shards, bufferBytes int) *watchHarness {
+	w := &watchHarness{harness: newHarness(t, routertest.NewCluster(1, 3, shards))}
+	w.cluster.Answer = func(n shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
+		address := w.cluster.AddressOf(n)
+		for _, a := range w.attempts {
+			if c.Kind == shard.KindWatchControl && a.address == address && a.id == q.ID {
+				a.credit, a.wanted, a.cancelled = a.credit+int(c.Bytes), max(a.wanted, c.Revision), c.Remove
+			}
+		}
+		if c.Kind != shard.KindWatch || q.Target.EpochVersion != w.cluster.ShardOf(c.Start).Descriptor.Epoch.Version {
+			return shard.Response{}, c.Kind == shard.KindWatchControl
+		}
+		w.attempts = append(w.attempts, &watchAttempt{w: w, address: address, id: q.ID, span: shard.Span{Start: c.Start, End: c.End}, after: c.Revision, credit: int(c.Bytes)})
+		return shard.Response{Result: shard.Result{Revision: c.Revision}}, true
+	}
+	var err error
+	if w.watch, err = w.router.Watch(router.WatchOptions{Span: shard.UserSpan(), After: 1, BufferBytes: bufferBytes}); err != nil {
+		t.Fatal(err)
+	}
+	w.env.Advance(time.Second)
+	return w
+}
+
+// attemptFor returns the last attempt that covers a key.
+func (w *watchHarness) attemptFor(key string) (last *watchAttempt) {
+	for _, a := range w.attempts {
+		if a.span.Contains(shard.UserKey([]byte(key))) {
+			last = a
+		}
+	}
+	return last
+}
+
+// expect checks the next answer of the watch; "" is none.
+func (w *watchHarness) expect(want string) {
+	w.t.Helper()
+	if !w.waiting && w.answer == "" {
+		w.waiting = true
+		w.watch.Next(w.answered)
+	}
+	if w.env.Advance(time.Second); w.answer != want {
+		w.t.Fatalf("the watch answers %q, want %q; error %v", w.answer, want, w.err)
+	}
+	w.answer = ""
+}
+
+func (w *watchHarness) answered(events []shard.Event, closed shard.Revision, err error) {
+	for _, e := range events {
+		w.answer += fmt.Sprintf("%s@%d ", e.Key[1:], e.Revision)
+	}
+	if w.waiting, w.err = false, err; err == nil {
+		w.answer += fmt.Sprint("closed ", closed)
+	}
+}
+
+// response returns a response with events of one revision.
+func (a *watchAttempt) response(closed, revision shard.Revision, keys ...string) shard.Response {
+	p := shard.Response{ID: a.id, Result: shard.Result{Revision: closed}}
+	for _, key := range keys {
+		e := shard.Event{EventPosition: shard.EventPosition{Revision: revision, Key: shard.UserKey([]byte(key))}}
+		p.Result.Value = shard.AppendEvent(p.Result.Value, &e, 0)
+		a.credit -= e.Size(0)
+	}
+	return p
+}
+
+func (a *watchAttempt) send(closed, revision shard.Revision, keys ...string) {
+	a.w.net.SendResponses(a.address, a.response(closed, revision, keys...))
+	a.w.env.Advance(time.Second)
+}
+
+// fail sends an error, and more responses in the same frame.
+func (a *watchAttempt) fail(err error, more ...shard.Response) {
+	a.w.net.SendResponses(a.address, append([]shard.Response{{ID: a.id, Err: err}}, more...)...)
+	a.w.env.Advance(time.Second)
+}
+
+func TestWatchWaitsForEveryShard(t *testing.T) {
+	w := newWatchHarness(t, 2, 0)
+	left, right := w.attemptFor("a"), w.attemptFor("ü")
+	left.send(5, 5, "a")
+	left.send(7, 7, "b")
+	if w.expect(""); right.wanted != 5 {
+		t.Fatalf("the first question is for %d", right.wanted)
+	}
+	right.send(5, 4, "ü")
+	if w.expect("ü@4 a@5 closed 5"); right.wanted != 7 {
+		t.Fatalf("the second question is for %d", right.wanted)
+	}
+	right.send(9, 0)
+	w.expect("b@7 closed 7")
+	w.watch.RequestProgress(8)
+	w.expect("")
+	left.send(left.wanted, 0)
+	w.expect("closed 8")
+}
+
+func TestWatchResumesInTheMiddleOfARevision(t *testing.T) {
+	for name, interrupt := range map[string]func(*watchHarness, *watchAttempt){
+		"busy": func(w *watchHarness, a *watchAttempt) { // the error stands for b, and the feed goes on
+			if a.fail(shard.ErrBusy, a.response(5, 5, "c")); !a.cancelled {
+				w.t.Error("the subscription stays on the node")
+			}
+		},
+		"split": func(w *watchHarness, a *watchAttempt) {
+			w.cluster.Split(shard.UserKey([]byte("x")))
+			w.cluster.Publish()
+			a.fail(shard.ErrDropped)
+			child := w.attemptFor("x")
+			if child.after != 3 || child == w.attemptFor("a") {
+				w.t.Errorf("the child has %+v", child)
+			}
+			child.send(5, 0)
+		},
+		"broken stream": func(w *watchHarness, a *watchAttempt) { w.net.Break(a.address) },
+		"leaving node":  func(w *watchHarness, a *watchAttempt) { w.net.SendNotice(a.address, true, w.cluster.Info(1).Nodes) },
+		"silent node": func(w *watchHarness, a *watchAttempt) {
+			if w.env.Advance(time.Minute); len(w.attempts) != 1 {
+				w.t.Error("a node without events is given up")
+			}
+			w.net.Silent[a.address] = true
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWatchHarness(t, 1, 0)
+			first := w.attemptFor("a")
+			first.send(3, 3, "z")
+			first.send(3, 5, "a")
+			interrupt(w, first)
+			w.env.Advance(10 * time.Second)
+			second := w.attemptFor("a")
+			if second == first || second.after != 3 {
+				t.Fatalf("%+v follows %+v", second, first)
+			}
+			second.send(5, 5, "a", "b", "c")
+			w.expect("z@3 a@5 b@5 c@5 closed 5")
+		})
+	}
+}
+
+func TestWatchGivesCreditOnlyForRoomOrAnOpenRevision(t *testing.T) {
+	w := newWatchHarness(t, 1, 50) // less than an event
+	a := w.attemptFor("a")
+	if a.send(1, 2, "a"); a.credit <= 0 {
+		t.Fatal("no credit for the rest of a revision")
+	}
+	if a.send(2, 2, "b"); a.credit > 0 {
+		t.Fatal("credit for a full buffer")
+	}
+	a.fail(shard.ErrDropped)
+	if a = w.attemptFor("a"); a.credit > 0 {
+		t.Fatal("credit for a full buffer in the next attempt")
+	}
+	if w.expect("a@2 b@2 closed 2"); a.credit <= 0 {
+		t.Fatal("no credit for an empty buffer")
+	}
+}
+
+func TestWatchEnds(t *testing.T) {
+	cause := errors.New("enough")
+	for want, end := range map[error]func(*watchHarness){
+		cause:              func(w *watchHarness) { w.watch.Cancel(cause) },
+		shard.ErrCompacted: func(w *watchHarness) { w.attemptFor("ü").fail(&shard.CompactedError{Threshold: 3}) },
+		router.ErrClosed:   func(w *watchHarness) { w.router.Close() },
+	} {
+		w := newWatchHarness(t, 2, 0)
+		w.expect("")
+		end(w)
+		w.env.Advance(time.Second)
+		if a := w.attemptFor("a"); !errors.Is(w.err, want) || !a.cancelled && w.net.Streams() > 0 {
+			t.Errorf("error %v, want %v; %+v", w.err, want, a)
+		}
+	}
+}
