@@ -87,7 +87,7 @@ func TestSnapshotBringsItsLeaseEntries(t *testing.T) {
 		if _, err := target.SweepLeaseIndex(nil); !errors.Is(err, ErrReplaced) {
 			t.Errorf("a sweep before the installation: %v", err)
 		}
-		if err := errors.Join(i.Install(shard.Span{}), i.Close()); err != nil {
+		if err := errors.Join(i.Install(shard.Span{}), i.Close(), target.db.Flush()); err != nil {
 			t.Fatal(err)
 		}
 		if removed, got := sweepLeases(t, target), allLeasedKeys(t, target, 7); removed != 0 || !slices.Equal(got, want) {
