@@ -69,6 +69,8 @@ var counterHelp = map[string]string{
 	"parts_recovered_total":         "Parts of transactions whose outcome this node had to ask for, because nobody brought it.",
 	"blocked_reads_total":           "Times that a read waited for the end of a transaction's part.",
 	"blocked_writes_total":          "Times that a write waited for the end of a transaction's part.",
+	"watch_events_total":            "Events sent to watches.",
+	"watch_disk_reads_total":        "Pages of events read from the disk, for watches that were behind the rings.",
 	"leases_granted_total":          "Leases on keys granted by this node as the leader of the meta shard.",
 	"leases_revoked_total":          "Leases on keys that this node has ended on request.",
 	"leases_expired_total":          "Leases on keys that this node has ended because nobody kept them alive.",

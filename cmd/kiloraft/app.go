@@ -55,6 +55,7 @@ type kvClient interface {
 	Delete(ctx context.Context, key []byte, opts ...client.CallOption) (shard.Revision, error)
 	CompareAndSwap(ctx context.Context, key []byte, condition client.Condition, value []byte, opts ...client.CallOption) (client.SwapResult, error)
 	Batch(ctx context.Context, b client.BatchRequest, opts ...client.CallOption) (client.BatchResult, error)
+	Watch(ctx context.Context, o client.WatchOptions) (*client.Watcher, error)
 	Close() error
 
 	// These take their options as plain arguments, so that a fake can see them.

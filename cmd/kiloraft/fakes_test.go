@@ -493,3 +493,8 @@ func (c command) runContext(t *testing.T, ctx context.Context, args ...string) r
 	code := a.run(ctx, args)
 	return result{code, stdout.String(), stderr.String()}
 }
+
+// Watch is always too late. Package e2e tests watches that have events.
+func (*fakeClient) Watch(context.Context, client.WatchOptions) (*client.Watcher, error) {
+	return nil, &client.CompactedError{Threshold: 7}
+}

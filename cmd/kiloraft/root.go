@@ -31,6 +31,7 @@ func (a *app) commands() []*cobra.Command {
 		commandGroup("kv", "Read and write keys",
 			a.kvPutCommand(), a.kvGetCommand(), a.kvDelCommand(), a.kvCasCommand(), a.kvScanCommand(), a.kvDelRangeCommand()),
 		a.txnCommand(),
+		a.watchCommand(),
 		commandGroup("lease", "Grant, keep alive and revoke leases on keys",
 			a.leaseGrantCommand(), a.leaseRevokeCommand(), a.leaseKeepAliveCommand(), a.leaseListCommand(), a.leaseShowCommand()),
 		a.statusCommand(),

@@ -65,11 +65,12 @@ type topRecord struct {
 	Nodes   []topNode  `json:"nodes"`
 	Shards  []topShard `json:"shards"`
 	HotKeys []topKey   `json:"hot_keys"`
+	Watches topWatches `json:"watches"`
 }
 
 // newTopRecord returns the load that the shards' leaders report, sorted by one of topSortKeys.
 func newTopRecord(nodes []*kiloraftpb.NodeInfo, shards []*kiloraftpb.ShardInfo, sortKey string) topRecord {
-	r := topRecord{Shards: []topShard{}, HotKeys: []topKey{}}
+	r := topRecord{Shards: []topShard{}, HotKeys: []topKey{}, Watches: newTopWatches(nodes)}
 	loadByNode := map[uint64]loadRecord{}
 	for _, s := range shards {
 		info := newShardRecord(s)
@@ -146,8 +147,13 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 	for i := range r.Shards {
 		total.add(r.Shards[i].loadRecord)
 	}
-	fmt.Fprintf(w, "%d nodes, %s shards   %s reads/s, %s writes/s, %s/s written\n\n", len(r.Nodes), commas(uint64(len(r.Shards))),
+	fmt.Fprintf(w, "%d nodes, %s shards   %s reads/s, %s writes/s, %s/s written\n", len(r.Nodes), commas(uint64(len(r.Shards))),
 		rateText(total.Reads), rateText(total.Writes), bytesText(uint64(total.BytesWritten)))
+	if r.Watches.Count > 0 {
+		fmt.Fprintln(w, r.Watches)
+		maxLines--
+	}
+	fmt.Fprintln(w)
 	rowsOf := divideLines(maxLines-2, len(r.Nodes), len(r.Shards), len(r.HotKeys))
 	var nodes, shards, keys [][]string
 	for _, n := range r.Nodes[:rowsOf[0]] {
@@ -202,7 +208,9 @@ func (a *app) topCommand() *cobra.Command {
 		Use:   "top",
 		Short: "Show the busiest nodes, shards and keys, live",
 		Long: "Show the busiest nodes, shards and keys, and refresh them every second until Ctrl-C. Without a terminal, with --once " +
-			"or with -o json, print them once.",
+			"or with -o json, print them once.\n\n" +
+			"A watch counts once for each of its shards. It is behind while it waits for its client or for the disk. It is held back " +
+			"while it waits for a shard to finish earlier writes and transactions.",
 		Example: `  kiloraft top
   kiloraft top --once --sort writes`,
 		Args: noArguments,

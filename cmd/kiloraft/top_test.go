@@ -122,3 +122,16 @@ func TestDivideLines(t *testing.T) {
 		}
 	}
 }
+
+func TestTopNamesTheShardThatHoldsWatchesBack(t *testing.T) {
+	var nodes []*kiloraftpb.NodeInfo
+	for i, seconds := range []float64{1, 30, 2} {
+		nodes = append(nodes, &kiloraftpb.NodeInfo{Gauges: map[string]float64{"watches": 400, "watches_behind": 1, "watch_ring_bytes": 1 << 20,
+			"watches_held_back": 2, "watches_held_back_seconds": seconds, "watches_held_back_shard": float64(6 + i)}})
+	}
+	var b strings.Builder
+	r := newTopRecord(nodes, nil, "load")
+	if err := r.write(&b, 0); err != nil || !strings.Contains(b.String(), "\n1,200 watches on shards, 3.0 MiB in rings   3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
+		t.Errorf("%s%v", &b, err)
+	}
+}

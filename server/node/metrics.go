@@ -1,8 +1,11 @@
 package node
 
 import (
+	"time"
+
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -48,6 +51,7 @@ func (n *Node) gauges(engine storage.Stats, host raftgroup.HostStats, peers tran
 		{"operations_blocked", "Reads and writes that wait now for the end of such a part.", float64(replicas.Blocked)},
 		{"incoming_bytes", "Bytes of received raft messages that are not processed yet.", float64(host.IncomingBytes)},
 	}
+	all = append(all, n.watchGauges()...)
 	if n.cfg.Gauges != nil {
 		all = append(all, n.cfg.Gauges()...)
 	}
@@ -63,4 +67,28 @@ func (n *Node) countDiffering() (count int) {
 		}
 	}
 	return count
+}
+
+// watchGauges names a shard by a value. A label would make one series for each of thousands of shards.
+func (n *Node) watchGauges() []Gauge {
+	stats := n.store.WatchStats()
+	var heldBack int
+	var longest time.Duration
+	var slowest shard.ID
+	if stats.Subscriptions > 0 {
+		for _, r := range n.store.Replicas() {
+			watches, since := r.WatchesHeldBack()
+			if heldBack += watches; since > longest {
+				longest, slowest = since, r.Group().Status().Shard
+			}
+		}
+	}
+	return []Gauge{
+		{"watches", "Watches on shards that this node leads. A watch counts once for each shard.", float64(stats.Subscriptions)},
+		{"watches_behind", "Watches that wait for their client to read, or for events from the disk.", float64(stats.Behind)},
+		{"watches_held_back", "Watches that wait until a shard that this node leads has finished its writes and transactions up to a revision.", float64(heldBack)},
+		{"watches_held_back_seconds", "The longest time for which a shard has been holding back watches.", longest.Seconds()},
+		{"watches_held_back_shard", "ID of the shard that has been holding back watches for the longest time. 0: none.", float64(slowest)},
+		{"watch_ring_bytes", "Bytes of recent events that are kept in memory for watches.", float64(stats.RingBytes)},
+	}
 }

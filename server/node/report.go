@@ -161,6 +161,7 @@ func (n *Node) nodeInfo() *pb.NodeInfo {
 	replicas := n.store.Stats()
 	requests, allocated := n.revisions.Allocations()
 	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
+	watches := n.store.WatchStats()
 	leases := n.lessor.Stats()
 	info := &pb.NodeInfo{
 		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
@@ -191,6 +192,9 @@ func (n *Node) nodeInfo() *pb.NodeInfo {
 			"parts_recovered_total":       float64(replicas.PartsRecovered),
 			"blocked_reads_total":         float64(replicas.BlockedReads),
 			"blocked_writes_total":        float64(replicas.BlockedWrites),
+
+			"watch_events_total":     float64(watches.Events),
+			"watch_disk_reads_total": float64(watches.DiskReads),
 
 			"leases_granted_total":    float64(leases.Granted),
 			"leases_revoked_total":    float64(leases.Revoked),
