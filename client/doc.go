@@ -46,6 +46,11 @@
 // A key that is put WithLease is deleted when the lease ends. NewSession returns a lease that the
 // client keeps alive, and that reports its loss. Grant, KeepAlive and Revoke are the single steps.
 //
+// # Watches, locks and elections
+//
+// Watch delivers every change of a key or a range once, in order of revision. Session.Lock acquires a fair lock
+// with a fencing token. Session.Campaign wins an election, whose outcome Leader and ObserveLeader report.
+//
 // # Errors
 //
 // Methods return an *OpError that wraps the reason, which errors.Is and errors.As find. A call

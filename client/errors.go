@@ -37,6 +37,10 @@ var (
 	ErrSessionLost = errors.New("the session is lost")
 	// ErrSessionClosed: the session has ended by its Close.
 	ErrSessionClosed = errors.New("the session is closed")
+	// ErrLockLost: the key of a lock was deleted, or its lease was revoked. Stop the work that relies on the lock.
+	ErrLockLost = errors.New("the lock is lost")
+	// ErrUnlocked: the lock has ended by its Unlock.
+	ErrUnlocked = errors.New("the lock is released")
 	// ErrTxEnded: a Tx was used after its function had returned. The operation had no effect.
 	ErrTxEnded = errors.New("the transaction has ended")
 )

@@ -19,10 +19,11 @@ import (
 // answered keep-alive was sent. The rest allows for clocks that run up to 8 % fast or slow. A revoke by somebody else is
 // noticed with the next keep-alive. A session that has ended stays so: make a new one.
 type Session struct {
-	c    *Client
-	id   LeaseID
-	ttl  time.Duration
-	done chan struct{}
+	c      *Client
+	id     LeaseID
+	ttl    time.Duration
+	ctx    context.Context // ends with the session, for the same cause
+	cancel context.CancelCauseFunc
 
 	// Guarded by sessions.mu:
 	err        error
@@ -68,7 +69,8 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 	if all.open == nil {
 		all.open, all.slots = map[*Session]struct{}{}, map[time.Duration]*keepAliveSlot{}
 	}
-	s := &Session{c: c, id: l.ID, ttl: l.TTL, done: make(chan struct{})}
+	s := &Session{c: c, id: l.ID, ttl: l.TTL}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	all.open[s] = struct{}{}
 	s.expiry = time.AfterFunc(l.TTL, s.expiryDue)
 	s.renewed(sent, all.now())
@@ -83,7 +85,7 @@ func (s *Session) Lease() LeaseID { return s.id }
 
 // Done returns a channel that is closed when the session ends. Timers stand still while the machine is suspended, so
 // afterwards that may be late. Err is never late.
-func (s *Session) Done() <-chan struct{} { return s.done }
+func (s *Session) Done() <-chan struct{} { return s.ctx.Done() }
 
 // Err returns nil while the lease cannot have expired. Afterwards it returns why the session has ended: an error that
 // wraps ErrSessionLost, ErrSessionClosed after Close, or ErrClosed after the client was closed.
@@ -127,7 +129,7 @@ func (s *Session) end(err error) {
 		return
 	}
 	s.err = err
-	close(s.done)
+	s.cancel(err)
 	s.expiry.Stop()
 	delete(s.c.sessions.open, s)
 	if slot := s.slot; slot != nil {

@@ -1,0 +1,96 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+)
+
+// Leader is the winner of an election. The zero value says that there is no candidate.
+type Leader struct {
+	Value    []byte   // of its Campaign; belongs to the caller
+	Revision Revision // of its Lock; later leaders have larger ones
+}
+
+// Campaign waits until the caller leads the election with a name. An election is a lock whose holder publishes a
+// value, such as its address; see Lock for the order, names and errors. The leader resigns with Unlock. Campaign copies
+// the value. Keep it small: each handover reads those of all candidates.
+func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Lock, error) {
+	return s.acquire(ctx, "campaign", name, value)
+}
+
+// Leader returns the current leader of an election, linearizably. Without a candidate the error wraps ErrNotFound.
+func (c *Client) Leader(ctx context.Context, name string) (Leader, error) {
+	var queue []KeyValue
+	prefix, err := queuePrefix(name)
+	if err == nil {
+		queue, _, err = c.readQueue(ctx, prefix)
+	}
+	if err == nil && len(queue) == 0 {
+		err = ErrNotFound
+	}
+	if err != nil {
+		return Leader{}, queueError("leader", name, err)
+	}
+	return leaderOf(queue), nil
+}
+
+// ObserveLeader yields the current leader of an election, and then every change, in order. It yields the zero Leader
+// when there is no candidate. An observer that falls behind the retention skips to the current leader. An error ends
+// the sequence: that of ctx, a scan or a watch.
+func (c *Client) ObserveLeader(ctx context.Context, name string) iter.Seq2[Leader, error] {
+	return func(yield func(Leader, error) bool) {
+		prefix, err := queuePrefix(name)
+		var last *Leader
+		for again := err == nil; again; again = errors.Is(err, ErrCompacted) {
+			err = c.followQueue(ctx, prefix, func(l Leader) bool {
+				same := last != nil && last.Revision == l.Revision
+				last = &l
+				return same || yield(l, nil)
+			})
+		}
+		if err != nil {
+			yield(Leader{}, queueError("observe", name, err))
+		}
+	}
+}
+
+// followQueue calls each with the leader of a queue now and after every revision that changes the queue, until it
+// returns false.
+func (c *Client) followQueue(ctx context.Context, prefix []byte, each func(Leader) bool) error {
+	queue, at, err := c.readQueue(ctx, prefix)
+	if err != nil || !each(leaderOf(queue)) {
+		return err
+	}
+	w, err := c.Watch(ctx, WatchOptions{Start: prefix, End: PrefixEnd(prefix), From: at + 1})
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	for {
+		res, err := w.Next()
+		if err != nil {
+			return err
+		}
+		for i, e := range res.Events {
+			queue = slices.DeleteFunc(queue, func(kv KeyValue) bool { return bytes.Equal(kv.Key, e.Key) })
+			if !e.Deleted {
+				queue = append(queue, e.KeyValue)
+			}
+			// A candidate that is deleted together with the leader has never led.
+			complete := i+1 == len(res.Events) || res.Events[i+1].Revision > e.Revision
+			if complete && !each(leaderOf(queue)) {
+				return nil
+			}
+		}
+	}
+}
+
+func leaderOf(queue []KeyValue) Leader {
+	if len(queue) == 0 {
+		return Leader{}
+	}
+	return Leader{Value: queue[0].Value, Revision: queue[0].Revision}
+}

@@ -1,0 +1,224 @@
+package client
+
+// A lock is a queue of keys. Each call of Lock puts a key of its own under the lock's name, with its session's lease.
+//
+// Invariant: the key with the lowest revision holds the lock. Keys are written once and revisions grow, so nobody can
+// get ahead of a key that exists. One snapshot without a lower key therefore proves that the lock is held, until the
+// own key is deleted.
+//
+// A waiter watches the key just before its own, so a release wakes one waiter. That waiter reads the queue again: its
+// predecessor may have given up without ever holding the lock.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Lock is a lock that was acquired, or the term of a leader that was elected. It is safe for concurrent use.
+//
+// A process may pause between a look at Err and what it does next. Guard and Revision protect against that.
+type Lock struct {
+	session  *Session
+	key      []byte
+	revision Revision // of the key; set before queued is closed
+
+	ctx     context.Context // ends when the lock is released, given up or lost
+	end     context.CancelCauseFunc
+	queued  chan struct{}
+	left    chan struct{} // closed when run has returned
+	leftErr error         // why the key may be left to the lease
+}
+
+const (
+	lockBackoff = 100 * time.Millisecond
+	// leaveTimeout is how long a failed call waits for the removal of its key.
+	leaveTimeout = time.Second
+)
+
+// Lock waits until it has acquired the lock with a name. Callers get it in the order of their arrival. It is not
+// reentrant: two calls with one session exclude each other, too. ctx bounds only this call. The lock is held until
+// Unlock, or until the session ends.
+//
+// The name has 1 to 8,000 bytes, none of them 0. Keys that begin with the name and a byte 0 belong to the lock. Each
+// handover reads one key for each waiter.
+//
+// The error wraps the context's, the session's, ErrLockLost, or that of a read or write. A call that fails leaves the
+// queue. It waits up to a second for that, and then goes on in the background.
+func (s *Session) Lock(ctx context.Context, name string) (*Lock, error) {
+	return s.acquire(ctx, "lock", name, nil)
+}
+
+func (s *Session) acquire(ctx context.Context, op, name string, value []byte) (*Lock, error) {
+	prefix, err := queuePrefix(name)
+	if err = cmp.Or(err, ctx.Err(), s.Err()); err != nil {
+		return nil, queueError(op, name, err)
+	}
+	l := &Lock{session: s, key: slices.Concat(prefix, []byte(rand.Text())), queued: make(chan struct{}), left: make(chan struct{})}
+	l.ctx, l.end = context.WithCancelCause(s.ctx)
+	go l.run(bytes.Clone(value))
+	keep := context.AfterFunc(ctx, func() { l.end(ctx.Err()) })
+	if err = l.awaitTurn(prefix); !keep() {
+		err = ctx.Err()
+	}
+	if err = cmp.Or(l.Err(), err); err == nil {
+		return l, nil
+	}
+	l.end(err)
+	select {
+	case <-l.left:
+	case <-time.After(leaveTimeout):
+	}
+	return nil, queueError(op, name, err)
+}
+
+// run puts the key, watches it until the lock ends, and deletes it. The caller of Lock cannot interrupt the put:
+// a put without a known outcome could take effect after the delete, and block the queue as long as the session lives.
+func (l *Lock) run(value []byte) {
+	defer close(l.left)
+	s := l.session
+	op, err := s.c.NewOperation(l.ctx)
+	if err != nil {
+		l.end(err)
+		return
+	}
+	err = s.retry(func() (err error) {
+		l.revision, err = s.c.Put(s.ctx, l.key, value, WithLease(s.id), WithOperation(op))
+		return err
+	})
+	if err == nil {
+		close(l.queued)
+		err = cmp.Or(s.c.awaitChange(l.ctx, KeyValue{Key: l.key, Revision: l.revision}, l.revision), ErrLockLost)
+	}
+	l.end(err)
+	l.leftErr = s.retry(func() error {
+		_, err := s.c.Delete(s.ctx, l.key)
+		return err
+	})
+}
+
+// retry repeats a write until it succeeds, cannot succeed, or the session ends.
+func (s *Session) retry(write func() error) error {
+	for {
+		err := write()
+		switch {
+		case errors.Is(err, ErrLeaseNotFound):
+			return errSessionRevoked
+		case err == nil || errors.As(err, new(*InvalidError)) || errors.As(err, new(*DeniedError)) || errors.As(err, new(*OutcomeLostError)):
+			return err
+		}
+		select {
+		case <-s.Done():
+			return s.Err()
+		case <-time.After(lockBackoff):
+		}
+	}
+}
+
+// awaitTurn returns nil when the key is the first of its queue.
+func (l *Lock) awaitTurn(prefix []byte) error {
+	select {
+	case <-l.queued:
+	case <-l.Done():
+		return l.Err()
+	}
+	for {
+		queue, at, err := l.session.c.readQueue(l.ctx, prefix)
+		place := slices.IndexFunc(queue, func(kv KeyValue) bool { return kv.Revision == l.revision })
+		switch {
+		case err != nil || place == 0:
+			return err
+		case place < 0:
+			return ErrLockLost
+		}
+		if err := l.session.c.awaitChange(l.ctx, queue[place-1], at); err != nil {
+			return err
+		}
+	}
+}
+
+// awaitChange returns nil when a row, which was current at a revision, has been deleted or overwritten.
+func (c *Client) awaitChange(ctx context.Context, row KeyValue, at Revision) error {
+	for {
+		w, err := c.Watch(ctx, WatchOptions{Key: row.Key, From: at + 1})
+		if err != nil {
+			return err
+		}
+		_, err = w.Next()
+		if w.Close(); !errors.Is(err, ErrCompacted) {
+			return err
+		}
+		rows, _, err := c.ScanPage(ctx, ScanOptions{Start: row.Key, End: append(bytes.Clone(row.Key), 0), KeysOnly: true, At: &at})
+		if err != nil || len(rows) == 0 || rows[0].Revision != row.Revision {
+			return err
+		}
+	}
+}
+
+// readQueue returns a snapshot of a queue, beginning with the holder.
+func (c *Client) readQueue(ctx context.Context, prefix []byte) (queue []KeyValue, at Revision, err error) {
+	for kv, err := range c.Scan(ctx, ScanOptions{Start: prefix, End: PrefixEnd(prefix), At: &at}) {
+		if err != nil {
+			return nil, 0, err
+		}
+		queue = append(queue, kv)
+	}
+	slices.SortFunc(queue, func(a, b KeyValue) int { return cmp.Compare(a.Revision, b.Revision) })
+	return queue, at, nil
+}
+
+// queuePrefix ends with a byte that no name has, so that the queue of "a" does not contain that of "a/b".
+func queuePrefix(name string) ([]byte, error) {
+	if name == "" || len(name) > 8000 || strings.Contains(name, "\x00") {
+		return nil, &InvalidError{Field: "name", Reason: "must have 1 to 8,000 bytes, none of them 0"}
+	}
+	return []byte(name + "\x00"), nil
+}
+
+func queueError(op, name string, err error) error {
+	if inner, ok := errors.AsType[*OpError](err); ok {
+		err = inner.Err
+	}
+	return &OpError{Op: op, Key: []byte(name), Err: err}
+}
+
+// Revision returns a fencing token: every later holder of the lock has a larger one. Send it with requests to other
+// systems, and let them refuse one that is below the largest that they have seen.
+func (l *Lock) Revision() Revision { return l.revision }
+
+// Guard returns a condition for a Batch. It holds only as long as nobody else can have acquired the lock.
+func (l *Lock) Guard() Compare { return Compare{Key: bytes.Clone(l.key), If: IfRevision(l.revision)} }
+
+// Done returns a channel that is closed when the lock is released or lost. If the lease expires, that is before the
+// next holder begins; see Session.Done. If somebody else revokes the lease or deletes the key, it may be after.
+func (l *Lock) Done() <-chan struct{} { return l.ctx.Done() }
+
+// Err returns nil while the lock is held. Afterwards it returns ErrUnlocked, ErrLockLost, the error of the session, or
+// the reason why the lock's key could not be watched.
+func (l *Lock) Err() error {
+	_ = l.session.Err() // ends a session whose time is over, and with it l.ctx
+	return context.Cause(l.ctx)
+}
+
+// Unlock releases the lock, and returns when the next waiter can acquire it. If ctx ends first, the release goes on in
+// the background. If the session has ended, the error is the session's, and the lock goes with the lease. Unlock never
+// affects another holder, and may be called again.
+func (l *Lock) Unlock(ctx context.Context) (err error) {
+	l.end(ErrUnlocked)
+	select {
+	case <-l.left:
+		err = l.leftErr
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	if err == nil {
+		return nil
+	}
+	name, _, _ := strings.Cut(string(l.key), "\x00")
+	return queueError("unlock", name, err)
+}

@@ -1,0 +1,59 @@
+package client_test
+
+import (
+	"context"
+	"net"
+	"os"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+// startNode starts a real cluster of one node in this process, because that of package routertest has no watches.
+func startNode() (address string, stop func()) {
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	address, dir := l.Addr().String(), must(os.MkdirTemp("", "kiloraft-client-"))
+	environment, done := prod.New(), make(chan struct{}, 1)
+	signal := func(storage.Identity) { done <- struct{}{} }
+	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check}))
+	check(node.Bootstrap(engine, environment, address, 2, signal))
+	<-done
+	environment.Close()
+	check(engine.Close())
+	check(l.Close())
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		check(server.Run(ctx, server.Config{Store: dir, Listen: address, Insecure: true, MemoryBytes: 32 << 20, Logger: quiet(), Ready: signal}))
+		close(done)
+	}()
+	<-done
+	return address, func() {
+		cancel()
+		<-done
+		check(os.RemoveAll(dir))
+	}
+}
+
+// exampleClient returns a client of a new cluster. stop ends both.
+func exampleClient() (c *client.Client, stop func()) {
+	address, stopNode := startNode()
+	c = must(client.Open(context.Background(), client.Options{Endpoints: []string{address}, Logger: quiet()}))
+	return c, func() {
+		check(c.Close())
+		stopNode()
+	}
+}
