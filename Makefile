@@ -88,7 +88,7 @@ fuzz: ## run every fuzz test: DURATION together, or FUZZTIME (10s) each
 	@bin/fuzz $(if $(DURATION),-duration $(DURATION),-each $(FUZZTIME)) $(ARGS)
 
 badinput: ## feed a real node bad input over every way in
-	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput$$' $(ARGS)
+	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput' $(ARGS)
 
 crash: ## simulate a power failure at every operation on a disk, with STORIES (5) seeds
 	KILORAFT_CRASH_SEEDS=$(or $(STORIES),5) $(GO) test ./raftgroup -count=1 -v -run '^TestCrashPoints$$' $(ARGS)

@@ -494,7 +494,7 @@ func (c command) runContext(t *testing.T, ctx context.Context, args ...string) r
 	return result{code, stdout.String(), stderr.String()}
 }
 
-// Watch is always too late. Package e2e tests watches that have events.
+// Watch fails: package e2e tests watches.
 func (*fakeClient) Watch(context.Context, client.WatchOptions) (*client.Watcher, error) {
-	return nil, &client.CompactedError{Threshold: 7}
+	return nil, client.ErrClosed
 }

@@ -131,7 +131,7 @@ func TestTopNamesTheShardThatHoldsWatchesBack(t *testing.T) {
 	}
 	var b strings.Builder
 	r := newTopRecord(nodes, nil, "load")
-	if err := r.write(&b, 0); err != nil || !strings.Contains(b.String(), "\n1,200 watches on shards, 3.0 MiB in rings   3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
+	if err := r.write(&b, 0); err != nil || !strings.Contains(b.String(), "\nwatches: 1,200 with 3.0 MiB in rings, 3 behind, 6 held back, longest by shard 7 (30s)\n\n") {
 		t.Errorf("%s%v", &b, err)
 	}
 }

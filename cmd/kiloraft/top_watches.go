@@ -33,7 +33,7 @@ func newTopWatches(nodes []*kiloraftpb.NodeInfo) (w topWatches) {
 }
 
 func (w topWatches) String() string {
-	text := fmt.Sprintf("%s watches on shards, %s in rings   %s behind, %s held back", commas(w.Count), bytesText(w.RingBytes), commas(w.Behind), commas(w.HeldBack))
+	text := fmt.Sprintf("watches: %s with %s in rings, %s behind, %s held back", commas(w.Count), bytesText(w.RingBytes), commas(w.Behind), commas(w.HeldBack))
 	if w.HeldBackShard != 0 {
 		text += fmt.Sprintf(", longest by shard %d (%s)", w.HeldBackShard, durationText(time.Duration(w.HeldBackSeconds*float64(time.Second)).Round(time.Millisecond)))
 	}

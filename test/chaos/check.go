@@ -96,6 +96,9 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	if err := wl.checkUniqueWrites(ctx); err != nil {
 		return fmt.Errorf("unique keys cannot be read: %w", err)
 	}
+	if err := wl.checkWatchers(ctx); err != nil {
+		return fmt.Errorf("the watchers: %w", err)
+	}
 	r.histories = wl.recorder.Keys()
 	if err := wl.recorder.Check(porcupineTimeout); err != nil {
 		if strings.Contains(err.Error(), "(Unknown)") {

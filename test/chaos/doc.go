@@ -17,6 +17,7 @@
 //   - the sum of 200 accounts in many shards, between which clients transfer money, is the same in
 //     every snapshot, on every replica;
 //   - every acknowledged write to a key that is written only once is there;
+//   - a prompt, a slow and a reopening watcher of all keys miss no event, and see none twice or out of order;
 //   - the cluster becomes healthy within a bound, with exactly its nodes as members;
 //   - every key has one shard;
 //   - the replicas of every shard have equal content (kiloraft debug check);

@@ -27,6 +27,7 @@ func (r *report) print(fs *failures, took time.Duration) {
 			r.workload.done.Load(), r.workload.undetermined.Load(), r.workload.refused.Load(), acknowledged, all, r.workload.uniqueWrites.lost)
 		b := &r.workload.bank
 		fmt.Printf("accounts: %d transfers done, %d undetermined, %d conflicts; the total was checked %d times\n", b.transfers.Load(), b.undetermined.Load(), b.conflicts.Load(), b.audits.Load())
+		fmt.Printf("watchers: %d, the first with %d events\n", len(watcherKinds), r.workload.watchers.mirrors[0].events)
 		fmt.Printf("healthy again after %v; replicas of %d shards compared; %v in all\n", r.healing.Round(10*time.Millisecond), r.shards, took.Round(time.Second))
 	}
 	for _, text := range fs.messages {

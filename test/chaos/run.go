@@ -128,6 +128,10 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	}
 	fs.logf("the cluster is healthy; %d clients start", keyRanges*clientsPerRange+uniqueKeyClients+1+transferClients+auditors)
 	wl.start()
+	watchCtx, stopWatchers := context.WithCancel(ctx)
+	defer wl.watchers.running.Wait()
+	defer stopWatchers()
+	wl.startWatchers(watchCtx)
 	faultCtx, over := context.WithTimeout(ctx, cfg.duration)
 	defer over()
 	f := nemesis{cluster: c, ctx: faultCtx, availability: a, kinds: cfg.kinds, logf: fs.logf}

@@ -46,6 +46,7 @@ type workload struct {
 	slots         [keyRanges][slots]slot
 	revisionReads revisionReads
 	bank          bank
+	watchers      watchers
 
 	done, undetermined, refused atomic.Int64 // operations by outcome; a failed read counts as refused
 }
@@ -202,6 +203,9 @@ func (w *worker) put(ctx context.Context, key string) (err error) {
 	o := w.begin(shard.KindPut, key, value)
 	o.Revision, err = w.client.Put(ctx, []byte(key), []byte(value))
 	w.recorder.End(o, err)
+	if err == nil {
+		w.watchers.acknowledged.Store(o.Revision, key)
+	}
 	return err
 }
 
@@ -242,6 +246,7 @@ func (w *worker) compareAndSwap(ctx context.Context, key string, seen client.Key
 	if err == nil {
 		result := shard.Result{Found: res.Current.Revision != 0, Revision: res.Current.Revision, Value: res.Current.Value}
 		if res.Swapped {
+			w.watchers.acknowledged.Store(res.Revision, key)
 			result = shard.Result{Revision: res.Revision}
 		}
 		c.Result = shard.Result{Found: res.Swapped, Revision: res.Revision, Results: []shard.Result{result}}
