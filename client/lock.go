@@ -77,39 +77,44 @@ func (s *Session) acquire(ctx context.Context, op, name string, value []byte) (*
 	return nil, queueError(op, name, err)
 }
 
-// run puts the key, watches it until the lock ends, and deletes it. The caller of Lock cannot interrupt the put:
-// a put without a known outcome could take effect after the delete, and block the queue as long as the session lives.
+// run puts the key, watches it until the lock ends, and deletes it. An undetermined put is repeated until its outcome is
+// known, also if the caller has gone. Otherwise it could take effect after the delete, and block the queue as long as
+// the session lives.
 func (l *Lock) run(value []byte) {
 	defer close(l.left)
 	s := l.session
 	op, err := s.c.NewOperation(l.ctx)
-	if err != nil {
+	put := func(ctx context.Context) (err error) {
+		if l.revision, err = s.c.Put(ctx, l.key, value, WithLease(s.id), WithOperation(op)); errors.Is(err, ErrLeaseNotFound) {
+			return errSessionRevoked
+		}
+		return err
+	}
+	if err == nil {
+		err = put(l.ctx)
+	}
+	if errors.Is(err, ErrUndetermined) {
+		err = s.retry(put)
+	} else if err != nil { // there is no key
 		l.end(err)
 		return
 	}
-	err = s.retry(func() (err error) {
-		l.revision, err = s.c.Put(s.ctx, l.key, value, WithLease(s.id), WithOperation(op))
-		return err
-	})
 	if err == nil {
 		close(l.queued)
 		err = cmp.Or(s.c.awaitChange(l.ctx, KeyValue{Key: l.key, Revision: l.revision}, l.revision), ErrLockLost)
 	}
 	l.end(err)
-	l.leftErr = s.retry(func() error {
-		_, err := s.c.Delete(s.ctx, l.key)
+	l.leftErr = s.retry(func(ctx context.Context) error {
+		_, err := s.c.Delete(ctx, l.key)
 		return err
 	})
 }
 
 // retry repeats a write until it succeeds, cannot succeed, or the session ends.
-func (s *Session) retry(write func() error) error {
+func (s *Session) retry(write func(context.Context) error) error {
 	for {
-		err := write()
-		switch {
-		case errors.Is(err, ErrLeaseNotFound):
-			return errSessionRevoked
-		case err == nil || errors.As(err, new(*InvalidError)) || errors.As(err, new(*DeniedError)) || errors.As(err, new(*OutcomeLostError)):
+		err := write(s.ctx)
+		if err == nil || errors.Is(err, ErrSessionLost) || errors.As(err, new(*InvalidError)) || errors.As(err, new(*DeniedError)) || errors.As(err, new(*OutcomeLostError)) {
 			return err
 		}
 		select {
