@@ -72,6 +72,17 @@ func TestOnlyATickTellsOfOtherKeys(t *testing.T) {
 	}
 }
 
+func TestQuietSubscriptionDoesNotFallBehindTheGCThreshold(t *testing.T) {
+	h := newHarness(t, 200) // one event
+	c := h.subscribe(shard.Span{Start: key(0), End: key(1)}, 0, 0, 1000)
+	h.run()
+	h.put(1)
+	h.threshold = h.closed
+	if h.put(0, 1); c.err != nil || c.events != 1 || h.hub.Stats().DiskReads != 1 {
+		t.Errorf("%+v, %+v", c, h.hub.Stats())
+	}
+}
+
 func TestQuestionForTheFutureEndsOnlyItsSubscription(t *testing.T) {
 	h := newHarness(t, 0)
 	h.newest = 5
