@@ -17,6 +17,9 @@ import (
 // is disconnected.
 const unreadBytesMax = 64 << 20
 
+// watchPauseBytes of unread answers stop the events of the client's watches, until half of them are read.
+const watchPauseBytes = 4 << 20
+
 // frameBytesTarget is the size at which a response frame is complete. A single response may be
 // larger. In larger frames clients would have to copy the rows of scans (router.detach).
 const frameBytesTarget = 64 << 10
@@ -36,6 +39,7 @@ type executor interface {
 	Execute(q shard.Request, reply func(shard.Response))
 	// OnNewestRevision sets a function that is called periodically with the newest revision.
 	OnNewestRevision(send func(newest shard.Revision))
+	PauseWatches(paused bool)
 	Close()
 }
 
@@ -114,7 +118,7 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 	defer exec.Close()
 	// The first goroutine that returns ends the stream, and with it the other one.
 	ended := make(chan error, 2)
-	out := newResponseQueue(info)
+	out := newResponseQueue(info, exec.PauseWatches)
 	defer out.close()
 	exec.OnNewestRevision(out.update)
 	go func() { ended <- out.sendTo(s) }()
@@ -196,11 +200,14 @@ type responseQueue struct {
 	noticed    uint64         // version of the addresses in the last notice
 	leaving    bool           // notices ask the client to leave
 
+	pauseWatches func(bool)
+	paused       bool
+
 	overflowed chan struct{} // closed when unreadBytesMax is exceeded
 }
 
-func newResponseQueue(info *nodeInfo) *responseQueue {
-	r := &responseQueue{info: info, noticeDue: true, overflowed: make(chan struct{})}
+func newResponseQueue(info *nodeInfo, pauseWatches func(bool)) *responseQueue {
+	r := &responseQueue{info: info, pauseWatches: pauseWatches, noticeDue: true, overflowed: make(chan struct{})}
 	r.wake.L = &r.mu
 	return r
 }
@@ -223,6 +230,10 @@ func (r *responseQueue) add(p shard.Response) {
 	if len(r.frame) >= frameBytesTarget {
 		r.ready = append(r.ready, r.frame)
 		r.frame = nil
+	}
+	if !r.paused && r.bytes > watchPauseBytes {
+		r.paused = true
+		r.pauseWatches(true)
 	}
 	if r.bytes > unreadBytesMax {
 		r.closed = true
@@ -313,6 +324,10 @@ func (r *responseQueue) next() []byte {
 		frame, r.frame = r.frame, nil
 	}
 	r.bytes -= len(frame)
+	if r.paused && r.bytes <= watchPauseBytes/2 {
+		r.paused = false
+		r.pauseWatches(false)
+	}
 	return frame
 }
 

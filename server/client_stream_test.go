@@ -200,7 +200,7 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 func newTestQueue(t *testing.T, newest func() shard.Revision) (r *responseQueue, addresses map[shard.NodeID]string, version *uint64) {
 	t.Helper()
 	addresses, version = map[shard.NodeID]string{1: "a:1"}, new(uint64)
-	r = newResponseQueue(&nodeInfo{newest: newest, addresses: func() map[shard.NodeID]string { return addresses }, addressesVersion: func() uint64 { return *version }})
+	r = newResponseQueue(&nodeInfo{newest: newest, addresses: func() map[shard.NodeID]string { return addresses }, addressesVersion: func() uint64 { return *version }}, func(bool) {})
 	if n, err := shard.DecodeNotice(r.next()); err != nil || n.Leaving || len(n.Nodes) != 1 {
 		t.Fatalf("the first frame: %+v, %v", n, err)
 	}

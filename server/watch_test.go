@@ -136,3 +136,22 @@ func TestWatchOfLargestValues(t *testing.T) {
 		t.Errorf("the events have %v values, want %v", values, want)
 	}
 }
+
+// TestManyWatchesOfOneLargeValue: the watches of one client have more credit together than its stream may queue.
+func TestManyWatchesOfOneLargeValue(t *testing.T) {
+	h := openWithShards(t, 1)
+	var watchers []*client.Watcher
+	for range 200 {
+		w := h.watch(client.WatchOptions{})
+		watchers = append(watchers, w)
+	}
+	h.commit(client.PutOp([]byte("a"), make([]byte, 1<<20)))
+	for _, w := range watchers {
+		if n := len(h.eventsUntilNow(w)); n != 1 {
+			t.Fatalf("%d events", n)
+		}
+	}
+	if s := h.Router().Stats(); s.RetriesBusy+s.ConnectionsLost > 0 {
+		t.Errorf("the stream has overflowed: %+v", s)
+	}
+}

@@ -150,17 +150,14 @@ func (f *Feed) distribute(events []shard.Event) {
 	for i := range events {
 		matches = f.subscriptions.appendContaining(matches[:0], events[i].Key)
 		for _, s := range matches {
-			if s.state != live {
-				continue
-			}
-			untouched := len(s.unsent) == 0
-			if s.offer(&events[i]) && untouched && len(s.unsent) > 0 {
+			if s.state == live && s.wants(&events[i]) && s.offer(&events[i]) && !s.touched {
+				s.touched = true
 				f.touched = append(f.touched, s)
 			}
 		}
 	}
 	for _, s := range f.touched {
-		if s.state == live {
+		if s.touched = false; s.state == live {
 			s.sendClosed()
 		}
 	}

@@ -91,7 +91,7 @@ func (r *historyReader) deliver(p *page, err error) {
 		return
 	}
 	for i := range p.events {
-		s.offer(&p.events[i]) // the credit has not shrunk since the page began
+		s.add(&p.events[i]) // the credit has not shrunk since the page began
 	}
 	if s.next = p.history.End; len(p.history.Positions) > 0 {
 		s.next = p.history.Positions[0]

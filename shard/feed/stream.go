@@ -2,8 +2,10 @@ package feed
 
 import (
 	"bytes"
+	"container/list"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,12 +19,15 @@ const (
 
 // Stream holds the subscriptions of one client stream. Its methods are safe for concurrent use and never block.
 type Stream struct {
-	hub *Hub
+	hub        *Hub
+	unsentSize int // of all subscriptions; owned by the hub's queue
 
 	// Guarded by the hub's lock:
 	subscriptions map[uint64]*subscription // by request ID
 	bytes         int
 	closed        bool
+	paused        atomic.Bool // may be read without the lock
+	held          list.List   // subscriptions that wait for the end of the pause
 }
 
 // NewStream returns a stream, which the caller closes.
@@ -65,6 +70,31 @@ func (st *Stream) Control(id uint64, c *shard.Command) {
 	}
 }
 
+// Pause stops events while the stream's responses pile up, or lets them go on. Credit alone does not prevent that: many
+// subscriptions together have much of it. Pause may be called by a reply.
+func (st *Stream) Pause(paused bool) {
+	st.hub.mu.Lock()
+	defer st.hub.unlockAndWake()
+	for st.paused.Store(paused); !paused && st.held.Len() > 0; {
+		s := st.held.Remove(st.held.Front()).(*subscription)
+		s.held = nil
+		s.postLocked(&shard.Command{})
+	}
+}
+
+// holds reports whether the stream is paused. Then s gets mail when the pause ends.
+func (st *Stream) holds(s *subscription) bool {
+	if !st.paused.Load() {
+		return false
+	}
+	st.hub.mu.Lock()
+	defer st.hub.mu.Unlock()
+	if st.paused.Load() && s.held == nil {
+		s.held = st.held.PushBack(s)
+	}
+	return s.held != nil
+}
+
 // Close ends all subscriptions without a response. Closing twice is harmless.
 func (st *Stream) Close() {
 	st.hub.mu.Lock()
@@ -81,6 +111,9 @@ func (st *Stream) Close() {
 func (st *Stream) remove(s *subscription) {
 	st.hub.mu.Lock()
 	defer st.hub.mu.Unlock()
+	if s.held != nil {
+		st.held.Remove(s.held)
+	}
 	delete(st.subscriptions, s.id)
 	st.bytes -= s.bytes()
 	st.hub.subscriptionBytes -= s.bytes()

@@ -16,7 +16,9 @@ type subscription struct {
 	span   shard.Span
 	flags  shard.WatchFlags
 
-	mail subscriptionMail // guarded by the hub's lock
+	// Guarded by the hub's lock:
+	mail subscriptionMail
+	held *list.Element // of Stream.held
 
 	// Owned by the hub's queue:
 	feed  *Feed
@@ -28,6 +30,7 @@ type subscription struct {
 	wanted     shard.Revision // the client waits to hear that this is closed
 	unsent     []*shard.Event // of the next response; empty between steps
 	unsentSize int
+	touched    bool         // in Feed.touched
 	history    *keptHistory // from next on; nil if there is none
 
 	waitsIn *list.List // nil: none
@@ -40,7 +43,7 @@ type state byte
 const (
 	arriving state = iota // it has no feed yet
 	live                  // it is offered events when they become closed
-	stalled               // it is behind, and waits for credit
+	stalled               // it is behind, and waits for its client
 	reading               // it is behind, and waits for the disk
 	ended
 )
@@ -57,6 +60,9 @@ type subscriptionMail struct {
 
 // responseSizeMax bounds a response of several events.
 const responseSizeMax = 32 << 10
+
+// unsentSizeMax bounds the unfinished responses of a stream, which a pause cannot stop any more.
+const unsentSizeMax = 1 << 20
 
 func (s *subscription) bytes() int { return subscriptionOverhead + len(s.span.Start) + len(s.span.End) }
 
@@ -92,7 +98,7 @@ func (s *subscription) takeMail() {
 		s.feed.subscriptions.add(s, h.nextSerial())
 		h.subscriptions.Add(1)
 		s.catchUp()
-	case s.state == stalled && s.credit > 0:
+	case s.state == stalled && s.maySend():
 		s.catchUp()
 	case s.state == live && asks:
 		s.ask()
@@ -103,7 +109,7 @@ func (s *subscription) takeMail() {
 func (s *subscription) catchUp() {
 	f := s.feed
 	if s.next.Revision <= min(f.ring.floor, f.closed) {
-		if s.credit <= 0 {
+		if !s.maySend() {
 			s.stall()
 			return
 		}
@@ -114,7 +120,7 @@ func (s *subscription) catchUp() {
 	f.hub.history.forget(s)
 	events := f.ring.between(s.next, f.closed)
 	for i := range events {
-		if s.span.Contains(events[i].Key) && !s.offer(&events[i]) {
+		if s.span.Contains(events[i].Key) && s.wants(&events[i]) && !s.offer(&events[i]) {
 			return
 		}
 	}
@@ -135,14 +141,16 @@ func (s *subscription) ask() {
 	}
 }
 
-// offer adds the next event of the span to the response, if the client wants it. It returns false if the subscription
+// wants reports whether the client has asked for an event of the span.
+func (s *subscription) wants(e *shard.Event) bool {
+	return e.Revision >= s.next.Revision && s.flags.Selects(e)
+}
+
+// offer adds the next wanted event to the response. It returns false if the subscription
 // has stalled or ended instead.
 func (s *subscription) offer(e *shard.Event) bool {
-	if e.Revision < s.next.Revision || !s.flags.Selects(e) {
-		return true
-	}
-	s.next = e.EventPosition
-	if s.credit <= 0 {
+	if !s.maySend() {
+		s.next = e.EventPosition
 		s.stall()
 		return false
 	}
@@ -152,6 +160,16 @@ func (s *subscription) offer(e *shard.Event) bool {
 			return false
 		}
 	}
+	s.add(e)
+	return true
+}
+
+// maySend reports whether the client has room for an event. If not, the subscription gets mail when that changes.
+func (s *subscription) maySend() bool { return s.credit > 0 && !s.stream.holds(s) }
+
+// add adds the next event to the response. The caller advances the position past it, and sends the response.
+func (s *subscription) add(e *shard.Event) {
+	s.next = e.EventPosition
 	size := e.Size(s.flags)
 	if len(s.unsent) > 0 && s.unsentSize+size > responseSizeMax {
 		s.send()
@@ -159,7 +177,9 @@ func (s *subscription) offer(e *shard.Event) bool {
 	s.unsent = append(s.unsent, e)
 	s.unsentSize += size
 	s.credit -= size
-	return true
+	if s.stream.unsentSize += size; s.stream.unsentSize > unsentSizeMax {
+		s.send()
+	}
 }
 
 func (s *subscription) stall() {
@@ -181,7 +201,7 @@ func (s *subscription) sendClosed() {
 	s.send()
 }
 
-// send sends a response. All its events are before the subscription's position.
+// send sends a response.
 func (s *subscription) send() {
 	h := s.feed.hub
 	b := h.response[:0]
@@ -192,8 +212,13 @@ func (s *subscription) send() {
 		h.response = b
 	}
 	h.events.Add(uint64(len(s.unsent)))
-	s.unsent, s.unsentSize = nil, 0
+	s.clearUnsent()
 	s.reply(shard.Response{ID: s.id, Result: shard.Result{Revision: s.closed(), Value: b}})
+}
+
+func (s *subscription) clearUnsent() {
+	s.stream.unsentSize -= s.unsentSize
+	s.unsent, s.unsentSize = nil, 0
 }
 
 // end ends the subscription, and tells its client unless err is nil.
@@ -205,6 +230,7 @@ func (s *subscription) end(err error) {
 		f.remove(s)
 	}
 	s.state = ended
+	s.clearUnsent()
 	s.stream.remove(s)
 	if err != nil {
 		s.reply(shard.Response{ID: s.id, Err: err})

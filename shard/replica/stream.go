@@ -128,6 +128,9 @@ func (st *Stream) Execute(q shard.Request, reply func(shard.Response)) {
 	st.store.execute(&q, st.trusted, st, reply)
 }
 
+// PauseWatches stops the events of the stream's watches, or lets them go on. It may be called by a reply.
+func (st *Stream) PauseWatches(paused bool) { st.watches.Pause(paused) }
+
 // Close ends the stream and its watches. Its operations continue until a newer stream of the session is opened.
 func (st *Stream) Close() {
 	st.watches.Close()
