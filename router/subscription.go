@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"sort"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -52,8 +53,10 @@ func (s *subscription) command() shard.Command {
 
 // resume prepares an attempt in a shard. Another subscription takes over what lies beyond its end.
 func (s *subscription) resume(end []byte) {
-	clear(s.events[s.complete:])
-	s.events = s.events[:s.complete]
+	if !planted.On(planted.UnclosedEventsKept) {
+		clear(s.events[s.complete:])
+		s.events = s.events[:s.complete]
+	}
 	if bytes.Compare(end, s.span.End) < 0 {
 		s.watch.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
 		s.watch.serveLater()
@@ -131,6 +134,24 @@ func (s *subscription) cancel() {
 		n.conn.sendControl(watchControl{id: q.id, cancel: true})
 	}
 	q.state = stateDone
+}
+
+// plantedRecipient is for planted bugs. It returns a response's request also if that is a subscription whose attempt has failed.
+func (conn *connection) plantedRecipient(p *shard.Response) *Request {
+	if q := conn.outstanding[p.ID]; q != nil {
+		if q.subscription != nil && p.Err != nil {
+			conn.plantedFailed, conn.plantedID = q, p.ID
+		}
+		return q
+	}
+	q := conn.plantedFailed
+	if q == nil || p.ID != conn.plantedID || p.Err != nil || q.subscription.watch.err != nil {
+		return nil
+	}
+	if q.node == nil || q.state == stateSent && planted.On(planted.EarlierAttemptHeard) {
+		return q
+	}
+	return nil
 }
 
 // watchControl is a command of shard.KindWatchControl. The zero value asks for a sign of life.

@@ -28,8 +28,16 @@ const (
 	ProposedInLaterTerm         Bug = "proposed in a later term than the allocation's"
 	TombstoneCollectedFirst     Bug = "tombstone collected before what it shadows"
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
-	LeaseAtStart                Bug = "lease-at-start: lease checked before the allocation"
-	BlindDelete                 Bug = "blind-delete: key of an ended lease deleted unseen"
+	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
+	BlindDelete                 Bug = "blind-delete: whatever lease the key has now"
+	ClosedWithoutConfirming     Bug = "lease-first: closed by an earlier confirmation"
+	ClosedDuringAllocation      Bug = "no-draws: closed in spite of an open allocation"
+	ClosedDuringWrites          Bug = "no-writes: closed in spite of writes on their way"
+	ClosedInSpiteOfParts        Bug = "closed in spite of a part"
+	ClosedAfterSplit            Bug = "closed for the span before a split"
+	UnclosedEventsKept          Bug = "keep-buffer: events kept when resuming"
+	EarlierAttemptHeard         Bug = "no-generation: earlier subscription heard"
+	FailedAttemptHeard          Bug = "late-generation: heard until the next is sent"
 	TombstoneNotWritten         Bug = "tombstone not written"
 	RemovalNotAnnounced         Bug = "removal not announced"
 	VoterRemovedAtOnce          Bug = "voter removed without demotion"
@@ -60,7 +68,7 @@ const (
 	AnswerStampedLate           Bug = "answer stamped when it leaves"
 	EarlierReleaseTaken         Bug = "release of an earlier term taken"
 	LaterEntryIgnored           Bug = "proof by a later entry ignored"
-	ReadWithoutCommitIndex      Bug = "read without the commit index"
+	ReadWithoutCommitIndex      Bug = "no-commit: read or close without the commit index"
 	ReleasedOnce                Bug = "released once"
 	LeadershipNotedByTick       Bug = "leadership noted with a tick"
 	StoppedLeaderKeepsPromises  Bug = "stopped leader releases nobody"
@@ -102,7 +110,8 @@ func Bugs() []Bug {
 		ReadBeforeOwnTerm, UninitializedReplicaAppends, ReadDuringInstall, RetryWithoutLookup, RevisionAllocatedAhead, AllocateWithoutConfirming, UpperBoundNotApplied, ReadFromViewBelow, ReadIndexBySuccessor,
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
-		LeaseAtStart, BlindDelete,
+		LeaseAtStart, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
+		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,

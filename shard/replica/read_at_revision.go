@@ -83,6 +83,10 @@ func (rd *read) coveredBy(last shard.Revision) bool {
 
 // confirm lets the group confirm that the replica leads, and queues the read then.
 func (rd *read) confirm() {
+	if planted.On(planted.ClosedWithoutConfirming) && rd.command.Kind == shard.KindWatch {
+		rd.r.group.RunOnTurn(func() { rd.finish(shard.Response{}) }, rd.fail)
+		return
+	}
 	if err := rd.r.group.Read(rd); err != nil {
 		rd.fail(rd.r.withAddress(err))
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 	"github.com/kiloraft/kiloraft/storage"
@@ -149,7 +150,7 @@ func (r *Replica) updateFeed() {
 func (x *feedSource) publish() {
 	s, confirmed := x.r.machine.State(), x.confirmed
 	for _, p := range x.parts {
-		if s.Part(p.Attempt()) != nil {
+		if s.Part(p.Attempt()) != nil && !planted.On(planted.ClosedInSpiteOfParts) {
 			confirmed = min(confirmed, p.Last)
 		}
 	}
@@ -165,7 +166,7 @@ func (x *feedSource) endIfOver() bool {
 	switch r, l, d := x.r, x.r.leadership.Load(), x.r.descriptor.Load(); {
 	case !l.Leading || l.Term != x.target.Term:
 		x.end(r.notLeader())
-	case d.Epoch.Version != x.target.EpochVersion:
+	case d.Epoch.Version != x.target.EpochVersion && !planted.On(planted.ClosedAfterSplit):
 		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
 	default:
 		return false

@@ -27,6 +27,7 @@ type Cluster struct {
 	raft               node.RaftConfig
 	advanceBoundBy     uint64 // revisions; 0: the default of package node
 	syncsEarlyPerMille int    // see storage.Config
+	feedBytes          int    // see node.Config
 	gc                 GCConfig
 	bootstrap          bool                  // see ClusterConfig
 	foundedByList      bool                  // see ClusterConfig

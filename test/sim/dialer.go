@@ -273,6 +273,9 @@ func (s *serverStream) receive(frame []byte) {
 				s.node.cluster.checker.Fail("node %d answers request %d with %d, before: %v", s.node.ID, q.ID, p.ID, answered)
 			}
 			answered = p.Err != nil || shard.Kind(q.Command[0]) != shard.KindWatch
+			if net := s.client.net; !answered && len(p.Result.Value) > 0 && net.loop.chance(net.eventsRefusedPerMille) {
+				p = shard.Response{ID: p.ID, Err: shard.ErrBusy}
+			}
 			s.respond(&p)
 		})
 	})

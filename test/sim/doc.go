@@ -41,6 +41,10 @@
 //   - History, whatever the logs say: it is linearizable for every key (linearizability.go);
 //     revisions follow real time over all shards (check_revision_order.go); reads at a revision
 //     are repeatable (check_revision_reads.go). Recorder offers these checks for real clusters.
+//   - Watches: each delivers exactly the events that the logs of all shards have (check_watches.go),
+//     and catches up once everything is healed.
+//   - Leases on keys: none ends before its time, all end finally, and each takes exactly its own
+//     keys with it (check_leases.go).
 //   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go),
 //     and the directory finally agrees (check_directory.go).
 //

@@ -21,6 +21,8 @@ type Network struct {
 	faults       NetworkFaults
 	onSend       func(*Node) // called whenever a node has sent something
 	injected     *FaultCounts
+	// eventsRefusedPerMille of the responses with events become ErrBusy, as in a server whose queue for the client is full.
+	eventsRefusedPerMille int
 }
 
 // NetworkFaults are the faults of frames between nodes, in parts per thousand. Streams of clients

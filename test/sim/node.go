@@ -201,7 +201,7 @@ func (n *Node) serve(id storage.Identity) {
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n},
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
 		Logger: c.logger(n.Name), Stop: func(err error) { n.fail("the cluster refuses the store", err) },
-		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy,
+		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine { return c.checker.Observe(n, g, m) },
 	})
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 // wrongResult has what the checks say of an operation that saw or did the wrong thing.
 const wrongResult = "a result is none of|not linearizable|do not follow real time|contradicts the logs|has an unexpected result|another result than|no interval is left|took effect"
 
+const wrongEvents = "a watch contradicts the logs"
+
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
 // parts of its error text, separated by bars. Violations with a text in ignore are ignored, so a
 // later check can find the bug.
@@ -68,6 +70,13 @@ var plantedBugs = []struct {
 	{planted.LeaseAtStart, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.StaleScan, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.BlindDelete, 5, "a lease deletes only its own keys", "was never written|" + wrongResult, "", "LeasesEndUnderLoad"},
+	{planted.ClosedWithoutConfirming, 3, "a watch misses nothing", wrongEvents, "", "DeposedLeaderClosesNothing"},
+	{planted.ClosedDuringWrites, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.ClosedInSpiteOfParts, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.ClosedAfterSplit, 10, "a watch misses nothing", wrongEvents + "|it lacks", "", "WatchesResumeUnderLoad"},
+	{planted.UnclosedEventsKept, 10, "a watch gets nothing twice", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.EarlierAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.FailedAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")
@@ -125,6 +134,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.SplitWithParts:             machineTests,
 	planted.SplitWithDecisions:         machineTests,
 	planted.GCThresholdPassesParts:     machineTests,
+	planted.ClosedDuringAllocation:     replicaTests,
 	planted.DecisionForgottenEarly:     replicaTests,
 	planted.PartsEndedUndetermined:     replicaTests,
 	planted.AttemptIDKept:              replicaTests,

@@ -71,17 +71,23 @@ func (rc *RawClient) get(key []byte) {
 // put sends a separate write to each node that believes that it leads.
 func (rc *RawClient) put(key []byte) {
 	for _, n := range rc.believedLeaders(key) {
-		o := rc.begin(shard.KindPut, key, rc.workload.value(0))
-		rc.send(n, shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(o.Value)}, func(p shard.Response) {
-			outcome := classify(p.Err)
-			if outcome == done {
-				rc.workload.Acked++
-				o.Revision = p.Result.Revision
-				rc.workload.observed.recordRevision(o.Revision)
-			}
-			rc.end(n, o, outcome, p.Err)
-		})
+		rc.putAt(n, key)
 	}
+}
+
+// putAt sends a write to one node.
+func (rc *RawClient) putAt(n *Node, key []byte) *Op {
+	o := rc.begin(shard.KindPut, key, rc.workload.value(0))
+	rc.send(n, shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(o.Value)}, func(p shard.Response) {
+		outcome := classify(p.Err)
+		if outcome == done {
+			rc.workload.Acked++
+			o.Revision = p.Result.Revision
+			rc.workload.observed.recordRevision(o.Revision)
+		}
+		rc.end(n, o, outcome, p.Err)
+	})
+	return o
 }
 
 // believedLeaders returns the nodes that believe that they lead the shard of a key. They may know

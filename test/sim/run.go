@@ -80,6 +80,7 @@ type Report struct {
 	Operations                          int // that returned, including those of the raw client
 	Histories                           int // keys whose operations were found linearizable
 	LeasesEnded, LeasedKeysDeleted      int
+	Watches, Events                     int
 	Injected                            FaultCounts
 	DiskFailures                        int    // nodes that ended because of one
 	CorruptionsFound                    int    // times that a flipped bit was detected
@@ -90,8 +91,8 @@ type Report struct {
 }
 
 func (r *Report) String() string {
-	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v; %v; the bound advances by %d; faults %v; injected: %v",
-		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
+	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d watches with %d events; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v; %v; the bound advances by %d; faults %v; injected: %v",
+		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Watches, r.Events, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
 }
 
 // Failure is the error of a run that violated an invariant.
@@ -214,6 +215,10 @@ func newRun(cfg Config) (*run, error) {
 	if cfg.Workload != nil {
 		workload = *cfg.Workload
 	}
+	if workload.Watchers > 0 {
+		r.cluster.feedBytes = []int{0, 200, 4000}[r.loop.rand.IntN(3)]
+		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
+	}
 	r.workload = NewWorkload(r.cluster, workload)
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
 	r.nemesis.splitInterval = r.cfg.Duration / shardsMax
@@ -249,7 +254,7 @@ func randomAdvanceBoundBy(l *Loop) uint64 { return []uint64{0, 1, 10, 100, 1000}
 // randomWorkloadConfig returns how busy the clients are. In a quiet cluster the log of an
 // isolated leader can become longer than that of its successor.
 func randomWorkloadConfig(l *Loop) WorkloadConfig {
-	return WorkloadConfig{Clients: 3, Concurrent: 3, Keys: []int{6, 24, 30, 36}[l.rand.IntN(4)],
+	return WorkloadConfig{Clients: 3, Concurrent: 3, Watchers: 1, Keys: []int{6, 24, 30, 36}[l.rand.IntN(4)],
 		// Long values make snapshots that are ingested as files.
 		ValueBytes:        []int{300, 300, 300, 8 << 10}[l.rand.IntN(4)],
 		Think:             []time.Duration{20 * time.Millisecond, 60 * time.Millisecond, 60 * time.Millisecond, time.Second}[l.rand.IntN(4)],
@@ -304,7 +309,8 @@ func (r *run) work() error {
 	return err
 }
 
-// converge heals everything. It waits until all operations have returned and all replicas agree.
+// converge heals everything. It waits until all operations have returned, all replicas agree, all leases have
+// expired and all watches have caught up. Then it ends the watches.
 func (r *run) converge() error {
 	r.workload.Stop()
 	r.nemesis.Stop()
@@ -315,7 +321,18 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
-	// The check is expensive, so it does not run after every step.
+	err = r.await(func() string {
+		return cmp.Or(r.cluster.WhyNotConverged(), r.checker.writes.leases.whyNotEnded(), r.workload.whyWatchesLag())
+	})
+	if err != nil || len(r.workload.watchers) == 0 {
+		return err
+	}
+	r.workload.cancelWatches()
+	return r.await(func() string { return cmp.Or(r.cluster.whySubscribed(), r.cluster.WhyNotConverged()) })
+}
+
+// await runs the healed cluster until whyNot returns "". That is expensive, so it is not asked after every step.
+func (r *run) await(whyNot func() string) error {
 	for end := r.loop.Now() + convergeTimeout; ; {
 		if _, err := r.runFor(100*time.Millisecond, nil); err != nil {
 			return err
@@ -323,7 +340,7 @@ func (r *run) converge() error {
 		if r.checker.violation != nil {
 			return nil // the loop runs no further step after a violation
 		}
-		why := cmp.Or(r.cluster.WhyNotConverged(), r.checker.writes.leases.whyNotEnded())
+		why := whyNot()
 		if why == "" {
 			return nil
 		}
@@ -363,6 +380,9 @@ func (r *run) check() error {
 		r.checker.checkNoOrphans(n.Name, n.engine)
 	}
 	r.checker.checkAnswers(r.workload.history)
+	for _, x := range r.workload.watchers {
+		r.checker.check(x.checkWhole(r.checker.writes.model))
+	}
 	return r.workload.history.Check(porcupineTimeout)
 }
 
@@ -371,7 +391,7 @@ func (r *run) report() Report {
 		Acked: r.workload.Acked, Undetermined: r.workload.Undetermined, Refused: r.workload.Refused, Reads: r.workload.Reads,
 		MultiOps: r.workload.MultiOps, RevisionReads: r.workload.RevisionReads, Compacted: r.workload.Compacted,
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
-		LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
+		Watches: len(r.workload.watchers), Events: r.workload.Events, LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared()}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
@@ -34,6 +35,8 @@ var scenarios = map[string]func(*Scenario){
 	"SplitsDuringGC":               splitsDuringGC,
 	"LeaderDiesAfterLeave":         leaderDiesAfterLeave,
 	"LeasesEndUnderLoad":           slowFrames,
+	"WatchesResumeUnderLoad":       resumingWatches,
+	"DeposedLeaderClosesNothing":   deposedLeaderCloses,
 	"AllDisksFill":                 allDisksFill,
 }
 
@@ -55,6 +58,10 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Nodes, cfg.Duration = 4, 8*time.Second
 	case "LeasesEndUnderLoad":
 		cfg.Workload.LeaseInterval, cfg.Workload.Keys, cfg.Duration = 10*time.Millisecond, 24, 5*time.Second
+	case "WatchesResumeUnderLoad":
+		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
+	case "DeposedLeaderClosesNothing":
+		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
 	case "SplitsDuringGC":
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 	case "ReadsDuringInstall":
@@ -80,6 +87,53 @@ func TestScenarios(t *testing.T) {
 // slowFrames delays some frames, so that the whole end of a lease fits between two stages of a put.
 func slowFrames(s *Scenario) {
 	s.run.cluster.net.faults = NetworkFaults{DelayPerMille: 100, DelayMax: 50 * time.Millisecond}
+}
+
+// resumingWatches makes subscriptions fail all the time, also in the middle of a revision, and while their nodes
+// go on sending.
+func resumingWatches(s *Scenario) {
+	slowFrames(s)
+	s.run.cluster.net.eventsRefusedPerMille = 100
+	s.Every(300*time.Millisecond, func() { s.run.cluster.net.BreakStreams(s.otherNode().Name) })
+	s.Every(time.Second, func() { s.run.nemesis.splitShard() })
+}
+
+// deposedLeaderCloses lets a watched leader hand its shard over and hear nothing of that any more. It still reaches
+// the meta shard's leader. Its successor writes, and the watch asks for progress up to that write. Nobody else
+// writes: the old leader would wait for the outcome, and close nothing for that reason.
+func deposedLeaderCloses(s *Scenario) {
+	const id = shard.MetaID + 1
+	c, w, raw := s.run.cluster, s.run.workload, NewRawClient(s.run.workload, 0)
+	c.setSetting(catalog.PlacementRebalance, "false")
+	meta, key, asked := c.nodes[0], w.keys[0], 0 // the first node has no replica of the shard
+	x := w.clients[0].watch(router.WatchOptions{Span: shard.Span{Start: key, End: w.keys[1]}}, func() {})
+	leads := func(n *Node) bool { return slices.Contains(raw.believedLeaders(key), n) }
+	var again func()
+	again = func() {
+		s.After(time.Second, again)
+		old := s.Leader(id)
+		if s.TransferLeader(shard.MetaID, meta); old == nil || s.Leader(shard.MetaID) != meta {
+			return
+		}
+		next := s.otherNode(meta, old)
+		s.TransferLeader(id, next)
+		s.run.nemesis.blockFor([]link{{next.Name, old.Name}, {s.otherNode(meta, old, next).Name, old.Name}}, 500*time.Millisecond)
+		s.When(func() bool { return leads(next) }, func() {
+			o := raw.putAt(next, key)
+			s.When(func() bool { return o.Outcome != pending }, func() {
+				if o.Outcome == done && leads(old) && x.closed < o.Revision {
+					asked++
+					x.requestProgress(o.Revision)
+				}
+			})
+		})
+	}
+	again()
+	s.After(9*time.Second, func() {
+		if asked == 0 {
+			c.checker.Fail("no deposed leader was asked to close")
+		}
+	})
 }
 
 // allDisksFill fills the disks of all nodes and frees them again, while leaders change. Values are

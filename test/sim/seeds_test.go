@@ -173,6 +173,7 @@ type summary struct {
 	injected           FaultCounts
 	faults             int
 	leases, leasedKeys int
+	watches, events    int
 	splits             int
 	moves              int
 	simulated          time.Duration
@@ -247,6 +248,8 @@ func (f *summary) add(j *job, r result) {
 	f.faults += r.Report.Injected.Total()
 	f.leases += r.Report.LeasesEnded
 	f.leasedKeys += r.Report.LeasedKeysDeleted
+	f.watches += r.Report.Watches
+	f.events += r.Report.Events
 	f.splits += r.Report.Splits
 	f.moves += r.Report.Moves
 	if f.seeds%50 == 0 {
@@ -261,13 +264,14 @@ func (f *summary) fail(j *job, why, timeline string) {
 
 // Minimum per seed, on average. A run that tests nothing must not report success.
 const (
-	opsPerSeedMin  = 500
-	keysPerSeedMin = 20
+	opsPerSeedMin    = 500
+	keysPerSeedMin   = 20
+	eventsPerSeedMin = 50
 )
 
 func (f *summary) print() int {
 	fmt.Printf("sim: injected: %v\n", &f.injected)
-	fmt.Printf("sim: %d leases ended and deleted %d keys\n", f.leases, f.leasedKeys)
+	fmt.Printf("sim: %d watches delivered %d events; %d leases ended and deleted %d keys\n", f.watches, f.events, f.leases, f.leasedKeys)
 	took := time.Since(f.began)
 	fmt.Printf("sim: %d seeds run twice with equal results; %.1f seeds/s, %d operations and %d histories per seed, %v of real time\n",
 		f.repeated, float64(f.seeds)/took.Seconds(), f.ops/max(f.seeds, 1), f.keys/max(f.seeds, 1), took.Round(time.Second))
@@ -277,6 +281,8 @@ func (f *summary) print() int {
 		verdict, code = fmt.Sprintf("FAILED (seeds %v)", f.failed), 1
 	case f.seeds >= 100 && (f.ops < opsPerSeedMin*f.seeds || f.keys < keysPerSeedMin*f.seeds):
 		verdict, code = fmt.Sprintf("FAILED (fewer than %d operations or %d histories per seed)", opsPerSeedMin, keysPerSeedMin), 1
+	case f.seeds >= 100 && (f.events < eventsPerSeedMin*f.seeds || f.leasedKeys < f.seeds):
+		verdict, code = fmt.Sprintf("FAILED (fewer than %d events or one key of an ended lease per seed)", eventsPerSeedMin), 1
 	}
 	fmt.Printf("sim: seeds=%d ops=%d histories=%d unknown=%d faults=%d splits=%d moves=%d simulated=%.0fs speed=%.1fx %s\n",
 		f.seeds, f.ops, f.keys, f.unknown, f.faults, f.splits, f.moves, f.simulated.Seconds(), f.simulated.Seconds()/max(f.cpuTime.Seconds(), 1e-9), verdict)

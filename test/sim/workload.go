@@ -22,12 +22,14 @@ type Workload struct {
 	valuesMade  int      // number of unique values and keys so far
 	observed    observations
 	leases      [leaseSlots]shard.LeaseID
+	watchers    []*watcher // also those that have ended
 	started     bool
 	stopped     bool
 
 	Operations                          int // that returned
 	Acked, Undetermined, Refused, Reads int // by outcome
 	MultiOps                            int // acknowledged batches and delete-ranges
+	Events                              int // that watches have delivered
 	RefusedFull                         int // because of a full disk
 	RevisionReads, Compacted            int // reads at a revision: answered, and refused as below the GC threshold
 }
@@ -60,6 +62,7 @@ type WorkloadConfig struct {
 	BasicOpsOnly      bool          // only puts, deletes, gets and scans of the latest state
 	Transactions      int           // share of batches on keys of any shards in all operations, in percent
 	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
+	Watchers          int           // of one client at a time
 }
 
 // NewWorkload creates the clients. Start starts them.
@@ -134,6 +137,9 @@ func (w *Workload) Close() {
 func (wc *workloadClient) start() {
 	for range wc.workload.cfg.Concurrent {
 		wc.scheduleNext()
+	}
+	for range wc.workload.cfg.Watchers {
+		wc.scheduleWatch()
 	}
 	if wc.workload.cfg.LeaseInterval > 0 {
 		wc.scheduleLeaseOp()

@@ -10,8 +10,9 @@ import (
 )
 
 // Each of these bugs makes the test fail that is named for its rule.
-func TestPlantedBugsOfPutsWithLeases(t *testing.T) {
+func TestPlantedBugsOfWatchesAndLeases(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.ClosedDuringAllocation, Test: TestCloseWaitsForOwnWrites},
 		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
 		{Bug: planted.BlindDelete, Test: TestDeleteLeased},
 	})
