@@ -36,8 +36,8 @@ type revisionAllocator struct {
 	waiting  []*write
 	spare    []*write // the other buffer, empty
 	proposed int      // writes that have a revision and no outcome yet
-	// lowest is not above the revision of any write that is on its way: 0 while an allocation is
-	// in flight, noWrites if there is none.
+	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
+	// allocation in flight gets revisions above all that were known when it was sent.
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
@@ -120,6 +120,13 @@ func (a *revisionAllocator) awaitWrites(rd *read) {
 	case !wait:
 		rd.confirm()
 	}
+}
+
+// newestWithoutWait returns the newest allocated revision for which awaitWrites would not wait now.
+func (a *revisionAllocator) newestWithoutWait() shard.Revision {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return min(a.r.store.NewestRevision(), a.lowest-1)
 }
 
 // advanceLowest sets lowest, and returns the reads that need not wait any longer. mu is held.
@@ -223,7 +230,7 @@ func (a *revisionAllocator) allocate() bool {
 		return true
 	}
 	a.mu.Lock()
-	a.state, a.lowest = allocatorCalling, 0
+	a.state, a.lowest = allocatorCalling, a.r.store.NewestRevision()+1
 	a.mu.Unlock()
 	if planted.On(planted.LeaseAtStart) {
 		a.checkLeases(func(a *revisionAllocator) { a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated) })

@@ -93,6 +93,8 @@ func (x *feedSource) Stop() {
 }
 
 func (x *feedSource) CloseUpTo(revision shard.Revision) {
+	// Under load the node knows the revisions of the next events already. Closing these, too, spares the next question.
+	revision = max(revision, x.r.allocator.newestWithoutWait())
 	rd := x.r.store.newRead(x.r, 0, func(p shard.Response) {
 		switch {
 		case p.Err != nil:

@@ -17,6 +17,7 @@ import (
 const (
 	watchClients = 256
 	keyWatches   = 1000
+	commonRate   = 3000   // puts per second; about half of what etcd serves on two cores
 	keepUpRate   = 20_000 // puts per second
 )
 
@@ -129,9 +130,12 @@ func (w *watchTurn) follow(ctx context.Context, name string, clients int, rate f
 	return nil
 }
 
-// latency measures with one client, and at half the puts that the system serves without a watch.
+// latency measures with one client, at the same rate for all systems, and at half the puts that the system serves without a watch.
 func (w *watchTurn) latency(ctx context.Context) error {
 	if err := w.follow(ctx, "one client", 1, 0, w.duration/2); err != nil {
+		return err
+	}
+	if err := w.follow(ctx, bench.Count(commonRate)+" puts/s due", watchClients, commonRate, w.duration); err != nil {
 		return err
 	}
 	peak, err := w.run(ctx, w.putTask(watchClients, 0, w.duration/2))
@@ -150,7 +154,7 @@ func (w *watchTurn) rate(ctx context.Context) error {
 func (w *watchTurn) cost(ctx context.Context) error {
 	for _, keys := range slices.Compact([]uint64{keyWatches, w.keys}) {
 		var percents []float64
-		for round := range w.rounds {
+		for round := range 3 * w.rounds { // a flush halves the rate of a short run
 			var rates [2]float64 // without and with watches
 			for _, with := range []int{round % 2, 1 - round%2} {
 				t := w.putTask(watchClients, with*keyWatches, w.duration/4)
