@@ -54,6 +54,7 @@ func (r *Router) dispatchToNode(q *Request) {
 		r.enqueue(n, q)
 		return
 	}
+	r.refresh() // it may have another address, and no hint of a replica will say so
 	r.finish(q, shard.Result{}, shard.ErrUnavailable)
 }
 

@@ -157,3 +157,17 @@ func TestAnElectedNodeIsConnectedAtOnce(t *testing.T) {
 		t.Errorf("it took %v", p.took)
 	}
 }
+
+// A request for one node gets no hint from another one. So the router itself has to correct an old address.
+func TestARequestForANodeFindsItsNewAddress(t *testing.T) {
+	w := newHarness(t, routertest.NewCluster(1, 3, 1))
+	w.env.Advance(time.Second)
+	w.net.Down["old:7400"] = true
+	w.router.AddNodeAddresses(map[shard.NodeID]string{3: "old:7400"})
+	c := shard.Command{Kind: shard.KindFindLeased, Leases: &shard.LeaseRequest{Closed: 1}}
+	w.router.DoWith(c, router.Options{Node: 3}, func(shard.Result, error) {})
+	w.env.Advance(5 * time.Second)
+	if got := w.router.NodeAddresses()[3]; got != w.cluster.AddressOf(3) {
+		t.Errorf("node 3 is sought at %s", got)
+	}
+}
