@@ -32,7 +32,7 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if !m.applying {
 		m.applying, m.applyBegan = true, m.store.slow.now()
 		if x := m.source.Load(); x != nil {
-			x.batchStart = b.Savepoint()
+			x.batch, x.batchStart = b, b.Savepoint()
 		}
 	}
 	res, err := m.machine.Apply(b, position, op)
@@ -92,7 +92,7 @@ func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Posit
 // EndApply stages the replicated state.
 func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
 	if x := m.source.Load(); x != nil && m.applying {
-		x.record(b)
+		x.record()
 	}
 	if err := m.machine.EndApply(b, position); err != nil {
 		panic(fmt.Sprintf("shard %d, replica %d: %v", m.shardID, m.replicaID, err))

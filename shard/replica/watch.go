@@ -29,7 +29,8 @@ type feedSource struct {
 	feed   *feed.Feed
 
 	// Owned by the group's turn:
-	batchStart storage.Savepoint // of what this replica is applying
+	batch      *storage.Batch    // that this replica is applying to
+	batchStart storage.Savepoint // of its writes
 	events     []shard.Event     // of that batch
 	confirmed  shard.Revision    // is closed once parts have ended
 	parts      []*shard.Part
@@ -134,8 +135,8 @@ func (x *feedSource) Read(at shard.Revision, read func(*storage.View) error) err
 }
 
 // record copies the events of the batch that is being applied.
-func (x *feedSource) record(b *storage.Batch) {
-	b.VersionsSince(x.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
+func (x *feedSource) record() {
+	x.batch.VersionsSince(x.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
 		if h.Changes() {
 			x.events = append(x.events, h.Event(key, rev, value))
 		}

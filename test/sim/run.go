@@ -1,10 +1,10 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
@@ -321,18 +321,16 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
-	err = r.await(func() string {
-		return cmp.Or(r.cluster.WhyNotConverged(), r.checker.writes.leases.whyNotEnded(), r.workload.whyWatchesLag())
-	})
+	err = r.await(r.cluster.WhyNotConverged, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err
 	}
 	r.workload.cancelWatches()
-	return r.await(func() string { return cmp.Or(r.cluster.whySubscribed(), r.cluster.WhyNotConverged()) })
+	return r.await(r.cluster.WhyNotConverged, r.cluster.whySubscribed)
 }
 
-// await runs the healed cluster until whyNot returns "". That is expensive, so it is not asked after every step.
-func (r *run) await(whyNot func() string) error {
+// await runs the healed cluster until all whyNots return "". They are expensive, so they are not asked after every step.
+func (r *run) await(whyNots ...func() string) error {
 	for end := r.loop.Now() + convergeTimeout; ; {
 		if _, err := r.runFor(100*time.Millisecond, nil); err != nil {
 			return err
@@ -340,12 +338,17 @@ func (r *run) await(whyNot func() string) error {
 		if r.checker.violation != nil {
 			return nil // the loop runs no further step after a violation
 		}
-		why := whyNot()
-		if why == "" {
+		var reasons []string
+		for _, whyNot := range whyNots {
+			if why := whyNot(); why != "" {
+				reasons = append(reasons, why)
+			}
+		}
+		if len(reasons) == 0 {
 			return nil
 		}
 		if r.loop.Now() > end {
-			return fmt.Errorf("not converged %v after everything was healed: %s", convergeTimeout, why)
+			return fmt.Errorf("not converged %v after everything was healed: %s", convergeTimeout, strings.Join(reasons, "; "))
 		}
 	}
 }

@@ -95,6 +95,8 @@ func (x *watcher) checkEnd(err error) {
 	var internal *shard.InternalError
 	switch {
 	case err == context.Canceled, ck.hadCorruption && errors.As(err, &internal):
+	case errors.Is(err, shard.ErrFutureRevision):
+		ck.Fail("an allocated revision was refused as a future one: %v", x)
 	case !errors.As(err, &compacted):
 		ck.Fail("an error reaches a caller: %w, of %v", err, x)
 	case compacted.Threshold <= x.closed || compacted.Threshold > ck.gcThresholdMax:

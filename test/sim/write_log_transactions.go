@@ -116,7 +116,9 @@ func (l *writeLog) applyDecision(position loggedOpPosition, h *machine.Header, c
 	if batch == nil {
 		return fmt.Errorf("%v decides a batch that no client has sent: %+v", write, c)
 	}
-	if first := l.byOp[c.Op]; first != nil {
+	if first := l.byOp[c.Op]; first != nil && first.revision == 0 {
+		return fmt.Errorf("a write took effect twice, as %v after a marked attempt changed nothing: %v", write, first)
+	} else if first != nil {
 		return fmt.Errorf("a write took effect twice: %v, and %v, retry mark: %v", first, write, c.Retry)
 	}
 	want := l.model.batch(batch, h.Revision)
