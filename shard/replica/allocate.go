@@ -107,7 +107,7 @@ func (a *revisionAllocator) awaitWrites(rd *read) {
 	a.mu.Lock()
 	leading := a.r.leadership.Load().Leading
 	wait := leading && a.lowest <= rd.command.Revision && !planted.On(planted.ReadAtRevisionSkipsWrites)
-	if planted.On(planted.ClosedDuringAllocation) && a.lowest == 0 || planted.On(planted.ClosedDuringWrites) && a.lowest != 0 {
+	if planted.On(planted.ClosedDuringAllocation) && a.proposed == 0 || planted.On(planted.ClosedDuringWrites) && a.proposed != 0 {
 		wait = wait && rd.command.Kind != shard.KindWatch
 	}
 	if wait {
