@@ -37,6 +37,8 @@ var scenarios = map[string]func(*Scenario){
 	"LeasesEndUnderLoad":           slowFrames,
 	"WatchesResumeUnderLoad":       resumingWatches,
 	"DeposedLeaderClosesNothing":   deposedLeaderCloses,
+	"CrashesOnFastDisks":           crashesOnFastDisks,
+	"RemovedWhileAway":             removedWhileAway,
 	"AllDisksFill":                 allDisksFill,
 }
 
@@ -62,12 +64,13 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
 	case "DeposedLeaderClosesNothing":
 		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
+	case "CrashesOnFastDisks", "RemovedWhileAway":
+		cfg.Nodes, cfg.Duration = 4, 4*time.Second
 	case "SplitsDuringGC":
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 	case "ReadsDuringInstall":
 		cfg.Workload.ValueBytes = 16 << 10
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
-		cfg.Duration = 25 * time.Second
 	}
 	return cfg
 }
@@ -445,22 +448,66 @@ func loneVoter(s *Scenario) {
 	})
 }
 
-// readsDuringInstall cuts a node off until it needs large snapshots, and slows its rounds while
-// it installs them. Clients read at old revisions meanwhile.
+// readsDuringInstall cuts a node off for longer than the retention, until it needs large snapshots. It slows
+// the node's rounds while it installs them. Meanwhile each replica is read at the revision that it had before.
 func readsDuringInstall(s *Scenario) {
-	s.Every(3*time.Second, func() {
+	const away = 3 * time.Second
+	c, raw := s.run.cluster, NewRawClient(s.run.workload, 0)
+	var again func()
+	again = func() {
 		node := s.otherNode()
-		if !node.Serving() {
-			return
-		}
-		for _, o := range s.run.cluster.nodes {
+		for _, o := range c.nodes {
 			if o != node {
-				s.Partition(o.Name, node.Name, 1500*time.Millisecond)
+				s.Partition(o.Name, node.Name, away)
 			}
 		}
-		env := node.env
-		s.After(1400*time.Millisecond, func() { env.Slow("raft/0", 60*time.Millisecond) })
-		s.After(2500*time.Millisecond, func() { env.Slow("raft/0", 0) })
+		s.After(away, func() { node.env.Slow("raft/0", 60*time.Millisecond) })
+		s.After(away+1500*time.Millisecond, func() {
+			node.env.Slow("raft/0", 0)
+			again()
+		})
+	}
+	s.After(time.Second, again)
+	s.Every(5*time.Millisecond, func() {
+		for _, n := range c.nodes {
+			for _, key := range s.run.workload.keys {
+				if r, here := s.replica(n, c.shardOf(key)); here && c.checker.installing[shardOnNode{n.Name, c.shardOf(key)}] {
+					if state, ok := r.State(); ok {
+						raw.readAtRevision(n, key, state.LastRevision, func() {})
+					}
+				}
+			}
+		}
+	})
+}
+
+// crashesOnFastDisks crashes one node again and again. Each of its syncs ends before the next commit, so a
+// crash separates any two batches.
+func crashesOnFastDisks(s *Scenario) {
+	c, n := s.run.cluster, s.run.cluster.nodes[2]
+	c.syncsEarlyPerMille = 1000
+	s.Every(150*time.Millisecond, func() {
+		if n.Serving() {
+			n.Crash(false, time.Millisecond)
+			if n.Start(); n.Up() {
+				c.checker.checkContent(n.Name, n.engine)
+			}
+		}
+	})
+}
+
+// removedWhileAway moves a replica away from a node that hears nothing of it.
+func removedWhileAway(s *Scenario) {
+	const id = shard.MetaID + 1
+	c := s.run.cluster
+	c.setSetting(catalog.PlacementRebalance, "false")
+	s.When(func() bool { return s.Leader(id) != nil && c.loop.now > time.Second }, func() {
+		target := c.nodes[0] // it has no replica of the shard
+		source := s.otherNode(target, s.Leader(id))
+		for _, o := range c.nodes {
+			c.net.Block(o.Name, source.Name)
+		}
+		(&mover{nemesis: s.run.nemesis, shard: id, source: source, target: target, done: c.net.Heal}).schedule()
 	})
 }
 
