@@ -41,8 +41,9 @@ type revisionAllocator struct {
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
-	batch []*write       // the writes of the allocation in flight
-	first shard.Revision // of batch[0], once it is allocated
+	batch  []*write       // the writes of the allocation in flight
+	unread []*write       // those of batch that wait for previousReader
+	first  shard.Revision // of batch[0], once it is allocated
 }
 
 // noWrites is above every revision that a read may have.

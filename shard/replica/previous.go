@@ -26,16 +26,19 @@ import (
 //     refused, as blocked or as stale, unless it precedes the part in the log.
 //   - A later leader. Its entries follow the write, or the write is never applied.
 //
+// recentKeys stands in for the view where it has the key.
+//
 // One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for scans.
 // Each replica is in the queue at most once.
 type previousReader struct {
 	store  *Store
+	recent recentKeys
 	pool   env.Queue
 	onStep func() // step, bound once
 
 	mu      sync.Mutex
 	waiting []*revisionAllocator
-	writes  int // in the batches of waiting
+	writes  int // that are unread in waiting
 	steps   int // submitted or running; not 0 while something waits
 }
 
@@ -49,14 +52,14 @@ func (p *previousReader) init(s *Store) {
 
 // readPrevious reads what the writes of batch replace, and proposes them.
 func (a *revisionAllocator) readPrevious() {
-	if a.batch[0].key == nil {
+	if a.unread = a.r.setRecent(a.batch); len(a.unread) == 0 {
 		a.proposeBatch()
 		return
 	}
 	p := &a.r.store.previous
 	p.mu.Lock()
 	p.waiting = append(p.waiting, a)
-	p.writes += len(a.batch)
+	p.writes += len(a.unread)
 	p.unlockAndSubmit()
 }
 
@@ -83,13 +86,13 @@ func (p *previousReader) step() {
 }
 
 func (p *previousReader) serve(taken []*revisionAllocator) {
-	var parts [getsPerView]*[]*shard.Part
-	for i, a := range taken {
-		parts[i] = a.r.parts.Load()
-	}
 	v := p.store.openView()
-	for i, a := range taken {
-		setPrevious(v, a.batch, parts[i])
+	for _, a := range taken {
+		for _, w := range a.unread {
+			previous, err := v.KeyMeta(w.key) // an error is left to the machine, which reads the key again
+			w.header.Previous, w.header.HasPrevious = previous, err == nil
+		}
+		a.unread = nil
 	}
 	if err := v.Close(); err != nil {
 		p.store.cfg.Logger.Error("closing a view of the store", "error", err)
@@ -107,16 +110,17 @@ func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
 	writes := 0
 	for writes < getsPerView && len(taken) < len(p.waiting) {
 		a := p.waiting[len(taken)]
-		taken, writes = append(taken, a), writes+len(a.batch)
+		taken, writes = append(taken, a), writes+len(a.unread)
 	}
 	p.waiting = slices.Delete(p.waiting, 0, len(taken))
 	p.writes -= writes
 	return taken
 }
 
-// setPrevious fills in the headers of the puts and deletes at the start of batch. A write of another kind is
-// taken to write any key. An error of the view is left to the machine, which reads the key again.
-func setPrevious(v view, batch []*write, parts *[]*shard.Part) {
+// setRecent fills in the headers of the puts and deletes at the start of batch from recentKeys, and returns those that need
+// a view. A write of another kind is taken to write any key.
+func (r *Replica) setRecent(batch []*write) (unread []*write) {
+	parts, tenure := r.parts.Load(), r.tenure.Load()
 	if other := slices.IndexFunc(batch, func(w *write) bool { return w.key == nil }); other >= 0 {
 		batch = batch[:other]
 	}
@@ -127,9 +131,11 @@ func setPrevious(v view, batch []*write, parts *[]*shard.Part) {
 		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
 			continue
 		}
-		previous, err := v.KeyMeta(w.key)
-		w.header.Previous, w.header.HasPrevious = previous, err == nil
+		if w.header.Previous, w.header.HasPrevious = r.store.previous.recent.get(tenure, w.key); !w.header.HasPrevious {
+			unread = append(unread, w)
+		}
 	}
+	return unread
 }
 
 func anyMayWrite(parts []*shard.Part, key []byte) bool {

@@ -68,14 +68,14 @@ func TestPreviousWrittenByTheSameAllocation(t *testing.T) {
 	h.expectKeyMeta("e", shard.KeyMeta{CreateRevision: 5, Version: 2})
 }
 
-// A part appears while a put waits for its revision. It writes the key just after the view was opened.
+// A part appears while a put waits for its revision. It writes the key after the put has looked, and precedes it in the log.
 func TestPreviousWrittenByAPart(t *testing.T) {
 	h := newTransactionTest(t)
 	g := h.groups[1]
 	h.revisions.held, h.revisions.next = true, 4
 	h.send(target(8), put("\x02g", "2"))
 	h.leavePart(g, 50, "c", "g")
-	h.onOpenView(func(int) { h.do(g, resolvePart(50, "g", 4)) })
+	g.addToLog(t, 0, resolvePart(50, "g", 4))
 	h.revisions.release(t)
 	g.apply(t)
 	h.expectKeyMeta("g", shard.KeyMeta{CreateRevision: 4, Version: 2})
@@ -105,4 +105,27 @@ func TestPreviousBelowAMarker(t *testing.T) {
 	h.do(g, c)
 	h.write(g, "\x02c", "2")
 	h.expectKeyMeta("c", shard.KeyMeta{CreateRevision: 1, Version: 2})
+}
+
+// A leader reads a key once. It reads it again after another leader may have written it.
+func TestRecentKeysEndWithTheLeadership(t *testing.T) {
+	h := newTransactionTest(t)
+	g, views := h.groups[1], 0
+	h.onOpenView(func(int) { views++ })
+	for _, c := range []shard.Command{put("\x02g", "1"), del("\x02g"), put("\x02g", "3"), put("\x02g", "4")} {
+		h.do(g, c)
+	}
+	if views != 1 {
+		t.Errorf("%d views were opened", views)
+	}
+	g.follow()
+	h.revisions.next++
+	g.addToLog(t, h.revisions.next, put("\x02g", "5"))
+	g.apply(t)
+	g.lead(g.term + 1)
+	to := target(8)
+	to.Term = g.term
+	h.send(to, put("\x02g", "6"))
+	g.apply(t)
+	h.expectKeyMeta("g", shard.KeyMeta{CreateRevision: 3, Version: 4})
 }

@@ -64,10 +64,9 @@ func readAcrossDescriptorChange(t *testing.T, c shard.Command) (p shard.Response
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.write(g, "\x02k", "old")
 	h.onOpenView(func(n int) {
-		views++
+		views = n
 		if n == 1 {
 			h.write(g, "\x02k", "new")
-			views-- // that of the write
 			g.addLearner(t, func() {})
 		}
 	})

@@ -29,12 +29,14 @@ type Replica struct {
 	descriptorChanging bool                    // by a batch that is not published yet
 	children           []*storage.ReplicaState // states of the shards that splits in that batch create
 	resultBytes        int                     // read by this turn's batches, for their replies
-	applying           bool                    // operations of the current batch
+	batch              *storage.Batch          // to which operations are being applied; nil between turns
+	batchStart         storage.Savepoint       // where these operations begin
 	applyBegan         time.Duration           // of the last batch; see slowRequests
 
 	seq          seqlock                          // guards descriptor and the data that belongs to it
 	descriptor   atomic.Pointer[shard.Descriptor] // nil while not initialized; stored during a write of seq
 	leadership   atomic.Pointer[raftgroup.Leadership]
+	tenure       atomic.Uint64 // see recentKeys; 0 while the replica does not lead
 	lastRevision atomic.Uint64 // of the published state, like gcThreshold and parts
 	gcThreshold  atomic.Uint64
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none

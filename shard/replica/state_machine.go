@@ -29,11 +29,8 @@ func (m stateMachine) Applied() raftgroup.Position { return m.machine.Applied() 
 
 // Apply applies one operation.
 func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []byte) (raftgroup.Result, error) {
-	if !m.applying {
-		m.applying, m.applyBegan = true, m.store.slow.now()
-		if x := m.source.Load(); x != nil {
-			x.batch, x.batchStart = b, b.Savepoint()
-		}
+	if m.batch == nil {
+		m.batch, m.batchStart, m.applyBegan = b, b.Savepoint(), m.store.slow.now()
 	}
 	res, err := m.machine.Apply(b, position, op)
 	if detail, ok := res.Detail.(*shard.Result); ok {
@@ -91,13 +88,28 @@ func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Posit
 
 // EndApply stages the replicated state.
 func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
-	if x := m.source.Load(); x != nil && m.applying {
-		x.record()
-	}
+	m.recordChanges()
 	if err := m.machine.EndApply(b, position); err != nil {
 		panic(fmt.Sprintf("shard %d, replica %d: %v", m.shardID, m.replicaID, err))
 	}
-	m.resultBytes, m.applying = 0, false
+	m.resultBytes, m.batch = 0, nil
+}
+
+// recordChanges passes what a leader has written to recentKeys and to its feed.
+func (m stateMachine) recordChanges() {
+	tenure, x := m.tenure.Load(), m.source.Load()
+	if tenure == 0 || m.batch == nil {
+		return
+	}
+	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
+		if !h.Changes() {
+			return
+		}
+		m.store.previous.recent.applied(tenure, key, &h)
+		if x != nil {
+			x.events = append(x.events, h.Event(key, rev, value))
+		}
+	})
 }
 
 // Published shows the state of the committed batch to other steps.
@@ -144,6 +156,9 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	gained := l.Leading && !m.leadership.Load().Leading
 	newTerm := l.Leading && m.leadership.Load().Term != l.Term
+	if m.tenure.Store(0); l.Leading {
+		m.tenure.Store(m.store.previous.recent.tenures.Add(1))
+	}
 	m.leadership.Store(&l)
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)

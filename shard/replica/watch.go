@@ -29,11 +29,9 @@ type feedSource struct {
 	feed   *feed.Feed
 
 	// Owned by the group's turn:
-	batch      *storage.Batch    // that this replica is applying to
-	batchStart storage.Savepoint // of its writes
-	events     []shard.Event     // of that batch
-	confirmed  shard.Revision    // is closed once parts have ended
-	parts      []*shard.Part
+	events    []shard.Event  // of the batch that is being applied
+	confirmed shard.Revision // is closed once parts have ended
+	parts     []*shard.Part
 }
 
 var _ feed.Source = (*feedSource)(nil)
@@ -132,15 +130,6 @@ func (x *feedSource) Read(at shard.Revision, read func(*storage.View) error) err
 		return &shard.InternalError{Reason: "reading the store: " + err.Error()}
 	}
 	return nil
-}
-
-// record copies the events of the batch that is being applied.
-func (x *feedSource) record() {
-	x.batch.VersionsSince(x.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
-		if h.Changes() {
-			x.events = append(x.events, h.Event(key, rev, value))
-		}
-	})
 }
 
 // updateFeed is called on the group's turn when another state or leadership is visible.
