@@ -50,6 +50,7 @@ func closedSet() []struct {
 		{shard.ErrRangeTooWide, codes.FailedPrecondition},
 		{shard.ErrFutureRevision, codes.OutOfRange},
 		{shard.ErrCompacted, codes.OutOfRange},
+		{&shard.CompactedError{Threshold: 7}, codes.OutOfRange},
 		{shard.ErrLeaseNotFound, codes.NotFound},
 		{shard.ErrLeaseExists, codes.AlreadyExists},
 		{shard.ErrTooManyLeases, codes.ResourceExhausted},

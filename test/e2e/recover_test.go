@@ -45,9 +45,10 @@ func TestRecoverLostMajority(t *testing.T) {
 	lost := []string{"--lost", ids[0], "--lost", ids[1]}
 	lostAnd := func(args ...string) []string { return append(slices.Clone(lost), args...) }
 	c.waitFor(time.Minute, "the survivor has its store open", func() bool {
-		o := debugRecover(lostAnd("--yes")...)
-		return checkFailure(o, 1, "in use by another process", "stop the node") == nil
+		_, open := survivor.findMetric("kiloraft_entries_total") // debug recover would compete for the store's lock
+		return open
 	})
+	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "in use by another process", "stop the node")
 	survivor.signal(syscall.SIGTERM)
 
 	expectFailure(t, debugRecover("--yes"), 2, "--lost")
