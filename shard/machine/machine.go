@@ -34,10 +34,6 @@ type Reader interface {
 // Machine is the state machine of one replica. It is not safe for concurrent use: only the
 // turn of its group calls it.
 type Machine struct {
-	// Recent spares a read for each key that it knows. It returns what a view would show of the key's value, or zero if
-	// there is none. It may be nil.
-	Recent func(key []byte) (meta shard.KeyMeta, known bool)
-
 	openView func() Reader
 
 	initialized bool
@@ -260,11 +256,11 @@ func (m *Machine) executeSingle(b *storage.Batch, h *Header, c *shard.Command) (
 	}
 	previous := h.Previous
 	if !h.HasPrevious {
-		meta, err := m.keyMeta(c.Key)
+		v, err := m.valueVersionAt(c.Key, shard.MaxRevision)
 		if err != nil {
 			return raftgroup.Result{}, err
 		}
-		previous = meta
+		previous = v.header.KeyMeta
 	}
 	m.write(b, h.Revision, c.Op, &shard.BatchOp{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}, previous)
 	m.state.LastRevision = h.Revision
@@ -306,11 +302,11 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 			previous = append(previous, shard.KeyMeta{Version: 1})
 			continue
 		}
-		meta, err := m.keyMeta(writes[i].Key)
+		v, err := m.valueVersionAt(writes[i].Key, shard.MaxRevision)
 		if err != nil {
 			return err
 		}
-		previous = append(previous, meta)
+		previous = append(previous, v.header.KeyMeta)
 	}
 	for i := range writes {
 		m.write(b, rev, op, &writes[i], previous[i])
