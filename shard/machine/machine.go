@@ -34,6 +34,10 @@ type Reader interface {
 // Machine is the state machine of one replica. It is not safe for concurrent use: only the
 // turn of its group calls it.
 type Machine struct {
+	// Recent spares a read for each key that it knows. It returns what a view would show of the key's value, or zero if
+	// there is none. It may be nil.
+	Recent func(key []byte) (meta shard.KeyMeta, known bool)
+
 	openView func() Reader
 
 	initialized bool
@@ -256,11 +260,11 @@ func (m *Machine) executeSingle(b *storage.Batch, h *Header, c *shard.Command) (
 	}
 	previous := h.Previous
 	if !h.HasPrevious {
-		v, err := m.valueVersionAt(c.Key, shard.MaxRevision)
+		meta, err := m.keyMeta(c.Key)
 		if err != nil {
 			return raftgroup.Result{}, err
 		}
-		previous = v.header.KeyMeta
+		previous = meta
 	}
 	m.write(b, h.Revision, c.Op, &shard.BatchOp{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}, previous)
 	m.state.LastRevision = h.Revision
@@ -302,11 +306,11 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 			previous = append(previous, shard.KeyMeta{Version: 1})
 			continue
 		}
-		v, err := m.valueVersionAt(writes[i].Key, shard.MaxRevision)
+		meta, err := m.keyMeta(writes[i].Key)
 		if err != nil {
 			return err
 		}
-		previous = append(previous, v.header.KeyMeta)
+		previous = append(previous, meta)
 	}
 	for i := range writes {
 		m.write(b, rev, op, &writes[i], previous[i])

@@ -128,6 +128,17 @@ func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error)
 	return v, nil
 }
 
+// keyMeta returns what the newest value of a key records about it; zero if it has none.
+func (m *Machine) keyMeta(key []byte) (shard.KeyMeta, error) {
+	if m.Recent != nil && m.turn.versions.versionAt(key, shard.MaxRevision) == nil {
+		if meta, known := m.Recent(key); known {
+			return meta, nil
+		}
+	}
+	v, err := m.valueVersionAt(key, shard.MaxRevision)
+	return v.header.KeyMeta, err
+}
+
 // findOp returns the newest revision above another at which op wrote a key, or 0.
 func (m *Machine) findOp(key []byte, op shard.OpID, above shard.Revision) (shard.Revision, error) {
 	if rev := m.turn.versions.findOp(key, op, above); rev != 0 {

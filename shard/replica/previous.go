@@ -120,7 +120,7 @@ func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
 // setRecent fills in the headers of the puts and deletes at the start of batch from recentKeys, and returns those that need
 // a view. A write of another kind is taken to write any key.
 func (r *Replica) setRecent(batch []*write) (unread []*write) {
-	parts, tenure := r.parts.Load(), r.tenure.Load()
+	parts := r.parts.Load()
 	if other := slices.IndexFunc(batch, func(w *write) bool { return w.key == nil }); other >= 0 {
 		batch = batch[:other]
 	}
@@ -131,7 +131,7 @@ func (r *Replica) setRecent(batch []*write) (unread []*write) {
 		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
 			continue
 		}
-		if w.header.Previous, w.header.HasPrevious = r.store.previous.recent.get(tenure, w.key); !w.header.HasPrevious {
+		if w.header.Previous, w.header.HasPrevious = r.recent(w.key); !w.header.HasPrevious {
 			unread = append(unread, w)
 		}
 	}

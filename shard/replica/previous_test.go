@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 func (h *testStore) expectKeyMeta(key string, want shard.KeyMeta) {
@@ -107,8 +108,8 @@ func TestPreviousBelowAMarker(t *testing.T) {
 	h.expectKeyMeta("c", shard.KeyMeta{CreateRevision: 1, Version: 2})
 }
 
-// A leader reads a key once. It reads it again after another leader may have written it.
-func TestRecentKeysEndWithTheLeadership(t *testing.T) {
+// A leader reads a key once. It reads it again after a snapshot.
+func TestRecentKeysEndWithASnapshot(t *testing.T) {
 	h := newTransactionTest(t)
 	g, views := h.groups[1], 0
 	h.onOpenView(func(int) { views++ })
@@ -120,8 +121,13 @@ func TestRecentKeysEndWithTheLeadership(t *testing.T) {
 	}
 	g.follow()
 	h.revisions.next++
-	g.addToLog(t, h.revisions.next, put("\x02g", "5"))
-	g.apply(t)
+	g.machine.InstallBegin()
+	b := h.engine.NewBatch()
+	b.PutVersion([]byte("\x02g"), h.revisions.next, storage.VersionHeader{KeyMeta: shard.KeyMeta{CreateRevision: 3, Version: 3}}, nil)
+	if err := h.engine.Commit(b); err != nil {
+		t.Fatal(err)
+	}
+	g.machine.InstallEnd(new(*g.machine.(stateMachine).machine.State()))
 	g.lead(g.term + 1)
 	to := target(8)
 	to.Term = g.term

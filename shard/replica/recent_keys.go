@@ -9,16 +9,16 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// recentKeys caches the KeyMeta of the keys that this node's leaders have written last. To read it from the store
+// recentKeys caches the KeyMeta of the keys that this node's replicas have written last. To read it from the store
 // (previous.go) costs a quarter of a put: a key that is written often has versions in every level.
 //
-// Followers do not keep the cache up to date, and neither does a snapshot. So an entry counts only for the tenure in which
-// it was written: a number that a replica gets when it begins to lead, and loses with any change of the leadership.
+// A snapshot brings versions that the cache does not see. So an entry counts only for the generation in which it was written:
+// a number that a replica gets when it is created, and anew with each snapshot.
 //
-// Invariant: an entry of a replica's current tenure is that of the key's last applied write. Only apply writes entries, so
+// Invariant: an entry of a replica's current generation is that of the key's last applied write. Only apply writes entries, so
 // no read can put an old one back.
 type recentKeys struct {
-	tenures atomic.Uint64 // the last one
+	generations atomic.Uint64 // the last one
 
 	mu sync.Mutex
 	// When newer is full it replaces older. Neither has pointers, so they cost the garbage collector nothing.
@@ -28,8 +28,8 @@ type recentKeys struct {
 type keyDigest [16]byte
 
 type recentKey struct {
-	tenure uint64
-	meta   shard.KeyMeta // zero after a delete
+	generation uint64
+	meta       shard.KeyMeta // zero after a delete
 }
 
 // recentKeysMax bounds each of the two maps, to about 12 MiB.
@@ -40,20 +40,22 @@ func digestOf(key []byte) keyDigest {
 	return keyDigest(sum[:])
 }
 
-func (c *recentKeys) get(tenure uint64, key []byte) (shard.KeyMeta, bool) {
-	d := digestOf(key)
+func (r *Replica) forgetRecent() { r.generation.Store(r.store.previous.recent.generations.Add(1)) }
+
+func (r *Replica) recent(key []byte) (meta shard.KeyMeta, known bool) {
+	c, generation, d := &r.store.previous.recent, r.generation.Load(), digestOf(key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e, ok := c.newer[d]
 	if !ok {
 		e, ok = c.older[d]
 	}
-	return e.meta, ok && e.tenure == tenure
+	return e.meta, ok && e.generation == generation
 }
 
 // applied records a version that Changes its key.
-func (c *recentKeys) applied(tenure uint64, key []byte, h *storage.VersionHeader) {
-	d, e := digestOf(key), recentKey{tenure: tenure}
+func (c *recentKeys) applied(generation uint64, key []byte, h *storage.VersionHeader) {
+	d, e := digestOf(key), recentKey{generation: generation}
 	if !h.Tombstone {
 		e.meta = h.KeyMeta
 	}

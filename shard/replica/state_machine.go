@@ -95,17 +95,17 @@ func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
 	m.resultBytes, m.batch = 0, nil
 }
 
-// recordChanges passes what a leader has written to recentKeys and to its feed.
+// recordChanges passes what the replica has written to recentKeys and to its feed.
 func (m stateMachine) recordChanges() {
-	tenure, x := m.tenure.Load(), m.source.Load()
-	if tenure == 0 || m.batch == nil {
+	generation, x := m.generation.Load(), m.source.Load()
+	if m.batch == nil {
 		return
 	}
 	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
 		if !h.Changes() {
 			return
 		}
-		m.store.previous.recent.applied(tenure, key, &h)
+		m.store.previous.recent.applied(generation, key, &h)
 		if x != nil {
 			x.events = append(x.events, h.Event(key, rev, value))
 		}
@@ -144,6 +144,7 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 		return
 	}
 	m.machine.Reset(state)
+	m.forgetRecent()
 	m.gc.countsStale.Store(true)
 	m.publish()
 	m.publishDescriptor()
@@ -156,9 +157,6 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	gained := l.Leading && !m.leadership.Load().Leading
 	newTerm := l.Leading && m.leadership.Load().Term != l.Term
-	if m.tenure.Store(0); l.Leading {
-		m.tenure.Store(m.store.previous.recent.tenures.Add(1))
-	}
 	m.leadership.Store(&l)
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)
