@@ -1,0 +1,47 @@
+// Package etcdapi serves etcd's v3 API on all keys of the store.
+package etcdapi
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Config is what the services need from their node. Its functions are called concurrently.
+type Config struct {
+	Client  *client.Client // the node's own
+	Cluster shard.ClusterID
+	Node    shard.NodeID
+}
+
+// Server is the state that the services of one node share. It is safe for concurrent use.
+type Server struct {
+	cfg    Config
+	client *client.Client
+}
+
+// New returns the services of a node.
+func New(cfg Config) *Server { return &Server{cfg: cfg, client: cfg.Client} }
+
+// Register adds all services to a gRPC server.
+func (s *Server) Register(rpc grpc.ServiceRegistrar) {
+}
+
+// header returns the header of a response.
+func (s *Server) header(revision client.Revision) *pb.ResponseHeader {
+	return &pb.ResponseHeader{MemberId: uint64(s.cfg.Node), Revision: int64(revision)}
+}
+
+// keyRange converts etcd's key and range_end to [start, end), where a nil end is unbounded. A range that is empty must not be
+// passed to the client.
+func keyRange(key, rangeEnd []byte) (start, end []byte, empty bool) {
+	switch string(rangeEnd) {
+	case "":
+		return key, append(key[:len(key):len(key)], 0), false
+	case "\x00":
+		return key, nil, false
+	}
+	return key, rangeEnd, string(rangeEnd) <= string(key)
+}
