@@ -157,6 +157,16 @@ func (r *Router) Meta() (d shard.Descriptor, leader shard.NodeID, ok bool) {
 	return r.shared.meta.Descriptor, r.shared.meta.Leader.Node, true
 }
 
+// MetaLeader returns the node that leads the meta shard as far as the router knows (0: not known), and its term.
+func (r *Router) MetaLeader() (leader shard.NodeID, term uint64) {
+	r.shared.Lock()
+	defer r.shared.Unlock()
+	if r.shared.meta == nil {
+		return 0, 0
+	}
+	return r.shared.meta.Leader.Node, r.shared.meta.Term
+}
+
 // publishMeta makes the route of the meta shard known to callers of Meta.
 func (r *Router) publishMeta() {
 	route, ok := r.routes.Shard(shard.MetaID)

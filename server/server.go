@@ -302,6 +302,7 @@ func (s *server) newRPC() *grpc.Server {
 	pb.RegisterAdminServer(rpc, &adminService{cluster: cluster})
 	pb.RegisterPeerServer(rpc, &peerService{node: s.node})
 	pb.RegisterKVServer(rpc, newKVService(s.node.Router()))
+	s.newEtcdAPI(cluster).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.signals)

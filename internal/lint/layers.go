@@ -18,6 +18,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "client"},
+	{"server/etcdapi"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd"},
 }

@@ -2,6 +2,8 @@
 package etcdapi
 
 import (
+	"encoding/binary"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
@@ -14,6 +16,10 @@ type Config struct {
 	Client  *client.Client // the node's own
 	Cluster shard.ClusterID
 	Node    shard.NodeID
+	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
+	MetaLeader func() (leader shard.NodeID, term uint64)
+	// Stopping is closed when clients should leave the node.
+	Stopping <-chan struct{}
 }
 
 // Server is the state that the services of one node share. It is safe for concurrent use.
@@ -27,11 +33,13 @@ func New(cfg Config) *Server { return &Server{cfg: cfg, client: cfg.Client} }
 
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {
+	rpc = registrar{s, rpc}
 }
 
 // header returns the header of a response.
 func (s *Server) header(revision client.Revision) *pb.ResponseHeader {
-	return &pb.ResponseHeader{MemberId: uint64(s.cfg.Node), Revision: int64(revision)}
+	_, term := s.cfg.MetaLeader()
+	return &pb.ResponseHeader{ClusterId: binary.BigEndian.Uint64(s.cfg.Cluster[:]), MemberId: uint64(s.cfg.Node), Revision: int64(revision), RaftTerm: max(term, 1)}
 }
 
 // keyRange converts etcd's key and range_end to [start, end), where a nil end is unbounded. A range that is empty must not be

@@ -251,3 +251,12 @@ func (n *Node) Meta() (d shard.Descriptor, leader shard.NodeID, ok bool) {
 	}
 	return n.router.Meta()
 }
+
+// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. The source is that of Meta.
+func (n *Node) MetaLeader() (leader shard.NodeID, term uint64) {
+	if r, here := n.store.Replica(shard.MetaID); here {
+		l := r.Leadership()
+		return l.Node, l.Term
+	}
+	return n.router.MetaLeader()
+}

@@ -1,0 +1,17 @@
+package server
+
+import (
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+)
+
+// newEtcdAPI returns the services of etcd's API for this node.
+func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
+	return etcdapi.New(etcdapi.Config{
+		Client:     client.FromRouter(s.node.Router()),
+		Cluster:    s.identity.Cluster,
+		Node:       s.identity.Node,
+		MetaLeader: s.node.MetaLeader,
+		Stopping:   s.signals.leave,
+	})
+}
