@@ -43,6 +43,21 @@ func TestReport(t *testing.T) {
 	}
 }
 
+func TestEtcdClientHasItsOwnColumn(t *testing.T) {
+	c := &config{self: "native", etcd: "clientv3", shards: []int{1, 48}, clients: []int{64}, workloads: []bench.Workload{bench.Put}}
+	r := &report{}
+	for _, s := range c.systems() {
+		r.Systems = append(r.Systems, s.name)
+		for _, m := range c.measurements(s) {
+			r.add(m.workload, m.clients, m.column, &load.Result{OpsPerSec: map[string]float64{"clientv3": 100, "native": 300}[m.loader]})
+		}
+	}
+	rows := r.loadTable()
+	if got := strings.Join(rows[1][:9], " "); rows[0][7] != "48 shards, etcd API" || got != "put 64 100 300 3.0 300 3.0 100 1.0" {
+		t.Errorf("%q", rows)
+	}
+}
+
 func TestNumbers(t *testing.T) {
 	for _, c := range []struct {
 		value float64

@@ -13,7 +13,8 @@
 //
 // In its turn a store is filled, then measured with every operation and every number of clients. The
 // load comes from another process: this program again for Kiloraft, and the one of the nested module
-// etcd for etcd, with the same generator in package load. Only that module needs etcd's packages.
+// etcd for etcd, with the same generator in package load. Only that module needs etcd's server. The last
+// Kiloraft also gets puts, gets and scans from the program for etcd: that is the column "etcd API".
 //
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.

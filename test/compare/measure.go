@@ -45,10 +45,12 @@ func (c *config) etcdAnd(shards []int) []system {
 // expectedTime returns about how long everything takes.
 func (c *config) expectedTime() time.Duration {
 	const startAndStop, idleStart = 20 * time.Second, 30 * time.Second
-	turn := startAndStop + time.Duration(len(c.workloads)*len(c.clients))*(c.warmup()+c.duration+300*time.Millisecond)
 	var total time.Duration
 	if len(c.workloads) > 0 {
-		total = time.Duration(len(c.systems())*c.rounds) * turn
+		for _, s := range c.systems() {
+			turn := startAndStop + time.Duration(len(c.measurements(s)))*(c.warmup()+c.duration+300*time.Millisecond)
+			total += time.Duration(c.rounds) * turn
+		}
 	}
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 4 * c.duration
 	if c.overload {
@@ -98,6 +100,30 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	return nil
 }
 
+// measurement is one figure of a turn.
+type measurement struct {
+	workload bench.Workload
+	clients  int
+	column   string
+	loader   string
+}
+
+// measurements returns the figures of a system's turn. To save time, only the last Kiloraft gets a load from etcd's client,
+// and not for the mix of gets and puts.
+func (c *config) measurements(s system) (list []measurement) {
+	systems := c.systems()
+	last := s.name == systems[len(systems)-1].name
+	for _, workload := range c.workloads {
+		for _, clients := range c.clients {
+			list = append(list, measurement{workload, clients, s.name, s.loader})
+			if last && slices.Contains([]bench.Workload{bench.Put, bench.Get, bench.Scan}, workload) {
+				list = append(list, measurement{workload, clients, s.name + etcdAPISuffix, c.etcd})
+			}
+		}
+	}
+	return list
+}
+
 // turn measures everything with a new cluster of one system.
 func (c *config) turn(ctx context.Context, r *report, s system, round int) (err error) {
 	cluster, err := newCluster()
@@ -108,20 +134,16 @@ func (c *config) turn(ctx context.Context, r *report, s system, round int) (err 
 	if err := s.start(ctx, cluster, readyTimeout); err != nil {
 		return err
 	}
-	fill := true
-	for _, workload := range c.workloads {
-		for _, clients := range c.clients {
-			t := c.task(cluster, workload, clients)
-			t.Fill, t.Warmup, t.Duration, t.Seed = fill, c.warmup(), c.duration, uint64(2*round+1)
-			result, err := runLoad(ctx, s.loader, t)
-			if err := errors.Join(cluster.exitError(), err); err != nil {
-				return fmt.Errorf("%s, %d clients: %w", workload, clients, err)
-			}
-			fill = false
-			r.add(workload, clients, s.name, result)
-			logf("round %d of %d  %-10s  %-5s  %5d clients  %7s/s  p99 %6.1f ms  %d errors", round+1, c.rounds, s.name, workload, clients,
-				bench.Count(uint64(result.OpsPerSec)), result.P99Millis, result.Errors)
+	for i, m := range c.measurements(s) {
+		t := c.task(cluster, m.workload, m.clients)
+		t.Fill, t.Warmup, t.Duration, t.Seed = i == 0, c.warmup(), c.duration, uint64(2*round+1)
+		result, err := runLoad(ctx, m.loader, t)
+		if err := errors.Join(cluster.exitError(), err); err != nil {
+			return fmt.Errorf("%s, %d clients: %w", m.workload, m.clients, err)
 		}
+		r.add(m.workload, m.clients, m.column, result)
+		logf("round %d of %d  %-19s  %-5s  %5d clients  %7s/s  p99 %6.1f ms  %d errors", round+1, c.rounds, m.column, m.workload, m.clients,
+			bench.Count(uint64(result.OpsPerSec)), result.P99Millis, result.Errors)
 	}
 	return nil
 }

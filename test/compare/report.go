@@ -170,7 +170,13 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 // loadTable returns the rows of the table with loads. The first one is the heading.
 func (r *report) loadTable() [][]string {
 	rows := [][]string{{"operation", "clients"}}
-	for i, system := range r.Systems {
+	columns := slices.Clone(r.Systems)
+	for _, f := range r.Figures {
+		if !slices.Contains(columns, f.System) { // a system through etcd's client
+			columns = append(columns, f.System)
+		}
+	}
+	for i, system := range columns {
 		rows[0] = append(rows[0], system)
 		if i > 0 {
 			rows[0] = append(rows[0], "ratio")
@@ -188,8 +194,8 @@ func (r *report) loadTable() [][]string {
 		}
 	}
 	for _, k := range keys {
-		figures := make([]*figure, len(r.Systems))
-		for i, system := range r.Systems {
+		figures := make([]*figure, len(columns))
+		for i, system := range columns {
 			figures[i] = r.find(k.workload, k.clients, system)
 		}
 		rows = append(rows, append([]string{string(k.workload), bench.Count(uint64(k.clients))}, loadCells(figures)...))

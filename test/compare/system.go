@@ -17,6 +17,7 @@ const (
 	// loadCommand makes both binaries generate a load; see package load.
 	loadCommand    = "load"
 	etcdSystem     = "etcd"
+	etcdAPISuffix  = ", etcd API" // in the heading of a Kiloraft that is measured through etcd's client
 	readyTimeout   = time.Minute
 	formTimeout    = 3 * time.Minute // of an idle cluster with many shards
 	balanceTimeout = 10 * time.Second

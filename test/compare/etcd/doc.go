@@ -3,6 +3,6 @@
 //	compare-etcd node DIR NUMBER CLIENTS PEERS   runs a node of a cluster
 //	compare-etcd load                            carries out a task of package load
 //
-// It is a module of its own, so that Kiloraft does not depend on etcd's packages. `make compare` checks
+// It is a module of its own, so that Kiloraft does not depend on etcd's server. `make compare` checks
 // and builds it; `make lint` only looks at its format.
 package main
