@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release demo test e2e race sim sim-planted chaos lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= 0.1.0
@@ -58,6 +58,10 @@ chaos: build ## run real processes with faults for DURATION (60s), chosen by SEE
 	$(GO) build -trimpath -o bin/chaos ./test/chaos
 	@bin/chaos --duration $(or $(DURATION),60s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
 
+etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (25 minutes; SUITES=contract,recipes: one)
+	$(GO) build -C test/etcd -trimpath -o $(CURDIR)/bin/etcd-suites .
+	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
+
 lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
 	@unformatted="$$(gofmt -l .)" && \
 	  if [ -n "$$unformatted" ]; then echo "gofmt is needed on:"; echo "$$unformatted"; exit 1; fi
@@ -77,7 +81,7 @@ bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spre
 	$(GO) build -trimpath -o bin/elastic ./test/elastic
 	@bin/elastic $(if $(PART),-part $(PART)) $(if $(DURATION),-duration $(DURATION)) $(if $(SIZE),-size $(SIZE)) $(ARGS)
 
-# Only this target needs etcd's packages. They are in a module of their own, whose go.mod follows this one's.
+# etcd's server is in a module of its own, whose go.mod follows this one's.
 compare: build ## compare Kiloraft with etcd on this machine (30 minutes; ARGS='-parts put -rounds 1': a minute)
 	cd test/compare/etcd && $(GO) vet -mod=mod . && $(GO) build -mod=mod -trimpath -o $(CURDIR)/bin/compare-etcd .
 	$(GO) build -trimpath -o bin/compare ./test/compare

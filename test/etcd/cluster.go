@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+const (
+	// clusterNodes leaves every shard a node to move to.
+	clusterNodes = 4
+	// gateways is the number of nodes to which the tests connect. They are the first ones.
+	gateways = 2
+)
+
+// cluster is a Kiloraft of real processes. Node i has the ID i+1.
+type cluster struct {
+	binary    string
+	dir       string // of the stores
+	logPrefix string
+	nodes     []*node
+}
+
+type node struct {
+	id      int
+	address string
+	log     *os.File
+	cmd     *exec.Cmd // nil while it is down
+}
+
+// create starts the nodes, and returns when all shards are replicated. Call stop after an error, too.
+func (c *cluster) create(ctx context.Context) error {
+	for id := 1; id <= clusterNodes; id++ {
+		// Outgoing connections use 127.0.0.1, so none takes the port while the node is down.
+		l, err := net.Listen("tcp", "127.0.0.2:0")
+		if err != nil {
+			return err
+		}
+		_ = l.Close() // only its address is needed
+		log, err := os.Create(fmt.Sprintf("%s.node%d.log", c.logPrefix, id))
+		if err != nil {
+			return err
+		}
+		n := &node{id: id, address: l.Addr().String(), log: log}
+		c.nodes = append(c.nodes, n)
+		if err := c.start(n); err != nil {
+			return err
+		}
+		// Nodes join one after the other, which determines their IDs.
+		args := []any{"node", "list"}
+		if id == 1 {
+			args = []any{"init", "--shards", 16}
+		}
+		if err := c.runCLIAt(ctx, n, nil, args...); err != nil {
+			return err
+		}
+	}
+	return c.runCLI(ctx, nil, "status", "--wait")
+}
+
+func (c *cluster) start(n *node) error {
+	cmd := command(context.Background(), c.binary, "start", "--insecure", "--memory=64MiB", "--http=", "--listen", n.address, "--store", filepath.Join(c.dir, fmt.Sprint("store", n.id)))
+	if n.id > 1 {
+		cmd.Args = append(cmd.Args, "--join", c.nodes[0].address)
+	}
+	cmd.Stdout, cmd.Stderr = n.log, n.log
+	cmd.SysProcAttr.Setpgid = true // keeps Ctrl-C from the node: stop ends it
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	n.cmd = cmd
+	return nil
+}
+
+// kill returns an error if the node has ended by itself.
+func (n *node) kill() error {
+	cmd := n.cmd
+	if cmd == nil {
+		return nil
+	}
+	n.cmd = nil
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait() // ProcessState has the result
+	if cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		return fmt.Errorf("node %d has ended by itself (%v); see %s", n.id, cmd.ProcessState, n.log.Name())
+	}
+	return nil
+}
+
+func (c *cluster) stop() (err error) {
+	for _, n := range c.nodes {
+		err = errors.Join(err, n.kill(), n.log.Close())
+	}
+	return err
+}
+
+func (c *cluster) endpoints() (list []string) {
+	for _, n := range c.nodes[:gateways] {
+		list = append(list, n.address)
+	}
+	return list
+}
+
+// runCLI runs a kiloraft command. If v is not nil, it decodes the command's JSON document into v.
+func (c *cluster) runCLI(ctx context.Context, v any, args ...any) error {
+	return c.runCLIAt(ctx, c.nodes[0], v, args...)
+}
+
+func (c *cluster) runCLIAt(ctx context.Context, n *node, v any, args ...any) error {
+	var words []string
+	for _, a := range args {
+		words = append(words, fmt.Sprint(a))
+	}
+	text, err := output(ctx, c.binary, append(words, "--endpoints", n.address, "--timeout=1m", "--output=json")...)
+	if err != nil || v == nil {
+		return err
+	}
+	return json.Unmarshal(text, v)
+}
+
+// keyText returns a key as commands take it.
+func keyText(key []byte) string {
+	var b strings.Builder
+	for _, c := range key {
+		if c <= ' ' || c > '~' || c == '\\' {
+			fmt.Fprintf(&b, `\x%02x`, c)
+		} else {
+			b.WriteByte(c)
+		}
+	}
+	return b.String()
+}

@@ -1,0 +1,12 @@
+// Command etcd-suites runs test suites for etcd's API against real Kiloraft processes, and prints how many tests passed.
+//
+//	make etcd-suites
+//	make etcd-suites SUITES=etcd3,cacher ARGS='-run TestWatch'
+//
+// suites.go lists the suites, and docs/testing.md describes them. Binaries and logs go to $SUITES_BIN. The command runs in
+// its own folder, and needs Linux.
+//
+// This is a module of its own, so that Kiloraft does not depend on etcd's server. The folder kubernetes is another one,
+// because it replaces etcd's server with a stand-in. Both use the main module's versions of shared packages, which are then
+// compiled only once.
+package main

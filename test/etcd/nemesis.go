@@ -1,0 +1,170 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+)
+
+const (
+	movesPerKill = 5
+	// downTime is longer than an election timeout, so other nodes take over.
+	downTime  = 3 * time.Second
+	metaShard = 1
+)
+
+// nemesis splits and moves the shards that the tests are writing to, and kills their leaders.
+//
+// It never kills a gateway: the tests do not repeat a request whose connection broke, and would fail with etcd, too. The
+// meta shard's leader stays on a gateway, because a new one skips revisions and the tests count them. `make chaos` kills both.
+type nemesis struct {
+	*cluster
+	log    io.Writer
+	client *clientv3.Client
+
+	splits, moves, kills int // completed while the tests ran
+}
+
+func (n *nemesis) String() string {
+	return fmt.Sprintf("splits=%d moves=%d kills=%d", n.splits, n.moves, n.kills)
+}
+
+// during injects faults while tests runs. It returns an error unless each kind of fault has happened.
+func (n *nemesis) during(ctx context.Context, tests func() error) (err error) {
+	if err := n.runCLI(ctx, nil, "placement", "pause"); err != nil {
+		return err
+	}
+	meta, err := n.shard(ctx, metaShard)
+	if err != nil {
+		return err
+	}
+	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", metaShard, "--to", slices.Min(meta.nodes())); err != nil {
+		return err
+	}
+	if n.client, err = clientv3.New(clientv3.Config{Endpoints: n.endpoints(), Logger: zap.NewNop()}); err != nil {
+		return err
+	}
+	defer n.client.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	ended := make(chan error, 1)
+	go func() {
+		defer cancel()
+		ended <- tests()
+	}()
+	for err == nil {
+		err = n.round(ctx)
+	}
+	if ctx.Err() != nil {
+		err = nil // the end of the tests has interrupted the round
+	}
+	if min(n.splits, n.moves, n.kills) == 0 {
+		err = errors.Join(err, fmt.Errorf("a kind of fault has never happened: %v", n))
+	}
+	return errors.Join(err, <-ended)
+}
+
+func (n *nemesis) round(ctx context.Context) error {
+	for range movesPerKill {
+		key := n.nextWrittenKey(ctx)
+		if err := n.split(ctx, key); err != nil {
+			return err
+		}
+		if err := n.move(ctx, key); err != nil {
+			return err
+		}
+	}
+	return n.killLeader(ctx, n.nextWrittenKey(ctx))
+}
+
+// nextWrittenKey waits for a put. It returns "" when ctx ends.
+func (n *nemesis) nextWrittenKey(ctx context.Context) string {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for ctx.Err() == nil { // a test's compaction may end the watch
+		for res := range n.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithFilterDelete()) {
+			if len(res.Events) > 0 {
+				return keyText(res.Events[0].Kv.Key)
+			}
+		}
+	}
+	return ""
+}
+
+func (n *nemesis) split(ctx context.Context, key string) error {
+	s, err := n.shard(ctx, "--key="+key)
+	if err != nil || s.Start == key {
+		return err
+	}
+	if err := n.runCLI(ctx, nil, "shard", "split", "--at", key); err != nil {
+		return err
+	}
+	n.splits++
+	fmt.Fprintf(n.log, "nemesis: split shard %d at %s\n", s.ID, key)
+	return nil
+}
+
+// move moves a random replica of a key's shard to the node that has none.
+func (n *nemesis) move(ctx context.Context, key string) error {
+	s, err := n.shard(ctx, "--key="+key)
+	if err != nil {
+		return err
+	}
+	source, target := s.Replicas[rand.IntN(len(s.Replicas))].Node, 1
+	for slices.Contains(s.nodes(), target) {
+		target++
+	}
+	if err := n.runCLI(ctx, nil, "shard", "move", s.ID, "--from", source, "--to", target); err != nil {
+		return err
+	}
+	n.moves++
+	fmt.Fprintf(n.log, "nemesis: moved shard %d from node %d to %d\n", s.ID, source, target)
+	return nil
+}
+
+// killLeader makes a node that is no gateway the leader of a key's shard, kills it, and starts it again.
+func (n *nemesis) killLeader(ctx context.Context, key string) error {
+	s, err := n.shard(ctx, "--key="+key)
+	if err != nil {
+		return err
+	}
+	victim := n.nodes[slices.Max(s.nodes())-1]
+	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", s.ID, "--to", victim.id); err != nil {
+		return err
+	}
+	if err := victim.kill(); err != nil {
+		return err
+	}
+	n.kills++
+	fmt.Fprintf(n.log, "nemesis: killed node %d, the leader of shard %d\n", victim.id, s.ID)
+	time.Sleep(downTime)
+	if err := n.start(victim); err != nil {
+		return err
+	}
+	return n.runCLIAt(ctx, victim, nil, "status", "--wait")
+}
+
+// shardRecord is a part of what `kiloraft shard show` prints.
+type shardRecord struct {
+	ID       int
+	Start    string
+	Replicas []struct{ Node int }
+}
+
+func (n *nemesis) shard(ctx context.Context, selector any) (s shardRecord, err error) {
+	err = n.runCLI(ctx, &s, "shard", "show", selector)
+	return s, err
+}
+
+func (s shardRecord) nodes() (ids []int) {
+	for _, r := range s.Replicas {
+		ids = append(ids, r.Node)
+	}
+	return ids
+}

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// suite is a program with tests, and the servers that it gets.
+type suite struct {
+	name    string
+	build   builder
+	args    []string
+	servers servers
+}
+
+// A builder builds what a suite needs, and returns the command that runs it.
+type builder func(context.Context, *config) (*exec.Cmd, error)
+
+type servers int
+
+const (
+	ownServers    servers = iota // each test starts its own, with ETCD_COMMAND or KILORAFT
+	quietCluster                 // all tests share ETCD_ENDPOINTS
+	faultyCluster                // the same, with the nemesis
+)
+
+const storageTests = "k8s.io/apiserver/pkg/storage/"
+
+var suites = []suite{
+	{name: "contract", build: goTests(".", "./contract"), servers: quietCluster},
+	{name: "contract-split", build: goTests(".", "./contract"), args: []string{"-split"}, servers: quietCluster},
+	{name: "recipes", build: goTests(".", "./recipes"), servers: quietCluster},
+	{name: "python", build: pythonTests, servers: quietCluster},
+	{name: "etcd3", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=8"}},
+	{name: "cacher", build: goTests("kubernetes", storageTests+"cacher"), args: []string{"-test.parallel=8"}},
+	{name: "factory", build: goTests("kubernetes", storageTests+"storagebackend/factory"), args: []string{"-test.parallel=8"}},
+	// Kiloraft has certificates instead of users, commands of its own for membership, and no quota.
+	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm"}},
+	{name: "migration", build: migrationTests},
+	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
+	{name: "etcd3-faults", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=1"}, servers: faultyCluster},
+}
+
+// goTests builds the tests of a package, with the module in a folder.
+func goTests(module, pkg string, flags ...string) builder {
+	return func(ctx context.Context, c *config) (*exec.Cmd, error) {
+		binary := filepath.Join(c.bin, filepath.Base(pkg)+".test")
+		_, err := output(ctx, "go", append([]string{"test", "-C", module, "-trimpath", "-vet=off", "-c", "-o", binary, pkg}, flags...)...)
+		return command(ctx, binary, "-test.v", "-test.timeout=30m", "-test.run="+c.only, fmt.Sprint("-test.short=", c.short)), err
+	}
+}
+
+// buildPrograms builds packages, by the names of their binaries.
+func (c *config) buildPrograms(ctx context.Context, packages map[string]string) error {
+	for name, pkg := range packages {
+		if _, err := output(ctx, "go", "build", "-trimpath", "-o", filepath.Join(c.bin, name), pkg); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func commonTests(ctx context.Context, c *config) (*exec.Cmd, error) {
+	const module = "go.etcd.io/etcd/tests/v3"
+	cmd, err := goTests(".", module+"/common", "-tags=e2e")(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	source, err := output(ctx, "go", "list", "-m", "-f", "{{.Dir}}", module)
+	if err != nil {
+		return nil, err
+	}
+	cmd.Dir = c.bin
+	cmd.Args = append(cmd.Args, "-bin-dir", filepath.Join(c.bin, "common"), "-cert-dir", filepath.Join(strings.TrimSpace(string(source)), "fixtures"))
+	return cmd, c.buildPrograms(ctx, map[string]string{"common/etcd": "./common", "common/etcdctl": "go.etcd.io/etcd/etcdctl/v3"})
+}
+
+func migrationTests(ctx context.Context, c *config) (*exec.Cmd, error) {
+	err := c.buildPrograms(ctx, map[string]string{"etcd": "go.etcd.io/etcd/server/v3", "etcdctl": "go.etcd.io/etcd/etcdctl/v3", "etcdutl": "go.etcd.io/etcd/etcdutl/v3"})
+	if err != nil {
+		return nil, err
+	}
+	return goTests(".", "./migration")(ctx, c)
+}
+
+func pythonTests(ctx context.Context, _ *config) (*exec.Cmd, error) {
+	for _, python := range []string{"python3", "/usr/bin/python3"} {
+		if command(ctx, python, "-c", "import etcd3").Run() == nil {
+			return command(ctx, python, "-u", "python/client_test.py"), nil
+		}
+	}
+	return nil, errors.New("python3 lacks the module etcd3; on Debian, run `apt-get install python3-etcd3`")
+}
+
+func (c *config) logPath(s suite) string { return filepath.Join(c.bin, s.name+".log") }
+
+// run builds and runs a suite. After an error the result has the tests that ran.
+func (c *config) run(ctx context.Context, s suite) (r result, err error) {
+	cmd, err := s.build(ctx, c)
+	if err != nil {
+		return r, err
+	}
+	log, err := os.Create(c.logPath(s))
+	if err != nil {
+		return r, err
+	}
+	defer log.Close()
+	cmd.Args, cmd.Stdout, cmd.Stderr = append(cmd.Args, s.args...), log, log
+	faults, runErr := c.runWithServers(ctx, s, cmd)
+	text, err := os.ReadFile(log.Name())
+	r = summarize(string(text))
+	r.faults = faults
+	if r.passed == 0 {
+		err = errors.Join(err, errors.New("no test has passed"))
+	}
+	return r, errors.Join(runErr, err)
+}
+
+// runWithServers runs the command of a suite. It returns a description of the faults.
+func (c *config) runWithServers(ctx context.Context, s suite, cmd *exec.Cmd) (faults string, err error) {
+	dir, err := os.MkdirTemp("", "kiloraft-suite-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	script, err := filepath.Abs("node.sh")
+	if err != nil {
+		return "", err
+	}
+	cmd.Env = append(cmd.Env, "TMPDIR="+dir, "ETCD_COMMAND='"+script+"'")
+	if s.servers == ownServers {
+		return "", cmd.Run()
+	}
+	cluster := &cluster{binary: c.kiloraft, dir: dir, logPrefix: filepath.Join(c.bin, s.name)}
+	defer func() { err = errors.Join(err, cluster.stop()) }()
+	if err := cluster.create(ctx); err != nil {
+		return "", err
+	}
+	cmd.Env = append(cmd.Env, "ETCD_ENDPOINTS="+strings.Join(cluster.endpoints(), ","))
+	if s.servers == quietCluster {
+		return "", cmd.Run()
+	}
+	n := &nemesis{cluster: cluster, log: cmd.Stdout}
+	err = n.during(ctx, cmd.Run)
+	return n.String(), err
+}
