@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/peer"
@@ -87,6 +88,39 @@ var accessTable = map[string]access{
 	pb.Admin_CheckShard_FullMethodName:       admins,
 	pb.Admin_SplitShard_FullMethodName:       admins,
 	pb.Admin_ScatterShards_FullMethodName:    admins,
+
+	etcdpb.Cluster_MemberList_FullMethodName:    clients,
+	etcdpb.Cluster_MemberAdd_FullMethodName:     admins,
+	etcdpb.Cluster_MemberRemove_FullMethodName:  admins,
+	etcdpb.Cluster_MemberUpdate_FullMethodName:  admins,
+	etcdpb.Cluster_MemberPromote_FullMethodName: admins,
+
+	etcdpb.Maintenance_Status_FullMethodName:     clients,
+	etcdpb.Maintenance_Alarm_FullMethodName:      clients,
+	etcdpb.Maintenance_Defragment_FullMethodName: admins,
+	etcdpb.Maintenance_Hash_FullMethodName:       admins,
+	etcdpb.Maintenance_HashKV_FullMethodName:     admins,
+	etcdpb.Maintenance_Snapshot_FullMethodName:   admins,
+	etcdpb.Maintenance_MoveLeader_FullMethodName: admins,
+	etcdpb.Maintenance_Downgrade_FullMethodName:  admins,
+
+	etcdpb.Auth_AuthStatus_FullMethodName:           clients,
+	etcdpb.Auth_Authenticate_FullMethodName:         clients,
+	etcdpb.Auth_AuthEnable_FullMethodName:           clients,
+	etcdpb.Auth_AuthDisable_FullMethodName:          clients,
+	etcdpb.Auth_UserAdd_FullMethodName:              clients,
+	etcdpb.Auth_UserGet_FullMethodName:              clients,
+	etcdpb.Auth_UserList_FullMethodName:             clients,
+	etcdpb.Auth_UserDelete_FullMethodName:           clients,
+	etcdpb.Auth_UserChangePassword_FullMethodName:   clients,
+	etcdpb.Auth_UserGrantRole_FullMethodName:        clients,
+	etcdpb.Auth_UserRevokeRole_FullMethodName:       clients,
+	etcdpb.Auth_RoleAdd_FullMethodName:              clients,
+	etcdpb.Auth_RoleGet_FullMethodName:              clients,
+	etcdpb.Auth_RoleList_FullMethodName:             clients,
+	etcdpb.Auth_RoleDelete_FullMethodName:           clients,
+	etcdpb.Auth_RoleGrantPermission_FullMethodName:  clients,
+	etcdpb.Auth_RoleRevokePermission_FullMethodName: clients,
 
 	pb.Peer_Join_FullMethodName:             nodes,
 	pb.Peer_NodeReport_FullMethodName:       nodes,

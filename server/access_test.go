@@ -152,6 +152,8 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
+	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Cluster"]
+	forClients := []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm"}
 	methods := 0
 	for service, info := range n.rpc.GetServiceInfo() {
 		allowed, known := may[strings.TrimPrefix(service, "kiloraft.v1.")]
@@ -161,6 +163,10 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		for _, m := range info.Methods {
 			methods++
 			method := "/" + service + "/" + m.Name
+			allowed := allowed
+			if slices.Contains(forClients, method) {
+				allowed = may["Cluster"]
+			}
 			if accessTable[method] == noRole {
 				t.Errorf("%s is not in accessTable", method)
 			}

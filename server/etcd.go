@@ -11,6 +11,7 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Client:     client.FromRouter(s.node.Router()),
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
+		Member:     etcdMember{s},
 		MetaLeader: s.node.MetaLeader,
 		Stopping:   s.signals.leave,
 	})

@@ -16,6 +16,7 @@ type Config struct {
 	Client  *client.Client // the node's own
 	Cluster shard.ClusterID
 	Node    shard.NodeID
+	Member  Member
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
 	// Stopping is closed when clients should leave the node.
@@ -34,6 +35,9 @@ func New(cfg Config) *Server { return &Server{cfg: cfg, client: cfg.Client} }
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	rpc = registrar{s, rpc}
+	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
+	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
+	pb.RegisterAuthServer(rpc, &authService{Server: s})
 }
 
 // header returns the header of a response.

@@ -1,0 +1,62 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Member is what the services Cluster and Maintenance need from their node. Its methods are called concurrently.
+type Member interface {
+	// URLs returns the URL of each node of the cluster. If linearizable, the meta shard has to answer.
+	URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error)
+	// StoreBytes returns the size of the node's store on disk.
+	StoreBytes() int64
+}
+
+// clusterService shows each node as a member with the node's ID. Clients and peers use the same port.
+type clusterService struct {
+	*Server
+	pb.UnimplementedClusterServer
+}
+
+func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	urls, err := s.cfg.Member.URLs(ctx, q.Linearizable)
+	if err != nil {
+		return nil, err
+	}
+	r := &pb.MemberListResponse{Header: s.header(0)}
+	for _, id := range slices.Sorted(maps.Keys(urls)) {
+		url := []string{urls[id]}
+		r.Members = append(r.Members, &pb.Member{ID: uint64(id), Name: fmt.Sprintf("node-%d", id), PeerURLs: url, ClientURLs: url})
+	}
+	return r, nil
+}
+
+func (*clusterService) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+	return nil, notOffered("a node adds itself: run `kiloraft start --join ADDRESS`")
+}
+
+func (*clusterService) MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+	return nil, notOffered("to remove a node, run `kiloraft node decommission ID`")
+}
+
+func (*clusterService) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+	return nil, notOffered("to change a node's address, restart it with `kiloraft start --advertise ADDRESS`")
+}
+
+func (*clusterService) MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+	return nil, notOffered("replicas are promoted when they have caught up; `kiloraft shard list` shows them")
+}
+
+// notOffered returns the error of an RPC that Kiloraft does not have. advice says what to do instead.
+func notOffered(advice string) error {
+	return status.Error(codes.Unimplemented, "kiloraft: "+advice)
+}

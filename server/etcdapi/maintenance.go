@@ -1,0 +1,66 @@
+package etcdapi
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
+const (
+	// etcdVersion is the version of etcd whose API is served. Kubernetes chooses features by it.
+	etcdVersion = "3.7.4"
+	// statusTimeout is how long Status waits for the meta shard. etcdctl waits for 5 s.
+	statusTimeout = 3 * time.Second
+)
+
+type maintenanceService struct {
+	*Server
+	pb.UnimplementedMaintenanceServer
+}
+
+func newMaintenanceService(s *Server) *maintenanceService {
+	return &maintenanceService{Server: s}
+}
+
+// Status answers also without a majority, as etcd does: it then names no leader, and an error.
+// No log has all writes, so the newest revision stands in for the raft index.
+func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	newest, err := s.client.Revision(ctx)
+	leader, _ := s.cfg.MetaLeader()
+	header, size := s.header(newest), s.cfg.Member.StoreBytes()
+	r := &pb.StatusResponse{Header: header, Version: etcdVersion, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
+		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
+	if err != nil {
+		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
+	}
+	return r, nil
+}
+
+// Alarm lists no alarms, and so disarms none. A full disk refuses writes only while it is full.
+func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if q.Action == pb.AlarmRequest_ACTIVATE {
+		return nil, notOffered("there are no alarms; `kiloraft status` shows what is wrong")
+	}
+	return &pb.AlarmResponse{Header: s.header(0)}, nil
+}
+
+// Defragment does nothing. Pebble's compactions give space back.
+func (s *maintenanceService) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	return &pb.DefragmentResponse{Header: s.header(0)}, nil
+}
+
+func (*maintenanceService) Hash(context.Context, *pb.HashRequest) (*pb.HashResponse, error) {
+	return nil, notOffered("nodes store different shards; `kiloraft debug check` compares replicas")
+}
+
+func (*maintenanceService) MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
+	return nil, notOffered("each shard has its own leader: run `kiloraft shard transfer-leader` or `kiloraft node drain`")
+}
+
+func (*maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
+	return nil, notOffered("the version of etcd's API is fixed; `kiloraft version` shows that of the program")
+}
