@@ -42,6 +42,8 @@ type Config struct {
 	Locality    shard.Locality // region, zone and so on; replicas are spread over localities
 	Version     string
 	Logger      *slog.Logger
+	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
+	HTTPOptional bool
 	// Raft configures the raft groups. Zero fields take the defaults.
 	Raft node.RaftConfig
 	// Ready, if it is not nil, is called once, when the node serves.
@@ -159,11 +161,14 @@ func (s *server) bind() error {
 		return err
 	}
 	if s.cfg.HTTP != "" {
-		if s.httpListener, err = s.bindTo("--http", s.cfg.HTTP); err != nil {
-			return err
-		}
+		s.httpListener, err = s.bindTo("--http", s.cfg.HTTP)
 	}
-	return nil
+	if err != nil && s.cfg.HTTPOptional {
+		s.log.Warn("the node runs without health checks and metrics over HTTP", "err", err)
+		s.cfg.HTTP = ""
+		return nil
+	}
+	return err
 }
 
 func (s *server) bindTo(flag, address string) (*boundedListener, error) {

@@ -39,6 +39,7 @@ func (a *app) startCommand() *cobra.Command {
 			if c.Locality, err = shard.ParseLocality(locality); err != nil {
 				return usagef("--locality: %v", err)
 			}
+			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
 			c.Logger = a.logger(level)
 			// Requests and messages in progress may take as much memory again as the store.
 			a.relaxGC(2 * c.MemoryBytes)
