@@ -26,6 +26,9 @@ type History struct {
 	Positions []shard.EventPosition // in order; those of one key share its memory
 	End       shard.EventPosition   // exclusive
 	Bytes     int                   // of memory
+	// Reach is the revision up to which the next list will fit, if its versions are as dense. A pass that goes no further
+	// skips the newer tables.
+	Reach shard.Revision
 }
 
 // positionBytes is the size of a shard.EventPosition.
@@ -62,6 +65,8 @@ func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard
 		}
 	}
 	slices.SortFunc(h.Positions, shard.EventPosition.Compare)
+	width := 0.9 * float64(h.End.Revision-from.Revision) * float64(bytesMax) / float64(max(h.Bytes, 1))
+	h.Reach = h.End.Revision + shard.Revision(min(width, 1<<62))
 	return h, v.it.Error()
 }
 

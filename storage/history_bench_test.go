@@ -26,10 +26,10 @@ func BenchmarkHistory(b *testing.B) {
 	}
 	var listing time.Duration
 	for b.Loop() {
-		for h := (History{End: shard.EventPosition{Revision: 1}}); len(h.Positions) > 0 || h.End.Revision <= events; {
+		for h := (History{End: shard.EventPosition{Revision: 1}, Reach: events}); len(h.Positions) > 0 || h.End.Revision <= events; {
 			v := e.NewView()
 			if began := time.Now(); len(h.Positions) == 0 {
-				h, err = v.ListHistory(shard.UserSpan(), h.End, events, 8<<20)
+				h, err = v.ListHistory(shard.UserSpan(), h.End, min(h.Reach, events), 8<<20)
 				must(err)
 				listing += time.Since(began)
 			}

@@ -42,57 +42,97 @@ type page struct {
 	subscription *subscription
 	from         shard.EventPosition
 	upTo         shard.Revision
-	sizeMax      int
 	listBytesMax int
-	history      storage.History // what is left of it afterwards
-	events       []shard.Event
+	history      storage.History
+	pieces       []piece // follow each other, and are read side by side
+	unread       int     // pieces; owned by the hub's queue
+}
+
+type piece struct {
+	first, count int // positions
+	sizeMax      int
+
+	events []shard.Event
+	n      int // positions that were read; less than count if the size is reached
+	err    error
 }
 
 // begin begins pages while there is room.
 func (r *historyReader) begin() {
 	for r.running < historyReadsMax && r.waiting.Len() > 0 {
 		s := first(&r.waiting)
-		p := &page{subscription: s, from: s.next, upTo: s.feed.closed, sizeMax: min(s.credit, pageSizeMax), history: r.forget(s)}
+		p := &page{subscription: s, from: s.next, upTo: s.feed.closed, history: r.forget(s)}
+		if s.listReach >= s.next.Revision {
+			p.upTo = min(p.upTo, s.listReach)
+		}
 		p.listBytesMax = r.hub.cfg.MemoryBytes / min(r.waiting.Len()+r.running+r.kept.Len(), listSharesMax)
 		s.waitIn(nil)
-		r.running++
+		p.divide(min(s.credit, pageSizeMax), r.running+r.waiting.Len() == 0)
 		r.hub.diskReads.Add(1)
-		r.pool.Submit(func() {
-			err := s.feed.source.Read(p.from.Revision-1, p.read)
-			r.hub.queue.Submit(func() {
-				r.running--
-				r.deliver(p, err)
-				r.hub.finishStep()
-			})
-		})
+		for i := range p.pieces {
+			r.read(p, &p.pieces[i])
+		}
 	}
 }
 
-func (p *page) read(v *storage.View) (err error) {
-	h := &p.history
-	if len(h.Positions) == 0 {
-		if *h, err = v.ListHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax); err != nil {
+// divide makes one piece, or two if the page has the pool for itself. The events of the last page say where the second
+// one begins.
+func (p *page) divide(sizeMax int, alone bool) {
+	half := min(sizeMax/2/max(p.subscription.eventSize, 1)*9/10, pagePositionsMax, len(p.history.Positions)/2)
+	if alone && half > 0 {
+		p.pieces = []piece{{count: half, sizeMax: sizeMax / 2}, {first: half, count: half, sizeMax: sizeMax / 2}}
+	} else {
+		p.pieces = []piece{{count: pagePositionsMax, sizeMax: sizeMax}}
+	}
+}
+
+func (r *historyReader) read(p *page, x *piece) {
+	r.running++
+	p.unread++
+	r.pool.Submit(func() {
+		x.err = p.subscription.feed.source.Read(p.from.Revision-1, func(v *storage.View) error { return p.read(v, x) })
+		r.hub.queue.Submit(func() {
+			r.running--
+			if p.unread--; p.unread == 0 {
+				r.deliver(p)
+			}
+			r.hub.finishStep()
+		})
+	})
+}
+
+func (p *page) read(v *storage.View, x *piece) (err error) {
+	if len(p.history.Positions) == 0 { // the only piece
+		if p.history, err = v.ListHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax); err != nil {
 			return err
 		}
 	}
-	var n int
-	p.events, n, err = v.ReadEvents(h.Positions[:min(len(h.Positions), pagePositionsMax)], p.subscription.flags, p.sizeMax)
-	h.Positions = h.Positions[n:]
+	positions := p.history.Positions[x.first:]
+	x.events, x.n, err = v.ReadEvents(positions[:min(len(positions), x.count)], p.subscription.flags, x.sizeMax)
 	return err
 }
 
-func (r *historyReader) deliver(p *page, err error) {
+func (r *historyReader) deliver(p *page) {
 	s := p.subscription
 	if s.state == ended {
 		return
 	}
-	if err != nil {
-		s.end(err)
-		return
+	credit, sent := s.credit, 0 // the credit has not shrunk since the page began
+	for _, x := range p.pieces {
+		if x.err != nil {
+			s.end(x.err)
+			return
+		}
+		if x.first != sent || x.sizeMax > s.credit { // the piece before had larger events than expected
+			break
+		}
+		for i := range x.events {
+			s.add(&x.events[i])
+		}
+		sent += x.n
 	}
-	for i := range p.events {
-		s.add(&p.events[i]) // the credit has not shrunk since the page began
-	}
+	s.eventSize, s.listReach = (credit-s.credit)/max(sent, 1), p.history.Reach
+	p.history.Positions = p.history.Positions[sent:]
 	if s.next = p.history.End; len(p.history.Positions) > 0 {
 		s.next = p.history.Positions[0]
 		r.keep(s, p.history)

@@ -30,8 +30,10 @@ type subscription struct {
 	wanted     shard.Revision // the client waits to hear that this is closed
 	unsent     []*shard.Event // of the next response; empty between steps
 	unsentSize int
-	touched    bool         // in Feed.touched
-	history    *keptHistory // from next on; nil if there is none
+	touched    bool           // in Feed.touched
+	history    *keptHistory   // from next on; nil if there is none
+	listReach  shard.Revision // of its last list of history
+	eventSize  int            // the mean of its last page of history
 
 	waitsIn *list.List // nil: none
 	element *list.Element

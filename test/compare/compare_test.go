@@ -30,8 +30,8 @@ func TestReport(t *testing.T) {
 			"|-----------|--------:|------:|----------:|------:|----------:|------:|-------:|-------------:|---------------:|---------------:|\n" +
 			"| put       |      64 | 1,000 |     3,000 |   3.0 |         – |     – |  ±10 % | 20 / 4.2 / – |   150 / 50 / – | 12,300 / 0 / – |\n",
 		"| one shard |       10,000 |              9,000 |  90 % |      0 |   5,000 |        33 → 40 |   100 → 300 |           never |\n",
-		"| etcd      |         2 s |              1.2 |         100 |\n",
-		"| 48 shards |   not ready |                – |           – |\n",
+		"| etcd      |         2 s |              1.2 |         100 |              – |\n",
+		"| 48 shards |   not ready |                – |           – |              – |\n",
 		"ERRORS: one shard, put, 64 clients, round 4: 7 operations failed; the first: timed out\n",
 	} {
 		if !strings.Contains(b.String(), want) {

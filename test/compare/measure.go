@@ -181,6 +181,7 @@ type idleFigures struct {
 	FormSeconds float64 `json:"form_seconds"` // from the start until every shard was replicated
 	CorePercent float64 `json:"core_percent"` // processor time of all nodes, in percent of one core
 	MemoryBytes uint64  `json:"memory_bytes"` // resident, of all nodes
+	HeapBytes   float64 `json:"heap_bytes"`   // live, of all nodes; 0 for etcd
 	Failure     string  `json:"failure"`      // "": it was measured
 }
 
@@ -223,6 +224,15 @@ func (c *config) measureIdle(ctx context.Context, r *report, s system) (err erro
 	}
 	f.CorePercent = 100 * after.Since(before).CPU.Seconds() / idleTime.Seconds()
 	f.MemoryBytes = after.Memory
+	if s.name != etcdSystem {
+		heaps, err := cluster.liveHeaps(ctx, 2)
+		if err != nil {
+			return err
+		}
+		for _, heap := range heaps {
+			f.HeapBytes += heap
+		}
+	}
 	r.Idle = append(r.Idle, f)
 	return nil
 }

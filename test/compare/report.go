@@ -231,13 +231,14 @@ func loadCells(figures []*figure) (cells []string) {
 }
 
 func (r *report) idleTable() [][]string {
-	rows := [][]string{{"idle", "ready after", "CPU, % of a core", "memory, MiB"}}
+	rows := [][]string{{"idle", "ready after", "CPU, % of a core", "memory, MiB", "live heap, MiB"}}
 	for _, f := range r.Idle {
 		if f.Failure != "" {
-			rows = append(rows, []string{f.System, f.Failure, "–", "–"})
+			rows = append(rows, []string{f.System, f.Failure, "–", "–", "–"})
 			continue
 		}
-		rows = append(rows, []string{f.System, fmt.Sprintf("%.0f s", f.FormSeconds), numberText(f.CorePercent), numberText(float64(f.MemoryBytes) / (1 << 20))})
+		rows = append(rows, []string{f.System, fmt.Sprintf("%.0f s", f.FormSeconds), numberText(f.CorePercent),
+			numberText(float64(f.MemoryBytes) / (1 << 20)), numberText(cmp.Or(f.HeapBytes, math.NaN()) / (1 << 20))})
 	}
 	return rows
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"os/exec"
 	"slices"
 	"strings"
@@ -31,10 +30,20 @@ type watchStep struct {
 // watchSteps share a cluster. The first one needs it quiet, and the last one leaves it busy with compactions.
 var watchSteps = []watchStep{
 	{"idle", true, (*watchTurn).idle},
-	{"latency", false, (*watchTurn).latency},
+	{"latency", false, inRounds((*watchTurn).latency)},
 	{"cost", false, (*watchTurn).cost},
-	{"rate", false, (*watchTurn).rate},
+	{"rate", false, inRounds((*watchTurn).rate)},
 	{"catch-up", true, (*watchTurn).catchUp},
+}
+
+// inRounds repeats a step, because one flush decides a single run.
+func inRounds(measure func(*watchTurn, context.Context) error) func(*watchTurn, context.Context) error {
+	return func(w *watchTurn, ctx context.Context) (err error) {
+		for round := 0; round < w.rounds && err == nil; round++ {
+			err = measure(w, ctx)
+		}
+		return err
+	}
 }
 
 func unknownWatchStep(name string) bool {
@@ -43,8 +52,8 @@ func unknownWatchStep(name string) bool {
 
 // watchFigure is a row of the table of watches.
 type watchFigure struct {
-	Name   string             `json:"name"`
-	Values map[string]float64 `json:"values"` // by system
+	Name   string               `json:"name"`
+	Values map[string][]float64 `json:"values"` // of each round, by system
 }
 
 // watchTurn measures the watches of one system.
@@ -85,14 +94,14 @@ func (c *config) measureWatches(ctx context.Context, r *report, s system) (err e
 	return nil
 }
 
-// note adds a figure to the report.
+// note adds a round of a figure to the report, which shows the median.
 func (w *watchTurn) note(name string, value float64) {
 	r := w.report
 	i := slices.IndexFunc(r.Watch, func(f watchFigure) bool { return f.Name == name })
 	if i < 0 {
-		i, r.Watch = len(r.Watch), append(r.Watch, watchFigure{name, map[string]float64{}})
+		i, r.Watch = len(r.Watch), append(r.Watch, watchFigure{name, map[string][]float64{}})
 	}
-	r.Watch[i].Values[w.system.name] = value
+	r.Watch[i].Values[w.system.name] = append(r.Watch[i].Values[w.system.name], value)
 	logf("%-10s  %s: %s", w.system.name, name, numberText(value))
 }
 
@@ -178,11 +187,7 @@ func (r *report) watchTable() [][]string {
 	for _, f := range r.Watch {
 		row := []string{f.Name}
 		for _, s := range r.Systems {
-			v, measured := f.Values[s]
-			if !measured {
-				v = math.NaN()
-			}
-			row = append(row, numberText(v))
+			row = append(row, numberText(median(f.Values[s])))
 		}
 		rows = append(rows, row)
 	}
