@@ -175,9 +175,9 @@ func (c *Client) batch(ctx context.Context, b *BatchRequest, opts []CallOption) 
 	out := BatchResult{Held: res.Found, Revision: res.Revision, Results: make([]OpResult, len(executed))}
 	for i := range executed {
 		r := &res.Results[i]
-		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision}, More: r.Resume != nil, Deleted: int(r.Count)}
+		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}
 		for _, row := range r.Rows {
-			out.Results[i].Rows = append(out.Results[i].Rows, KeyValue{Key: row.Key[1:], Value: row.Value, Revision: row.Revision})
+			out.Results[i].Rows = append(out.Results[i].Rows, keyValue(&row))
 		}
 	}
 	return out, nil

@@ -132,6 +132,7 @@ type KeyValue struct {
 	Key      []byte
 	Value    []byte
 	Revision Revision
+	KeyMeta  // zero if Revision is
 }
 
 // Get reads the latest value of a key, or an older one with AtRevision. It fails with ErrNotFound
@@ -149,7 +150,7 @@ func (c *Client) Get(ctx context.Context, key []byte, opts ...CallOption) (KeyVa
 	case !res.Found:
 		err = ErrNotFound
 	default:
-		return KeyValue{Key: key, Value: res.Value, Revision: res.Revision}, nil
+		return KeyValue{Key: key, Value: res.Value, Revision: res.Revision, KeyMeta: res.KeyMeta}, nil
 	}
 	return KeyValue{}, &OpError{Op: "get", Key: key, Err: err}
 }

@@ -34,7 +34,7 @@ func (c *Client) MultiGet(ctx context.Context, keys [][]byte, opts ...CallOption
 			case e != nil && err == nil:
 				err = &OpError{Op: "get", Key: keys[i], Err: e}
 			case e == nil && res.Found:
-				found[i].Value, found[i].Revision = res.Value, res.Revision
+				found[i].Value, found[i].Revision, found[i].KeyMeta = res.Value, res.Revision, res.KeyMeta
 			}
 		}}
 	m.run(ctx, len(keys))

@@ -84,12 +84,30 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, 
 	return rows, s.unread.Start[1:], nil
 }
 
+// Count returns how many keys of [start, end) have a value at a revision; 0: the latest. Empty bounds are unbounded.
+// Several shards count at the same time, and send no keys. The cost grows with the keys of the range, including
+// those that were deleted within the retention. Errors are those of Scan.
+func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (int64, error) {
+	s, err := c.newScan(&ScanOptions{Start: start, End: end, Revision: at, PageRows: shard.PageRowsMax})
+	if err == nil {
+		s.countOnly = true
+		err = s.run(ctx, func([]shard.Row) bool { return true })
+	}
+	if err != nil {
+		return 0, &OpError{Op: "count", Key: start, Err: err}
+	}
+	return s.count, nil
+}
+
 // scan is the state of one scan.
 type scan struct {
 	c        *Client
 	o        *ScanOptions
 	revision Revision // of all rows; 0: not known yet
 	pageRows int      // of one request
+
+	countOnly bool  // pages have no rows
+	count     int64 // keys that they have counted
 
 	// What the caller still wants.
 	rowsLeft, bytesLeft int
@@ -129,7 +147,7 @@ func isEmpty(span shard.Span) bool { return bytes.Compare(span.Start, span.End) 
 // command returns the request for rows of a span.
 func (s *scan) command(span shard.Span, rows, size int) shard.Command {
 	return shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Limit: uint64(rows), Bytes: uint64(size),
-		Reverse: s.o.Reverse, KeysOnly: s.o.KeysOnly, Revision: s.revision, AnyReplica: s.o.AnyReplica && s.revision != 0}
+		Reverse: s.o.Reverse, KeysOnly: s.o.KeysOnly, CountOnly: s.countOnly, Revision: s.revision, AnyReplica: s.o.AnyReplica && s.revision != 0}
 }
 
 // advance removes from a span what a page with the given Resume has covered.
@@ -147,7 +165,7 @@ func (s *scan) advance(span *shard.Span, resume []byte) {
 }
 
 func keyValue(r *shard.Row) KeyValue {
-	return KeyValue{Key: r.Key[1:], Value: r.Value, Revision: r.Revision}
+	return KeyValue{Key: r.Key[1:], Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}
 }
 
 // checkPage refuses a page with rows that are out of order, and one with rows or a Resume outside the

@@ -131,6 +131,7 @@ func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) e
 // take cuts off what the caller does not want of a page of span. It reports whether the caller wants
 // more.
 func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
+	s.count += int64(res.Count)
 	n := 0
 	for ; n < len(res.Rows) && s.rowsLeft > 0 && s.bytesLeft > 0; n++ {
 		s.rowsLeft--
@@ -154,7 +155,7 @@ func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 
 // countEmpty counts shards in a row that had next to nothing.
 func (s *scan) countEmpty(p *segment, res *shard.Result) {
-	p.found += len(res.Rows)
+	p.found += len(res.Rows) + int(res.Count)
 	if isEmpty(p.span) && p.found <= p.rows/8 {
 		s.emptyShards++
 	} else {

@@ -32,7 +32,6 @@ type WatchOptions struct {
 // Event is a put, or the delete of a key that had a value. A delete has only Key, Revision and Previous.
 type Event struct {
 	KeyValue
-	KeyMeta
 	Deleted bool
 	// Previous is the put whose value the event replaces. It is nil if the event creates the key, or without
 	// WatchOptions.Previous.
@@ -160,7 +159,7 @@ func (w *Watcher) await() watchAnswer {
 }
 
 func eventOf(e *shard.Event) Event {
-	out := Event{KeyValue: KeyValue{Key: e.Key[1:], Value: e.Value, Revision: e.Revision}, KeyMeta: e.KeyMeta, Deleted: e.Deleted()}
+	out := Event{KeyValue: KeyValue{Key: e.Key[1:], Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}, Deleted: e.Deleted()}
 	if e.Previous != nil {
 		out.Previous = new(eventOf(e.Previous))
 	}

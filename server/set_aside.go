@@ -35,11 +35,7 @@ func (o *Offline) UserKeys(start []byte) (rows []shard.Row, resume []byte, err e
 		return nil, nil, err
 	}
 	for _, row := range page {
-		meta, err := v.KeyMeta(row.Key)
-		if err != nil {
-			return nil, nil, err
-		}
-		if meta.Lease == 0 {
+		if row.Lease == 0 {
 			rows = append(rows, row)
 		}
 	}

@@ -16,7 +16,7 @@ const (
 	KindIncrement     Kind = 3 // Key, Delta; system keyspace only
 	KindCompareAndPut Kind = 4 // Key, Expect or ExpectAbsent, Value or Remove; system keyspace only
 	KindGet           Kind = 5 // Key, Revision
-	KindScan          Kind = 6 // Start, End, Limit, Bytes, Reverse, KeysOnly, Revision
+	KindScan          Kind = 6 // Start, End, Limit, Bytes, Reverse, KeysOnly, CountOnly, Revision
 	KindBatch         Kind = 7 // Compares, Then, Else; user keyspace only
 	// KindDeleteRange deletes the first Limit keys in [Start, End) that have a value, at one
 	// revision; user keyspace only.
@@ -157,6 +157,7 @@ type Command struct {
 	Bytes      uint64 // bytes of keys and values; 0: PageBytesMax
 	Reverse    bool   // from End down to Start
 	KeysOnly   bool   // rows without values
+	CountOnly  bool   // a page has Count instead of rows; Limit and Bytes do not apply
 	Watch      WatchFlags
 	// AnyReplica lets a follower serve a read at a revision, if its last revision is not
 	// below that. Otherwise it returns a NotLeaderError.
@@ -195,7 +196,7 @@ const (
 	flagRemove   = 1 << 4
 	flagAny      = 1 << 5
 	flagNoWait   = 1 << 6
-	flagsKnown   = 1<<7 - 1
+	flagCount    = 1 << 7
 )
 
 // MarkRetry sets the retry mark of an encoded command.
@@ -207,7 +208,7 @@ func AppendCommand(b []byte, c *Command) []byte {
 	for _, f := range [...]struct {
 		set bool
 		bit byte
-	}{{c.Retry, flagRetry}, {c.Reverse, flagReverse}, {c.KeysOnly, flagKeysOnly}, {c.ExpectAbsent, flagAbsent}, {c.Remove, flagRemove}, {c.AnyReplica, flagAny}, {c.NoWait, flagNoWait}} {
+	}{{c.Retry, flagRetry}, {c.Reverse, flagReverse}, {c.KeysOnly, flagKeysOnly}, {c.ExpectAbsent, flagAbsent}, {c.Remove, flagRemove}, {c.AnyReplica, flagAny}, {c.NoWait, flagNoWait}, {c.CountOnly, flagCount}} {
 		if f.set {
 			flags |= f.bit
 		}
@@ -271,7 +272,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	r := newReader(b)
 	*c = Command{Kind: Kind(r.Byte())}
 	flags := r.Byte()
-	if r.Err() == nil && flags&^flagsKnown != 0 {
+	if flags&flagCount != 0 && c.Kind != KindScan {
 		r.Fail("command flags %#x", flags)
 	}
 	c.Retry = flags&flagRetry != 0
@@ -281,6 +282,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	c.Remove = flags&flagRemove != 0
 	c.AnyReplica = flags&flagAny != 0
 	c.NoWait = flags&flagNoWait != 0
+	c.CountOnly = flags&flagCount != 0
 	c.Op.Session = Session(r.Uint64())
 	c.Op.Sequence = r.Uvarint()
 	c.StartRevision = r.revision()

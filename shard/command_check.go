@@ -77,6 +77,8 @@ func (c *Command) checkSpan() error {
 		return &InvalidError{Field: "range", Reason: "is empty, inverted or outside one keyspace"}
 	case len(c.Start)-1 > KeyBytesMax+1 || len(c.End)-1 > KeyBytesMax+1:
 		return &InvalidError{Field: "range", Reason: "has a bound that is longer than any key"}
+	case c.CountOnly && c.Reverse:
+		return &InvalidError{Field: "range", Reason: "is counted in reverse; count it from its start"}
 	case c.Kind != KindDeleteRange:
 	case c.Start[0] != UserKeyspace:
 		return &InvalidError{Field: "range", Reason: "is outside the user keyspace, which this command is for"}

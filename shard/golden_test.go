@@ -217,8 +217,8 @@ func TestGoldenFrames(t *testing.T) {
 		{Err: ErrBusy},
 		{Err: &NotLeaderError{Shard: 42, Leader: LeaderHint{Node: 3, Address: "h:1"}}},
 		{Result: Result{Revision: 99}},
-		{Result: Result{Revision: 99, Found: true, Value: []byte("value")}},
-		{Result: Result{Rows: []Row{{Key: []byte("\x02a"), Value: []byte("x"), Revision: 5}, {Key: []byte("\x02b"), Revision: 300}}, Resume: []byte("\x02c")}},
+		{Result: Result{Revision: 99, Found: true, Value: []byte("value"), KeyMeta: KeyMeta{7, 2, 300}}},
+		{Result: Result{Rows: []Row{{Key: []byte("\x02a"), Value: []byte("x"), Revision: 5, KeyMeta: KeyMeta{4, 2, 9}}, {Key: []byte("\x02b"), Revision: 300}}, Resume: []byte("\x02c")}},
 		{Result: Result{Revision: 99, Resume: []byte("\x02c"), Count: 1000}},
 		{Result: Result{Revision: 99, Results: []Result{{Revision: 99}, {Found: true, Value: []byte("value"), Revision: 7}}}},
 	} {

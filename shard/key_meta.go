@@ -1,5 +1,7 @@
 package shard
 
+import "github.com/kiloraft/kiloraft/internal/codec"
+
 // LeaseID identifies a lease on keys while it exists. IDs are below 1<<63, as in etcd. 0 means no lease.
 type LeaseID uint64
 
@@ -56,6 +58,12 @@ func checkLeaseOf(kind Kind, lease LeaseID) error {
 	}
 	return nil
 }
+
+func appendKeyMeta(b []byte, m KeyMeta) []byte {
+	return codec.AppendUvarints(b, uint64(m.CreateRevision), m.Version, uint64(m.Lease))
+}
+
+func (r *reader) keyMeta() KeyMeta { return KeyMeta{r.revision(), r.Uvarint(), r.lease()} }
 
 func (r *reader) lease() LeaseID {
 	id := LeaseID(r.Uvarint())

@@ -12,6 +12,7 @@ type Row struct {
 	Key      []byte // full key
 	Value    []byte
 	Revision Revision
+	KeyMeta  // zero in the system keyspace
 }
 
 // Result is the result of a command without an error. The slices of a decoded result alias
@@ -25,12 +26,13 @@ type Result struct {
 	// Value is what a get found; the counter after an increment (8 bytes, big endian); the
 	// current value if the compare of a KindCompareAndPut did not hold; or the term (8 bytes)
 	// of an allocation that the confirming voter has to confirm.
-	Value []byte
-	Rows  []Row // of a scan
+	Value   []byte
+	KeyMeta       // of the value that a get found
+	Rows    []Row // of a scan
 	// Resume is the Start of the next page of a scan, the End if it is in reverse, or the Start
 	// of the next KindDeleteRange. It is nil at the end of the range.
 	Resume []byte
-	// Count is the number of keys that a delete-range deleted, or of allocated revisions.
+	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions.
 	Count uint64
 	// Results has one element for each operation of the executed list of a batch, in its order. They
 	// have no Results themselves.
@@ -42,15 +44,18 @@ const OwnRevision = MaxRevision
 
 // SetOwnRevision replaces OwnRevision in the results of a batch.
 func (r *Result) SetOwnRevision(revision Revision) {
+	set := func(r *Revision) {
+		if *r == OwnRevision {
+			*r = revision
+		}
+	}
 	for i := range r.Results {
 		result := &r.Results[i]
-		if result.Revision == OwnRevision {
-			result.Revision = revision
-		}
+		set(&result.Revision)
+		set(&result.CreateRevision)
 		for j := range result.Rows {
-			if result.Rows[j].Revision == OwnRevision {
-				result.Rows[j].Revision = revision
-			}
+			set(&result.Rows[j].Revision)
+			set(&result.Rows[j].CreateRevision)
 		}
 	}
 }
@@ -114,7 +119,7 @@ func (r *Result) clone(arena *[]byte) Result {
 	}
 	for i := range r.Rows {
 		row := &r.Rows[i]
-		c.Rows[i] = Row{Key: move(row.Key, arena), Value: move(row.Value, arena), Revision: row.Revision}
+		c.Rows[i] = Row{Key: move(row.Key, arena), Value: move(row.Value, arena), Revision: row.Revision, KeyMeta: row.KeyMeta}
 	}
 	if r.Results != nil {
 		c.Results = make([]Result, len(r.Results))
@@ -142,7 +147,8 @@ const (
 	resultResume = 1 << 3
 	resultCount  = 1 << 4
 	resultList   = 1 << 5
-	resultKnown  = 1<<6 - 1
+	resultMeta   = 1 << 6
+	resultKnown  = 1<<7 - 1
 )
 
 func appendResult(b []byte, res *Result) []byte {
@@ -165,8 +171,14 @@ func appendResult(b []byte, res *Result) []byte {
 	if len(res.Results) > 0 {
 		flags |= resultList
 	}
+	if res.KeyMeta != (KeyMeta{}) {
+		flags |= resultMeta
+	}
 	b = append(b, flags)
 	b = codec.AppendUvarints(b, uint64(res.Revision))
+	if flags&resultMeta != 0 {
+		b = appendKeyMeta(b, res.KeyMeta)
+	}
 	if flags&resultValue != 0 {
 		b = codec.AppendBytes(b, res.Value)
 	}
@@ -175,7 +187,7 @@ func appendResult(b []byte, res *Result) []byte {
 		for i := range res.Rows {
 			row := &res.Rows[i]
 			b = codec.AppendBytes(b, row.Key)
-			b = codec.AppendUvarints(b, uint64(row.Revision))
+			b = appendKeyMeta(codec.AppendUvarints(b, uint64(row.Revision)), row.KeyMeta)
 			b = codec.AppendBytes(b, row.Value)
 		}
 	}
@@ -204,19 +216,22 @@ func (r *reader) result(allowed byte) Result {
 	}
 	res.Found = flags&resultFound != 0
 	res.Revision = r.revision()
+	if flags&resultMeta != 0 {
+		res.KeyMeta = r.keyMeta()
+	}
 	if flags&resultValue != 0 {
 		res.Value = r.Bytes()
 	}
 	if flags&resultRows != 0 {
 		n := r.Uvarint()
-		// A row has at least three bytes here, and many times as much in memory.
-		if n > PageRowsMax || n > uint64(r.Len())/3 {
+		// A row has at least six bytes here, and many times as much in memory.
+		if n > PageRowsMax || n > uint64(r.Len())/6 {
 			r.Fail("%d rows in %d bytes", n, r.Len())
 			return res
 		}
 		res.Rows = make([]Row, 0, n)
 		for range n {
-			res.Rows = append(res.Rows, Row{Key: r.Bytes(), Revision: r.revision(), Value: r.Bytes()})
+			res.Rows = append(res.Rows, Row{Key: r.Bytes(), Revision: r.revision(), KeyMeta: r.keyMeta(), Value: r.Bytes()})
 		}
 	}
 	if flags&resultResume != 0 {

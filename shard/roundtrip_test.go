@@ -206,13 +206,13 @@ func TestResponsesRoundTrip(t *testing.T) {
 		} else {
 			p.Result = Result{Revision: drawRevision(t, "revision"), Found: rapid.Bool().Draw(t, "found"), Value: drawBytes(t, "value"), Count: rapid.Uint64().Draw(t, "count")}
 			for range rapid.IntRange(0, 4).Draw(t, "rows") {
-				p.Result.Rows = append(p.Result.Rows, Row{Key: drawBytes(t, "key"), Value: drawBytes(t, "row value"), Revision: drawRevision(t, "row revision")})
+				p.Result.Rows = append(p.Result.Rows, Row{Key: drawBytes(t, "key"), Value: drawBytes(t, "row value"), Revision: drawRevision(t, "row revision"), KeyMeta: KeyMeta{1, 2, 3}})
 			}
 			if rapid.Bool().Draw(t, "more") {
 				p.Result.Resume = append([]byte{}, drawBytes(t, "resume")...)
 			}
 			for range rapid.IntRange(0, 2).Draw(t, "results") {
-				p.Result.Results = append(p.Result.Results, Result{Found: true, Value: drawBytes(t, "found"), Rows: slices.Clone(p.Result.Rows)})
+				p.Result.Results = append(p.Result.Results, Result{Found: true, Value: drawBytes(t, "found"), KeyMeta: KeyMeta{4, 5, 6}, Rows: slices.Clone(p.Result.Rows)})
 			}
 			if c := p.Result.Clone(); fmt.Sprintf("%+v", c) != fmt.Sprintf("%+v", p.Result) {
 				t.Fatalf("%+v is the clone of %+v", c, p.Result)

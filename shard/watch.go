@@ -120,7 +120,7 @@ func DecodeEvents(events []Event, b []byte) ([]Event, error) {
 }
 
 func (r *reader) event(key []byte) Event {
-	return Event{EventPosition: EventPosition{r.revision(), key}, KeyMeta: KeyMeta{r.revision(), r.Uvarint(), r.lease()}, Value: r.Bytes()}
+	return Event{EventPosition: EventPosition{r.revision(), key}, KeyMeta: r.keyMeta(), Value: r.Bytes()}
 }
 
 func (c *Command) checkWatch() error {

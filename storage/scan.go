@@ -99,12 +99,27 @@ func (v *View) Scan(o ScanOptions) (rows []shard.Row, resume []byte, err error) 
 	return s.rows, s.resume, nil
 }
 
+// Count returns how many keys of a span have a value at a revision. It copies neither keys nor values. It visits as
+// many versions as a page of Scan. resume is the start of what it has not counted, or nil. The caller owns it.
+func (v *View) Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+	if err := v.prepareSpan(span); err != nil {
+		return 0, nil, err
+	}
+	s := scan{view: v, options: ScanOptions{At: at, RowsMax: shard.PageRowsMax}, versioned: versioned(span.Start), visits: visitsMax, countOnly: true}
+	if err := s.forward(); err != nil {
+		return 0, nil, err
+	}
+	return s.count, s.resume, v.it.Error()
+}
+
 // scan collects one page.
 type scan struct {
 	view      *View
 	options   ScanOptions
 	versioned bool
+	countOnly bool
 
+	count      uint64 // with countOnly, instead of rows
 	rows       []shard.Row
 	bytes      int
 	visits     int // left
@@ -205,7 +220,7 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 	// Copy the value before the iterator moves on to find out whether this is the newest
 	// version.
 	saved := s.arena
-	row := s.copyRow(s.current, value, rev)
+	row := s.copyRow(s.current, value, rev, h.KeyMeta)
 	ok = it.Prev()
 	if ok {
 		above, _, err := parseDataKey(it.Key())
@@ -227,9 +242,8 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 			if value, rev, err = s.resolve(&h, s.current, value, rev); err != nil {
 				return false, false, err
 			}
-			row = s.copyRow(s.current, value, rev)
+			row = s.copyRow(s.current, value, rev, h.KeyMeta)
 			ok = it.SeekLT(s.seekKey())
-			h.ValueRevision = 0
 		}
 	}
 	if h.ValueRevision != 0 {
@@ -255,6 +269,10 @@ func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 	if err != nil || h.Tombstone {
 		return nil, err
 	}
+	if s.countOnly {
+		s.count++
+		return nil, nil
+	}
 	if h.ValueRevision != 0 {
 		s.current = append(s.current[:0], key...) // key aliases the iterator, which is about to move
 		key = s.current
@@ -262,7 +280,7 @@ func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 	if value, rev, err = s.resolve(&h, key, value, rev); err != nil {
 		return nil, err
 	}
-	if !s.add(s.copyRow(key, value, rev)) {
+	if !s.add(s.copyRow(key, value, rev, h.KeyMeta)) {
 		return key, nil
 	}
 	return nil, nil
@@ -280,19 +298,20 @@ func (s *scan) read(key []byte, rev shard.Revision) (h VersionHeader, value []by
 }
 
 // resolve returns the value and revision that a version shows. For a marker it moves the
-// iterator to the version that holds the value.
+// iterator to the version that holds the value, and sets h to its header.
 func (s *scan) resolve(h *VersionHeader, key, value []byte, rev shard.Revision) ([]byte, shard.Revision, error) {
 	if h.ValueRevision == 0 {
 		return value, rev, nil
 	}
-	value, err := s.view.markedValue(key, h.ValueRevision)
+	marked, value, err := s.view.markedValue(key, h.ValueRevision)
 	if err != nil {
 		return nil, 0, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
 	}
 	if s.options.KeysOnly {
 		value = nil
 	}
-	return value, h.ValueRevision, nil
+	rev, *h = h.ValueRevision, marked
+	return value, rev, nil
 }
 
 // add adds a row, unless the page would exceed its bytes. The first row always fits.
@@ -310,7 +329,7 @@ func (s *scan) add(row shard.Row) bool {
 const arenaBytes = 16 << 10
 
 // copyRow copies a row out of the iterator's buffers.
-func (s *scan) copyRow(key, value []byte, rev shard.Revision) shard.Row {
+func (s *scan) copyRow(key, value []byte, rev shard.Revision, meta shard.KeyMeta) shard.Row {
 	n := len(key) + len(value)
 	if cap(s.arena)-len(s.arena) < n {
 		s.arena = make([]byte, 0, max(n, min(max(arenaBytes, 2*cap(s.arena)), keptArenaBytes, s.options.BytesMax)))
@@ -318,5 +337,5 @@ func (s *scan) copyRow(key, value []byte, rev shard.Revision) shard.Row {
 	at := len(s.arena)
 	s.arena = append(append(s.arena, key...), value...)
 	kept := s.arena[at : at+n : at+n]
-	return shard.Row{Key: kept[:len(key):len(key)], Value: kept[len(key):], Revision: rev}
+	return shard.Row{Key: kept[:len(key):len(key)], Value: kept[len(key):], Revision: rev, KeyMeta: meta}
 }

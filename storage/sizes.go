@@ -47,7 +47,7 @@ func (v *View) Sizes(o SizesOptions, each func(key []byte, bytes int)) (part Siz
 		part.Visited++
 		h, value, err := v.read(true)
 		if err == nil && h.ValueRevision != 0 {
-			value, err = v.markedValue(user, h.ValueRevision)
+			_, value, err = v.markedValue(user, h.ValueRevision)
 		}
 		if err != nil {
 			return part, fmt.Errorf("key %x at revision %d: %w", user, rev, err)

@@ -31,16 +31,8 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 // KeyMeta returns what the newest value of a key in the user keyspace records about it. It is zero if the
 // key has no value.
 func (v *View) KeyMeta(key []byte) (shard.KeyMeta, error) {
-	h, _, _, _, err := v.VersionAt(key, shard.MaxRevision)
-	if err == nil && h.ValueRevision != 0 {
-		if _, err = v.markedValue(key, h.ValueRevision); err == nil {
-			h, _, err = v.read(true)
-		}
-	}
-	if err != nil || h.Tombstone {
-		return shard.KeyMeta{}, err
-	}
-	return h.KeyMeta, nil
+	row, _, err := v.Row(key, shard.MaxRevision)
+	return row.KeyMeta, err
 }
 
 // Versions returns the versions of a key in the user keyspace, newest first and at most max

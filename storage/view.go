@@ -76,8 +76,14 @@ func (v *View) Close() error {
 // the newest value. found is false if the key is missing or deleted. After a deletion rev
 // is the tombstone's revision. value is valid until the next call.
 func (v *View) Get(key []byte, at shard.Revision) (value []byte, rev shard.Revision, found bool, err error) {
+	row, found, err := v.Row(key, at)
+	return row.Value, row.Revision, found, err
+}
+
+// Row is Get with the key's KeyMeta. The row's key is the caller's slice.
+func (v *View) Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error) {
 	if err := v.prepareKey(key); err != nil {
-		return nil, 0, false, err
+		return row, false, err
 	}
 	// A key without a suffix sorts before all versions, so the seek finds the newest one.
 	if versioned(key) && at < shard.MaxRevision {
@@ -86,21 +92,24 @@ func (v *View) Get(key []byte, at shard.Revision) (value []byte, rev shard.Revis
 		v.key = appendDataKey(v.key[:0], key)
 	}
 	if !v.it.SeekPrefixGE(v.key) {
-		return nil, 0, false, v.it.Error()
+		return row, false, v.it.Error()
 	}
-	_, rev, err = parseDataKey(v.it.Key())
+	_, rev, err := parseDataKey(v.it.Key())
 	if err != nil {
-		return nil, 0, false, err
+		return row, false, err
 	}
 	h, value, err := v.read(versioned(key))
 	if err == nil && h.ValueRevision != 0 {
 		rev = h.ValueRevision
-		value, err = v.markedValue(key, rev)
+		h, value, err = v.markedValue(key, rev)
 	}
 	if err != nil {
-		return nil, 0, false, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+		return row, false, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
 	}
-	return value, rev, !h.Tombstone, nil
+	if h.Tombstone {
+		return shard.Row{Key: key, Revision: rev}, false, nil
+	}
+	return shard.Row{Key: key, Value: value, Revision: rev, KeyMeta: h.KeyMeta}, true, nil
 }
 
 // read decodes the record at the iterator's position. value aliases it. An unversioned
@@ -117,21 +126,21 @@ func (v *View) read(versioned bool) (h VersionHeader, value []byte, err error) {
 	return decodeVersion(raw)
 }
 
-// markedValue returns the value that a marker of key refers to, and leaves the iterator
+// markedValue returns the version that a marker of key refers to, and leaves the iterator
 // there. value aliases the iterator's record.
-func (v *View) markedValue(key []byte, rev shard.Revision) (value []byte, err error) {
+func (v *View) markedValue(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {
 	v.key = appendVersionKey(v.key[:0], key, rev)
 	if !v.it.SeekGE(v.key) || !bytes.Equal(v.it.Key(), v.key) {
 		if err := v.it.Error(); err != nil {
-			return nil, err
+			return h, nil, err
 		}
-		return nil, malformed("a marker refers to a missing version")
+		return h, nil, malformed("a marker refers to a missing version")
 	}
-	h, value, err := v.read(true)
+	h, value, err = v.read(true)
 	if err == nil && (h.Tombstone || h.Marker) {
 		err = malformed("a marker refers to a tombstone or marker")
 	}
-	return value, err
+	return h, value, err
 }
 
 // prepareKey prepares the iterator for reading one key.

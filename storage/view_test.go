@@ -179,6 +179,9 @@ func TestScanIsLikeAModel(t *testing.T) {
 			if got, want := scanAll(t, v, o), modelScan(model, o); !slices.Equal(got, want) {
 				t.Fatalf("scan %+v found\n%q, want\n%q", o, got, want)
 			}
+			if n, resume, err := v.Count(o.Span, o.At); err != nil || resume != nil || int(n) != len(modelScan(model, o)) {
+				t.Fatalf("count %+v found %d keys, resume %q, %v", o, n, resume, err)
+			}
 			for key := range model { //order-free: every key is checked on its own
 				value, rev, found, err := v.Get([]byte(key), o.At)
 				want := modelGet(model[key], o.At)

@@ -239,10 +239,17 @@ type keyValueRecord struct {
 	Value       *string        `json:"value,omitempty"`
 	ValueBase64 *string        `json:"value_base64,omitempty"`
 	Revision    shard.Revision `json:"revision"`
+
+	CreateRevision shard.Revision `json:"create_revision,omitzero"`
+	Version        uint64         `json:"version,omitzero"`
+	Lease          string         `json:"lease,omitzero"`
 }
 
 func newKeyValueRecord(kv client.KeyValue) keyValueRecord {
-	r := keyValueRecord{Key: shard.FormatUserKey(kv.Key), Revision: kv.Revision}
+	r := keyValueRecord{Key: shard.FormatUserKey(kv.Key), Revision: kv.Revision, CreateRevision: kv.CreateRevision, Version: kv.Version}
+	if kv.Lease != 0 {
+		r.Lease = kv.Lease.String()
+	}
 	if utf8.Valid(kv.Value) {
 		text := string(kv.Value)
 		r.Value = &text

@@ -95,10 +95,11 @@ func (a *app) printScan(ctx context.Context, c kvClient, o client.ScanOptions) e
 
 // newScanRecord returns the JSON output of a row.
 func newScanRecord(kv client.KeyValue, keysOnly bool) any {
+	r := newKeyValueRecord(kv)
 	if keysOnly {
-		return writeRecord{shard.FormatUserKey(kv.Key), kv.Revision}
+		r.Value, r.ValueBase64 = nil, nil
 	}
-	return newKeyValueRecord(kv)
+	return r
 }
 
 func (a *app) writeScanRecord(separator string, kv client.KeyValue, keysOnly bool) error {

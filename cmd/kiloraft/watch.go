@@ -131,22 +131,16 @@ func eventType(e *client.Event) string {
 type eventRecord struct {
 	Type string `json:"type"`
 	keyValueRecord
-	CreateRevision client.Revision `json:"create_revision,omitzero"`
-	Version        uint64          `json:"version,omitzero"`
-	Lease          string          `json:"lease,omitzero"`
-	Previous       *eventRecord    `json:"previous,omitzero"`
+	Previous *eventRecord `json:"previous,omitzero"`
 }
 
 func newEventRecord(e *client.Event) *eventRecord {
 	if e == nil {
 		return nil
 	}
-	r := &eventRecord{Type: eventType(e), keyValueRecord: newKeyValueRecord(e.KeyValue), CreateRevision: e.CreateRevision, Version: e.Version, Previous: newEventRecord(e.Previous)}
+	r := &eventRecord{Type: eventType(e), keyValueRecord: newKeyValueRecord(e.KeyValue), Previous: newEventRecord(e.Previous)}
 	if e.Deleted {
 		r.Value = nil
-	}
-	if e.Lease != 0 {
-		r.Lease = e.Lease.String()
 	}
 	return r
 }

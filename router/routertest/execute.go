@@ -345,6 +345,10 @@ func (c *Cluster) scan(cmd *shard.Command, revision shard.Revision) (res shard.R
 		if !ok {
 			continue
 		}
+		if cmd.CountOnly {
+			res.Count++
+			continue
+		}
 		if uint64(len(res.Rows)) == rows || size >= bytesMax {
 			res.Resume = []byte(k)
 			if cmd.Reverse {

@@ -66,17 +66,25 @@ func (l *batchList) written(key []byte) *shard.BatchOp {
 
 func (l *batchList) get(o *shard.BatchOp, res *shard.Result) error {
 	if w := l.written(o.Key); w != nil {
-		if w.Kind == shard.KindPut {
-			*res = shard.Result{Found: true, Value: bytes.Clone(w.Value), Revision: shard.OwnRevision}
+		if w.Kind != shard.KindPut {
+			return nil
 		}
-		return nil
-	}
-	value, rev, err := l.m.valueAt(o.Key, l.at)
-	if err != nil || rev == 0 || !l.count(0, len(value)) {
+		meta, err := l.metaAfter(w)
+		*res = shard.Result{Found: true, Value: bytes.Clone(w.Value), Revision: shard.OwnRevision, KeyMeta: meta}
 		return err
 	}
-	*res = shard.Result{Found: true, Value: bytes.Clone(value), Revision: rev}
+	v, err := l.m.valueVersionAt(o.Key, l.at)
+	if err != nil || v.rev == 0 || !l.count(0, len(v.value)) {
+		return err
+	}
+	*res = shard.Result{Found: true, Value: bytes.Clone(v.value), Revision: v.rev, KeyMeta: v.header.KeyMeta}
 	return nil
+}
+
+// metaAfter returns what a put of the list will record.
+func (l *batchList) metaAfter(put *shard.BatchOp) (shard.KeyMeta, error) {
+	before, err := l.m.valueVersionAt(put.Key, l.at)
+	return before.header.AfterPut(shard.OwnRevision, put.Lease), err
 }
 
 // count adds to what the batch has read, and refuses it if that is too much for an answer.
@@ -110,15 +118,17 @@ func (l *batchList) scan(o *shard.BatchOp, res *shard.Result) error {
 		if !l.count(1, len(next.Key)+len(next.Value)) {
 			return nil
 		}
-		res.Rows = append(res.Rows, *next)
 		if next == row {
 			row, err = l.nextUnwritten(state)
+		} else {
+			next.KeyMeta, err = l.metaAfter(l.written(next.Key))
 		}
+		res.Rows = append(res.Rows, *next)
 	}
 	return err
 }
 
-// putsIn returns what the list has put into the range of a scan, in the scan's order.
+// putsIn returns what the list has put into the range of a scan, in the scan's order and without KeyMeta.
 func (l *batchList) putsIn(o *shard.BatchOp) (rows []shard.Row) {
 	span := shard.Span{Start: o.Key, End: o.End}
 	for i := range l.writes {

@@ -37,3 +37,34 @@ func TestVersionsRecordTheLifeOfTheirKey(t *testing.T) {
 		}
 	})
 }
+
+func TestBatchResultsHaveKeyMeta(t *testing.T) {
+	leased := put("k", "1")
+	leased.Lease = 9
+	runSteps(t, []step{
+		{5, 1, put("m", "1"), "at 5"},
+		{6, 2, leased, "at 6"},
+		{7, 3, retry(batch("-k", "k=2", ""), 6), "at 0"}, // a marker
+	}, func(t *testing.T, b *fixture) {
+		v := b.engine.NewView()
+		defer v.Close()
+		for _, reverse := range []bool{false, true} {
+			c := batch("", "l=1 m=2 ?k ?l ?m", "")
+			c.Then = append(c.Then, shard.BatchOp{Kind: shard.KindScan, Key: key("k"), End: key("n"), Reverse: reverse})
+			res, err := EvaluateLists(v, 0, &c, 7)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.SetOwnRevision(8)
+			gets, rows := res.Results[2:5], res.Results[5].Rows
+			if reverse {
+				slices.Reverse(rows)
+			}
+			for i, want := range []shard.KeyMeta{{CreateRevision: 6, Version: 1, Lease: 9}, {CreateRevision: 8, Version: 1}, {CreateRevision: 5, Version: 2}} {
+				if gets[i].KeyMeta != want || rows[i].KeyMeta != want {
+					t.Errorf("key %q: get %+v, scan %+v, want %+v", rows[i].Key, gets[i].KeyMeta, rows[i].KeyMeta, want)
+				}
+			}
+		}
+	})
+}

@@ -71,16 +71,16 @@ func (it *rowIterator) next() (*shard.Row, error) {
 
 // rowOf returns the row of a version that the turn has written.
 func (it *rowIterator) rowOf(w *version) (*shard.Row, error) {
-	row := &shard.Row{Key: bytes.Clone(w.key), Revision: w.rev}
-	value := w.value
+	v := *w
 	if w.header.Marker {
 		var err error
-		if value, row.Revision, err = it.m.valueAt(w.key, it.at); err != nil {
+		if v, err = it.m.valueVersionAt(w.key, it.at); err != nil {
 			return nil, err
 		}
 	}
+	row := &shard.Row{Key: bytes.Clone(v.key), Revision: v.rev, KeyMeta: v.header.KeyMeta}
 	if !it.keysOnly {
-		row.Value = bytes.Clone(value)
+		row.Value = bytes.Clone(v.value)
 	}
 	return row, nil
 }

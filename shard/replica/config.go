@@ -123,6 +123,8 @@ type group interface {
 // view is a consistent view of the engine; *storage.View is one.
 type view interface {
 	machine.Reader
+	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
+	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
 	KeyMeta(key []byte) (shard.KeyMeta, error)
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)

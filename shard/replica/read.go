@@ -221,14 +221,14 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 		}
 		return scanPage(v, c, d.Span, at, rd.memory)
 	}
-	value, rev, found, err := v.Get(c.Key, at)
+	row, found, err := v.Row(c.Key, at)
 	if err != nil {
 		return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
 	}
 	if !found {
 		return shard.Result{}, nil
 	}
-	return shard.Result{Revision: rev, Found: true, Value: value}, nil
+	return shard.Result{Revision: row.Revision, Found: true, Value: row.Value, KeyMeta: row.KeyMeta}, nil
 }
 
 // revision returns the revision to read at, for a view that was opened after begin.
@@ -262,7 +262,7 @@ func (rd *read) revision() (shard.Revision, error) {
 // range does, Resume is the shard's bound, and the next page is the neighbour's. The result's
 // revision is the one that was read at, at which the caller reads later pages. It is 0 in the
 // system keyspace.
-func scanPage(v view, c *shard.Command, span shard.Span, at shard.Revision, memory *storage.PageMemory) (shard.Result, error) {
+func scanPage(v view, c *shard.Command, span shard.Span, at shard.Revision, memory *storage.PageMemory) (res shard.Result, err error) {
 	o := storage.ScanOptions{
 		Span:     shard.Span{Start: shard.MaxKey(c.Start, span.Start), End: shard.MinKey(c.End, span.End)},
 		At:       at,
@@ -272,22 +272,26 @@ func scanPage(v view, c *shard.Command, span shard.Span, at shard.Revision, memo
 		BytesMax: pageLimit(c.Bytes, shard.PageBytesMax),
 		Memory:   memory,
 	}
-	rows, resume, err := v.Scan(o)
+	if c.CountOnly {
+		res.Count, res.Resume, err = v.Count(o.Span, at)
+	} else {
+		res.Rows, res.Resume, err = v.Scan(o)
+	}
 	if err != nil {
 		return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
 	}
-	if resume == nil {
+	if res.Resume == nil {
 		switch {
 		case !c.Reverse && bytes.Compare(o.Span.End, c.End) < 0:
-			resume = o.Span.End
+			res.Resume = o.Span.End
 		case c.Reverse && bytes.Compare(c.Start, o.Span.Start) < 0:
-			resume = o.Span.Start
+			res.Resume = o.Span.Start
 		}
 	}
-	if at == shard.MaxRevision {
-		at = 0
+	if at != shard.MaxRevision {
+		res.Revision = at
 	}
-	return shard.Result{Revision: at, Rows: rows, Resume: resume}, nil
+	return res, nil
 }
 
 // pageLimit returns the requested limit, at most limitMax. 0 requests no limit.

@@ -341,7 +341,11 @@ var errBroken = errors.New("a block with a bad checksum")
 func (brokenView) Get([]byte, shard.Revision) ([]byte, shard.Revision, bool, error) {
 	return nil, 0, false, errBroken
 }
-func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error) { return nil, nil, errBroken }
+func (brokenView) Row([]byte, shard.Revision) (shard.Row, bool, error) {
+	return shard.Row{}, false, errBroken
+}
+func (brokenView) Count(shard.Span, shard.Revision) (uint64, []byte, error) { return 0, nil, errBroken }
+func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error)    { return nil, nil, errBroken }
 func (brokenView) Garbage(storage.GarbageOptions) (storage.Garbage, error) {
 	return storage.Garbage{}, errBroken
 }

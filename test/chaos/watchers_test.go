@@ -8,7 +8,7 @@ import (
 
 func TestMirrorFindsWrongEvents(t *testing.T) {
 	put := func(key string, r client.Revision, version uint64, previous *client.Event) client.Event {
-		return client.Event{KeyValue: client.KeyValue{Key: []byte(key), Revision: r}, KeyMeta: client.KeyMeta{Version: version}, Previous: previous}
+		return client.Event{KeyValue: client.KeyValue{Key: []byte(key), Revision: r, KeyMeta: client.KeyMeta{Version: version}}, Previous: previous}
 	}
 	first, other := put("a", 2, 1, nil), put("b", 4, 1, nil)
 	second := put("a", 3, 2, &first)

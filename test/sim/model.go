@@ -37,7 +37,7 @@ func (v version) ownRevision() shard.Revision {
 	return v.revision
 }
 
-// asRead returns what a get or a scan shows of the version.
+// asRead returns what the history records of a version that was read.
 func (v version) asRead() version {
 	v.meta = shard.KeyMeta{}
 	return v
@@ -140,7 +140,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 		res := shard.Result{Revision: rev}
 		switch o.Kind {
 		case shard.KindPut:
-			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: shard.KeyMeta{Lease: o.Lease}}
+			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(rev, o.Lease)}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: rev}
 		case shard.KindDeleteLeased:
@@ -155,7 +155,7 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			}
 			res = shard.Result{}
 			if v.found {
-				res = shard.Result{Found: true, Value: []byte(v.value), Revision: v.revision}
+				res = shard.Result{Found: true, Value: []byte(v.value), Revision: v.revision, KeyMeta: v.meta}
 			}
 		}
 		out.result.Results = append(out.result.Results, res)
@@ -217,7 +217,7 @@ func (want *modelResult) differs(kind shard.Kind, got *shard.Result) string {
 	}
 	for i := range w.Results {
 		if g, w := &got.Results[i], &w.Results[i]; !sameResult(g, w) {
-			return fmt.Sprintf("result %d has revision %d and %q, not %d and %q", i, g.Revision, trimPadding(string(g.Value)), w.Revision, trimPadding(string(w.Value)))
+			return fmt.Sprintf("result %d has revision %d, %+v and %q, not %d, %+v and %q", i, g.Revision, g.KeyMeta, trimPadding(string(g.Value)), w.Revision, w.KeyMeta, trimPadding(string(w.Value)))
 		}
 	}
 	return ""
