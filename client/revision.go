@@ -12,11 +12,36 @@ import (
 // has a larger one, and all that begin after it returns have. It can be read at (AtRevision,
 // ScanOptions.Revision) until it is older than the retention.
 func (c *Client) Revision(ctx context.Context) (Revision, error) {
-	r, err := c.newestRevision(ctx)
+	r, err := c.Revisions(ctx)
+	return r.Newest, err
+}
+
+// Revisions are the newest and the compacted revision of a cluster.
+type Revisions = shard.Revisions
+
+// Revisions returns the newest revision, as Revision does, and the compacted one. Both are of one moment
+// during the call. It takes no revision, and concurrent calls share one request.
+func (c *Client) Revisions(ctx context.Context) (Revisions, error) {
+	r, err := c.askRevisions(ctx)
 	if err != nil {
-		return 0, &OpError{Op: "ask for the newest revision", Err: err}
+		return Revisions{}, &OpError{Op: "ask for the newest revision", Err: err}
 	}
 	return r, nil
+}
+
+// Compact makes r the compacted revision, and returns when that is durable. etcd's API refuses older
+// revisions from then on. This package reads them until they are older than the retention, and only
+// then is their space freed.
+//
+// The error is ErrCompacted if r is not above the compacted revision, and ErrFutureRevision if it is
+// above the newest one. After a lost answer the request is repeated, and succeeds if r is compacted
+// by then. After ErrUndetermined, call Revisions to find out.
+func (c *Client) Compact(ctx context.Context, r Revision) error {
+	cmd := shard.Command{Kind: shard.KindCompact, Revision: min(r, shard.MaxRevision)}
+	if _, err := c.write(ctx, newCall(nil), &cmd, nil); err != nil {
+		return &OpError{Op: "compact", Err: err}
+	}
+	return nil
 }
 
 // revisionQuestions lets the calls of a client share questions for the newest revision.
@@ -31,16 +56,21 @@ type revisionQuestions struct {
 }
 
 type revisionQuestion struct {
-	client   *Client
-	request  router.Request
-	answered chan struct{} // closed once revision and err are set
-	revision Revision
-	err      error
+	client    *Client
+	request   router.Request
+	answered  chan struct{} // closed once revisions and err are set
+	revisions Revisions
+	err       error
 }
 
 func (c *Client) newestRevision(ctx context.Context) (Revision, error) {
+	r, err := c.askRevisions(ctx)
+	return r.Newest, err
+}
+
+func (c *Client) askRevisions(ctx context.Context) (Revisions, error) {
 	if err := ctx.Err(); err != nil {
-		return 0, err
+		return Revisions{}, err
 	}
 	s := &c.questions
 	s.mu.Lock()
@@ -52,9 +82,9 @@ func (c *Client) newestRevision(ctx context.Context) (Revision, error) {
 	s.send()
 	select {
 	case <-q.answered:
-		return q.revision, q.err
+		return q.revisions, q.err
 	case <-ctx.Done():
-		return 0, &GaveUpError{Cause: ctx.Err()}
+		return Revisions{}, &GaveUpError{Cause: ctx.Err()}
 	}
 }
 
@@ -73,18 +103,22 @@ func (s *revisionQuestions) send() {
 		err = q.client.router.Submit(&q.request)
 	}
 	if err != nil {
-		s.answer(q, 0, err)
+		s.answer(q, Revisions{}, err)
 	}
 }
 
 // Complete implements router.Completer.
 func (q *revisionQuestion) Complete(*router.Request) {
 	res, err := q.request.Result()
-	q.client.questions.answer(q, res.Revision, err)
+	var r Revisions
+	if err == nil {
+		r, err = res.Revisions()
+	}
+	q.client.questions.answer(q, r, err)
 }
 
-func (s *revisionQuestions) answer(q *revisionQuestion, r Revision, err error) {
-	q.revision, q.err = r, err
+func (s *revisionQuestions) answer(q *revisionQuestion, r Revisions, err error) {
+	q.revisions, q.err = r, err
 	close(q.answered)
 	s.mu.Lock()
 	s.inFlight = nil

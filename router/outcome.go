@@ -35,7 +35,7 @@ func (r *Router) answerLost(q *Request, cause error) bool {
 	if !errors.Is(cause, shard.ErrStopped) { // else the replica had stopped before
 		q.outcome = undetermined
 	}
-	if q.system && !q.kind.ChangesLease() || q.retriesLeft <= 0 {
+	if q.system && !q.kind.ChangesLease() && !q.kind.Compacts() || q.retriesLeft <= 0 {
 		// Keys of the system keyspace have no versions in which to find an attempt.
 		r.finish(q, shard.Result{}, cause)
 		return false

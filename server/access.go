@@ -87,6 +87,7 @@ var accessTable = map[string]access{
 	pb.Admin_SetSetting_FullMethodName:       admins,
 	pb.Admin_CheckShard_FullMethodName:       admins,
 	pb.Admin_SplitShard_FullMethodName:       admins,
+	pb.Admin_AdvanceRevision_FullMethodName:  admins,
 	pb.Admin_ScatterShards_FullMethodName:    admins,
 
 	etcdpb.Cluster_MemberList_FullMethodName:    clients,

@@ -76,6 +76,9 @@ func (s *clusterService) Status(ctx context.Context, q *pb.StatusRequest) (*pb.S
 		return nil, api.Status(err)
 	}
 	r := v.status()
+	if !v.metaSilent {
+		s.addRevisions(ctx, r)
+	}
 	if q.Shards {
 		r.ShardInfos = v.shards()
 	}

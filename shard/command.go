@@ -77,11 +77,11 @@ func (c *Command) StoresValue() bool {
 	return false
 }
 
-// MayWrite reports whether the command can change a key or a lease. A batch of gets goes through the log, and
-// cannot.
+// MayWrite reports whether the command can change a key, a lease or the compacted revision. A batch of gets
+// goes through the log, and cannot.
 func (c *Command) MayWrite() bool {
 	if c.Kind != KindBatch {
-		return c.Kind.IsWrite() || c.Kind.ChangesLease()
+		return c.Kind.IsWrite() || c.Kind.ChangesLease() || c.Kind.Compacts()
 	}
 	return c.anyOp((*BatchOp).IsWrite)
 }
@@ -255,7 +255,7 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendLeaseRequest(b, c.Leases)
 	case KindAllocate:
 		b = codec.AppendUvarints(b, c.Limit)
-	case KindSetGCThreshold:
+	case KindSetGCThreshold, KindCompact, KindAdvanceRevision:
 		b = codec.AppendUvarints(b, uint64(c.Revision))
 	case KindCompareDigest:
 		b = codec.AppendUvarints(b, c.DigestIndex, c.DigestApplied)
@@ -332,7 +332,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	case KindAllocate:
 		c.Limit = r.Uvarint()
 	case KindComputeDigest:
-	case KindSetGCThreshold:
+	case KindSetGCThreshold, KindCompact, KindAdvanceRevision:
 		c.Revision = r.revision()
 	case KindCompareDigest:
 		c.DigestIndex = r.Uvarint()

@@ -33,6 +33,11 @@ func (c *Command) Check() error {
 		if err := c.checkLeases(); err != nil {
 			return err
 		}
+	case KindCompact:
+	case KindAdvanceRevision:
+		if c.Revision > AdvanceRevisionMax {
+			return &InvalidError{Field: "revision", Reason: fmt.Sprintf("is %d, the limit is %d", c.Revision, AdvanceRevisionMax)}
+		}
 	case KindAllocate:
 		if c.Limit > AllocateMax {
 			return &InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limit is %s", c.Limit, withCommas(AllocateMax))}
@@ -112,7 +117,7 @@ func (c *Command) RoutingKey() []byte {
 		return SystemSpan().Start
 	case KindFindLeased:
 		return c.Start // of its read in one shard; the command itself goes to a node
-	case KindAllocate:
+	case KindAllocate, KindCompact, KindAdvanceRevision:
 		return SystemSpan().Start
 	}
 	return c.Key
@@ -121,7 +126,7 @@ func (c *Command) RoutingKey() []byte {
 // Within reports whether all keys of a command, or its range, lie in s.
 func (c *Command) Within(s Span) bool {
 	switch c.Kind {
-	case KindSetGCThreshold, KindAllocate, KindComputeDigest, KindCompareDigest, KindSplit, KindForget:
+	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget:
 		return true
 	case KindScan, KindDeleteRange, KindWatch:
 		return bytes.Compare(c.Start, c.End) < 0 && s.Covers(Span{Start: c.Start, End: c.End})

@@ -14,9 +14,9 @@ import "github.com/kiloraft/kiloraft/internal/codec"
 // arrives on it. When a session opens a newer stream, the server drops the operations that are
 // queued from its older streams, and those that still arrive on them.
 const (
-	// The handshakes get new numbers when commands or results change. 1, 2, 6 and 7 were those of earlier versions.
-	frameServerHandshake byte = 16
-	frameClientHandshake byte = 17
+	// The handshakes get new numbers when commands or results change. 1, 2, 6, 7, 16 and 17 were those of earlier versions.
+	frameServerHandshake byte = 18
+	frameClientHandshake byte = 19
 	frameRequests        byte = 3
 	frameResponses       byte = 4
 	frameNotice          byte = 5

@@ -24,8 +24,8 @@ type Result struct {
 	// Found reports whether a get found a value, or all compares held.
 	Found bool
 	// Value is what a get found; the counter after an increment (8 bytes, big endian); the
-	// current value if the compare of a KindCompareAndPut did not hold; or the term (8 bytes)
-	// of an allocation that the confirming voter has to confirm.
+	// current value if the compare of a KindCompareAndPut did not hold; or the compacted
+	// revision (see Revisions).
 	Value   []byte
 	KeyMeta       // of the value that a get found
 	Rows    []Row // of a scan

@@ -116,7 +116,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}, ErrForeign},
 		{"a newer marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 4, ready, with a twist\n")
+			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 5, ready, with a twist\n")
 		}, ErrNewer},
 		{"an older marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
@@ -133,7 +133,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}, ErrNewer},
 		{"a malformed marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 3, rea")
+			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 4, rea")
 		}, ErrDamaged},
 		{"a marker without a database", func(t *testing.T, fs vfs.FS) {
 			fs.MkdirAll("store", 0o755)

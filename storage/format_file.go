@@ -18,7 +18,7 @@ const (
 	formatFileName   = "KILORAFT"
 	formatFileTemp   = "KILORAFT.tmp"
 	formatFilePrefix = "kiloraft store, format "
-	storeFormat      = 3
+	storeFormat      = 4
 	// formatFileBytesMax bounds what is read of a file by this name.
 	formatFileBytesMax = 256
 )

@@ -845,6 +845,7 @@ const (
 	Admin_ScatterShards_FullMethodName    = "/kiloraft.v1.Admin/ScatterShards"
 	Admin_CheckShard_FullMethodName       = "/kiloraft.v1.Admin/CheckShard"
 	Admin_SplitShard_FullMethodName       = "/kiloraft.v1.Admin/SplitShard"
+	Admin_AdvanceRevision_FullMethodName  = "/kiloraft.v1.Admin/AdvanceRevision"
 )
 
 // AdminClient is the client API for Admin service.
@@ -880,6 +881,10 @@ type AdminClient interface {
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
 	// are done. After an error some of the splits may be done.
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
+	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
+	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
+	// cannot be undone.
+	AdvanceRevision(ctx context.Context, in *AdvanceRevisionRequest, opts ...grpc.CallOption) (*AdvanceRevisionResponse, error)
 }
 
 type adminClient struct {
@@ -990,6 +995,16 @@ func (c *adminClient) SplitShard(ctx context.Context, in *SplitShardRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) AdvanceRevision(ctx context.Context, in *AdvanceRevisionRequest, opts ...grpc.CallOption) (*AdvanceRevisionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AdvanceRevisionResponse)
+	err := c.cc.Invoke(ctx, Admin_AdvanceRevision_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -1023,6 +1038,10 @@ type AdminServer interface {
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
 	// are done. After an error some of the splits may be done.
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
+	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
+	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
+	// cannot be undone.
+	AdvanceRevision(context.Context, *AdvanceRevisionRequest) (*AdvanceRevisionResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -1062,6 +1081,9 @@ func (UnimplementedAdminServer) CheckShard(context.Context, *CheckShardRequest) 
 }
 func (UnimplementedAdminServer) SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitShard not implemented")
+}
+func (UnimplementedAdminServer) AdvanceRevision(context.Context, *AdvanceRevisionRequest) (*AdvanceRevisionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AdvanceRevision not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1264,6 +1286,24 @@ func _Admin_SplitShard_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_AdvanceRevision_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AdvanceRevisionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).AdvanceRevision(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_AdvanceRevision_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).AdvanceRevision(ctx, req.(*AdvanceRevisionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1310,6 +1350,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitShard",
 			Handler:    _Admin_SplitShard_Handler,
+		},
+		{
+			MethodName: "AdvanceRevision",
+			Handler:    _Admin_AdvanceRevision_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -11,7 +11,8 @@ import (
 )
 
 func healthyStatus() *kiloraftpb.StatusResponse {
-	return &kiloraftpb.StatusResponse{Healthy: true, ClusterId: []byte("0123456789abcdef"), Nodes: 2, NodesLive: 2, Shards: 9, Revision: 18_204_551,
+	compacted := uint64(17_000_000)
+	return &kiloraftpb.StatusResponse{Healthy: true, ClusterId: []byte("0123456789abcdef"), Nodes: 2, NodesLive: 2, Shards: 9, Revision: 18_204_551, CompactedRevision: &compacted,
 		Keys: 1_204_113, Bytes: 1_932_735_283, NodeInfos: []*kiloraftpb.NodeInfo{
 			{Id: 1, Address: "127.0.0.1:7400", HttpAddress: "127.0.0.1:7401", Live: true, Shards: 9, Leaders: 5, Bytes: 1 << 30, LogBytes: 61 << 20, Incarnation: 3, UptimeSeconds: 130, Version: "0.1.0", State: "serving"},
 			{Id: 2, Address: "127.0.0.1:7402", State: "serving", SilentSeconds: 65},
@@ -24,7 +25,7 @@ func TestStatus(t *testing.T) {
 	var got map[string]any
 	decode(t, command{}.run(t, "status", "-o", "json", "--endpoints", address), &got)
 	for field, want := range map[string]any{"healthy": true, "nodes": 2.0, "nodes_live": 2.0, "shards": 9.0, "under_replicated": 0.0, "leaderless": 0.0,
-		"revision": 18204551.0, "cluster": "30313233-3435-3637-3839-616263646566"} {
+		"revision": 18204551.0, "compacted_revision": 17000000.0, "cluster": "30313233-3435-3637-3839-616263646566"} {
 		if got[field] != want {
 			t.Errorf("%s is %v, want %v", field, got[field], want)
 		}
@@ -33,7 +34,7 @@ func TestStatus(t *testing.T) {
 		t.Errorf("problems are %v, want an empty list", got["problems"])
 	}
 	r := command{env: map[string]string{"KILORAFT_ENDPOINTS": address}}.run(t, "status")
-	for _, want := range []string{"healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551   1.8 GiB in 1,204,113 keys (estimates)",
+	for _, want := range []string{"healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)",
 		"NODE  ADDRESS         LIVE  STATE                    SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                  9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    not answering for 1m 5s  –"} {
 		if !strings.Contains(r.stdout, want) {
 			t.Errorf("no %q in\n%s", want, r.stdout)

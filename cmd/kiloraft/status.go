@@ -26,6 +26,7 @@ type statusRecord struct {
 	// ShardsWithOldParts are shards with keys that a transaction has blocked for 10 seconds or longer.
 	ShardsWithOldParts uint64       `json:"shards_with_old_parts"`
 	Revision           uint64       `json:"revision"`
+	CompactedRevision  *uint64      `json:"compacted_revision"` // null if the meta shard does not answer
 	Keys               uint64       `json:"keys"`
 	Bytes              uint64       `json:"bytes"`
 	Problems           []string     `json:"problems"`
@@ -34,7 +35,7 @@ type statusRecord struct {
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
-		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), Keys: s.GetKeys(), Bytes: s.GetBytes(),
+		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
 		Problems: append([]string{}, s.GetProblems()...), NodeDetails: convertAll(s.GetNodeInfos(), newNodeRecord)}
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
 		r.Cluster = id.String()
@@ -188,7 +189,11 @@ func (a *app) writeHealth(w io.Writer, r *statusRecord) error {
 	for _, p := range r.Problems {
 		fmt.Fprintf(&b, "          %s\n", strings.ReplaceAll(p, "\n", "\n          "))
 	}
-	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, decimal(r.Revision), bytesText(r.Bytes), plural(r.Keys, "key"))
+	revisions := decimal(r.Revision)
+	if r.CompactedRevision != nil {
+		revisions += ", compacted " + decimal(*r.CompactedRevision)
+	}
+	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, revisions, bytesText(r.Bytes), plural(r.Keys, "key"))
 	_, err := io.WriteString(w, fold(b.String(), terminalWidth(w), messageIndent))
 	return err
 }

@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	handshakeFormat = 3
+	handshakeFormat = 4
 	// handshakeBytesMax bounds a handshake request, its reply, and a refusal.
 	handshakeBytesMax = 4 << 10
 	// addressBytesMax bounds an advertised address.

@@ -320,7 +320,7 @@ func (c *Cluster) executeRead(cmd *shard.Command) shard.Result {
 		return res
 	case shard.KindAllocate:
 		c.revision += shard.Revision(cmd.Limit)
-		return shard.Result{Revision: c.revision, Count: cmd.Limit}
+		return shard.Revisions{Newest: c.revision}.Result(cmd.Limit)
 	}
 	return shard.Result{}
 }

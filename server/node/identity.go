@@ -43,7 +43,7 @@ func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initial
 		r := catalog.InitialShardsRecord(initialShards)
 		b.PutUnversioned(r.Key, r.Value)
 	}
-	b.PutUnversioned(revision.BoundKey(), revision.InitialBound())
+	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
 	return e.CommitSync(b, 0, func() { done(id) })
 }
 

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"encoding/binary"
 	"fmt"
 	"slices"
 
@@ -191,7 +190,8 @@ func Recover(e *storage.Engine, plans []Recovery, done func()) error {
 }
 
 // stageMetaRecovery advances the counters and the revision bound of the meta shard above
-// everything that may have been allocated without this replica knowing.
+// everything that may have been allocated without this replica knowing. The compacted revision goes
+// there, too: the replica may have missed compactions that other shards' GC thresholds have followed.
 func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 	v := e.NewView()
 	defer v.Close()
@@ -206,14 +206,15 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 	for _, w := range counters {
 		b.PutUnversioned(w.Key, w.Value)
 	}
-	bound, err := get(revision.BoundKey())
+	value, err := get(revision.RecordKey())
 	if err != nil {
 		return err
 	}
-	var last uint64
-	if len(bound) == 8 {
-		last = binary.BigEndian.Uint64(bound)
+	record, err := revision.DecodeRecord(value)
+	if err != nil {
+		return err
 	}
+	last := record.Bound
 	replicas, err := e.Replicas()
 	if err != nil {
 		return err
@@ -223,8 +224,9 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 		if err != nil {
 			return err
 		}
-		last = max(last, uint64(state.LastRevision))
+		last = max(last, state.LastRevision)
 	}
-	b.PutUnversioned(revision.BoundKey(), binary.BigEndian.AppendUint64(nil, last+recoveredRevisions))
+	last += recoveredRevisions
+	b.PutUnversioned(revision.RecordKey(), revision.Record{Bound: last, Compacted: last}.Encode())
 	return nil
 }

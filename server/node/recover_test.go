@@ -77,6 +77,7 @@ func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
 		return Bootstrap(e, env, "127.0.0.1:1", 1, func(storage.Identity) { done() })
 	})
 	b := e.NewBatch()
+	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
 	b.PutIdentity(storage.Identity{Cluster: shard.ClusterID{1}, Node: 2, Incarnation: 1})
 	for _, id := range []shard.ID{1, 2} {
 		state, _, err := e.ReplicaState(id)
@@ -155,7 +156,11 @@ func TestRecover(t *testing.T) {
 	}
 	v := e.NewView()
 	defer v.Close()
-	for key, want := range map[string]uint64{string(revision.BoundKey()): 2000 + recoveredRevisions, "\x01id/node": 1001, "\x01id/shard": 100_002} {
+	value, _, _, _ := v.Get(revision.RecordKey(), shard.MaxRevision)
+	if record, err := revision.DecodeRecord(value); err != nil || record.Bound != 2000+recoveredRevisions || record.Compacted != record.Bound {
+		t.Errorf("%+v, %v", record, err)
+	}
+	for key, want := range map[string]uint64{"\x01id/node": 1001, "\x01id/shard": 100_002} {
 		value, _, _, err := v.Get([]byte(key), shard.MaxRevision)
 		if err != nil || len(value) != 8 || binary.BigEndian.Uint64(value) != want {
 			t.Errorf("%q is %x, want %d; %v", key, value, want, err)

@@ -24,7 +24,7 @@ func TestUpperBoundIsAdvancedWhateverWaitsForIt(t *testing.T) {
 			break // ErrBusy
 		}
 	}
-	advance := request(shard.Target{Shard: shard.MetaID, EpochVersion: 2, Replica: 1, Term: term}, shard.Command{Kind: shard.KindIncrement, Key: []byte("\x01rev/bound"), Delta: 10})
+	advance := request(shard.Target{Shard: shard.MetaID, EpochVersion: 2, Replica: 1, Term: term}, shard.Command{Kind: shard.KindCompareAndPut, Key: []byte("\x01rev/record")})
 	advance.Command = append([]byte(nil), advance.Command...)
 	for range 20 { // use up the rest of the budget
 		h.send(target(7), put("\x02c", ""))

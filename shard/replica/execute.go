@@ -55,8 +55,8 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	case c.Kind.IsAboutLeases():
 		s.serveLeases(r, q, &c, st, reply)
 		return
-	case c.Kind == shard.KindAllocate:
-		s.serveAllocation(r, q.ID, &c, reply)
+	case c.Kind == shard.KindAllocate || c.Kind.Compacts():
+		s.serveRevisions(r, q.ID, &c, reply)
 		return
 	}
 	s.read(r, q, &c, reply)
@@ -75,7 +75,7 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 	switch system := c.System(); {
 	case system && c.Kind.IsWrite() && !trusted:
 		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
-	case c.Kind.IsTransactional() && !trusted:
+	case (c.Kind.IsTransactional() || c.Kind == shard.KindAdvanceRevision) && !trusted:
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
 	case c.Kind == shard.KindBatch && !trusted && c.DeletesLeased():
 		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
@@ -83,7 +83,7 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 		return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
 	case c.Kind == shard.KindAllocate && c.Limit > 1 && !trusted:
 		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
-	case system && c.Revision != 0:
+	case system && c.Revision != 0 && !c.Kind.Compacts():
 		return &shard.InvalidError{Field: "revision", Reason: "is set for the system keyspace, which has no versions"}
 	}
 	return nil

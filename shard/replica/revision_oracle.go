@@ -8,30 +8,30 @@ import (
 // RevisionOracle allocates revisions on the node whose replica leads the meta shard;
 // revision.Oracle is one.
 type RevisionOracle interface {
-	// Allocate allocates n consecutive revisions and returns the first. All of them are larger than
-	// every revision that was allocated in the cluster before the call. If n is 0, first is the one
-	// after the newest revision that was allocated.
+	// Serve carries out a KindAllocate, KindCompact or KindAdvanceRevision that has passed its Check. Allocated
+	// revisions are consecutive and end at Newest. They are larger than every revision that was allocated in
+	// the cluster before the call.
 	//
 	// done is called once, perhaps before Allocate returns. It gets an error if this node does
 	// not lead the meta shard.
-	Allocate(n int, done func(first shard.Revision, err error))
+	Serve(c shard.Command, done func(shard.Revisions, error))
 }
 
-// serveAllocation serves a request to allocate revisions. It takes nothing from the budget for reads:
+// serveRevisions passes a command on to the oracle. It takes nothing from the budget for reads:
 // the oracle bounds its waiting requests, and all writes of the cluster depend on it.
-func (s *Store) serveAllocation(r *Replica, id uint64, c *shard.Command, reply func(shard.Response)) {
+func (s *Store) serveRevisions(r *Replica, id uint64, c *shard.Command, reply func(shard.Response)) {
 	if r.shardID != shard.MetaID || s.cfg.Oracle == nil {
-		s.fail(id, &shard.InvalidError{Field: "allocation", Reason: "is for the meta shard"}, reply)
+		s.fail(id, &shard.InvalidError{Field: "command", Reason: "is for the meta shard"}, reply)
 		return
 	}
 	n := c.Limit
-	s.cfg.Oracle.Allocate(int(n), func(first shard.Revision, err error) {
+	s.cfg.Oracle.Serve(*c, func(revisions shard.Revisions, err error) {
 		p := shard.Response{ID: id}
 		if err != nil {
 			p.Err = r.withAddress(err)
 			s.stats.failed(p.Err)
 		} else {
-			p.Result = shard.Result{Revision: first + shard.Revision(n) - 1, Count: n}
+			p.Result = revisions.Result(n)
 		}
 		reply(p)
 	})

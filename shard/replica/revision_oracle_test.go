@@ -11,9 +11,9 @@ import (
 // revision.Oracle does.
 type confirmingOracle struct{ r *Replica }
 
-func (c *confirmingOracle) Allocate(_ int, done func(shard.Revision, error)) {
-	if err := c.r.ConfirmLeadership(func(term uint64, err error) { done(shard.Revision(term), err) }); err != nil {
-		done(0, err)
+func (c *confirmingOracle) Serve(_ shard.Command, done func(shard.Revisions, error)) {
+	if err := c.r.ConfirmLeadership(func(term uint64, err error) { done(shard.Revisions{Newest: shard.Revision(term)}, err) }); err != nil {
+		done(shard.Revisions{}, err)
 	}
 }
 
@@ -32,7 +32,7 @@ func TestAllocationsAreNotBoundedWithReads(t *testing.T) {
 	allocation := h.send(target(shard.MetaID), shard.Command{Kind: shard.KindAllocate, Limit: 3})
 	allocation.pending(t)
 	g.confirm(nil)
-	if p := allocation.response(t); p.Err != nil || p.Result.Revision != term+2 || p.Result.Count != 3 {
+	if p := allocation.response(t); p.Err != nil || p.Result.Revision != term || p.Result.Count != 3 {
 		t.Errorf("%+v", p)
 	}
 	h.env.run()

@@ -235,7 +235,7 @@ func (c *Client) startTimer(number uint64, after time.Duration, step func()) {
 // askOracle sends a request to the oracle on the node with the meta shard's leader. It returns false if
 // this node does not know the leader.
 func (c *Client) askOracle(number uint64, n int) bool {
-	meta, here := c.cfg.Oracle.meta()
+	meta, here := c.cfg.Oracle.cfg.Meta()
 	if !here {
 		return false
 	}

@@ -260,8 +260,8 @@ func TestOracleAnswersARequestThatTimedOut(t *testing.T) {
 	w := &fakeEnv{}
 	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle()})
 	lost := allocate(d, 1)
-	m.advances[0]()
-	m.advances = nil
+	m.advance()
+	m.advance()
 	w.timers[0].step()
 	w.timers[1].step() // the confirmation takes too long
 	if lost.calls != 1 || !errors.Is(lost.err, shard.ErrNoRevision) || len(m.confirms) != 1 {

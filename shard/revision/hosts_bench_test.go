@@ -74,11 +74,12 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 			b.Fatal(err)
 		}
 		batch := n.engine.NewBatch()
+		batch.PutUnversioned(RecordKey(), InitialRecord().Encode())
 		batch.PutInitialReplica(shard.ReplicaID(id), &storage.ReplicaState{Applied: 10, AppliedTerm: 1, Descriptor: d})
 		if err := n.engine.Commit(batch); err != nil {
 			b.Fatal(err)
 		}
-		n.oracle = NewOracle(OracleConfig{Meta: func() (Meta, bool) { return MetaIn(n.store) }})
+		n.oracle = NewOracle(OracleConfig{Meta: func() (Meta, bool) { return MetaIn(n.store) }, Now: n.env.Now})
 		n.client = NewClient(ClientConfig{Env: n.env, Queue: n.env.NewQueue("revisions"), KV: kv, Oracle: n.oracle, Datagrams: n})
 		n.store = replica.NewStore(replica.Config{Node: id, Env: n.env, Engine: n.engine, Revisions: n.client, Oracle: n.oracle, DiskPool: n.env.NewPool("reads", 2)})
 		to := peers.join(n)

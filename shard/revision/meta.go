@@ -1,8 +1,6 @@
 package revision
 
 import (
-	"encoding/binary"
-
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -15,19 +13,9 @@ type Meta interface {
 	// ConfirmLeadership passes to done a term in which the replica led at some moment after
 	// the call. done is called once, unless an error is returned.
 	ConfirmLeadership(done func(term uint64, err error)) error
-	// AdvanceBound adds n to the upper bound, by a command that is proposed in the given
-	// term or never. done is called once, with the upper bound right after the command.
-	AdvanceBound(term uint64, n uint64, done func(bound uint64, err error))
-}
-
-// BoundKey returns the key of the upper bound: a counter of 8 bytes in the system
-// keyspace. No revision above it was ever allocated.
-func BoundKey() []byte { return append([]byte{shard.SystemKeyspace}, "rev/bound"...) }
-
-// InitialBound returns the value of the upper bound in a new cluster: the initial revision is known
-// before the first one is allocated.
-func InitialBound() []byte {
-	return binary.BigEndian.AppendUint64(nil, uint64(shard.InitialRevision))
+	// SwapRecord replaces the record if it equals known, by a command that is proposed in the given
+	// term or never. done is called once, with the record right after the command.
+	SwapRecord(term uint64, known, next Record, done func(stored Record, err error))
 }
 
 // MetaIn returns the replica of the meta shard in a node's store, if there is one.
@@ -41,24 +29,24 @@ type metaReplica struct {
 	store *replica.Store
 }
 
-// AdvanceBound implements Meta. The replica proposes the command only in the target's term.
-func (m metaReplica) AdvanceBound(term uint64, n uint64, done func(bound uint64, err error)) {
+// SwapRecord implements Meta. The replica proposes the command only in the target's term.
+func (m metaReplica) SwapRecord(term uint64, known, next Record, done func(stored Record, err error)) {
 	state, ok := m.State()
 	if !ok {
-		done(0, shard.ErrUnavailable)
+		done(Record{}, shard.ErrUnavailable)
 		return
 	}
 	m.store.ExecuteTrusted(shard.Request{
 		Target:  shard.Target{Shard: shard.MetaID, EpochVersion: state.Descriptor.Epoch.Version, Replica: m.Self(), Term: term},
-		Command: shard.AppendCommand(nil, &shard.Command{Kind: shard.KindIncrement, Key: BoundKey(), Delta: n}),
+		Command: shard.AppendCommand(nil, &shard.Command{Kind: shard.KindCompareAndPut, Key: RecordKey(), Expect: known.Encode(), Value: next.Encode()}),
 	}, func(p shard.Response) {
 		switch {
 		case p.Err != nil:
-			done(0, p.Err)
-		case len(p.Result.Value) != 8:
-			done(0, &shard.InternalError{Reason: "the upper bound of revisions is not a counter"})
+			done(Record{}, p.Err)
+		case p.Result.Found:
+			done(next, nil)
 		default:
-			done(binary.BigEndian.Uint64(p.Result.Value), nil)
+			done(DecodeRecord(p.Result.Value))
 		}
 	})
 }

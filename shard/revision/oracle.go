@@ -1,17 +1,26 @@
 package revision
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
+// Invariants:
+//
+//   - An answer has only what the stored record covers: its compacted revision, and revisions up to its bound.
+//   - A call is answered from the state of one term, whose leader was confirmed after the answer was taken.
+//     Only a compaction that a write has carried out needs no confirmation.
+//   - One write of a term is in flight at a time. Calls are parked only while one is.
+
 const (
-	defaultAdvanceBy = 1 << 22
+	defaultAdvanceBy = 100
 	// oracleWaitingMax bounds the calls that wait. A node has one request in flight, and
 	// each client that scans at a new revision has another.
 	oracleWaitingMax = 1 << 16
@@ -21,164 +30,195 @@ const (
 type OracleConfig struct {
 	// Meta returns this node's replica of the meta shard, if it has one.
 	Meta func() (Meta, bool)
-	// AdvanceBy is the minimum number of revisions by which one command advances the upper
-	// bound; default 4,194,304. Those that are left when the leader's term ends are never
-	// allocated.
+	// Now reads a monotonic clock. Only the size of advances depends on it.
+	Now func() time.Duration
+	// AdvanceBy is the number of revisions by which the upper bound is advanced, unless calls need more.
+	// Tests set it. The default is twice what the last second has allocated, at least 100.
 	AdvanceBy uint64
 }
 
-// Oracle allocates revisions on the leader of the meta shard. On other nodes it returns
-// a NotLeaderError. It is safe for concurrent use and never blocks.
+// Oracle allocates revisions and keeps the compacted revision, on the leader of the meta shard. On other
+// nodes it returns a NotLeaderError. It is safe for concurrent use and never blocks.
 type Oracle struct {
-	meta      func() (Meta, bool)
-	advanceBy uint64
+	cfg OracleConfig
 
 	mu      sync.Mutex // guards what follows
-	waiting []call
-	inRound bool // a round is running; round then belongs to it
-	// Revisions of term are allocated from current, then from spare.
-	term         uint64
-	current      revisions
-	spare        revisions
-	advancing    bool        // an advance of the upper bound is proposed
-	afterAdvance func(error) // called once when that is applied or has failed
+	waiting []call     // for the next round
+	inRound bool       // a round is running; round then belongs to it
+	demand  demand
+	// What follows is of this term.
+	term    uint64
+	loaded  bool // record and newest are known
+	record  Record
+	newest  shard.Revision
+	writing bool
+	parked  []call // until the write has its outcome
 
-	round []call // calls that have revisions, and wait until the leadership is confirmed
+	round []call // calls that have their answers, and wait until the leadership is confirmed
 
 	allocated, rounds atomic.Uint64
 }
 
-// revisions is the range [next, end).
-type revisions struct{ next, end shard.Revision }
+// call is one command.
+type call struct {
+	kind     shard.Kind
+	n        shard.Revision // to allocate
+	revision shard.Revision // to compact or advance to
+	retry    bool
+	done     func(shard.Revisions, error)
 
-func (r *revisions) len() uint64 { return uint64(r.end - r.next) }
-
-// has reports whether n revisions are left. An empty range has 0 if it was used up: the one before
-// next is the newest then. The zero range knows no newest one.
-func (r *revisions) has(n int) bool { return r.next > 0 && r.len() >= uint64(n) }
-
-// take returns the first of the next n revisions, which r must have.
-func (r *revisions) take(n int) shard.Revision {
-	first := r.next
-	r.next += shard.Revision(n)
-	return first
+	answer shard.Revisions
+	err    error
 }
 
-// call is one call of Allocate.
-type call struct {
-	n     int
-	first shard.Revision
-	done  func(first shard.Revision, err error)
+// changesNothing returns the error of a call whose revision was compacted before. With the retry mark
+// that may be the effect of its own earlier attempt.
+func (c *call) changesNothing() error {
+	if c.kind == shard.KindCompact && !c.retry {
+		return shard.ErrCompacted
+	}
+	return nil
 }
 
 var _ replica.RevisionOracle = (*Oracle)(nil)
 
 // NewOracle returns a node's oracle.
-func NewOracle(cfg OracleConfig) *Oracle {
-	if cfg.AdvanceBy == 0 {
-		cfg.AdvanceBy = defaultAdvanceBy
-	}
-	return &Oracle{meta: cfg.Meta, advanceBy: cfg.AdvanceBy}
-}
+func NewOracle(cfg OracleConfig) *Oracle { return &Oracle{cfg: cfg} }
 
 // Allocated returns how many revisions were allocated, and in how many rounds.
 func (o *Oracle) Allocated() (revisions, rounds uint64) {
 	return o.allocated.Load(), o.rounds.Load()
 }
 
-// Allocate implements replica.RevisionOracle.
+// Allocate allocates n consecutive revisions, at most shard.AllocateMax, and returns the first. If n is 0,
+// first is the one after the newest revision. done is called as by Serve.
 func (o *Oracle) Allocate(n int, done func(first shard.Revision, err error)) {
 	if n < 0 || n > shard.AllocateMax {
 		done(0, &shard.InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limits are 0 and %d", n, shard.AllocateMax)})
 		return
 	}
+	o.Serve(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n)}, func(r shard.Revisions, err error) {
+		if err != nil {
+			done(0, err)
+			return
+		}
+		done(r.Newest+1-shard.Revision(n), nil)
+	})
+}
+
+// Serve implements replica.RevisionOracle.
+func (o *Oracle) Serve(c shard.Command, done func(shard.Revisions, error)) {
 	o.mu.Lock()
-	if len(o.waiting) >= oracleWaitingMax {
+	if len(o.waiting)+len(o.parked) >= oracleWaitingMax {
 		o.mu.Unlock()
-		done(0, shard.ErrBusy)
+		done(shard.Revisions{}, shard.ErrBusy)
 		return
 	}
-	o.waiting = append(o.waiting, call{n: n, done: done})
-	begin := !o.inRound
-	o.inRound = true
+	o.waiting = append(o.waiting, call{kind: c.Kind, n: shard.Revision(c.Limit), revision: c.Revision, retry: c.Retry, done: done})
+	o.unlockAndBeginRound()
+}
+
+// unlockAndBeginRound begins a round if calls wait and none is running.
+func (o *Oracle) unlockAndBeginRound() {
+	begin := !o.inRound && len(o.waiting) > 0
+	o.inRound = o.inRound || begin
 	o.mu.Unlock()
 	if begin {
 		o.beginRound()
 	}
 }
 
-// beginRound serves all calls that wait now: it takes their revisions, then confirms that this
+// beginRound serves all calls that wait now: it takes their answers, then confirms that this
 // replica leads, then replies. Calls that arrive in the meantime wait for the next round.
 func (o *Oracle) beginRound() {
-	meta, here := o.meta()
-	if !here {
-		o.refuseWaiting(&shard.NotLeaderError{Shard: shard.MetaID})
-		return
-	}
-	l := meta.Leadership()
-	if !l.Leading {
-		o.refuseWaiting(&shard.NotLeaderError{Shard: shard.MetaID})
-		return
-	}
+	meta, term := o.leadingTerm()
+	o.enterTerm(term)
 	o.mu.Lock()
-	if o.term != l.Term {
-		// Another leader may have allocated larger revisions than those that were left.
-		o.term, o.current, o.spare = l.Term, revisions{}, revisions{}
+	if term == 0 {
+		o.round, o.waiting = o.waiting, o.round
+		o.mu.Unlock()
+		o.endRound(0, 0, &shard.NotLeaderError{Shard: shard.MetaID})
+		return
 	}
-	taken := o.takeRound()
-	if taken {
-		o.rounds.Add(1)
-	} else {
-		o.afterAdvance = func(err error) {
-			if err != nil {
-				o.refuseWaiting(err)
-				return
-			}
-			o.beginRound()
-		}
-	}
-	by := o.wantsAdvance()
+	before, known := o.newest, o.record
+	o.takeRound()
+	next, write := o.nextRecord(o.newest - before)
+	o.writing = o.writing || write
 	o.mu.Unlock()
-	if by > 0 {
-		o.advance(meta, l.Term, by)
+	if write {
+		o.write(meta, term, known, next)
 	}
-	if !taken {
+	if len(o.round) == 0 || planted.On(planted.AllocateWithoutConfirming) {
+		o.endRound(term, term, nil)
 		return
 	}
-	if planted.On(planted.AllocateWithoutConfirming) {
-		o.endRound(l.Term, l.Term, nil)
-		return
-	}
-	if err := meta.ConfirmLeadership(func(term uint64, err error) { o.endRound(l.Term, term, err) }); err != nil {
-		o.endRound(l.Term, 0, err)
+	o.rounds.Add(1)
+	if err := meta.ConfirmLeadership(func(confirmed uint64, err error) { o.endRound(term, confirmed, err) }); err != nil {
+		o.endRound(term, 0, err)
 	}
 }
 
-// takeRound moves calls from waiting to round, in order, while the range has revisions for
-// them. It returns false if there are none for the first one: the upper bound has to be
-// advanced first. The revisions of one call are consecutive; a rest that is too short is
-// skipped. mu is held.
-func (o *Oracle) takeRound() bool {
-	i := 0
-	for ; i < len(o.waiting); i++ {
-		w := &o.waiting[i]
-		if !o.current.has(w.n) {
-			if o.spare.len() == 0 {
-				break
-			}
-			o.current, o.spare = o.spare, revisions{}
-			if !o.current.has(w.n) {
-				break
-			}
+// leadingTerm returns this node's replica and the term in which it believes to lead, or 0.
+func (o *Oracle) leadingTerm() (Meta, uint64) {
+	if meta, here := o.cfg.Meta(); here {
+		if l := meta.Leadership(); l.Leading {
+			return meta, l.Term
 		}
-		w.first = o.current.take(w.n)
 	}
-	o.round = append(o.round[:0], o.waiting[:i]...)
-	o.waiting = removeFirst(o.waiting, i)
-	return i > 0
+	return nil, 0
 }
 
-// endRound replies to the calls of a round, whose revisions were taken in term. They may be
+// enterTerm forgets what was known in an earlier term: another leader may have changed the record since.
+func (o *Oracle) enterTerm(term uint64) {
+	var parked []call
+	o.mu.Lock()
+	if term != 0 && term != o.term {
+		parked = o.parked
+		o.term, o.loaded, o.writing, o.parked = term, false, false, nil
+	}
+	o.mu.Unlock()
+	for _, c := range parked {
+		if c.kind.Compacts() {
+			c.done(shard.Revisions{}, shard.ErrUndetermined)
+		} else {
+			c.done(shard.Revisions{}, &shard.NotLeaderError{Shard: shard.MetaID})
+		}
+	}
+}
+
+// takeRound moves the waiting calls to round, or parks those that need a write of the record. So
+// a write delays no other call. mu is held.
+func (o *Oracle) takeRound() {
+	for _, c := range o.waiting {
+		if o.loaded && o.decide(&c) {
+			o.round = append(o.round, c)
+		} else {
+			o.parked = append(o.parked, c)
+		}
+	}
+	o.waiting = removeFirst(o.waiting, len(o.waiting))
+}
+
+// decide gives a call its answer, and reports whether the stored record was enough for that. mu is held.
+func (o *Oracle) decide(c *call) bool {
+	switch {
+	case c.kind == shard.KindAllocate:
+		if o.newest+c.n > o.record.Bound {
+			return false
+		}
+		o.newest += c.n
+	case c.revision <= o.record.Compacted:
+		c.err = c.changesNothing()
+	case c.kind == shard.KindCompact && c.revision > o.newest:
+		c.err = shard.ErrFutureRevision
+	default:
+		return false
+	}
+	c.answer = shard.Revisions{Newest: o.newest, Compacted: o.record.Compacted}
+	return true
+}
+
+// endRound replies to the calls of a round, whose answers were taken in term. They may be
 // used if this replica led in that very term when the leadership was confirmed, which was in
 // confirmedTerm.
 func (o *Oracle) endRound(term, confirmedTerm uint64, err error) {
@@ -188,77 +228,119 @@ func (o *Oracle) endRound(term, confirmedTerm uint64, err error) {
 	for i := range o.round {
 		c := &o.round[i]
 		if err != nil {
-			c.done(0, err)
+			c.done(shard.Revisions{}, err)
 			continue
 		}
 		o.allocated.Add(uint64(c.n))
-		c.done(c.first, nil)
+		c.done(c.answer, c.err)
 	}
-	clear(o.round)
+	o.round = removeFirst(o.round, len(o.round))
 	o.mu.Lock()
-	more := len(o.waiting) > 0
-	o.inRound = more
-	o.mu.Unlock()
-	if more {
-		o.beginRound()
-	}
-}
-
-// refuseWaiting ends the round, and all calls that wait.
-func (o *Oracle) refuseWaiting(err error) {
-	o.mu.Lock()
-	refused := o.waiting
-	o.waiting = nil
 	o.inRound = false
-	o.mu.Unlock()
-	for _, w := range refused {
-		w.done(0, err)
-	}
+	o.unlockAndBeginRound()
 }
 
-// wantsAdvance returns by how much to advance the upper bound now, 0 if not yet: when half
-// of a range is used up, so that no call waits for the next range. The advance is enough for the
-// first waiting call. mu is held.
-func (o *Oracle) wantsAdvance() uint64 {
-	if o.advancing || o.spare.len() > 0 {
-		return 0
+// nextRecord returns the record to write after a round that has taken some revisions. It serves all
+// parked calls. The bound is also advanced when half of the reserve is used up, so that no call
+// waits for that. mu is held.
+func (o *Oracle) nextRecord(taken shard.Revision) (next Record, write bool) {
+	recent := o.demand.add(o.cfg.Now(), taken)
+	if o.writing || !o.loaded {
+		return o.record, !o.writing
 	}
-	needed := uint64(0)
-	if len(o.waiting) > 0 {
-		needed = uint64(o.waiting[0].n)
+	next = o.record
+	var needed shard.Revision
+	for i := range o.parked {
+		needed += o.parked[i].n
+		next.Compacted = max(next.Compacted, o.parked[i].revision)
 	}
-	if left := o.current.len(); left > o.advanceBy/2 && left >= needed {
-		return 0
+	next.Bound = max(next.Bound, next.Compacted)
+	reserve := max(2*(recent+needed), defaultAdvanceBy)
+	if o.cfg.AdvanceBy != 0 {
+		reserve = shard.Revision(o.cfg.AdvanceBy)
 	}
-	o.advancing = true
-	return max(o.advanceBy, needed)
+	if needed > 0 || taken > 0 && o.record.Bound-o.newest <= reserve/2 {
+		next.Bound += max(reserve, needed)
+	}
+	return next, next != o.record
 }
 
-// advance proposes to advance the upper bound.
-func (o *Oracle) advance(meta Meta, term, by uint64) {
-	meta.AdvanceBound(term, by, func(bound uint64, err error) { o.advanced(term, by, bound, err) })
+// write replaces the record. The first write of a term changes nothing, and shows what is stored.
+func (o *Oracle) write(meta Meta, term uint64, known, next Record) {
+	if next.Bound >= shard.MaxRevision {
+		o.written(term, next, Record{}, &shard.InternalError{Reason: "the revisions have run out"})
+		return
+	}
+	meta.SwapRecord(term, known, next, func(stored Record, err error) { o.written(term, next, stored, err) })
 }
 
-// advanced is called when a command of the given term has advanced the upper bound by the given
-// number of revisions. The last ones up to bound, its value after the command, are the leader's
-// next range.
-func (o *Oracle) advanced(term, by, bound uint64, err error) {
+// written takes the outcome of a write: the record that was stored right after it.
+func (o *Oracle) written(term uint64, proposed, stored Record, err error) {
+	var answered []call
 	o.mu.Lock()
-	o.advancing = false
-	afterAdvance := o.afterAdvance
-	o.afterAdvance = nil
+	if term != o.term {
+		o.mu.Unlock()
+		return
+	}
+	parked := o.parked
+	o.writing, o.parked = false, nil
 	switch {
 	case err != nil:
-	case bound < by || bound >= uint64(shard.MaxRevision):
-		err = &shard.InternalError{Reason: "the revisions have run out"}
-	case o.term == term: // else a round of another term has begun, and advances again
-		if planted.On(planted.UpperBoundNotApplied) {
-			bound = max(uint64(o.current.end), 1) - 1 + by
+		answered = parked
+	case o.loaded && stored == proposed:
+		answered = o.adopt(stored, parked)
+	default:
+		// Any revision up to the bound may have been allocated.
+		if o.newest == 0 || !planted.On(planted.UpperBoundNotApplied) {
+			o.newest = stored.Bound
 		}
-		o.spare = revisions{shard.Revision(bound - by + 1), shard.Revision(bound + 1)}
+		o.record, o.loaded, o.waiting = stored, true, append(parked, o.waiting...)
 	}
-	o.mu.Unlock()
-	if afterAdvance != nil {
-		afterAdvance(err)
+	o.unlockAndBeginRound()
+	for _, c := range answered {
+		c.done(c.answer, cmp.Or(err, c.err))
 	}
+}
+
+// adopt takes over a record that this oracle has written, and returns the parked calls that it has carried
+// out. They take effect one after the other, so only one of two equal compactions succeeds. The
+// other calls are first in the next round. mu is held.
+func (o *Oracle) adopt(stored Record, parked []call) (answered []call) {
+	compacted := o.record.Compacted
+	o.record, o.newest = stored, max(o.newest, stored.Compacted)
+	rest := parked[:0]
+	for _, c := range parked {
+		if !c.kind.Compacts() || c.revision > stored.Compacted {
+			rest = append(rest, c)
+			continue
+		}
+		if c.revision <= compacted {
+			c.err = c.changesNothing()
+		}
+		compacted = max(compacted, c.revision)
+		c.answer = shard.Revisions{Newest: o.newest, Compacted: stored.Compacted}
+		answered = append(answered, c)
+	}
+	o.waiting = append(rest, o.waiting...)
+	return answered
+}
+
+// demand estimates the revisions that were allocated within the last second.
+type demand struct {
+	second            time.Duration // of current
+	current, previous shard.Revision
+}
+
+// add counts n revisions, and returns the estimate. The running second counts at once, so the
+// advances grow geometrically in a burst.
+func (d *demand) add(now time.Duration, n shard.Revision) shard.Revision {
+	switch second := now.Truncate(time.Second); second - d.second {
+	case 0:
+	case time.Second:
+		*d = demand{second: second, previous: d.current}
+	default:
+		*d = demand{second: second}
+	}
+	d.current += n
+	return max(d.current, d.previous)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -14,9 +15,10 @@ import (
 // metaGroup is the group of the meta shard: one upper bound, one leader at a time, and
 // replicas that may not know of it.
 type metaGroup struct {
-	bound  uint64
-	term   uint64
-	leader *fakeMeta
+	bound     uint64
+	compacted shard.Revision
+	term      uint64
+	leader    *fakeMeta
 }
 
 // elect makes m the leader of the next term.
@@ -33,8 +35,10 @@ type fakeMeta struct {
 	believes   raftgroup.Leadership
 	confirms   []func(uint64, error)
 	advances   []func()
-	answerLast func(bound uint64) // answers the last AdvanceBound, whoever leads
-	confirmErr error              // of Confirm
+	answerLast func(bound uint64) // answers the last SwapRecord, whoever leads
+	now        time.Duration
+	swapErr    error // of a SwapRecord that is applied
+	confirmErr error // of Confirm
 }
 
 func (m *fakeMeta) Leadership() raftgroup.Leadership { return m.believes }
@@ -59,15 +63,20 @@ func (m *fakeMeta) confirm() {
 	done(m.group.term, nil)
 }
 
-func (m *fakeMeta) AdvanceBound(term, n uint64, done func(uint64, error)) {
-	m.answerLast = func(bound uint64) { done(bound, nil) }
+func (g *metaGroup) record() Record { return Record{shard.Revision(g.bound), g.compacted} }
+
+func (m *fakeMeta) SwapRecord(term uint64, known, next Record, done func(Record, error)) {
+	m.answerLast = func(bound uint64) { done(Record{Bound: shard.Revision(bound)}, nil) }
 	m.advances = append(m.advances, func() {
-		if m.group.leader != m || m.group.term != term {
-			done(0, shard.ErrDropped)
+		g := m.group
+		if g.leader != m || g.term != term {
+			done(Record{}, shard.ErrDropped)
 			return
 		}
-		m.group.bound += n
-		done(m.group.bound, nil)
+		if g.record() == known {
+			g.bound, g.compacted = uint64(next.Bound), next.Compacted
+		}
+		done(g.record(), m.swapErr)
 	})
 }
 
@@ -91,7 +100,7 @@ func (m *fakeMeta) runAll() {
 func (m *fakeMeta) oracle() *Oracle { return m.oracleAdvancingBy(0) }
 
 func (m *fakeMeta) oracleAdvancingBy(advanceBy uint64) *Oracle {
-	return NewOracle(OracleConfig{Meta: func() (Meta, bool) { return m, true }, AdvanceBy: advanceBy})
+	return NewOracle(OracleConfig{Meta: func() (Meta, bool) { return m, true }, Now: func() time.Duration { return m.now }, AdvanceBy: advanceBy})
 }
 
 // reply is the answer to a call of Allocate.
@@ -202,7 +211,7 @@ func TestPausedLeaderAllocatesNothing(t *testing.T) {
 func TestRangesEndWithTheirTerm(t *testing.T) {
 	group := &metaGroup{}
 	a, b := &fakeMeta{group: group}, &fakeMeta{group: group}
-	ga, gb := a.oracle(), b.oracle()
+	ga, gb := a.oracleAdvancingBy(defaultAdvanceBy), b.oracleAdvancingBy(defaultAdvanceBy)
 	last := shard.Revision(0)
 	for _, x := range []struct {
 		m *fakeMeta
@@ -232,6 +241,7 @@ func TestRevisionBoundSurvivesMetaFailover(t *testing.T) {
 		old, next := &fakeMeta{group: group}, &fakeMeta{group: group}
 		group.elect(old)
 		waits := allocateFrom(old.oracle(), 1)
+		old.advance() // loads the record
 		if applied {
 			group.bound += defaultAdvanceBy // applied, and the leader does not know
 		}
@@ -254,15 +264,16 @@ func TestAdvanceOfAnEarlierTermIsNotUsed(t *testing.T) {
 	group := &metaGroup{}
 	m, other := &fakeMeta{group: group}, &fakeMeta{group: group}
 	group.elect(m)
-	g := m.oracle()
+	g := m.oracleAdvancingBy(defaultAdvanceBy)
 	allocateFrom(g, 1)
 	m.runAll()
 	for len(m.advances) == 0 { // until the next advance is proposed
-		allocateFrom(g, shard.AllocateMax)
+		allocateFrom(g, 10)
 		m.confirm()
 	}
 	group.bound += defaultAdvanceBy
 	applied := group.bound
+	answerLate := m.answerLast
 	m.advances = nil
 	group.elect(other)
 	r := allocateFrom(other.oracle(), 1)
@@ -273,13 +284,12 @@ func TestAdvanceOfAnEarlierTermIsNotUsed(t *testing.T) {
 	if waits.calls != 0 || len(m.confirms) != 0 {
 		t.Fatal("allocated without an advance in the term")
 	}
-	m.answerLast(applied)
+	answerLate(applied)
 	m.runAll()
 	wantAllocated(t, waits, shard.Revision(applied+defaultAdvanceBy+1))
 }
 
-// The upper bound is advanced before the range is used up. The revisions of one call are
-// consecutive: the rest of a range that is too short for them is skipped.
+// The upper bound is advanced before the range is used up. No revision is skipped.
 func TestBoundIsAdvancedAhead(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
@@ -291,7 +301,7 @@ func TestBoundIsAdvancedAhead(t *testing.T) {
 			t.Errorf("call %d waits for an advance", i)
 		}
 		m.runAll()
-		if r.err != nil || r.first <= last || uint64(r.first)+uint64(shard.AllocateMax-i)-1 > m.group.bound {
+		if r.err != nil || r.first != last+1 || uint64(r.first)+uint64(shard.AllocateMax-i)-1 > m.group.bound {
 			t.Fatalf("call %d: %d after %d below %d, %v", i, r.first, last, m.group.bound, r.err)
 		}
 		last = r.first + shard.Revision(shard.AllocateMax-i) - 1
@@ -385,6 +395,7 @@ func TestOracleAllocatesInRealTimeOrder(t *testing.T) {
 		}
 		group.elect(metas[0])
 		newest := shard.Revision(0)
+		type revisions struct{ next, end shard.Revision }
 		var taken []revisions
 		use := func(before, first shard.Revision, n int) {
 			if first <= before {

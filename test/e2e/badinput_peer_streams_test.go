@@ -15,7 +15,7 @@ import (
 // peerHandshake encodes the first frame of a stream between nodes. It does not use package
 // transport, which cannot encode an invalid one.
 func peerHandshake(cluster shard.ClusterID, node, incarnation, process, target uint64) []byte {
-	return codec.AppendUvarints(append([]byte{1, 3}, cluster[:]...), node, incarnation, process, target, 0)
+	return codec.AppendUvarints(append([]byte{1, 4}, cluster[:]...), node, incarnation, process, target, 0)
 }
 
 // asNode connects as another node does to send raft messages, and sends frames. It returns the

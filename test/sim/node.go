@@ -166,7 +166,7 @@ func (n *Node) writeInitialState() error {
 		for _, w := range catalog.BootstrapRecords(router.NodeRecord{ID: c.initialNodeID(c.nodes[last]), Address: c.nodes[last].Address}, c.descriptors) {
 			b.PutUnversioned(w.Key, w.Value)
 		}
-		b.PutUnversioned(revision.BoundKey(), revision.InitialBound())
+		b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
 		if c.initialShards > 0 {
 			r := catalog.InitialShardsRecord(c.initialShards)
 			b.PutUnversioned(r.Key, r.Value)

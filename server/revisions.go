@@ -1,0 +1,37 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// advanceTimeout is longer than an election takes.
+const advanceTimeout = 10 * time.Second
+
+// AdvanceRevision makes the newest and the compacted revision at least the given one.
+func (s *adminService) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequest) (*pb.AdvanceRevisionResponse, error) {
+	_, err := awaitMetaWrite(ctx, func(done func(shard.Result, error)) {
+		s.cluster.node.Router().Do(shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}, advanceTimeout, done)
+	})
+	if err != nil {
+		return nil, api.Status(err)
+	}
+	return &pb.AdvanceRevisionResponse{}, nil
+}
+
+// addRevisions adds the newest and the compacted revision to a status, if the meta shard answers in time.
+func (s *clusterService) addRevisions(ctx context.Context, status *pb.StatusResponse) {
+	res, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Result, error)) {
+		s.node.Router().Do(shard.Command{Kind: shard.KindAllocate}, catalogTimeout, done)
+	})
+	if err != nil {
+		return
+	}
+	if r, err := res.Revisions(); err == nil {
+		status.Revision, status.CompactedRevision = uint64(r.Newest), (*uint64)(&r.Compacted)
+	}
+}
