@@ -50,7 +50,7 @@ func TestDemoExec(t *testing.T) {
 	useFakeNodes(t, "fine")
 	t.Setenv("KILORAFT_MEMORY", "nonsense") // for nodes that the user starts, not for those of a demo
 	c := command{}
-	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "${PATH%%:*}"; exit 5`)
+	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "${PATH%%:*}"; [ "$ETCDCTL_ENDPOINTS" = "$KILORAFT_ENDPOINTS" ] && exit 5`)
 	if r.code != 5 || r.stderr != "" {
 		t.Fatalf("demo: %+v", r)
 	}
@@ -122,7 +122,7 @@ func TestDemoUntilInterrupted(t *testing.T) {
 	}
 	text := stdout.String()
 	for _, want := range []string{"kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
-		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n"} {
+		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
