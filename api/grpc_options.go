@@ -29,6 +29,12 @@ const (
 	// A packed frame of usual size takes one system call.
 	ioBufferBytes = 128 << 10
 
+	// connStreamsMax bounds the open calls of a connection, also refused ones whose status the client does not read. gRPC's clients
+	// let further calls wait.
+	connStreamsMax = 16 << 10
+	// metadataBytesMax bounds the headers of a call.
+	metadataBytesMax = 16 << 10
+
 	// An idle connection gets a ping after keepaliveIdle, and is closed if there is no answer
 	// for keepaliveTimeout. gRPC allows clients no less than 10 s.
 	keepaliveIdle    = 10 * time.Second
@@ -50,6 +56,8 @@ var connectBackoff = backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplie
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(PeerFrameBytesMax),
+		grpc.MaxConcurrentStreams(connStreamsMax),
+		grpc.MaxHeaderListSize(metadataBytesMax),
 		grpc.InitialWindowSize(streamWindowBytes),
 		grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(ioBufferBytes),

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"maps"
@@ -35,7 +36,20 @@ type connection struct {
 	*net.TCPConn
 	port    *boundedListener
 	heardAt atomic.Int64 // Unix time in nanoseconds
+	closed  context.Context
+	end     context.CancelFunc // of closed
 }
+
+// localAddress implements etcdapi.Connection.
+type localAddress struct {
+	net.Addr
+	closed context.Context
+}
+
+func (a localAddress) Closed() context.Context { return a.closed }
+
+// LocalAddr implements net.Conn.
+func (c *connection) LocalAddr() net.Addr { return localAddress{c.TCPConn.LocalAddr(), c.closed} }
 
 // Read implements net.Conn.
 func (c *connection) Read(p []byte) (int, error) {
@@ -50,6 +64,7 @@ func (c *connection) Close() error {
 	all.mu.Lock()
 	delete(all.open, c)
 	all.mu.Unlock()
+	c.end()
 	return c.TCPConn.Close()
 }
 
@@ -70,6 +85,7 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	c := &connection{TCPConn: tcp, port: l}
+	c.closed, c.end = context.WithCancel(context.Background())
 	c.heardAt.Store(time.Now().UnixNano())
 	l.all.mu.Lock()
 	l.all.open[c] = struct{}{}

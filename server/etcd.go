@@ -13,6 +13,9 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
 		MetaLeader: s.node.MetaLeader,
-		Stopping:   s.signals.leave,
+		Stopping:   s.signals.ending,
+
+		MemoryBytes: s.cfg.MemoryBytes,
+		Admit:       s.security.gate().admit,
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -142,6 +143,7 @@ type server struct {
 	peers     *peerClient
 	dialer    *router.GRPCDialer // of the node's own router
 	node      *node.Node
+	etcd      *etcdapi.Server
 }
 
 // bind opens the ports. It runs first, so a port in use does not spend an incarnation.
@@ -283,8 +285,12 @@ func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	rpc := s.newRPC()
-	s.metrics.MustRegister(&nodeCollector{node: s.node})
+	s.metrics.MustRegister(&nodeCollector{node: s.node}, s.etcd)
 	s.health.node.Store(s.node)
+	all.Go(func() error {
+		s.etcd.Monitor()
+		return nil
+	})
 	all.Go(func() error {
 		if err := rpc.Serve(s.security.grpcPort(s.listener, s.transport.ServeConn)); !errors.Is(err, grpc.ErrServerStopped) {
 			return err
@@ -307,7 +313,8 @@ func (s *server) newRPC() *grpc.Server {
 	pb.RegisterAdminServer(rpc, &adminService{cluster: cluster})
 	pb.RegisterPeerServer(rpc, &peerService{node: s.node})
 	pb.RegisterKVServer(rpc, newKVService(s.node.Router()))
-	s.newEtcdAPI(cluster).Register(rpc)
+	s.etcd = s.newEtcdAPI(cluster)
+	s.etcd.Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.signals)

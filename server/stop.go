@@ -19,12 +19,13 @@ const (
 
 // stopSignals end the streams of clients.
 type stopSignals struct {
-	leave chan struct{} // closed first: clients are asked to leave, and are served until they have
-	cut   chan struct{} // closed when the time for that is over
+	leave  chan struct{} // closed first: clients are asked to leave, and are served until they have
+	ending chan struct{} // closed next, also if the stop is not orderly: the streams of etcd's clients end
+	cut    chan struct{} // closed when the time to leave is over
 }
 
 func newStopSignals() *stopSignals {
-	return &stopSignals{leave: make(chan struct{}), cut: make(chan struct{})}
+	return &stopSignals{leave: make(chan struct{}), ending: make(chan struct{}), cut: make(chan struct{})}
 }
 
 // stopServing stops in an order in which clients lose nothing:
@@ -47,8 +48,9 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 		rpc.GracefulStop()
 		close(stopped)
 	}()
+	close(s.signals.ending)
 	if orderly {
-		s.calls.wait(stopGrace)
+		s.waitForClients()
 	}
 	close(s.signals.cut)
 	s.peers.close()
@@ -57,6 +59,7 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	forced := time.AfterFunc(stopGrace, s.listener.closeConnections)
 	defer forced.Stop()
 	<-stopped
+	s.etcd.Wait()
 }
 
 func (s *server) handOver() {
@@ -91,9 +94,10 @@ func (c *openCalls) options() []grpc.ServerOption {
 	}
 }
 
-// wait returns when no call is open, or after timeout.
-func (c *openCalls) wait(timeout time.Duration) {
-	for deadline := time.Now().Add(timeout); c.count.Load() > 0 && time.Now().Before(deadline); {
+// waitForClients returns when no call is open and etcd's clients have disconnected, or after stopGrace. These may send a write until
+// they have seen gRPC's GOAWAY, and never repeat one.
+func (s *server) waitForClients() {
+	for deadline := time.Now().Add(stopGrace); (s.calls.count.Load() > 0 || s.etcd.Connections() > 0) && time.Now().Before(deadline); {
 		time.Sleep(5 * time.Millisecond)
 	}
 }

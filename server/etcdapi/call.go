@@ -1,11 +1,41 @@
 package etcdapi
 
+// Every call takes the same path: gate, budget, request, handler, response, status, metrics. A usual unary call has no timer,
+// goroutine or cancellable context of its own. The node's router bounds each request to the cluster instead, so a call may take as
+// long as it makes progress.
+
 import (
 	"context"
+	"errors"
 	"slices"
+	"sync/atomic"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/client"
 )
+
+// What an open call costs in stacks and in gRPC.
+const (
+	unaryCallBytes  = 16 << 10
+	streamCallBytes = 64 << 10
+)
+
+// waitingMethods are the unary methods that wait for other clients.
+var waitingMethods = []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"}
+
+// method is one RPC.
+type method struct {
+	name                 string // "/etcdserverpb.KV/Put"
+	unary, clientStreams bool
+	waits                bool                                     // its calls may be open while no request to the cluster is
+	ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
+}
 
 // registrar wraps the handlers of the services that it registers.
 type registrar struct {
@@ -13,25 +43,106 @@ type registrar struct {
 	rpc grpc.ServiceRegistrar
 }
 
-// RegisterService implements grpc.ServiceRegistrar.
+// RegisterService implements grpc.ServiceRegistrar. Unary methods become streams of one message each way, which is the same on the
+// wire. gRPC calls no interceptor for these.
 func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 	d := *generated
-	d.Methods, d.Streams = slices.Clone(d.Methods), slices.Clone(d.Streams)
-	for i, m := range d.Methods {
-		d.Methods[i].Handler = func(service any, ctx context.Context, decode func(any) error, gate grpc.UnaryServerInterceptor) (any, error) {
-			response, err := m.Handler(service, ctx, decode, gate)
-			return response, statusOf(err)
+	d.Methods, d.Streams = nil, nil
+	add := func(desc grpc.StreamDesc, handle func(*call, grpc.ServerStream) error) {
+		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams}
+		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
+		desc.Handler = func(_ any, stream grpc.ServerStream) error {
+			err := r.serveCall(m, stream, handle)
+			m.ended[status.Code(err)].Add(1)
+			return err
 		}
+		r.methods, d.Streams = append(r.methods, m), append(d.Streams, desc)
 	}
-	for i, m := range d.Streams {
-		d.Streams[i].Handler = func(service any, stream grpc.ServerStream) error { return statusOf(m.Handler(service, stream)) }
+	for _, desc := range generated.Methods {
+		add(grpc.StreamDesc{StreamName: desc.MethodName}, func(c *call, stream grpc.ServerStream) error {
+			response, err := desc.Handler(service, c, c.receiveOnly, nil)
+			if err != nil {
+				return err
+			}
+			return c.send(stream, response.(proto.Message))
+		})
+	}
+	for _, desc := range generated.Streams {
+		add(desc, func(c *call, stream grpc.ServerStream) error { return r.serveStream(c, stream, service, desc.Handler) })
 	}
 	r.rpc.RegisterService(&d, service)
 }
 
-// reserve counts memory that a call holds against the node's budget, until release or the end of the handler. ctx is that of the
-// call, or derived from it. The error is "too many requests". Messages that were sent count by themselves until they have left.
-func (s *Server) reserve(ctx context.Context, bytes int) error { return nil }
+// call is one call of a method, and the context of its handler.
+type call struct {
+	context.Context
+	cancel      context.CancelCauseFunc // with a status; nil unless the monitor has the call
+	method      *method
+	needsLeader bool // the caller has sent hasleader
+	memory      claim
+	transport   transportStream
+	prefix      [5]byte // of the request that is being read: compression and size
+}
 
-// release returns bytes of reserve before the call ends. A stream does so for each message that it has sent.
-func (s *Server) release(ctx context.Context, bytes int) {}
+type callKey struct{}
+
+// Value implements context.Context.
+func (c *call) Value(key any) any {
+	if key == (callKey{}) {
+		return c
+	}
+	return c.Context.Value(key)
+}
+
+// serveCall serves a call, and returns its status.
+func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*call, grpc.ServerStream) error) error {
+	ctx := stream.Context()
+	if err := s.cfg.Admit(ctx, m.name); err != nil {
+		return statusOf(err)
+	}
+	c := &call{
+		Context: ctx, method: m, memory: claim{share: s.budget.shareOf(connectionOf(ctx))},
+		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
+		needsLeader: slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
+	}
+	bytes := streamCallBytes
+	if m.unary {
+		bytes = unaryCallBytes
+	}
+	if err := c.memory.grow(bytes); err != nil {
+		return err
+	}
+	defer c.memory.end()
+	if m.waits || c.needsLeader {
+		c.Context, c.cancel = context.WithCancelCause(ctx)
+		defer c.cancel(nil)
+		if err := s.monitor.add(c); err != nil {
+			return err
+		}
+		defer s.monitor.remove(c)
+	}
+	switch err := handle(c, stream); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return status.FromContextError(ctx.Err()).Err()
+	case c.Err() != nil:
+		return statusOf(context.Cause(c))
+	default:
+		return s.statusOfCall(c, err)
+	}
+}
+
+// statusOfCall is statusOf, but chooses between "no leader" and "request timed out" by what the node knows and the caller expects.
+func (s *Server) statusOfCall(c *call, cause error) error {
+	switch err := statusOf(cause); {
+	case err != rpctypes.ErrGRPCNoLeader && err != rpctypes.ErrGRPCTimeout:
+		return err
+	case !c.method.unary && !c.needsLeader:
+		return rpctypes.ErrGRPCTimeout // after "no leader" etcd's client gives up its watches; after this it resumes them
+	case s.monitor.leaderless() && !errors.Is(cause, client.ErrUndetermined):
+		return rpctypes.ErrGRPCNoLeader
+	default:
+		return err
+	}
+}

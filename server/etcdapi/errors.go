@@ -48,6 +48,9 @@ func statusOf(err error) error {
 	if _, ok := errors.AsType[*client.DiskFullError](err); ok {
 		return rpctypes.ErrGRPCNoSpace
 	}
+	if invalid, ok := errors.AsType[*client.InvalidError](err); ok && invalid.Field == "value" { // only its size can be wrong
+		return rpctypes.ErrGRPCRequestTooLarge
+	}
 	own := status.Convert(api.Status(err))
 	if own.Code() == codes.Internal { // a write may have taken effect
 		return status.Error(codes.Unavailable, own.Message())

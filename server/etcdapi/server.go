@@ -2,7 +2,9 @@
 package etcdapi
 
 import (
+	"context"
 	"encoding/binary"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -17,6 +19,10 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
+	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that.
+	MemoryBytes int64
+	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
+	Admit func(ctx context.Context, method string) error
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
 	// Stopping is closed when clients should leave the node.
@@ -27,10 +33,21 @@ type Config struct {
 type Server struct {
 	cfg    Config
 	client *client.Client
+
+	methods  []*method // set by Register
+	budget   *budget
+	monitor  monitor
+	handlers sync.WaitGroup // goroutines of streams
 }
 
 // New returns the services of a node.
-func New(cfg Config) *Server { return &Server{cfg: cfg, client: cfg.Client} }
+func New(cfg Config) *Server {
+	return &Server{
+		cfg: cfg, client: cfg.Client,
+		budget:  newBudget(int(max(cfg.MemoryBytes, budgetBytesMin))),
+		monitor: monitor{calls: map[*call]struct{}{}},
+	}
+}
 
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {

@@ -24,6 +24,9 @@ import (
 // readWorkers is the number of reads that may wait for the disk at the same time.
 const readWorkers = 2
 
+// requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
+const requestTimeout = 7 * time.Second
+
 // Config has all that a node needs. HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
 // Raft, AdvanceBoundBy, FeedBytes and WrapMachine are optional.
 type Config struct {
@@ -119,7 +122,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.router = router.New(router.Config{
-		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger,
+		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout,
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)

@@ -1,0 +1,33 @@
+package etcdapi
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+)
+
+var (
+	requestsMetric = prometheus.NewDesc("kiloraft_etcd_requests_total", "Calls of etcd's API that have ended, by method and gRPC code.", []string{"method", "code"}, nil)
+	memoryMetric   = prometheus.NewDesc("kiloraft_etcd_memory_bytes", "Memory that calls of etcd's API and their unsent responses hold.", nil, nil)
+	budgetMetric   = prometheus.NewDesc("kiloraft_etcd_memory_budget_bytes", "Budget of that memory. One connection gets at most half of it.", nil, nil)
+)
+
+// Describe implements prometheus.Collector.
+func (s *Server) Describe(out chan<- *prometheus.Desc) {
+	out <- requestsMetric
+	out <- memoryMetric
+	out <- budgetMetric
+}
+
+// Collect implements prometheus.Collector. It may be called once Register has returned.
+func (s *Server) Collect(out chan<- prometheus.Metric) {
+	for _, m := range s.methods {
+		for code := range m.ended {
+			if n := m.ended[code].Load(); n > 0 {
+				out <- prometheus.MustNewConstMetric(requestsMetric, prometheus.CounterValue, float64(n), m.name[1:], codes.Code(code).String())
+			}
+		}
+	}
+	bytes, _ := s.budget.usage()
+	out <- prometheus.MustNewConstMetric(memoryMetric, prometheus.GaugeValue, float64(bytes))
+	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.bytesMax))
+}

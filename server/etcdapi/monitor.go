@@ -1,0 +1,142 @@
+package etcdapi
+
+// Invariant: no call waits for ever on a node that is cut off from the meta shard, or that stops.
+//
+// Streams, Lock and Campaign may wait without a request to the cluster that could time out. So the monitor asks for the newest
+// revision on their behalf. An answer proves a leader with a majority. What the node believes of the leader is not enough: without
+// a replica of the meta shard it may be stale, and every transfer of leadership has a moment without one.
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// Silence is counted in ticks, so a pause of the process is none.
+const (
+	monitorTick = 500 * time.Millisecond
+	// noLeaderTicks without an answer end the calls with hasleader, if the node knows no leader.
+	noLeaderTicks = 6
+	// cutOffTicks without an answer end all calls that the monitor has.
+	cutOffTicks = 14
+)
+
+// monitor has the calls that wait or need a leader. It is safe for concurrent use.
+type monitor struct {
+	mu          sync.Mutex
+	calls       map[*call]struct{}
+	silentTicks int // since the first question that has no answer
+	leaderKnown bool
+	stopping    bool
+}
+
+// add returns the status of a call that must not begin.
+func (m *monitor) add(c *call) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	err := m.verdictLocked(c)
+	if err == nil {
+		m.calls[c] = struct{}{}
+	}
+	return err
+}
+
+func (m *monitor) remove(c *call) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	delete(m.calls, c)
+}
+
+// verdictLocked returns the status with which a call ends now, or nil.
+func (m *monitor) verdictLocked(c *call) error {
+	switch {
+	case m.stopping && c.method.waits:
+		return rpctypes.ErrGRPCStopped
+	case c.needsLeader && m.leaderlessLocked():
+		return rpctypes.ErrGRPCNoLeader
+	case m.silentTicks >= cutOffTicks:
+		return rpctypes.ErrGRPCTimeout
+	}
+	return nil
+}
+
+func (m *monitor) leaderless() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.leaderlessLocked()
+}
+
+func (m *monitor) leaderlessLocked() bool {
+	return m.silentTicks >= cutOffTicks || m.silentTicks >= noLeaderTicks && !m.leaderKnown
+}
+
+func (m *monitor) endCallsLocked() {
+	for c := range m.calls {
+		if err := m.verdictLocked(c); err != nil {
+			c.cancel(err)
+		}
+	}
+}
+
+// tick reports whether the meta shard should be asked. An idle node that knows a leader asks nothing.
+func (m *monitor) tick(leaderKnown bool) (ask bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.leaderKnown = leaderKnown
+	if len(m.calls) == 0 && leaderKnown && m.silentTicks == 0 {
+		return false
+	}
+	if m.silentTicks++; m.leaderlessLocked() {
+		m.endCallsLocked()
+	}
+	return true
+}
+
+func (m *monitor) answered() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.silentTicks = 0
+}
+
+func (m *monitor) stop() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.stopping = true
+	m.endCallsLocked()
+}
+
+// Monitor ends calls that would wait in vain. When Config.Stopping is closed it ends all calls that wait, and returns. Call it once.
+func (s *Server) Monitor() {
+	defer s.monitor.stop()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	ticker := time.NewTicker(monitorTick)
+	defer ticker.Stop()
+	answers, asking := make(chan error, 1), false
+	for {
+		select {
+		case <-s.cfg.Stopping:
+			return
+		case err := <-answers:
+			if asking = false; err == nil || errors.Is(err, client.ErrBusy) { // overload is no reason to end watches
+				s.monitor.answered()
+			}
+		case <-ticker.C:
+			if leader, _ := s.cfg.MetaLeader(); s.monitor.tick(leader != 0) && !asking {
+				asking = true
+				go func() {
+					_, err := s.client.Revision(ctx)
+					answers <- err
+				}()
+			}
+		}
+	}
+}
+
+// Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
+func (s *Server) Wait() { s.handlers.Wait() }
