@@ -7,12 +7,13 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Condition is a condition on a key. IfValue, IfRevision, IfAbsent and IfPresent return one; the zero
+// Condition is a condition on a key. IfValue, IfRevision, IfAbsent, IfPresent and If return one; the zero
 // Condition is invalid.
 type Condition struct {
-	kind     shard.CompareKind
-	value    []byte
-	revision Revision
+	kind      shard.CompareKind
+	value     []byte
+	revision  Revision
+	predicate *Predicate
 }
 
 // IfValue holds if the key has exactly this value; an empty one is a value.
@@ -28,6 +29,12 @@ func IfAbsent() Condition { return Condition{kind: shard.CompareAbsent} }
 
 // IfPresent holds if the key has a value.
 func IfPresent() Condition { return Condition{kind: shard.ComparePresent} }
+
+// Predicate compares the value, a revision, the version or the lease of a key with an operand.
+type Predicate = shard.Predicate
+
+// If holds if p does.
+func If(p Predicate) Condition { return Condition{kind: shard.ComparePredicate, predicate: &p} }
 
 // Compare is a condition on one key, or what Unchanged returns.
 type Compare struct {
@@ -194,7 +201,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 	cmd := &shard.Command{Kind: shard.KindBatch, NoWait: b.noWait, Age: b.age}
 	for i := range b.Compares {
 		x := &b.Compares[i]
-		compare := shard.Compare{Kind: x.If.kind, Value: x.If.value, Revision: x.If.revision}
+		compare := shard.Compare{Kind: x.If.kind, Value: x.If.value, Revision: x.If.revision, Predicate: x.If.predicate}
 		if x.isRange {
 			span, err := userSpan(x.Key, x.end)
 			if err != nil {

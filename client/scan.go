@@ -18,6 +18,7 @@ type ScanOptions struct {
 	Reverse    bool   // from End down to Start
 	KeysOnly   bool   // rows without values
 	PageRows   int    // rows of one request; 0: 1,000; at most shard.PageRowsMax
+	PageBytes  int    // of keys and values at which ScanPage ends its page; 0: shard.PageBytesMax, which is also the most
 
 	// Revision to read at, see AtRevision; 0: the latest when the scan begins.
 	Revision Revision
@@ -58,12 +59,15 @@ func (c *Client) Scan(ctx context.Context, o ScanOptions) iter.Seq2[KeyValue, er
 // The next page is read from the same state if its Revision is the one that At was set to.
 //
 // resume is where the next page begins: its Start or, in reverse, its End; nil at the end of the
-// range. A page crosses shards until it has its rows, or about shard.PageBytesMax bytes. Only the
+// range. A page crosses shards until it has its rows, or about PageBytes. Only the
 // last page may have no rows.
 func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, resume []byte, err error) {
 	s, err := c.newScan(&o)
 	if err == nil {
 		s.rowsLeft, s.bytesLeft = min(s.rowsLeft, s.pageRows), shard.PageBytesMax
+		if o.PageBytes > 0 {
+			s.bytesLeft = min(s.bytesLeft, o.PageBytes)
+		}
 		err = s.run(ctx, func(page []shard.Row) bool {
 			rows = slices.Grow(rows, len(page))
 			for i := range page {

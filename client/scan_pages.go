@@ -69,7 +69,7 @@ func (s *scan) readLatest(ctx context.Context, yield func([]shard.Row) bool) (mo
 		// If the caller wants to know the revision, that of a shard would do only for the keys of the
 		// shard: it may be below writes to others that were acknowledged before.
 		onePage := s.rowsLeft <= s.pageRows && s.o.At == nil
-		cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), shard.PageBytesMax)
+		cmd := s.command(s.unread, min(s.rowsLeft, s.pageRows), min(s.bytesLeft, shard.PageBytesMax))
 		res, err := s.c.do(ctx, newCall(nil), &cmd, &router.Options{OneShard: !onePage})
 		if err == nil {
 			err = checkPage(&res, s.unread, s.o.Reverse)

@@ -20,15 +20,17 @@ const (
 	// CompareUnchanged: no key of [Key, End) was written or deleted after Revision. If Revision is
 	// below the shard's GC threshold, the batch is refused with ErrCompacted.
 	CompareUnchanged CompareKind = 5
+	ComparePredicate CompareKind = 6 // Predicate holds for the key
 )
 
 // Compare is a condition on one key or range. It sees the state before the batch.
 type Compare struct {
-	Kind     CompareKind
-	Key      []byte   // full key
-	End      []byte   // CompareUnchanged
-	Value    []byte   // CompareValue
-	Revision Revision // CompareRevision, CompareUnchanged
+	Kind      CompareKind
+	Key       []byte     // full key
+	End       []byte     // CompareUnchanged
+	Value     []byte     // CompareValue
+	Revision  Revision   // CompareRevision, CompareUnchanged
+	Predicate *Predicate // ComparePredicate
 }
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
@@ -93,6 +95,8 @@ func appendBatch(b []byte, c *Command) []byte {
 		switch x.Kind {
 		case CompareValue:
 			b = codec.AppendBytes(b, x.Value)
+		case ComparePredicate:
+			b = appendPredicate(b, x.Predicate)
 		case CompareRevision:
 			b = codec.AppendUvarints(b, uint64(x.Revision))
 		case CompareUnchanged:
@@ -153,6 +157,8 @@ func (r *reader) batch(c *Command) {
 			x.Revision = r.revision()
 		case CompareUnchanged:
 			x.End, x.Revision = r.Bytes(), r.revision()
+		case ComparePredicate:
+			x.Predicate = r.predicate()
 		case CompareAbsent, ComparePresent:
 		default:
 			r.Fail("compare kind %d", x.Kind)
@@ -215,6 +221,9 @@ func (c *Command) checkBatch() error {
 	for i := range c.Compares {
 		x := &c.Compares[i]
 		bytes += len(x.Key) + len(x.End) + len(x.Value) + batchOpOverhead
+		if x.Predicate != nil {
+			bytes += len(x.Predicate.Value)
+		}
 		if err := x.check(); err != nil {
 			return err
 		}
@@ -246,7 +255,7 @@ const (
 
 func (x *Compare) check() error {
 	switch {
-	case x.Kind < CompareValue || x.Kind > CompareUnchanged:
+	case x.Kind < CompareValue || x.Kind > ComparePredicate || x.Kind == ComparePredicate && !x.Predicate.valid():
 		return &InvalidError{Field: "compare", Reason: "is of an unknown kind"}
 	case (x.Kind == CompareRevision || x.Kind == CompareUnchanged) && (x.Revision == 0 || x.Revision > MaxRevision):
 		return &InvalidError{Field: "revision", Reason: "of a compare is not one that a write can have"}

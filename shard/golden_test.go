@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -80,6 +81,9 @@ func sampleCommands() []struct {
 			Then: []BatchOp{{Kind: KindPut, Key: []byte("\x02a"), Value: []byte("new")}, {Kind: KindDelete, Key: []byte("\x02b")}},
 			Else: []BatchOp{{Kind: KindGet, Key: []byte("\x02a")}, {Kind: KindScan, Key: []byte("\x02a"), End: []byte("\x02b"), Reverse: true, KeysOnly: true, Limit: 300},
 				{Kind: KindDeleteRange, Key: []byte("\x02a"), End: []byte("\x02b")}}}},
+		{"batch with a predicate", Command{Kind: KindBatch, Op: op, Then: []BatchOp{{Kind: KindDelete, Key: []byte("\x02b")}},
+			Compares: []Compare{{Kind: ComparePredicate, Key: []byte("\x02a"), Predicate: &Predicate{Field: FieldVersion, Accepts: Less | Missing, Number: 300, Value: []byte("v")}}}}},
+		{"count", Command{Kind: KindScan, Op: op, Start: []byte("\x02"), End: []byte("\x03"), CountOnly: true}},
 		{"delete range", Command{Kind: KindDeleteRange, Op: op, Start: []byte("\x02a"), End: []byte("\x02b"), Limit: 1000}},
 		{"allocate", Command{Kind: KindAllocate, Op: op, Limit: 300}},
 		{"set the GC threshold", Command{Kind: KindSetGCThreshold, Revision: 12345}},
@@ -251,9 +255,14 @@ func sameCommand(a, b *Command) bool {
 		if c.Transaction != nil {
 			t = *c.Transaction
 		}
-		leases := c.Leases
+		leases, predicates := c.Leases, ""
+		c.Compares = slices.Clone(c.Compares)
+		for i := range c.Compares {
+			predicates += fmt.Sprint(c.Compares[i].Predicate)
+			c.Compares[i].Predicate = nil
+		}
 		c.Transaction, c.Leases = nil, nil // printed, they would be addresses
-		return fmt.Sprintf("%+v %+v %+v", c, t, leases)
+		return fmt.Sprintf("%+v %+v %+v %s", c, t, leases, predicates)
 	}
 	return text(*a) == text(*b)
 }

@@ -92,10 +92,13 @@ func drawTransaction(t *rapid.T, c *Command) {
 
 func drawBatch(t *rapid.T, c *Command) {
 	for range rapid.IntRange(0, 3).Draw(t, "compares") {
-		x := Compare{Kind: CompareKind(rapid.IntRange(int(CompareValue), int(CompareUnchanged)).Draw(t, "compare")), Key: drawBytes(t, "key")}
+		x := Compare{Kind: CompareKind(rapid.IntRange(int(CompareValue), int(ComparePredicate)).Draw(t, "compare")), Key: drawBytes(t, "key")}
 		switch x.Kind {
 		case CompareValue:
 			x.Value = drawBytes(t, "value")
+		case ComparePredicate:
+			x.Predicate = &Predicate{Field: Field(rapid.ByteMax(byte(FieldLease)).Draw(t, "field")), Accepts: Order(rapid.ByteMax(byte(AnyOrder)).Draw(t, "accepts")),
+				Number: rapid.Int64().Draw(t, "number"), Value: []byte("operand")}
 		case CompareRevision:
 			x.Revision = drawRevision(t, "revision")
 		case CompareUnchanged:

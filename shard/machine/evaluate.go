@@ -81,11 +81,13 @@ func (m *Machine) holds(x *shard.Compare, at shard.Revision) (bool, error) {
 		written, err := m.writtenBetween(shard.Span{Start: x.Key, End: x.End}, x.Revision, at)
 		return !written, err
 	}
-	value, rev, err := m.valueAt(x.Key, at)
+	v, err := m.valueVersionAt(x.Key, at)
 	if err != nil {
 		return false, err
 	}
-	switch x.Kind {
+	switch value, rev := v.value, v.rev; x.Kind {
+	case shard.ComparePredicate:
+		return x.Predicate.Holds(shard.Row{Value: value, Revision: rev, KeyMeta: v.header.KeyMeta}), nil
 	case shard.CompareValue:
 		return rev != 0 && bytes.Equal(value, x.Value), nil
 	case shard.CompareRevision:
