@@ -90,6 +90,13 @@ var accessTable = map[string]access{
 	pb.Admin_AdvanceRevision_FullMethodName:  admins,
 	pb.Admin_ScatterShards_FullMethodName:    admins,
 
+	etcdpb.KV_Range_FullMethodName:       clients,
+	etcdpb.KV_RangeStream_FullMethodName: clients,
+	etcdpb.KV_Put_FullMethodName:         clients,
+	etcdpb.KV_DeleteRange_FullMethodName: clients,
+	etcdpb.KV_Txn_FullMethodName:         clients,
+	etcdpb.KV_Compact_FullMethodName:     clients,
+
 	etcdpb.Cluster_MemberList_FullMethodName:    clients,
 	etcdpb.Cluster_MemberAdd_FullMethodName:     admins,
 	etcdpb.Cluster_MemberRemove_FullMethodName:  admins,

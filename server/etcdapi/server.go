@@ -52,6 +52,7 @@ func New(cfg Config) *Server {
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	rpc = registrar{s, rpc}
+	pb.RegisterKVServer(rpc, newKVService(s))
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
 	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
 	pb.RegisterAuthServer(rpc, &authService{Server: s})

@@ -1,0 +1,126 @@
+package etcdapi
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// kvService is etcd's KV service.
+//
+// Invariant: header.revision is not below the newest revision when the request arrived. A response is true at header.revision,
+// unless the request names a revision.
+type kvService struct {
+	*Server
+	pb.UnimplementedKVServer
+	counts countCache
+	turns  txnTurns
+}
+
+func newKVService(s *Server) *kvService {
+	return &kvService{Server: s, counts: newCountCache(), turns: newTxnTurns()}
+}
+
+// Range implements pb.KVServer.
+func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if err := checkRange(r); err != nil {
+		return nil, err
+	}
+	v, newest, err := s.viewFor(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	response, err := v.readRange(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	response.Header = s.header(newest)
+	return response, nil
+}
+
+// RangeStream implements pb.KVServer. It holds one page at a time.
+func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
+	if err := checkRangeStream(r); err != nil {
+		return err
+	}
+	ctx := stream.Context()
+	v, newest, err := s.viewFor(ctx, r)
+	if err != nil {
+		return err
+	}
+	final := &pb.RangeResponse{Header: s.header(newest)}
+	final.Count, final.More, err = v.readInKeyOrder(ctx, r, func(rows []client.KeyValue, last bool) error {
+		if last {
+			return s.addRows(ctx, final, rows)
+		}
+		return stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: toKeyValues(rows)}})
+	})
+	if err != nil {
+		return err
+	}
+	return stream.Send(&pb.RangeStreamResponse{RangeResponse: final})
+}
+
+// viewFor returns the state that a request reads, and the newest revision.
+func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, newest client.Revision, err error) {
+	revisions, err := s.client.Revisions(ctx)
+	if err != nil {
+		return v, 0, err
+	}
+	at, err := revisionToRead(r, revisions)
+	return kvView{s: s, at: at}, revisions.Newest, err
+}
+
+func revisionToRead(r *pb.RangeRequest, revisions client.Revisions) (client.Revision, error) {
+	switch at := client.Revision(r.Revision); {
+	case r.Revision <= 0:
+		return revisions.Newest, nil
+	case at > revisions.Newest:
+		return 0, rpctypes.ErrGRPCFutureRev
+	case at < revisions.Compacted:
+		return 0, rpctypes.ErrGRPCCompacted
+	default:
+		return at, nil
+	}
+}
+
+// Put implements pb.KVServer.
+func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, error) {
+	if err := checkPut(r); err != nil {
+		return nil, err
+	}
+	if r.PrevKv || r.IgnoreValue || r.IgnoreLease || r.Lease < 0 {
+		response, err := s.runOp(ctx, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: r}})
+		return response.GetResponsePut(), err
+	}
+	var options []client.CallOption
+	if r.Lease != 0 {
+		options = append(options, client.WithLease(client.LeaseID(r.Lease)))
+	}
+	revision, err := s.client.Put(ctx, r.Key, r.Value, options...)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.PutResponse{Header: s.header(revision)}, nil
+}
+
+// Compact implements pb.KVServer. It answers when the compacted revision is durable, also with r.Physical.
+func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+	if r.Revision < 0 {
+		return nil, rpctypes.ErrGRPCCompacted
+	}
+	revisions, err := s.client.Revisions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	revision := client.Revision(r.Revision)
+	if revision != 0 || revisions.Compacted != 0 { // etcd accepts 0 before its first compaction
+		if err := s.client.Compact(ctx, revision); err != nil {
+			return nil, err
+		}
+	}
+	return &pb.CompactionResponse{Header: s.header(max(revisions.Newest, revision))}, nil
+}

@@ -1,0 +1,156 @@
+package etcdapi
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// readRange returns the response to r without its header. Its memory stays reserved.
+func (v *kvView) readRange(ctx context.Context, r *pb.RangeRequest) (response *pb.RangeResponse, err error) {
+	if !r.CountOnly && (r.SortTarget != pb.RangeRequest_KEY || hasFilters(r)) || v.overlay.touches(spanOf(r.Key, r.RangeEnd)) {
+		return v.readSorted(ctx, r)
+	}
+	response = &pb.RangeResponse{}
+	response.Count, response.More, err = v.readInKeyOrder(ctx, r, func(rows []client.KeyValue, _ bool) error {
+		return v.s.addRows(ctx, response, rows)
+	})
+	return response, err
+}
+
+// addRows appends rows to a response, and reserves their memory.
+func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, rows []client.KeyValue) error {
+	if kvs := toKeyValues(rows); response.Kvs == nil {
+		response.Kvs = kvs
+	} else {
+		response.Kvs = append(response.Kvs, kvs...)
+	}
+	return s.reserve(ctx, rowBytes(rows...))
+}
+
+// readInKeyOrder reads up to the limit, and lets the shards count the rest.
+func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit pageVisitor) (count int64, more bool, err error) {
+	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: r.SortOrder == pb.RangeRequest_DESCEND, keysOnly: r.KeysOnly}
+	if r.CountOnly {
+		count, err = v.count(ctx, o.keys)
+		return count, false, err
+	}
+	rest, err := v.scan(ctx, o, func(rows []client.KeyValue, last bool) error {
+		count += int64(len(rows))
+		return visit(rows, last)
+	})
+	var left int64
+	switch {
+	case err != nil || rest.kind == noKeys:
+	case o.reverse:
+		left, err = v.count(ctx, rest)
+	default:
+		left, err = v.countRest(ctx, o.keys.start, count, rest)
+	}
+	return count + left, left > 0, err
+}
+
+// readSorted reads the whole range with the overlay, and selects from it.
+func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: r.CountOnly || r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE}
+	selected := selection{s: v.s, request: r}
+	replaced := make(map[string]client.KeyMeta)
+	_, err := v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
+		for _, kv := range rows {
+			if v.overlay.touches(spanOf(kv.Key, nil)) {
+				replaced[string(kv.Key)] = kv.KeyMeta
+			} else if err := selected.add(ctx, kv); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	for _, kv := range v.overlay.puts {
+		if err == nil && o.keys.contains(kv.Key) {
+			kv.KeyMeta = replaced[string(kv.Key)].AfterPut(kv.Revision, kv.Lease)
+			err = selected.add(ctx, kv)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return selected.response(ctx), nil
+}
+
+// selection filters, sorts and limits rows that come in any order. It holds at most twice the limit.
+type selection struct {
+	s       *kvService
+	request *pb.RangeRequest
+	rows    []client.KeyValue
+	count   int64
+	more    bool
+}
+
+func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
+	r := s.request
+	s.count++
+	if r.CountOnly || !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) || !passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
+		return nil
+	}
+	if err := s.s.reserve(ctx, rowBytes(kv)); err != nil {
+		return err
+	}
+	kv.Key, kv.Value = bytes.Clone(kv.Key), bytes.Clone(kv.Value) // or the row would keep its whole page in memory
+	if s.rows = append(s.rows, kv); r.Limit > 0 && int64(len(s.rows)/2) >= r.Limit {
+		s.sortAndCut(ctx)
+	}
+	return nil
+}
+
+func (s *selection) sortAndCut(ctx context.Context) {
+	slices.SortFunc(s.rows, s.compare)
+	if limit := s.request.Limit; limit > 0 && int64(len(s.rows)) > limit {
+		s.s.release(ctx, rowBytes(s.rows[limit:]...))
+		s.rows, s.more = slices.Delete(s.rows, int(limit), len(s.rows)), true
+	}
+}
+
+// compare orders rows as requested. Equal ones are in ascending order of key.
+func (s *selection) compare(a, b client.KeyValue) (order int) {
+	byKey := bytes.Compare(a.Key, b.Key)
+	switch s.request.SortTarget {
+	case pb.RangeRequest_KEY:
+		order = byKey
+	case pb.RangeRequest_VERSION:
+		order = cmp.Compare(a.Version, b.Version)
+	case pb.RangeRequest_CREATE:
+		order = cmp.Compare(a.CreateRevision, b.CreateRevision)
+	case pb.RangeRequest_MOD:
+		order = cmp.Compare(a.Revision, b.Revision)
+	case pb.RangeRequest_VALUE:
+		order = bytes.Compare(a.Value, b.Value)
+	}
+	if s.request.SortOrder == pb.RangeRequest_DESCEND {
+		order = -order
+	}
+	return cmp.Or(order, byKey)
+}
+
+func (s *selection) response(ctx context.Context) *pb.RangeResponse {
+	s.sortAndCut(ctx)
+	if s.request.KeysOnly {
+		for i := range s.rows {
+			s.rows[i].Value = nil
+		}
+	}
+	return &pb.RangeResponse{Kvs: toKeyValues(s.rows), Count: s.count, More: s.more}
+}
+
+func hasFilters(r *pb.RangeRequest) bool {
+	return r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0
+}
+
+// passes reports whether a revision lies within the bounds of a filter. 0 is no bound.
+func passes(r client.Revision, lowest, highest int64) bool {
+	return int64(r) >= lowest && (highest == 0 || int64(r) <= highest)
+}

@@ -1,0 +1,74 @@
+package etcdapi
+
+import (
+	"bytes"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// keySpan is the set of keys that a request names. The zero value is empty.
+type keySpan struct {
+	kind  spanKind
+	start []byte
+	end   []byte // of manyKeys; nil: unbounded
+}
+
+type spanKind byte
+
+const (
+	noKeys spanKind = iota
+	oneKey
+	manyKeys
+)
+
+// spanOf converts etcd's key and range_end, which may be longer than any key of the store.
+func spanOf(key, rangeEnd []byte) keySpan {
+	if len(rangeEnd) == 0 && len(key) <= client.KeyBytesMax {
+		return keySpan{kind: oneKey, start: key}
+	}
+	start, end, _ := keyRange(key, rangeEnd)
+	return spanBetween(start, end)
+}
+
+// spanBetween returns [start, end). It cuts a bound one byte after the longest key: later bytes decide no comparison with a key.
+func spanBetween(start, end []byte) keySpan {
+	start, end = start[:min(len(start), client.KeyBytesMax+1)], end[:min(len(end), client.KeyBytesMax+1)]
+	if end != nil && bytes.Compare(start, end) >= 0 {
+		return keySpan{}
+	}
+	return keySpan{kind: manyKeys, start: start, end: end}
+}
+
+// bounds returns the span as [start, end). It must not be empty.
+func (s keySpan) bounds() (start, end []byte) {
+	if s.kind == oneKey {
+		return s.start, keyAfter(s.start)
+	}
+	return s.start, s.end
+}
+
+// after returns what is left of the span when a scan has passed one of its keys.
+func (s keySpan) after(key []byte, reverse bool) keySpan {
+	switch {
+	case s.kind != manyKeys:
+		return keySpan{}
+	case reverse:
+		return spanBetween(s.start, key)
+	}
+	return spanBetween(keyAfter(key), s.end)
+}
+
+func (s keySpan) contains(key []byte) bool {
+	if s.kind == oneKey {
+		return bytes.Equal(s.start, key)
+	}
+	return s.kind == manyKeys && bytes.Compare(s.start, key) <= 0 && (s.end == nil || bytes.Compare(key, s.end) < 0)
+}
+
+// overlaps reports whether two spans share a key. The start of an empty span is nil, which no span contains.
+func (s keySpan) overlaps(other keySpan) bool {
+	return s.contains(other.start) || other.contains(s.start)
+}
+
+// keyAfter returns the smallest key above key, in a new slice.
+func keyAfter(key []byte) []byte { return append(key[:len(key):len(key)], 0) }

@@ -1,0 +1,179 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// Most ranges end within their first page. Memory for the later pages is reserved before they are requested.
+	firstPageBytes = 128 << 10
+	laterPageBytes = 1 << 20
+	// rowOverheadBytes is the memory of a row besides its key and value.
+	rowOverheadBytes = 136
+	// getsAtOnce bounds the values that a request reads before it reserves memory for them.
+	getsAtOnce = 8
+)
+
+// kvView is the state of all keys at a revision. It belongs to one request.
+type kvView struct {
+	s *kvService
+	// at is 0 for the latest state. That may change between two reads.
+	at client.Revision
+
+	// In a transaction:
+	loaded   map[string]client.KeyValue // Revision is 0 if the key has no value
+	reserved int                        // bytes, until close
+	overlay  kvOverlay
+}
+
+// kvOverlay is what the operations of a transaction have written so far. Only readRange shows it.
+type kvOverlay struct {
+	written []keySpan         // by puts and deletes
+	puts    []client.KeyValue // of KeyMeta they have only the lease
+}
+
+func (o *kvOverlay) touches(keys keySpan) bool { return slices.ContainsFunc(o.written, keys.overlaps) }
+
+func rowBytes(rows ...client.KeyValue) (bytes int) {
+	for i := range rows {
+		bytes += len(rows[i].Key) + len(rows[i].Value) + rowOverheadBytes
+	}
+	return bytes
+}
+
+// hold reserves the memory of rows until close.
+func (v *kvView) hold(ctx context.Context, rows ...client.KeyValue) error {
+	bytes := rowBytes(rows...)
+	err := v.s.reserve(ctx, bytes)
+	if err == nil {
+		v.reserved += bytes
+	}
+	return err
+}
+
+// close releases what hold and load have reserved.
+func (v *kvView) close(ctx context.Context) {
+	v.s.release(ctx, v.reserved)
+	v.loaded, v.reserved = nil, 0
+}
+
+func (v *kvView) getOptions() []client.CallOption {
+	if v.at == 0 {
+		return nil
+	}
+	return []client.CallOption{client.AtRevision(v.at)}
+}
+
+// load reads those spans that are single keys side by side, and keeps them for get.
+func (v *kvView) load(ctx context.Context, spans []keySpan) error {
+	var keys [][]byte
+	for _, span := range spans {
+		if _, ok := v.loaded[string(span.start)]; !ok && span.kind == oneKey {
+			keys = append(keys, span.start)
+		}
+	}
+	for portion := range slices.Chunk(keys, getsAtOnce) {
+		rows, err := v.s.client.MultiGet(ctx, portion, v.getOptions()...)
+		if err != nil {
+			return err
+		}
+		if err := v.hold(ctx, rows...); err != nil {
+			return err
+		}
+		for _, kv := range rows {
+			v.remember(kv)
+		}
+	}
+	return nil
+}
+
+func (v *kvView) remember(kv client.KeyValue) {
+	if v.loaded == nil {
+		v.loaded = make(map[string]client.KeyValue)
+	}
+	v.loaded[string(kv.Key)] = kv
+}
+
+// get returns a key, with Revision 0 if it has no value.
+func (v *kvView) get(ctx context.Context, key []byte) (client.KeyValue, error) {
+	if kv, ok := v.loaded[string(key)]; ok || len(key) > client.KeyBytesMax {
+		return kv, nil
+	}
+	kv, err := v.s.client.Get(ctx, key, v.getOptions()...)
+	if errors.Is(err, client.ErrNotFound) {
+		err = nil
+	}
+	return kv, err
+}
+
+// kvScan selects rows in order of key.
+type kvScan struct {
+	keys              keySpan
+	limit             int64 // rows; 0 or less: all
+	reverse, keysOnly bool
+}
+
+// pageVisitor takes a page, which is not empty. It reserves memory for what it keeps. If last is set no other page follows. An error
+// ends the scan.
+type pageVisitor func(rows []client.KeyValue, last bool) error
+
+// scan reads one page after the other. It returns the keys that the limit has cut off. They may all be without a value.
+func (v *kvView) scan(ctx context.Context, o kvScan, visit pageVisitor) (rest keySpan, err error) {
+	for page := 0; o.keys.kind != noKeys; page++ {
+		pageBytes := firstPageBytes
+		if page > 0 {
+			pageBytes = laterPageBytes
+		}
+		if page == 1 {
+			if err := v.s.reserve(ctx, pageBytes); err != nil {
+				return rest, err
+			}
+			defer v.s.release(ctx, pageBytes)
+		}
+		rows, more, err := v.readPage(ctx, o, pageBytes)
+		if err != nil || len(rows) == 0 {
+			return rest, err
+		}
+		if !more {
+			return rest, visit(rows, true)
+		}
+		o.keys = o.keys.after(rows[len(rows)-1].Key, o.reverse)
+		o.limit = max(o.limit, 0) - int64(len(rows))
+		if err := visit(rows, o.limit == 0); err != nil || o.limit == 0 {
+			return o.keys, err
+		}
+	}
+	return rest, nil
+}
+
+func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []client.KeyValue, more bool, err error) {
+	if o.keys.kind == oneKey {
+		kv, err := v.get(ctx, o.keys.start)
+		if kv.Revision == 0 {
+			return nil, false, err
+		}
+		if o.keysOnly {
+			kv.Value = nil
+		}
+		return []client.KeyValue{kv}, false, nil
+	}
+	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
+		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
+	return rows, resume != nil, err
+}
+
+// firstKeys returns up to limit keys of a span that have a value, and holds their memory.
+func (v *kvView) firstKeys(ctx context.Context, span keySpan, limit int) (keys []keySpan, err error) {
+	_, err = v.scan(ctx, kvScan{keys: span, limit: int64(limit), keysOnly: true}, func(rows []client.KeyValue, _ bool) error {
+		for i := range rows {
+			keys = append(keys, spanOf(rows[i].Key, nil))
+		}
+		return v.hold(ctx, rows...)
+	})
+	return keys, err
+}

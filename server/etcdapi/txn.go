@@ -1,0 +1,247 @@
+package etcdapi
+
+// A transaction of etcd becomes one batch that has only its writes:
+//
+//	plan      evaluate all compares at the newest revision G. That gives one flat list of operations.
+//	          If the list changes nothing, answer from the state at G: no revision is taken.
+//	commit    send the writes, with guards: conditions under which planning gives the same list.
+//	          If a guard does not hold, nothing is written: plan again.
+//	answer    the writes have revision R. Run the list on the state at R-1, with an overlay of its writes.
+//
+// Invariant: if all guards hold on a state, planning on that state gives the same writes.
+//
+// All writes of the cluster are in one order, so the state at R-1 is the one on which the guards held. That is why gets need no
+// guards, hold no keys, and are not bound by the limits of a batch.
+//
+// # Planning on the latest state
+//
+// A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
+// plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
+// one, it is made again at G.
+//
+// # Deletes that are too wide
+//
+// A batch refuses a range with too many shards or tombstones, however few keys it has. Then the plan names each key that the range has
+// at G. This is the one exception to the invariant: a key that is created between G and R stays.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// A compare-and-swap that loses its race is answered by its second plan. It does not wait for a turn.
+	attemptsBeforeTurn = 2
+	txnAttemptsMax     = 256
+)
+
+// errPlanAgain ends an attempt that has written nothing and has no answer.
+var errPlanAgain = errors.New("the plan of the transaction is out of date")
+
+// txn is one attempt of a transaction.
+type txn struct {
+	mode      planMode
+	revisions client.Revisions // zero with onLatest
+	view      kvView
+
+	steps  []txnStep
+	guards []client.Compare
+	header *pb.ResponseHeader // shared by all responses
+}
+
+type planMode byte
+
+const (
+	onLatest planMode = iota
+	atNewest
+	keyByKey // like atNewest, and deletes name their keys
+)
+
+// Txn implements pb.KVServer.
+func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	if err := checkTxn(r); err != nil {
+		return nil, err
+	}
+	response, err := s.runTxn(ctx, r)
+	if exceedsBatch(err) {
+		if wrapped, ok := errors.AsType[*client.OpError](err); ok {
+			err = wrapped.Err
+		}
+		err = &client.InvalidError{Field: "transaction", Reason: fmt.Sprintf("is too large to be atomic (%v); divide it, or delete large ranges outside of it", err)}
+	}
+	return response, err
+}
+
+// runOp carries out a valid operation as a transaction.
+func (s *kvService) runOp(ctx context.Context, op *pb.RequestOp) (*pb.ResponseOp, error) {
+	response, err := s.runTxn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{op}})
+	if err != nil {
+		return nil, err
+	}
+	return response.Responses[0], nil
+}
+
+// runTxn carries out a valid transaction.
+func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	mode := firstPlanMode(r)
+	for attempt := 1; attempt <= txnAttemptsMax; attempt++ {
+		t := txn{mode: mode, view: kvView{s: s}, header: s.header(0)}
+		response, err := t.run(ctx, r)
+		t.view.close(ctx)
+		switch {
+		case err == nil:
+			return response, nil
+		case errors.Is(err, errPlanAgain):
+			mode = max(mode, atNewest)
+		case exceedsBatch(err) && mode != keyByKey:
+			mode = keyByKey
+		default:
+			return nil, err
+		}
+		if attempt == attemptsBeforeTurn && len(t.guards) > 0 {
+			turn := s.turns.of(t.guards[0].Key)
+			select {
+			case turn <- struct{}{}:
+				defer func() { <-turn }()
+			case <-ctx.Done():
+				return nil, ctx.Err()
+			}
+		}
+	}
+	return nil, client.ErrBusy
+}
+
+// firstPlanMode returns onLatest for a transaction that is likely to write, and whose plan reads only single keys.
+func firstPlanMode(r *pb.TxnRequest) planMode {
+	for _, c := range r.Compare {
+		if len(c.RangeEnd) > 0 {
+			return atNewest
+		}
+	}
+	mode := atNewest
+	for i, list := range [...][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range list {
+			switch {
+			case op.GetRequestTxn() != nil, op.GetRequestRange().GetRevision() > 0, len(op.GetRequestDeleteRange().GetRangeEnd()) > 0:
+				return atNewest
+			case i == 0 && op.GetRequestRange() == nil:
+				mode = onLatest
+			}
+		}
+	}
+	return mode
+}
+
+func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnResponse, err error) {
+	if t.mode != onLatest {
+		if t.revisions, err = t.view.s.client.Revisions(ctx); err != nil {
+			return nil, err
+		}
+		t.view.at = t.revisions.Newest
+	}
+	if response, err = t.plan(ctx, r); err != nil {
+		return nil, err
+	}
+	switch changes, err := t.changesKeys(ctx); {
+	case err != nil:
+		return nil, err
+	case !changes && t.mode == onLatest:
+		return nil, errPlanAgain
+	case !changes:
+		return response, t.answer(ctx, t.view.at)
+	}
+	revision, err := t.commit(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := t.answer(ctx, revision); err != nil {
+		return nil, afterWrite(err)
+	}
+	return response, nil
+}
+
+// commit writes what was planned, and moves the view to the state before that.
+func (t *txn) commit(ctx context.Context) (client.Revision, error) {
+	batch := t.batch()
+	res, err := t.view.s.client.Batch(ctx, batch)
+	switch {
+	case errors.Is(err, client.ErrCompacted) && !errors.Is(err, client.ErrUndetermined): // the guard of a range
+		return 0, errPlanAgain
+	case err != nil:
+		return 0, err
+	case res.Revision == 0: // a guard has failed, or the keys to delete are gone
+		return 0, errPlanAgain
+	}
+	t.view.close(ctx)
+	t.view.at = res.Revision - 1
+	results := res.Results
+	if batch.Then[0].Kind == shard.KindGet {
+		t.view.remember(results[0].KeyValue)
+		results = results[1:]
+	}
+	if batch.Then[len(batch.Then)-1].Kind == shard.KindDelete {
+		results[0].Deleted = 1
+	}
+	for i := range t.steps {
+		step := &t.steps[i]
+		for range step.writes {
+			step.deleted += int64(results[0].Deleted)
+			results = results[1:]
+		}
+	}
+	return res.Revision, nil
+}
+
+// batch returns a batch with one operation for each write of each step. A get may precede them.
+func (t *txn) batch() client.BatchRequest {
+	b := client.BatchRequest{Compares: t.guards}
+	// The usual transaction writes one key. Its old value always fits into the batch's result.
+	single := len(t.steps) == 1 && t.steps[0].keys.kind == oneKey
+	for i := range t.steps {
+		step := &t.steps[i]
+		for _, keys := range step.writes {
+			if single && step.wantsPrevious() {
+				b.Then = append(b.Then, client.GetOp(keys.start))
+			}
+			switch {
+			case step.isPut():
+				b.Then = append(b.Then, step.put)
+			case single:
+				b.Compares = append(b.Compares, client.Compare{Key: keys.start, If: client.IfPresent()})
+				b.Then = append(b.Then, client.DeleteOp(keys.start))
+			default: // slower than DeleteOp, but it counts, and may overlap others
+				b.Then = append(b.Then, client.DeleteRangeOp(keys.bounds()))
+			}
+		}
+	}
+	return b
+}
+
+// exceedsBatch reports whether a batch was refused for its size, and has written nothing.
+func exceedsBatch(err error) bool {
+	invalid, ok := errors.AsType[*client.InvalidError](err)
+	return (ok && invalid.Field == "batch" || errors.Is(err, shard.ErrRangeTooWide)) && !errors.Is(err, client.ErrUndetermined)
+}
+
+// afterWrite returns the error of a request that has changed keys and then failed. It must not look like a refusal.
+func afterWrite(err error) error { return fmt.Errorf("%w: %v", client.ErrUndetermined, err) }
+
+// txnTurns lets the transactions of a node that keep invalidating each other's plans run one at a time, in order of arrival. Each
+// channel is a lock for the keys that hash to it.
+type txnTurns [256]chan struct{}
+
+func newTxnTurns() (turns txnTurns) {
+	for i := range turns {
+		turns[i] = make(chan struct{}, 1)
+	}
+	return turns
+}
+
+func (t *txnTurns) of(key []byte) chan struct{} { return t[crc32.ChecksumIEEE(key)%uint32(len(t))] }

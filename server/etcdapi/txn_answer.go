@@ -1,0 +1,90 @@
+package etcdapi
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// answer fills the responses of all steps. The view is the state before the transaction.
+func (t *txn) answer(ctx context.Context, revision client.Revision) error {
+	t.header.Revision = int64(revision)
+	err := t.view.load(ctx, t.keysToAnswer())
+	for i := 0; i < len(t.steps) && err == nil; i++ {
+		step, overlay := &t.steps[i], &t.view.overlay
+		switch op := step.request.Request.(type) {
+		case *pb.RequestOp_RequestRange:
+			err = t.answerRange(ctx, step, op.RequestRange)
+		case *pb.RequestOp_RequestPut:
+			err = t.answerPut(ctx, step)
+			overlay.puts = append(overlay.puts, client.KeyValue{Key: step.put.Key, Value: step.put.Value, Revision: revision, KeyMeta: client.KeyMeta{Lease: step.put.Lease}})
+		case *pb.RequestOp_RequestDeleteRange:
+			err = t.answerDelete(ctx, step)
+		}
+		overlay.written = append(overlay.written, step.writes...)
+	}
+	return err
+}
+
+// keysToAnswer returns what the responses need of the view.
+func (t *txn) keysToAnswer() (spans []keySpan) {
+	for i := range t.steps {
+		step := &t.steps[i]
+		if r := step.request.GetRequestRange(); r != nil && r.Revision <= 0 && !r.CountOnly {
+			spans = append(spans, step.keys)
+		} else if step.wantsPrevious() && (step.isPut() || step.deleted > 0) {
+			spans = append(spans, step.writes...)
+		}
+	}
+	return spans
+}
+
+func (t *txn) answerRange(ctx context.Context, step *txnStep, r *pb.RangeRequest) error {
+	v := &t.view
+	if r.Revision > 0 {
+		v = &kvView{s: v.s, at: client.Revision(r.Revision)}
+	}
+	response, err := v.readRange(ctx, r)
+	if err != nil {
+		return err
+	}
+	response.Header = t.header
+	step.response.Response = &pb.ResponseOp_ResponseRange{ResponseRange: response}
+	return nil
+}
+
+func (t *txn) answerPut(ctx context.Context, step *txnStep) error {
+	response := &pb.PutResponse{Header: t.header}
+	step.response.Response = &pb.ResponseOp_ResponsePut{ResponsePut: response}
+	if !step.wantsPrevious() {
+		return nil
+	}
+	old, err := t.view.get(ctx, step.put.Key) // no other step writes the key
+	if old.Revision == 0 {
+		return err
+	}
+	response.PrevKv = toKeyValue(old)
+	return t.view.s.reserve(ctx, rowBytes(old))
+}
+
+func (t *txn) answerDelete(ctx context.Context, step *txnStep) error {
+	response := &pb.DeleteRangeResponse{Header: t.header, Deleted: step.deleted}
+	step.response.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: response}
+	if !step.wantsPrevious() || step.deleted == 0 {
+		return nil
+	}
+	for _, keys := range step.writes {
+		r := &pb.RangeRequest{Key: keys.start}
+		if keys.kind == manyKeys {
+			r.RangeEnd = step.request.GetRequestDeleteRange().RangeEnd
+		}
+		old, err := t.view.readRange(ctx, r)
+		if err != nil {
+			return err
+		}
+		response.PrevKvs = append(response.PrevKvs, old.Kvs...)
+	}
+	return nil
+}

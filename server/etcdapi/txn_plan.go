@@ -1,0 +1,144 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// txnStep is a range, a put or a delete in a branch that was chosen.
+type txnStep struct {
+	request  *pb.RequestOp
+	response *pb.ResponseOp // filled by answer
+	keys     keySpan
+
+	writes  []keySpan
+	put     client.BatchOp
+	deleted int64 // set by commit
+}
+
+func (s txnStep) isPut() bool { return s.put.Kind == shard.KindPut }
+
+func (s txnStep) wantsPrevious() bool {
+	return s.request.GetRequestPut().GetPrevKv() || s.request.GetRequestDeleteRange().GetPrevKv()
+}
+
+// plan chooses a branch of r, and adds its steps and guards. The response has an empty element for each step.
+func (t *txn) plan(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	held, err := t.compareAll(ctx, r.Compare)
+	if err != nil {
+		return nil, err
+	}
+	list := r.Failure
+	if held {
+		list = r.Success
+	}
+	response := &pb.TxnResponse{Header: t.header, Succeeded: held, Responses: make([]*pb.ResponseOp, len(list))}
+	for i, op := range list {
+		if response.Responses[i], err = t.planOp(ctx, op); err != nil {
+			return nil, err
+		}
+	}
+	return response, nil
+}
+
+func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, err error) {
+	step := txnStep{request: op, response: &pb.ResponseOp{}}
+	switch op := op.Request.(type) {
+	case *pb.RequestOp_RequestTxn:
+		nested, err := t.plan(ctx, op.RequestTxn)
+		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: nested}}, err
+	case *pb.RequestOp_RequestRange:
+		step.keys = spanOf(op.RequestRange.Key, op.RequestRange.RangeEnd)
+		_, err = revisionToRead(op.RequestRange, t.revisions)
+	case *pb.RequestOp_RequestPut:
+		step.keys = spanOf(op.RequestPut.Key, nil)
+		step.writes = []keySpan{step.keys}
+		step.put, err = t.planPut(ctx, op.RequestPut)
+	case *pb.RequestOp_RequestDeleteRange:
+		step.keys = spanOf(op.RequestDeleteRange.Key, op.RequestDeleteRange.RangeEnd)
+		step.writes, err = t.planDelete(ctx, step.keys)
+	}
+	t.steps = append(t.steps, step)
+	return step.response, err
+}
+
+// refuse returns a refusal that depends on the branch.
+func (t *txn) refuse(refusal error) error {
+	if t.mode == onLatest {
+		return errPlanAgain
+	}
+	return refusal
+}
+
+// guardValueBytesMax bounds a value that a guard repeats. A larger one is guarded by its revision.
+const guardValueBytesMax = 16 << 10
+
+func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, error) {
+	put := client.PutOp(r.Key, r.Value)
+	if put.Lease = client.LeaseID(r.Lease); r.Lease < 0 {
+		return put, t.refuse(rpctypes.ErrGRPCLeaseNotFound)
+	}
+	if !r.IgnoreValue && !r.IgnoreLease {
+		return put, nil
+	}
+	old, err := t.view.get(ctx, r.Key)
+	if err != nil {
+		return put, err
+	}
+	if old.Revision == 0 {
+		return put, t.refuse(rpctypes.ErrGRPCKeyNotFound)
+	}
+	if r.IgnoreLease {
+		put.Lease = old.Lease
+		t.guard(r.Key, client.If(client.Predicate{Field: shard.FieldLease, Accepts: shard.Equal, Number: int64(old.Lease)}))
+	}
+	if r.IgnoreValue {
+		if put.Value = old.Value; len(old.Value) <= guardValueBytesMax {
+			t.guard(r.Key, client.IfValue(old.Value))
+		} else {
+			t.guard(r.Key, client.IfRevision(old.Revision))
+		}
+	}
+	return put, t.view.hold(ctx, old)
+}
+
+func (t *txn) guard(key []byte, condition client.Condition) {
+	t.guards = append(t.guards, client.Compare{Key: key, If: condition})
+}
+
+var errTooManyDeletes = &client.InvalidError{Field: "batch", Reason: fmt.Sprintf("deletes more than %d keys", shard.DeleteRangeMax)}
+
+func (t *txn) planDelete(ctx context.Context, keys keySpan) (writes []keySpan, err error) {
+	switch {
+	case keys.kind == noKeys:
+		return nil, nil
+	case keys.kind == oneKey || t.mode != keyByKey:
+		return []keySpan{keys}, nil
+	}
+	if writes, err = t.view.firstKeys(ctx, keys, shard.DeleteRangeMax+1); len(writes) > shard.DeleteRangeMax {
+		return nil, errTooManyDeletes
+	}
+	return writes, err
+}
+
+// changesKeys reports whether the plan puts a key, or deletes one that has a value.
+func (t *txn) changesKeys(ctx context.Context) (bool, error) {
+	if slices.ContainsFunc(t.steps, txnStep.isPut) {
+		return true, nil
+	}
+	for i := range t.steps {
+		for _, keys := range t.steps[i].writes {
+			if found, err := t.view.firstKeys(ctx, keys, 1); err != nil || len(found) > 0 {
+				return true, err
+			}
+		}
+	}
+	return false, nil
+}
