@@ -22,9 +22,9 @@ var (
 	// ErrUndetermined: the write may or may not have taken effect, or may still do so. Read to
 	// find out, or make the write with WithOperation, and repeat it with the same operation.
 	ErrUndetermined = shard.ErrUndetermined
-	// ErrFutureRevision: a read at a revision that was not allocated yet.
+	// ErrFutureRevision: a read at, or a Compact to, a revision that was not allocated yet.
 	ErrFutureRevision = shard.ErrFutureRevision
-	// ErrCompacted: a read at a revision that is older than the retention.
+	// ErrCompacted: a read at a revision that is older than the retention, or a Compact that changes nothing.
 	ErrCompacted = shard.ErrCompacted
 	// ErrLeaseNotFound: the lease has expired, was revoked or was never granted. Nothing was done.
 	ErrLeaseNotFound = shard.ErrLeaseNotFound

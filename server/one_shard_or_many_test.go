@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -36,12 +37,13 @@ func openWithShards(t *testing.T, shards int) *history {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &history{Client: c, t: t}
+	return &history{Client: c, conn: conn, t: t}
 }
 
 // history is a cluster with the revisions of a program's steps. Programs name revisions by their step.
 type history struct {
 	*client.Client
+	conn   *grpc.ClientConn
 	t      *testing.T
 	writes []client.Revision // of the last write until each step
 	states []client.Revision // at which the state after each step can be read

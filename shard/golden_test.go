@@ -86,6 +86,8 @@ func sampleCommands() []struct {
 		{"count", Command{Kind: KindScan, Op: op, Start: []byte("\x02"), End: []byte("\x03"), CountOnly: true}},
 		{"delete range", Command{Kind: KindDeleteRange, Op: op, Start: []byte("\x02a"), End: []byte("\x02b"), Limit: 1000}},
 		{"allocate", Command{Kind: KindAllocate, Op: op, Limit: 300}},
+		{"compact", Command{Kind: KindCompact, Op: op, Revision: 300}},
+		{"advance the revision", Command{Kind: KindAdvanceRevision, Op: op, Revision: 300}},
 		{"set the GC threshold", Command{Kind: KindSetGCThreshold, Revision: 12345}},
 		{"compute a digest", Command{Kind: KindComputeDigest}},
 		{"compare digests", Command{Kind: KindCompareDigest, DigestIndex: 300, DigestApplied: 301, Value: []byte("digest")}},

@@ -84,6 +84,13 @@ func (a *revisionAllocator) add(w *write) {
 	}
 }
 
+// isIdle reports whether no write is on its way.
+func (a *revisionAllocator) isIdle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state == allocatorIdle && a.proposed == 0
+}
+
 // outcomeKnown is called for each write that had a revision.
 func (a *revisionAllocator) outcomeKnown() {
 	var reads []*read

@@ -21,6 +21,9 @@ type RevisionClient interface {
 	// IsAllocated reports whether r was allocated before done is called, by any node and for
 	// any shard. With ErrNoRevision it is not known.
 	IsAllocated(r shard.Revision, done func(allocated bool, err error))
+	// Compact makes the compacted revision at least r, which must be allocated. done gets a revision, at
+	// least r, that the compacted one has reached.
+	Compact(r shard.Revision, done func(compacted shard.Revision, err error))
 	// Newest returns the newest revision that Allocate has returned on this node, or 0.
 	Newest() shard.Revision
 }

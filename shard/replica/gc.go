@@ -173,14 +173,16 @@ func (r *Replica) gcNeed() gcNeed {
 	if !s.ran || s.countsStale.Load() {
 		return gcWorthwhile
 	}
-	reached, m := &r.history.reached, &r.store.maintenance
+	reached, m, last := &r.history.reached, &r.store.maintenance, shard.Revision(r.lastRevision.Load())
 	switch {
 	case threshold <= s.threshold || reached.versions <= s.reached.versions:
 		return gcNotNeeded
 	case reached.versions-s.reached.versions >= m.toleratedGarbage(s.versionsLeft)/2 || reached.bytes-s.reached.bytes >= m.toleratedGarbage(s.bytesLeft)/2:
 		return gcWorthwhile
-	case threshold >= shard.Revision(r.lastRevision.Load()):
+	case threshold >= last:
 		return gcFinal
+	case threshold+1 == last && r.history.revisionAt(r.store.cfg.Env.Now()-r.store.Retention()-m.interval(), last) == last:
+		return gcFinal // the last write is overdue: the compacted revision holds it back
 	}
 	return gcNotNeeded
 }

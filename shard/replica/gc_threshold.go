@@ -15,7 +15,8 @@ import (
 // Every revision that is allocated after a sample was taken is larger than the sample's. The
 // threshold is the newest sample that is older than the retention. So all revisions that were
 // allocated within the retention stay readable. Times are of this node's monotonic clock: wall
-// clocks jump, and other nodes' clocks drift.
+// clocks jump, and other nodes' clocks drift. The threshold also stays below the compacted revision
+// (compaction.go).
 //
 // Followers take samples too, of what they have applied, which is never newer than the leader's
 // revision. So a new leader can advance the threshold at once. Otherwise a shard whose leader
@@ -96,11 +97,18 @@ func (h *revisionHistory) forget(threshold shard.Revision) {
 		h.reached = h.samples[n-1]
 		h.samples = h.samples[:copy(h.samples, h.samples[n:])]
 	}
+	// The compacted revision may keep the threshold just below a sample for long. All but the last write count
+	// then. One version is left over, so that gcNeed notices when the threshold reaches the sample.
+	if len(h.samples) > 0 && h.samples[0].revision == threshold+1 {
+		h.reached = h.samples[0]
+		h.reached.revision, h.reached.versions = threshold, max(h.reached.versions, 1)-1
+	}
 }
 
-// revisionAt returns the revision of the newest sample that was taken at or before a time, or 0.
-func (h *revisionHistory) revisionAt(at time.Duration) (revision shard.Revision) {
-	for i := 0; i < len(h.samples) && h.samples[i].takenAt <= at; i++ {
+// revisionAt returns the revision of the newest sample that was taken at or before a time and is
+// not above limit, or 0.
+func (h *revisionHistory) revisionAt(at time.Duration, limit shard.Revision) (revision shard.Revision) {
+	for i := 0; i < len(h.samples) && h.samples[i].takenAt <= at && h.samples[i].revision <= limit; i++ {
 		revision = h.samples[i].revision
 	}
 	return revision
@@ -111,14 +119,15 @@ func (h *revisionHistory) revisionAt(at time.Duration) (revision shard.Revision)
 const watchHoldMax = time.Minute
 
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
-// until, if this replica leads and the threshold is lower.
-func (h *revisionHistory) proposeThreshold(until time.Duration) {
+// until, if this replica leads and the threshold is lower. It stays below compacted.
+func (h *revisionHistory) proposeThreshold(until time.Duration, compacted shard.Revision) {
 	r := h.r
 	l, d := r.leadership.Load(), r.descriptor.Load()
-	threshold := h.revisionAt(until)
+	threshold := h.revisionAt(until, compacted)
 	if x := r.source.Load(); x != nil {
-		threshold = max(min(threshold, x.feed.Needed()), h.revisionAt(until-watchHoldMax))
+		threshold = max(min(threshold, x.feed.Needed()), h.revisionAt(until-watchHoldMax, compacted))
 	}
+	threshold = min(threshold, max(compacted, 1)-1)
 	if !l.Leading || d == nil || threshold <= shard.Revision(r.gcThreshold.Load()) || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}

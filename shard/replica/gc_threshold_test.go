@@ -90,7 +90,7 @@ func TestRetentionIsChangedAtRunTime(t *testing.T) {
 	}
 	h.store.SetRetention(90 * time.Second)
 	h.env.run()
-	g.apply(t)
+	h.runFor(h.store.maintenance.interval(), g)        // the compacted revision goes first
 	if threshold, _ := r.revisions(); threshold != 3 { // allocated more than two minutes ago
 		t.Errorf("threshold %d", threshold)
 	}
@@ -128,7 +128,7 @@ func TestGCThresholdAfterALeaderChange(t *testing.T) {
 		t.Fatalf("a follower advances the threshold to %d", threshold)
 	}
 	g.lead(8)
-	h.env.pass(time.Second)
+	h.env.pass(2 * time.Second) // one tick for the compacted revision, one for the threshold
 	if len(g.proposals) != 1 || g.proposals[0].Term != 8 {
 		t.Fatalf("%d proposals", len(g.proposals))
 	}

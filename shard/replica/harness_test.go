@@ -107,11 +107,26 @@ type fakeRevisions struct {
 	checks     []func()
 	checkError error
 	checked    []shard.Revision
+
+	alone       bool // else other nodes keep the compacted revision above all writes of this one
+	compacted   shard.Revision
+	compactions int
 }
 
 type allocation struct {
 	n    int
 	done func(shard.Revision, error)
+}
+
+func (x *fakeRevisions) Compact(r shard.Revision, done func(shard.Revision, error)) {
+	if !x.alone {
+		done(shard.MaxRevision, nil)
+		return
+	}
+	if x.compactions++; x.fail == nil {
+		x.compacted = max(x.compacted, r)
+	}
+	done(x.compacted, x.fail)
 }
 
 func (x *fakeRevisions) Newest() shard.Revision { return 0 }

@@ -27,6 +27,7 @@ type maintenance struct {
 	// Owned by the queue:
 	timer        env.Timer
 	timerNumber  uint64 // of the last timer; the steps of earlier ones do nothing
+	compaction   compaction
 	collector    collector
 	reclaimer    reclaimer
 	measurer     sizeMeasurer
@@ -35,7 +36,7 @@ type maintenance struct {
 }
 
 // The interval between ticks is a tenth of the retention, within these bounds. A GC threshold
-// lags behind the retention by little more than that.
+// lags behind the retention by two or three ticks.
 const (
 	maintenanceIntervalMin = 100 * time.Millisecond
 	maintenanceIntervalMax = 30 * time.Second
@@ -47,6 +48,7 @@ func (m *maintenance) init(s *Store) {
 	m.retention.Store(int64(s.cfg.Retention))
 	m.gcRate.Store(max(s.cfg.GCRate, 0))
 	m.collector.m, m.measurer.m, m.loadMonitor.m, m.leaseSweeper.m = m, m, m, m
+	m.compaction.m = m
 	m.reclaimer.init(m)
 	m.queue.Submit(m.arm)
 }
@@ -105,11 +107,7 @@ func (m *maintenance) tick() {
 		return
 	}
 	m.timer.Stop()
-	now, retention := m.store.cfg.Env.Now(), time.Duration(m.retention.Load())
-	for _, r := range m.store.replicas.all() {
-		r.history.record(now, retention)
-		r.history.proposeThreshold(now - retention)
-	}
+	m.compaction.advanceThresholds(m.store.cfg.Env.Now(), m.store.Retention())
 	m.collector.schedule()
 	m.reclaimer.startAny()
 	m.measurer.startAny()

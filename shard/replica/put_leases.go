@@ -13,7 +13,7 @@ import (
 // invariant every put with the lease is among these. If the lease were checked before the allocation, it could
 // end in between. The put would be above E, and its key would stay forever.
 //
-// The leader does not refuse a write with a dead lease. It says so in the header, and the state machine
+// That check does not refuse a write with a dead lease. The leader says so in the header, and the state machine
 // decides: the list with the put may not be chosen, or an earlier attempt may have taken effect.
 //
 // All writes of a transaction have the revision of its decision. So its coordinator checks the leases of all shares.
@@ -60,6 +60,27 @@ func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
 			}
 		}
 		next(a)
+	})
+}
+
+// isUnconditional reports whether a dead lease among its puts is sure to refuse a command.
+func isUnconditional(c *shard.Command) bool {
+	return !c.Retry && (c.Kind == shard.KindPut || c.Kind == shard.KindBatch && len(c.Compares) == 0 && len(c.Else) == 0)
+}
+
+// checkLeasesEarly refuses an unconditional write with a dead lease before it takes a revision, so that a quiet
+// cluster counts without gaps. It does not replace checkLeases. A busy shard spares itself the round trip.
+func (w *write) checkLeasesEarly() {
+	ids := slices.Compact(slices.Sorted(slices.Values(w.leases.then)))
+	w.r.store.cfg.Leases.Dead(ids, func(dead []shard.LeaseID, err error) {
+		switch {
+		case err != nil:
+			w.finish(shard.Response{Err: shard.ErrNoRevision})
+		case len(dead) > 0:
+			w.finish(shard.Response{Err: shard.ErrLeaseNotFound})
+		default:
+			w.enter()
+		}
 	})
 }
 

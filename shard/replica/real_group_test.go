@@ -37,6 +37,8 @@ func (c *countingClient) Newest() shard.Revision {
 	return c.last
 }
 
+func (c *countingClient) Compact(r shard.Revision, done func(shard.Revision, error)) { done(r, nil) }
+
 func (c *countingClient) IsAllocated(r shard.Revision, done func(bool, error)) {
 	done(r <= c.Newest(), nil)
 }

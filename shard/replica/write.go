@@ -94,6 +94,8 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 	case c.Kind == shard.KindResolve && c.Revision != 0 && r.blocked.deferResolve(w, c.Transaction.Attempt):
 	case c.HasRanges():
 		w.checkWidth(c)
+	case w.leases != nil && isUnconditional(c) && r.allocator.isIdle():
+		w.checkLeasesEarly()
 	default:
 		w.enter()
 	}

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -130,6 +131,24 @@ func (c *Client) IsAllocated(r shard.Revision, done func(allocated bool, err err
 		return
 	}
 	c.Allocate(0, func(first shard.Revision, err error) { done(r < first, err) })
+}
+
+// Compact implements replica.RevisionClient. If r was compacted before, it asks how far.
+func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, err error)) {
+	answered := func(res shard.Result, err error) {
+		var revisions shard.Revisions
+		if err == nil {
+			revisions, err = res.Revisions()
+		}
+		done(revisions.Compacted, err)
+	}
+	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r}, c.cfg.Timeout, func(res shard.Result, err error) {
+		if errors.Is(err, shard.ErrCompacted) {
+			c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate}, c.cfg.Timeout, answered)
+			return
+		}
+		answered(res, err)
+	})
 }
 
 // begin sends the next request, if there are waiting callers. It is a step of its own, so that all

@@ -26,16 +26,16 @@
 // # A new leader must not allocate again what was allocated before
 //
 // The counter is lost with its leader. So the meta shard stores an upper bound: no revision above
-// it was ever allocated. A leader advances the bound by a command in the meta shard's log, and
-// allocates only the revisions by which its own commands have advanced it:
+// it was ever allocated (Record). A leader changes the record by compare-and-put in the meta shard's
+// log, in its own term, and allocates only the revisions by which it has advanced the bound itself:
 //
-//	propose "bound += 4,194,304", in the leader's term
-//	when it is applied:    allocate from (bound before, bound after]
-//	when half is used up:  propose the next advance of the bound
+//	first request of a term:   a write that changes nothing shows the bound; newest = bound
+//	first allocation:          bound += reserve; wait until that is applied
+//	half the reserve is left:  bound += reserve; nobody waits
 //
-// Both values of the bound must be those that the command saw when it was applied. If a leader
-// read the bound, or computed it from what it proposed, its range could overlap another leader's.
-// The rest of a range is never used once the term ends. There are 2^63 revisions, enough for that.
+// What is left when the term ends is skipped, so the reserve is small: twice what the last second has
+// allocated, at least 100. A leader that allocates nothing skips nothing. A new cluster is at
+// revision 1, and its first write gets 2 however often the leader has changed before.
 //
 // # A deposed leader must not allocate
 //
@@ -61,6 +61,13 @@
 // A read of several shards needs a revision that no acknowledged write is above. For that, a request
 // for no revisions is answered with the newest one. It is confirmed like an allocation, and takes no
 // number. A deposed leader would name one that is too old.
+//
+// # The compacted revision
+//
+// The record also has the compacted revision: the oldest one that all shards can still serve. Every
+// answer to a command carries it. A compaction is answered when its write is applied, so this leader and
+// all later ones know it. Clients compact, and so do nodes when revisions are older than the retention
+// (shard/replica/compaction.go). shard.KindAdvanceRevision takes the bound and the counter along.
 //
 // # Routes and failures
 //

@@ -178,6 +178,7 @@ func badClientStreams() (cases []badInput) {
 	bad("key of an unknown keyspace", invalidWords("key"), encode(shard.Command{Kind: shard.KindGet, Key: []byte{9, 'x'}}))
 	bad("key without a keyspace", invalidWords("key"), encode(shard.Command{Kind: shard.KindGet}))
 	bad("GC threshold set by a client", wantRequestError, encode(shard.Command{Kind: shard.KindSetGCThreshold, Revision: 1}))
+	bad("revision advanced by a client", invalidWords("only nodes"), encode(shard.Command{Kind: shard.KindAdvanceRevision, Revision: 1 << 30}))
 	bad("start revision in the future", wantRequestError, encode(shard.Command{Kind: shard.KindPut, Key: shard.UserKey([]byte("x")), Op: put.Op, StartRevision: 1 << 50, Retry: true}))
 	return cases
 }

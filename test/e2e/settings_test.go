@@ -29,6 +29,7 @@ func TestSettingsReachEveryNode(t *testing.T) {
 		revisions = append(revisions, written.Revision)
 	}
 	c.mustRun(&written, "kv", "del", "gone")
+	c.mustRun(nil, "kv", "put", "later", "v") // GC thresholds stay below the last write
 	first, last := revisions[0], revisions[4]
 	var at struct {
 		Value string `json:"value"`

@@ -227,6 +227,7 @@ func watchBehindCompaction(c *watchTest) {
 	key := []byte("compacted")
 	quiet := c.watch(client.WatchOptions{Key: []byte("calm")})
 	first, second := c.put(string(key), "1"), c.put(string(key), "2")
+	c.put("compacted later", "") // GC thresholds stay below the last write
 	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
 	c.waitFor(time.Minute, "the first put is compacted", func() bool { return errors.Is(errorOf(c.cl.GetAt(c.ctx, key, first.revision)), client.ErrCompacted) })
 	c.mustRun(nil, "settings", "set", "kv.retention", "10m")

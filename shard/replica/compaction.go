@@ -1,0 +1,77 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// compaction ties the GC thresholds of a node's leaders to the cluster's compacted revision, C.
+//
+// Invariant: a proposed threshold is below a C that this node learned at least half a maintenance interval ago.
+// So a watch from C finds the values that C's events replace. And a read that began just before C rose has time
+// to finish.
+//
+// A revision is due when a replica's sample of it is older than the retention (gc_threshold.go). If C holds
+// a leader's due revision back, the node advances C to its newest due one. The thresholds follow at the next
+// tick. A client's compaction makes nothing due: retried writes need the versions of the whole retention.
+//
+// C is never above the newest revision, so the cluster's last write is held back until there is another. The
+// node with its leader reads C again once per retention. No other node of an idle cluster sends anything.
+//
+// The maintenance queue owns the fields.
+type compaction struct {
+	m         *maintenance
+	asking    bool
+	learned   shard.Revision // C in the last answer
+	learnedAt time.Duration
+	aged      shard.Revision // the newest C that thresholds may follow
+}
+
+// advanceThresholds samples all replicas, proposes the thresholds that C allows, and advances C for the others.
+func (c *compaction) advanceThresholds(now, retention time.Duration) {
+	if now-c.learnedAt >= c.m.interval()/2 {
+		c.aged = c.learned
+	}
+	var due, dueOfLeaders shard.Revision
+	for _, r := range c.m.store.replicas.all() {
+		r.history.record(now, retention)
+		r.history.proposeThreshold(now-retention, c.aged)
+		own := r.history.revisionAt(now-retention, shard.MaxRevision)
+		if due = max(due, own); r.leadership.Load().Leading {
+			dueOfLeaders = max(dueOfLeaders, own)
+		}
+	}
+	switch {
+	case c.asking || c.aged != c.learned || due == 0:
+	case due == c.learned && c.m.diskPressure.Load() > 0:
+		c.advancePast(due)
+	case dueOfLeaders == 0 || dueOfLeaders < c.learned:
+	case due > c.learned || now-c.learnedAt >= retention:
+		c.asking = true
+		c.m.store.cfg.Revisions.Compact(due, c.answered)
+	}
+}
+
+// advancePast spends a revision to advance C above the last write. That may be a delete which is to free
+// a full disk, and no put can follow it before it has.
+func (c *compaction) advancePast(due shard.Revision) {
+	revisions := c.m.store.cfg.Revisions
+	c.asking = true
+	revisions.Allocate(1, func(_ shard.Revision, err error) {
+		if err != nil {
+			c.answered(0, err)
+			return
+		}
+		revisions.Compact(due+1, c.answered)
+	})
+}
+
+// answered may be called from any step. After an error the next tick asks again.
+func (c *compaction) answered(compacted shard.Revision, err error) {
+	c.m.queue.Submit(func() {
+		if c.asking = false; err == nil {
+			c.learned, c.learnedAt = compacted, c.m.store.cfg.Env.Now()
+		}
+	})
+}
