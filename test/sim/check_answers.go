@@ -90,3 +90,30 @@ func (c *MultiOp) matches(l *loggedResult) bool {
 	}
 	return sameResult(&want, &c.Result)
 }
+
+// checkKeyMeta compares create revision, version and lease of what a get or a scan has found with the logs.
+// Other checks say whether it should have found these versions.
+func (ck *Checker) checkKeyMeta(c *shard.Command, res *shard.Result) {
+	rows := res.Rows
+	if c.Kind == shard.KindGet && res.Found {
+		rows = []shard.Row{{Key: c.Key, Revision: res.Revision, KeyMeta: res.KeyMeta}}
+	}
+	for _, row := range rows {
+		if want := ck.writes.model.get(string(row.Key), row.Revision); want.revision == row.Revision && want.meta != row.KeyMeta {
+			ck.Fail("a read of %q contradicts the logs: %v has %+v, not %+v", row.Key, want, want.meta, row.KeyMeta)
+		}
+	}
+}
+
+// checkCount compares the number of keys that a page has counted at a revision with the logs.
+func (ck *Checker) checkCount(page shard.Span, rev shard.Revision, count uint64) {
+	want := uint64(0)
+	for _, key := range ck.writes.model.keys {
+		if page.Contains([]byte(key)) && ck.writes.model.get(key, rev).found {
+			want++
+		}
+	}
+	if count != want {
+		ck.Fail("a count at revision %d contradicts the logs: %v has %d keys, not %d", rev, page, want, count)
+	}
+}

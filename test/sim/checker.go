@@ -32,6 +32,7 @@ type Checker struct {
 	removals         int
 	installs         int            // of snapshots
 	gcThresholdMax   shard.Revision // highest one of any shard
+	compaction       compactionLog
 	coverage         coverage
 	splits           map[shard.ID]logIndex // children, and where the split is logged
 	corruptNode      string                // the node with a flipped bit on its disk

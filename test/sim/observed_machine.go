@@ -131,11 +131,14 @@ func (m *observedMachine) Published() {
 	m.checker.trace.Detail(m.checker.loop.Now(), m.node, "shard %d replica %d applied %d/%d revision %d", m.shard, m.replica, s.Applied, s.AppliedTerm, s.LastRevision)
 }
 
-// checkGCThreshold checks that the GC threshold never decreases, and never exceeds the last
-// revision.
+// checkGCThreshold checks that the GC threshold never decreases, never exceeds the last
+// revision, and stays below the compacted one.
 func (m *observedMachine) checkGCThreshold(gcThreshold shard.Revision) {
 	if gcThreshold < m.gcThreshold || gcThreshold > m.lastRevision {
 		m.checker.Fail("%s shard %d: the GC threshold goes from %d to %d, with last revision %d", m.node, m.shard, m.gcThreshold, gcThreshold, m.lastRevision)
+	}
+	if compacted := m.checker.compaction.record.Compacted; gcThreshold != 0 && gcThreshold >= compacted {
+		m.checker.Fail("%s shard %d: the GC threshold %d is not below the compacted revision %d", m.node, m.shard, gcThreshold, compacted)
 	}
 	m.gcThreshold = gcThreshold
 	m.checker.gcThresholdMax = max(m.checker.gcThresholdMax, gcThreshold)

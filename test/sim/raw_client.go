@@ -164,7 +164,10 @@ func (rc *RawClient) allocateEverywhere() {
 func (rc *RawClient) allocateAt(n *Node) *Op {
 	count := rc.workload.cluster.loop.rand.IntN(2)
 	o := rc.workload.history.Begin(&Op{Kind: shard.KindAllocate, Shard: shard.MetaID, Count: shard.Revision(count), Time: rc.workload.cluster.loop.now})
-	rc.send(n, shard.Command{Kind: shard.KindAllocate, Limit: uint64(count)}, func(p shard.Response) {
+	ck, cmd := rc.workload.cluster.checker, shard.Command{Kind: shard.KindAllocate, Limit: uint64(count)}
+	before := ck.compaction.answered
+	rc.send(n, cmd, func(p shard.Response) {
+		ck.checkOracleAnswer(before, &cmd, &p.Result, p.Err)
 		outcome := refused
 		if p.Err == nil {
 			outcome = done

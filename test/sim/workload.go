@@ -350,6 +350,8 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 	returned := false
 	wc.running++
 	options.MaxRetries = wc.retries
+	ck := wc.workload.cluster.checker
+	before := ck.compaction.answered
 	cancel := wc.core.DoWith(cmd, options, func(res shard.Result, err error) {
 		if returned {
 			wc.workload.cluster.checker.Fail("an operation of client %d returned twice: %+v", wc.id, cmd)
@@ -359,6 +361,8 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 		wc.running--
 		wc.workload.Operations++
 		wc.workload.checkCallerError(&cmd, err)
+		ck.checkOracleAnswer(before, &cmd, &res, err)
+		ck.checkKeyMeta(&cmd, &res)
 		finish(res, err)
 	})
 	if cancelAt > 0 {

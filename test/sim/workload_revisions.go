@@ -9,17 +9,28 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// readRandomRevision runs a random read at a revision, or an allocation.
+// readRandomRevision runs a random read at a revision, or a command for the oracle.
 func (wc *workloadClient) readRandomRevision(key []byte, timeout time.Duration, then func()) {
 	l := wc.workload.cluster.loop
 	anyReplica := l.rand.IntN(3) > 0
-	switch l.rand.IntN(8) {
+	switch l.rand.IntN(10) {
 	case 0:
 		wc.allocateRevision(timeout, func(shard.Revision) { then() })
 	case 1, 2:
 		wc.scanAllAtRevision(anyReplica, timeout, then)
 	case 3:
 		wc.readFutureRevision(key, anyReplica, timeout, then)
+	case 4:
+		wc.compact(timeout, then)
+	case 5:
+		wc.allocateRevision(timeout, func(rev shard.Revision) {
+			if rev == 0 {
+				then()
+				return
+			}
+			cmd := shard.Command{Kind: shard.KindScan, Start: key, End: shard.UserSpan().End, Revision: rev, AnyReplica: anyReplica, CountOnly: true}
+			wc.scanAtRevision(cmd, timeout, func(shard.Result, error) { then() })
+		})
 	default:
 		rev := wc.workload.observed.randomRevision()
 		switch {
@@ -32,6 +43,25 @@ func (wc *workloadClient) readRandomRevision(key []byte, timeout time.Duration, 
 			wc.getAtRevision(key, rev, anyReplica, timeout, then)
 		}
 	}
+}
+
+// compact compacts to a revision near a known one, or advances the revision. Clients do so in one second of eight.
+// In between only the retention advances the compacted revision.
+func (wc *workloadClient) compact(timeout time.Duration, then func()) {
+	c := wc.workload.cluster
+	cmd := shard.Command{Kind: shard.KindCompact, Revision: wc.workload.observed.randomRevision() + shard.Revision(c.loop.rand.IntN(10))}
+	n := c.nodes[c.loop.rand.IntN(len(c.nodes))]
+	switch {
+	case c.loop.now/time.Second%8 != 2:
+	case c.loop.rand.IntN(4) > 0:
+		wc.do(cmd, router.Options{Timeout: timeout}, 0, func(shard.Result, error) { then() })
+		return
+	case n.Serving(): // only nodes send an advance; this one may crash before it has the answer
+		cmd.Kind, cmd.Revision = shard.KindAdvanceRevision, cmd.Revision+1<<c.loop.rand.IntN(30)
+		before := c.checker.compaction.answered
+		n.node.Router().Do(cmd, timeout, func(res shard.Result, err error) { c.checker.checkOracleAnswer(before, &cmd, &res, err) })
+	}
+	then()
 }
 
 // randomRevision returns a random revision that some client knows, or 0.
@@ -127,6 +157,10 @@ func (wc *workloadClient) recordPage(cmd *shard.Command, res *shard.Result, call
 		cluster.checker.Fail("a scan at revision %d was answered at %d", cmd.Revision, res.Revision)
 	}
 	page := wc.checkPage(cmd, res)
+	if cmd.CountOnly {
+		cluster.checker.checkCount(page, cmd.Revision, res.Count)
+		return
+	}
 	rows := rowsByKey(res)
 	for _, key := range wc.workload.keys {
 		if !page.Contains(key) {

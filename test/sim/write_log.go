@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
+	"github.com/kiloraft/kiloraft/shard/revision"
 )
 
 // writeLog is what the logs say about every write to a user key. Clients see only a part of that:
@@ -98,7 +99,13 @@ func multiOpName(c *shard.Command) string {
 func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Position, op []byte, res raftgroup.Result) {
 	var h machine.Header
 	var c shard.Command
-	if machine.DecodeOperation(op, &h, &c) != nil || !inUserKeyspace(&c) && leaseOfRecord(c.Key) == 0 {
+	if machine.DecodeOperation(op, &h, &c) != nil {
+		return
+	}
+	if res.Found && bytes.Equal(c.Key, revision.RecordKey()) {
+		ck.checkRevisionRecord(position.Index, c.Value)
+	}
+	if !inUserKeyspace(&c) && leaseOfRecord(c.Key) == 0 {
 		return
 	}
 	here := loggedOpPosition{o.shard, opPosition{position.Index, o.currentOps}}

@@ -18,6 +18,7 @@ type loggedTransactions struct {
 	shares  map[shard.AttemptID][]*shard.Part
 	decided map[shard.AttemptID]*shard.Decision
 	open    map[partOnShard]bool
+	after   map[shard.AttemptID]shard.Revision // the newest revision that preceded a part in its log
 }
 
 type partOnShard struct {
@@ -27,7 +28,7 @@ type partOnShard struct {
 
 func newLoggedTransactions() loggedTransactions {
 	return loggedTransactions{batches: make(map[string]*shard.Command), shares: make(map[shard.AttemptID][]*shard.Part),
-		decided: make(map[shard.AttemptID]*shard.Decision), open: make(map[partOnShard]bool)}
+		decided: make(map[shard.AttemptID]*shard.Decision), open: make(map[partOnShard]bool), after: make(map[shard.AttemptID]shard.Revision)}
 }
 
 // register makes a batch known before a client sends it.
@@ -89,6 +90,9 @@ func (l *writeLog) applyTransaction(position loggedOpPosition, h *machine.Header
 	switch c.Kind {
 	case shard.KindPrepare:
 		l.transactions.shares[attempt] = append(l.transactions.shares[attempt], shard.NewPart(c, 0, false))
+		if !l.transactions.open[part] {
+			l.transactions.after[attempt] = max(l.transactions.after[attempt], l.lastRevision[position.shard])
+		}
 		l.transactions.open[part] = true
 	case shard.KindDecide:
 		return l.applyDecision(position, h, c, res)
@@ -120,6 +124,10 @@ func (l *writeLog) applyDecision(position loggedOpPosition, h *machine.Header, c
 		return fmt.Errorf("a write took effect twice, as %v after a marked attempt changed nothing: %v", write, first)
 	} else if first != nil {
 		return fmt.Errorf("a write took effect twice: %v, and %v, retry mark: %v", first, write, c.Retry)
+	}
+	// The shard would take such a part for a late copy of a prepare, and drop its writes (Machine.resolve).
+	if after := l.transactions.after[c.Transaction.Attempt]; h.Revision <= after {
+		return fmt.Errorf("revisions do not follow real time: %d was applied before a prepare of %v", after, write)
 	}
 	want := l.model.batch(batch, h.Revision)
 	if res.Found != want.result.Found {
