@@ -177,6 +177,11 @@ func compareHolds(x *shard.Compare, v version) bool {
 		return !v.found
 	case shard.ComparePresent:
 		return v.found
+	case shard.ComparePredicate: // on the revision: histories have no other numbers of a key
+		if !v.found {
+			return x.Predicate.Accepts&shard.Missing != 0
+		}
+		return x.Predicate.Accepts&shard.OrderOf(int64(v.revision), x.Predicate.Number) != 0
 	}
 	panic(fmt.Sprintf("a compare of kind %d", x.Kind))
 }

@@ -55,6 +55,9 @@ func (wc *workloadClient) randomCompare(key []byte) shard.Compare {
 	switch l := wc.workload.cluster.loop; {
 	case l.rand.IntN(6) == 0:
 		return shard.Compare{Kind: shard.ComparePresent, Key: key}
+	case l.rand.IntN(5) == 0:
+		accepts := shard.Order(l.rand.IntN(int(shard.AnyOrder) + 1))
+		return shard.Compare{Kind: shard.ComparePredicate, Key: key, Predicate: &shard.Predicate{Field: shard.FieldRevision, Accepts: accepts, Number: int64(v.revision)}}
 	case !v.found:
 		return shard.Compare{Kind: shard.CompareAbsent, Key: key}
 	case l.rand.IntN(2) == 0:

@@ -41,6 +41,13 @@ func detailedResult(res shard.Result) raftgroup.Result {
 	return raftgroup.Result{Revision: res.Revision, Detail: &res}
 }
 
+// gotVersion returns the result of a get of a key that was created at revision 1.
+func gotVersion(value string, rev shard.Revision, version uint64) shard.Result {
+	res := gotRow(value, rev)
+	res.KeyMeta = shard.KeyMeta{CreateRevision: 1, Version: version}
+	return res
+}
+
 func userKey(key string) []byte { return shard.UserKey([]byte(key)) }
 
 func TestWriteLogVerdicts(t *testing.T) {
@@ -80,17 +87,17 @@ func TestWriteLogVerdicts(t *testing.T) {
 		{"a compare-and-swap again, answered as of now", newTestLog().apply(1, putA("1"), 1, false, resultAt(1)).apply(2, swapA, 2, false, detailedResult(held(2, wroteRow(2), gotRow("", 0)))).
 			apply(3, shard.Command{Kind: shard.KindPut, Key: userKey("b"), Value: []byte("5")}, 3, false, resultAt(3)).
 			apply(2, swapA, 4, true, detailedResult(held(2, wroteRow(2), gotRow("5", 3)))), "another result than the first"},
-		{"a compare-and-swap that does nothing, again", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotRow("9", 1)))).
-			apply(3, putA("1"), 3, false, resultAt(3)).apply(2, swapA, 4, true, detailedResult(notHeld(0, gotRow("9", 1)))), ""},
-		{"a compare-and-swap that does nothing, and later something", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotRow("9", 1)))).
+		{"a compare-and-swap that does nothing, again", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
+			apply(3, putA("1"), 3, false, resultAt(3)).apply(2, swapA, 4, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))), ""},
+		{"a compare-and-swap that does nothing, and later something", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
 			apply(3, putA("1"), 3, false, resultAt(3)).apply(2, swapA, 4, true, detailedResult(held(4, wroteRow(4), gotRow("", 0)))), "after a marked attempt changed nothing"},
-		{"a compare-and-swap that does nothing, and then sees something else", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotRow("9", 1)))).
+		{"a compare-and-swap that does nothing, and then sees something else", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
 			apply(3, putA("8"), 3, false, resultAt(3)).apply(2, swapA, 4, true, detailedResult(notHeld(0, gotRow("8", 3)))), "another result than the first"},
-		{"one that was no retry did nothing, and then something", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, false, detailedResult(notHeld(0, gotRow("9", 1)))).
+		{"one that was no retry did nothing, and then something", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, false, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
 			apply(3, putA("1"), 3, false, resultAt(3)).apply(2, swapA, 4, true, detailedResult(held(4, wroteRow(4), gotRow("", 0)))), ""},
-		{"readers do not see the marker", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotRow("9", 1)))).
-			apply(3, swapA, 3, false, detailedResult(notHeld(0, gotRow("9", 1)))), ""},
-		{"a write at the marker's revision", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotRow("9", 1)))).
+		{"readers do not see the marker", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
+			apply(3, swapA, 3, false, detailedResult(notHeld(0, gotVersion("9", 1, 1)))), ""},
+		{"a write at the marker's revision", newTestLog().apply(1, putA("9"), 1, false, resultAt(1)).apply(2, swapA, 2, true, detailedResult(notHeld(0, gotVersion("9", 1, 1)))).
 			apply(3, putA("1"), 2, false, resultAt(2)), "two writes have one revision"},
 		{"a range", newTestLog().apply(1, putA("1"), 1, false, resultAt(1)).apply(2, ranged, 2, false, detailedResult(shard.Result{Revision: 2, Count: 1})), ""},
 		{"a range that stops early", newTestLog().apply(1, putA("1"), 1, false, resultAt(1)).apply(2, shard.Command{Kind: shard.KindPut, Key: userKey("b")}, 2, false, resultAt(2)).
@@ -111,7 +118,7 @@ func TestCheckAnswers(t *testing.T) {
 	log := func() *testLog {
 		return newTestLog().apply(1, shard.Command{Kind: shard.KindPut, Key: userKey("a"), Value: []byte("1")}, 1, false, resultAt(1)).
 			apply(2, swapA, 4, false, detailedResult(held(4, wroteRow(4)))).
-			apply(3, batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a))), 5, false, detailedResult(notHeld(0, gotRow("2", 4))))
+			apply(3, batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a))), 5, false, detailedResult(notHeld(0, gotVersion("2", 4, 2))))
 	}
 	absent := batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a)))
 	for _, c := range []struct {
@@ -125,10 +132,10 @@ func TestCheckAnswers(t *testing.T) {
 		{"a put in no log", historyOf(put(a, "8", 2, 1, 2)), "in no log"},
 		{"a refused put in the log", historyOf(withOutcome(put(a, "1", 0, 1, 2), refused)), "refused took effect"},
 		{"a batch of another revision", addMultiOp(historyOf(), swapA, held(3, wroteRow(3)), 3, 4, done), "got another result"},
-		{"a batch that took effect and was answered as if not", addMultiOp(historyOf(), swapA, notHeld(0, gotRow("2", 4)), 3, 4, done), "got another result"},
+		{"a batch that took effect and was answered as if not", addMultiOp(historyOf(), swapA, notHeld(0, gotVersion("2", 4, 2)), 3, 4, done), "got another result"},
 		{"a refused batch in the log", addMultiOp(historyOf(), swapA, shard.Result{}, 3, 4, refused), "refused took effect"},
 		{"a batch in no log", addMultiOp(historyOf(), batch(nil, ops(toPut(a, "9")), nil), held(9, wroteRow(9)), 3, 4, done), "in no log"},
-		{"an idle batch", addMultiOp(historyOf(), absent, notHeld(0, gotRow("2", 4)), 3, 4, done), ""},
+		{"an idle batch", addMultiOp(historyOf(), absent, notHeld(0, gotVersion("2", 4, 2)), 3, 4, done), ""},
 		{"an idle batch, answered from elsewhere", addMultiOp(historyOf(), absent, notHeld(0, gotRow("1", 1)), 3, 4, done), "none of the 1"},
 		{"a read at a revision", addRead(addRead(historyOf(), 3, a, "1", 1, 1, 2), 4, a, "2", 4, 1, 2), ""},
 		{"a read below what came later", addRead(historyOf(), 4, a, "1", 1, 1, 2), "contradicts the logs"},
@@ -154,6 +161,7 @@ func TestGCThresholdVerdicts(t *testing.T) {
 		{"rises", func(o *observedMachine, w *Workload) { o.checkGCThreshold(3); o.checkGCThreshold(5) }, ""},
 		{"falls", func(o *observedMachine, w *Workload) { o.checkGCThreshold(5); o.checkGCThreshold(3) }, "goes from 5 to 3"},
 		{"is above what was written", func(o *observedMachine, w *Workload) { o.checkGCThreshold(9) }, "goes from 0 to 9"},
+		{"reaches the compacted revision", func(o *observedMachine, w *Workload) { o.checkGCThreshold(6) }, "not below the compacted"},
 		{"refuses below", func(o *observedMachine, w *Workload) {
 			o.checkGCThreshold(5)
 			w.checkRefusedRead(4, shard.ErrCompacted)
@@ -168,6 +176,7 @@ func TestGCThresholdVerdicts(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newTestLog()
+			l.checker.compaction.record.Compacted = 6
 			c.run(&observedMachine{checker: l.checker, node: "n1", shard: 2, lastRevision: 8}, &Workload{cluster: &Cluster{checker: l.checker}})
 			verdict(t, l.checker.Err(), c.want)
 		})
