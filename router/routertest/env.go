@@ -72,6 +72,16 @@ func (e *Env) Run(d time.Duration, stop func() bool) bool {
 // Advance runs the steps of the next d.
 func (e *Env) Advance(d time.Duration) { e.Run(d, func() bool { return false }) }
 
+// Pending returns the number of steps and timers that have yet to run.
+func (e *Env) Pending() (n int) {
+	for _, a := range e.schedule {
+		if a.step != nil {
+			n++
+		}
+	}
+	return n
+}
+
 type envQueue struct{ e *Env }
 
 func (q envQueue) Submit(step func()) { q.e.After(0, step) }

@@ -36,9 +36,9 @@ type Lessor struct {
 	closed atomic.Bool
 	stats  counters
 
-	// Bytes of the requests that have no answer yet. Sessions and writes depend on the urgent ones, so a flood of others
-	// must not refuse them.
-	urgentBytes, otherBytes atomic.Int64
+	// Bytes of the requests that have no answer yet. Sessions depend on keep-alives, and writes on questions for dead
+	// leases. A flood of another kind must refuse neither.
+	keepAliveBytes, deadBytes, otherBytes atomic.Int64
 
 	term *term // owned by the queue; nil while this node does not lead
 }
@@ -80,8 +80,11 @@ func (l *Lessor) MetaLeaderChanged() { l.queue.Submit(func() { l.currentTerm() }
 // Serve implements replica.Lessor. The command was checked. The only error that it returns is ErrBusy.
 func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error {
 	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start))
-	if c.Kind == shard.KindKeepAlive || c.Kind == shard.KindDeadLeases {
-		budget = &l.urgentBytes
+	switch c.Kind {
+	case shard.KindKeepAlive:
+		budget = &l.keepAliveBytes
+	case shard.KindDeadLeases:
+		budget = &l.deadBytes
 	}
 	if budget.Add(size) > requestBytesMax {
 		budget.Add(-size)

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -18,11 +18,9 @@ import (
 
 // world is the environment, the meta shard and the only node of a lessor.
 type world struct {
-	env.Env
+	*routertest.Env
 	*Lessor
-	now       time.Duration
-	steps     []*step // in order of time
-	number    uint64  // of the term
+	number    uint64 // of the term
 	records   map[string][]byte
 	writeErr  error
 	searches  int
@@ -30,48 +28,11 @@ type world struct {
 	deleteErr error
 }
 
-type step struct {
-	w   *world
-	at  time.Duration
-	run func()
-}
-
 func newWorld(leasesMax int) *world {
-	w := &world{number: 1, records: map[string][]byte{}}
+	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}}
 	w.Lessor = New(Config{Env: w, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
 		Logger: slog.Default(), LeasesMax: leasesMax})
 	return w
-}
-
-func (w *world) Now() time.Duration        { return w.now }
-func (w *world) NewQueue(string) env.Queue { return w }
-func (w *world) Submit(run func())         { w.AfterFunc(0, w, run) }
-
-func (w *world) AfterFunc(d time.Duration, _ env.Queue, run func()) env.Timer {
-	s, i := &step{w, w.now + max(d, 0), run}, len(w.steps)
-	for i > 0 && w.steps[i-1].at > s.at {
-		i--
-	}
-	w.steps = slices.Insert(w.steps, i, s)
-	return s
-}
-
-func (s *step) Stop() bool {
-	i := slices.Index(s.w.steps, s)
-	if i >= 0 {
-		s.w.steps = slices.Delete(s.w.steps, i, i+1)
-	}
-	return i >= 0
-}
-
-func (w *world) pass(d time.Duration) {
-	end := w.now + d
-	for len(w.steps) > 0 && w.steps[0].at <= end {
-		s := w.steps[0]
-		w.steps, w.now = w.steps[1:], s.at
-		s.run()
-	}
-	w.now = end
 }
 
 func (w *world) Leadership() raftgroup.Leadership {
@@ -110,7 +71,7 @@ func (w *world) Execute(_ uint64, c *shard.Command, done func(shard.Result, erro
 // DoWith answers at once, and delivers the answer after a millisecond.
 func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result, error)) func() {
 	reply := func(res shard.LeaseResult, err error) {
-		w.AfterFunc(time.Millisecond, w, func() { done(shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, errors.Join(err, c.Check())) })
+		w.After(time.Millisecond, func() { done(shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, errors.Join(err, c.Check())) })
 	}
 	if c.Kind == shard.KindFindLeased {
 		w.searches++
@@ -136,14 +97,14 @@ func (w *world) ask(kind shard.Kind, id shard.LeaseID) *answer {
 	if err := w.Serve(w.number, c, func(res shard.LeaseResult, err error) { *a = answer{res, err} }); err != nil {
 		a.err = err
 	}
-	w.pass(0)
+	w.Advance(0)
 	return a
 }
 
 func (w *world) nextTerm() {
 	w.number++
 	w.MetaLeaderChanged()
-	w.pass(0)
+	w.Advance(0)
 }
 
 func TestManyLeasesEndAtABoundedRate(t *testing.T) {
@@ -159,15 +120,15 @@ func TestManyLeasesEndAtABoundedRate(t *testing.T) {
 	if a := w.ask(shard.KindListLeases, 1001); len(a.Leases) != 1000 || a.Leases[0].ID != 1001 || a.Next.Lease != 2001 {
 		t.Errorf("a page of %d leases, then %v: %v", len(a.Leases), a.Next, a.err)
 	}
-	w.pass(shard.LeaseTTLMin - 1)
+	w.Advance(shard.LeaseTTLMin - 1)
 	for _, want := range []int64{2500, 1500, 500, 0} {
 		if got := w.Stats().Leases; got != want {
-			t.Errorf("%d leases at %v, want %d", got, w.now, want)
+			t.Errorf("%d leases at %v, want %d", got, w.Now(), want)
 		}
-		w.pass(time.Second)
+		w.Advance(time.Second)
 	}
-	if w.searches != leases/expiriesPerTickMax || len(w.steps) > 0 || len(w.records) > 0 {
-		t.Errorf("%d searches; %d timers and %d records are left", w.searches, len(w.steps), len(w.records))
+	if w.searches != leases/expiriesPerTickMax || w.Pending() > 0 || len(w.records) > 0 {
+		t.Errorf("%d searches; %d timers and %d records are left", w.searches, w.Pending(), len(w.records))
 	}
 }
 
@@ -184,10 +145,10 @@ func TestLeaseWhoseMarkIsProposed(t *testing.T) {
 		if w.writeErr = nil; lost {
 			w.nextTerm()
 		}
-		w.pass(time.Second)
+		w.Advance(time.Second)
 		if lost && (revoke.err != shard.ErrUndetermined || keepAlive.err != errNotLeader || w.ask(shard.KindTimeToLive, 1).err != nil) ||
-			!lost && (revoke.err != nil || keepAlive.Leases[0].TTL != 0 || len(w.steps) > 0) {
-			t.Errorf("lost: %v; revoke %+v, keep-alive %+v, %d timers", lost, revoke, keepAlive, len(w.steps))
+			!lost && (revoke.err != nil || keepAlive.Leases[0].TTL != 0 || w.Pending() > 0) {
+			t.Errorf("lost: %v; revoke %+v, keep-alive %+v, %d timers", lost, revoke, keepAlive, w.Pending())
 		}
 	}
 }
@@ -197,7 +158,7 @@ func TestLeaseStaysUntilItsDeletesSucceed(t *testing.T) {
 	w.keys, w.deleteErr = []shard.LeasedKey{leased("a")}, shard.ErrUndetermined
 	w.ask(shard.KindGrant, 1)
 	for _, want := range []int{1, 0} {
-		if w.pass(time.Minute); len(w.records) != want || w.Stats().Ending != int64(want) {
+		if w.Advance(time.Minute); len(w.records) != want || w.Stats().Ending != int64(want) {
 			t.Errorf("deletes end with %v: %d records, %+v", w.deleteErr, len(w.records), w.Stats())
 		}
 		w.deleteErr = nil
@@ -215,8 +176,18 @@ func TestFloodOfGrantsRefusesNoKeepAlive(t *testing.T) {
 		t.Errorf("grant: %v, keep-alive: %v", grant.err, keepAlive.err)
 	}
 	w.Close()
-	if w.pass(time.Second); w.otherBytes.Load() != 0 || len(w.steps) > 0 {
-		t.Errorf("%d bytes and %d timers are left", w.otherBytes.Load(), len(w.steps))
+	if w.Advance(time.Second); w.otherBytes.Load() != 0 || w.Pending() > 0 {
+		t.Errorf("%d bytes and %d timers are left", w.otherBytes.Load(), w.Pending())
+	}
+}
+
+func TestFloodOfKeepAlivesRefusesNoWrite(t *testing.T) {
+	w := newWorld(0)
+	w.ask(shard.KindGrant, 1)
+	for w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{}}, func(shard.LeaseResult, error) {}) == nil {
+	}
+	if dead := w.ask(shard.KindDeadLeases, 1); dead.err != nil {
+		t.Error(dead.err)
 	}
 }
 
@@ -230,11 +201,11 @@ func TestCallerSharesNoEarlierQuestion(t *testing.T) {
 	count := func(dead []shard.LeaseID, _ error) { counts = append(counts, len(dead)) }
 	w.ask(shard.KindGrant, 1)
 	c.Dead(ids[:1], count)
-	w.pass(0)
+	w.Advance(0)
 	w.ask(shard.KindRevoke, 1)
 	c.Dead(ids[:1], count)
 	c.Dead(ids, count)
-	if w.pass(time.Second); !slices.Equal(counts, []int{0, 1, len(ids)}) {
+	if w.Advance(time.Second); !slices.Equal(counts, []int{0, 1, len(ids)}) {
 		t.Errorf("dead leases: %v", counts)
 	}
 }
