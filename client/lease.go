@@ -40,13 +40,23 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOptio
 }
 
 // KeepAlive gives a lease its whole time to live again, once. It fails with ErrLeaseNotFound if the lease has ended. For
-// many leases use sessions, whose keep-alives share commands.
+// many leases use KeepAliveAll, or sessions.
 func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (Lease, error) {
 	l, err := c.oneLease(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: []LeaseID{id}})
 	if err == nil && l.TTL == 0 {
 		l, err = Lease{}, ErrLeaseNotFound
 	}
 	return l, leaseError("keep alive", id, err)
+}
+
+// KeepAliveAll is KeepAlive for up to shard.LeaseIDsMax leases in one command. It returns them in the order of ids. One
+// that has ended has TTL 0.
+func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, error) {
+	res, err := c.askLessor(ctx, shard.KindKeepAlive, &shard.LeaseRequest{IDs: ids})
+	if err == nil && len(res.Leases) != len(ids) {
+		err = fmt.Errorf("%w: %d leases instead of %d", shard.ErrMalformed, len(res.Leases), len(ids))
+	}
+	return res.Leases, leaseError("keep alive", 0, err)
 }
 
 // Revoke ends a lease, and returns when all its keys are deleted. Up to 1,000 keys in up to 64 shards are deleted at one

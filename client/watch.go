@@ -27,6 +27,10 @@ type WatchOptions struct {
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Later ones wait on the nodes' disks. A revision is
 	// always held whole.
 	BufferBytes int
+	// Meter, if not nil, lets many watches share a bound. It is told by how many bytes the memory of the watch has grown or
+	// shrunk: about 2 KiB for each shard, and the events that wait for Next. The sum is 0 soon after the end. It runs on
+	// the client's event loop and must not block. An error ends the watch.
+	Meter func(bytes int) error
 }
 
 // Event is a put, or the delete of a key that had a value. A delete has only Key, Revision and Previous.
@@ -50,7 +54,7 @@ type WatchResponse struct {
 	// Events are in order of revision, and of key within one. A revision is never divided between responses. There are
 	// none in a report of progress.
 	Events []Event
-	// Revision says how far the watch has come: all events up to it were delivered.
+	// Revision says how far the watch has come: all events up to it were delivered. It is never in the future.
 	Revision Revision
 }
 
@@ -94,7 +98,7 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 }
 
 func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
-	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes}
+	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes, Meter: o.Meter}
 	if o.Previous {
 		r.Flags |= shard.WatchPrevious
 	}
@@ -128,6 +132,19 @@ func (w *Watcher) Next() (WatchResponse, error) {
 	if a.err == nil {
 		a = w.await()
 	}
+	return w.responseOf(a)
+}
+
+// NextFunc is Next for a goroutine that serves many watches. It returns at once, and done is called once with the result.
+// done may run on the client's event loop and must not block. Neither Next nor NextFunc may be called until then.
+// ProgressInterval has no effect.
+func (w *Watcher) NextFunc(done func(WatchResponse, error)) {
+	w.watch.Next(func(events []shard.Event, closed Revision, err error) {
+		done(w.responseOf(watchAnswer{events, closed, err}))
+	})
+}
+
+func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 	if a.err != nil {
 		w.cancel(a.err)
 		return WatchResponse{}, &OpError{Op: "watch", Err: context.Cause(w.ctx)}
@@ -175,6 +192,10 @@ func (w *Watcher) RequestProgress(ctx context.Context) (Revision, error) {
 	}
 	return newest, err
 }
+
+// RequestProgressTo is RequestProgress for a revision that the caller has got from the cluster. It does not block. A
+// revision in the future may end the watch with ErrFutureRevision.
+func (w *Watcher) RequestProgressTo(r Revision) { w.watch.RequestProgress(r) }
 
 // Close ends the watch, and releases what it holds in the client and on the nodes. Closing twice is harmless.
 func (w *Watcher) Close() { w.cancel(ErrClosed) }

@@ -41,9 +41,9 @@ const (
 
 var errNoAnswer = errors.New("the node does not answer")
 
-// expectResponse watches a connection on which something is sent.
-func (r *Router) expectResponse(conn *connection) {
-	if !conn.unanswered {
+// frameOffered watches a connection on which something is sent. asks: the frame calls for a response.
+func (r *Router) frameOffered(conn *connection, asks bool) {
+	if asks && !conn.unanswered {
 		conn.unanswered, conn.offeredAt = true, r.now
 	}
 	if !conn.healthTimer.set && !conn.probing {

@@ -1,6 +1,10 @@
 package router
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 const (
 	// frameBytes bounds a frame of several operations. A single larger operation has a
@@ -47,10 +51,11 @@ func (r *Router) flush() {
 		n.mu.Lock()
 		offer := conn.open && !conn.fillPending && conn.hasWorkLocked()
 		conn.fillPending = conn.fillPending || offer
+		asks := offer && (n.queued.head != nil || slices.ContainsFunc(conn.controls, watchControl.isQuestion))
 		n.mu.Unlock()
 		if offer {
 			conn.stream.Ready(conn.fillFn)
-			r.expectResponse(conn)
+			r.frameOffered(conn, asks)
 		}
 	}
 	r.flushNodes = r.flushNodes[:0]

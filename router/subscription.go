@@ -27,6 +27,7 @@ type subscription struct {
 	events     []shard.Event // that were not delivered, in order
 	complete   int           // the first so many are closed
 	closedSize int           // of these
+	openSize   int           // of the others
 
 	// Of the current attempt:
 	answered bool // the request is sent, and stays so until the turn changes that
@@ -55,7 +56,7 @@ func (s *subscription) command() shard.Command {
 func (s *subscription) resume(end []byte) {
 	if !planted.On(planted.UnclosedEventsKept) {
 		clear(s.events[s.complete:])
-		s.events = s.events[:s.complete]
+		s.events, s.openSize = s.events[:s.complete], 0
 	}
 	if bytes.Compare(end, s.span.End) < 0 {
 		s.watch.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
@@ -71,6 +72,11 @@ func (s *subscription) share() int {
 	return min(s.watch.options.BufferBytes/len(s.watch.subscriptions)+1, shard.WatchCreditMax)
 }
 
+// bytes estimates the subscription's memory, here and on its node. Without events that is four times what the node counts.
+func (s *subscription) bytes() int {
+	return 4*(requestBytes+len(s.span.Start)+len(s.span.End)) + s.closedSize + s.openSize
+}
+
 // received takes a response without an error, and keeps its memory.
 func (s *subscription) received(res *shard.Result) {
 	w, q, before := s.watch, &s.request, len(s.events)
@@ -80,7 +86,9 @@ func (s *subscription) received(res *shard.Result) {
 		return
 	}
 	for i := before; i < len(s.events); i++ {
-		s.credit -= s.events[i].Size(w.options.Flags)
+		size := s.events[i].Size(w.options.Flags)
+		s.credit -= size
+		s.openSize += size
 		w.wanted = max(w.wanted, s.events[i].Revision)
 	}
 	if res.Revision > s.closed { // the attempt works, so the next failure is the first one
@@ -88,7 +96,9 @@ func (s *subscription) received(res *shard.Result) {
 	}
 	s.answered, s.closed = true, res.Revision
 	for ; s.complete < len(s.events) && s.events[s.complete].Revision <= s.closed; s.complete++ {
-		s.closedSize += s.events[s.complete].Size(w.options.Flags)
+		size := s.events[s.complete].Size(w.options.Flags)
+		s.openSize -= size
+		s.closedSize += size
 	}
 	w.serveLater()
 }
@@ -161,6 +171,9 @@ type watchControl struct {
 	closeUpTo shard.Revision
 	cancel    bool
 }
+
+// isQuestion reports whether the node responds. It does not to credit or a cancellation.
+func (c watchControl) isQuestion() bool { return c.id == 0 || c.closeUpTo != 0 }
 
 func (conn *connection) sendControl(c watchControl) {
 	conn.node.mu.Lock()

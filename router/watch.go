@@ -15,6 +15,9 @@ type WatchOptions struct {
 	Flags shard.WatchFlags
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Each shard may exceed its share by one revision.
 	BufferBytes int
+	// Meter, if not nil, is told by how many bytes the memory of the watch has grown or shrunk. It is called from
+	// steps. An error ends the watch. The sum is 0 after the end.
+	Meter func(bytes int) error
 }
 
 // Watch delivers the events of a span in order of revision, each of them once. Its methods are safe for concurrent use
@@ -39,6 +42,7 @@ type Watch struct {
 	progress      []shard.Revision // requests without an answer: the oldest and the newest
 	next          func([]shard.Event, shard.Revision, error)
 	err           error
+	metered       int  // the sum of what Meter was told
 	due           bool // in Router.watchesDue
 }
 
@@ -63,11 +67,12 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 }
 
 // Next calls done once, when there are events or requested progress. The events are in order of revision and key, and
-// belong to the caller. With them it has all events up to closed. done must not block. Next must not be called again
-// before done.
+// belong to the caller. With them it has all events up to closed, which was allocated. done must not block. Next must
+// not be called again before done.
 //
 // An error ends the watch: a shard.CompactedError, an InvalidError if a node has too many watches of this router, an
-// error of a replica whose disk fails, the cause of Cancel, or ErrClosed. The watch outlasts all other failures.
+// error of a replica whose disk fails, that of Meter, the cause of Cancel, or ErrClosed. The watch outlasts all other
+// failures.
 func (w *Watch) Next(done func(events []shard.Event, closed shard.Revision, err error)) {
 	if !w.post(func() { w.next = done }) {
 		done(nil, 0, ErrClosed)
@@ -119,20 +124,29 @@ func (w *Watch) serve() {
 	for ; w.err == nil && w.started < len(w.subscriptions); w.started++ {
 		w.router.start(&w.subscriptions[w.started].request) // adds one for what lies beyond its shard
 	}
+	if w.err == nil {
+		w.advance()
+	}
 	if w.err != nil {
 		for _, s := range w.subscriptions {
 			s.cancel()
 		}
 		w.subscriptions = nil
+		w.meter()
 		w.answer(nil, 0)
-		return
 	}
+}
+
+// advance delivers what is closed, and asks the nodes for more.
+func (w *Watch) advance() {
 	frontier := shard.MaxRevision
 	for _, s := range w.subscriptions {
 		frontier = min(frontier, s.closed)
 	}
 	if w.next != nil {
 		w.deliver(frontier)
+	} else {
+		w.meter()
 	}
 	if frontier >= w.asked {
 		w.asked = w.wanted
@@ -152,8 +166,25 @@ func (w *Watch) deliver(frontier shard.Revision) {
 	}
 	requests := len(w.progress)
 	w.progress = slices.DeleteFunc(w.progress, func(r shard.Revision) bool { return r <= frontier })
-	if len(events) > 0 || len(w.progress) < requests {
+	if frontier == w.options.After { // which may be in the future
+		frontier = min(frontier, w.wanted)
+	}
+	if w.meter(); w.err == nil && (len(events) > 0 || len(w.progress) < requests) {
 		w.answer(events, frontier)
+	}
+}
+
+func (w *Watch) meter() {
+	if w.options.Meter == nil {
+		return
+	}
+	before := w.metered
+	w.metered = 0
+	for _, s := range w.subscriptions {
+		w.metered += s.bytes()
+	}
+	if w.metered != before {
+		w.err = cmp.Or(w.err, w.options.Meter(w.metered-before))
 	}
 }
 

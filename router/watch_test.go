@@ -11,7 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// watchHarness is a watch of all keys after revision 1. The test plays the nodes' feeds.
+// watchHarness is a watch of all keys. The test plays the nodes' feeds.
 type watchHarness struct {
 	*harness
 	watch    *router.Watch
@@ -34,6 +34,11 @@ type watchAttempt struct {
 }
 
 func newWatchHarness(t *testing.T, shards, bufferBytes int) *watchHarness {
+	return newWatchHarnessWith(t, shards, router.WatchOptions{After: 1, BufferBytes: bufferBytes})
+}
+
+func newWatchHarnessWith(t *testing.T, shards int, o router.WatchOptions) *watchHarness {
+	o.Span = shard.UserSpan()
 	w := &watchHarness{harness: newHarness(t, routertest.NewCluster(1, 3, shards))}
 	w.cluster.Answer = func(n shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
 		address := w.cluster.AddressOf(n)
@@ -49,7 +54,7 @@ func newWatchHarness(t *testing.T, shards, bufferBytes int) *watchHarness {
 		return shard.Response{Result: shard.Result{Revision: c.Revision}}, true
 	}
 	var err error
-	if w.watch, err = w.router.Watch(router.WatchOptions{Span: shard.UserSpan(), After: 1, BufferBytes: bufferBytes}); err != nil {
+	if w.watch, err = w.router.Watch(o); err != nil {
 		t.Fatal(err)
 	}
 	w.env.Advance(time.Second)
@@ -205,5 +210,45 @@ func TestWatchEnds(t *testing.T) {
 		if a := w.attemptFor("a"); !errors.Is(w.err, want) || !a.cancelled && w.net.Streams() > 0 {
 			t.Errorf("error %v, want %v; %+v", w.err, want, a)
 		}
+	}
+}
+
+func TestWatchReportsNoProgressInTheFuture(t *testing.T) {
+	w := newWatchHarnessWith(t, 2, router.WatchOptions{After: 100})
+	w.watch.RequestProgress(7)
+	w.expect("closed 7")
+}
+
+func TestCreditAndCancellationCauseNoProbe(t *testing.T) {
+	w := newWatchHarness(t, 1, 50)
+	w.env.Advance(10 * time.Second)
+	before := w.net.InfoRequests
+	w.attemptFor("a").send(2, 2, "a")
+	w.expect("a@2 closed 2")
+	w.env.Advance(10 * time.Second)
+	w.watch.Cancel(router.ErrClosed)
+	if w.env.Advance(10 * time.Second); w.net.InfoRequests != before {
+		t.Errorf("%d probes", w.net.InfoRequests-before)
+	}
+}
+
+func TestWatchMetersItsMemory(t *testing.T) {
+	var sum int
+	var refusal error
+	w := newWatchHarnessWith(t, 2, router.WatchOptions{After: 1, Meter: func(bytes int) error { sum += bytes; return refusal }})
+	idle := sum
+	if w.attemptFor("a").send(1, 2, "a"); idle < 2*2048 || sum <= idle {
+		t.Fatalf("%d bytes when idle, %d with an open revision", idle, sum)
+	}
+	w.attemptFor("a").fail(shard.ErrDropped)
+	w.attemptFor("a").send(2, 2, "a")
+	w.attemptFor("ü").send(2, 0)
+	if w.expect("a@2 closed 2"); sum != idle {
+		t.Fatalf("%d bytes after the delivery, want %d", sum, idle)
+	}
+	refusal = errors.New("enough")
+	w.attemptFor("a").send(3, 3, "a")
+	if w.expect(""); w.err != refusal || sum != 0 || !w.attemptFor("ü").cancelled {
+		t.Errorf("error %v, %d bytes, %+v", w.err, sum, w.attemptFor("ü"))
 	}
 }

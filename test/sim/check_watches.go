@@ -29,6 +29,7 @@ func (h *watchHistory) String() string {
 // deliver checks and records an answer of Watch.Next.
 func (h *watchHistory) deliver(m *model, events []shard.Event, closed shard.Revision) error {
 	before := h.closed
+	closed = max(closed, h.options.After) // progress may be below a start in the future
 	if closed < before {
 		return fmt.Errorf("a watch contradicts the logs: it goes back from revision %d to %d: %v", before, closed, h)
 	}
