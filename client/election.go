@@ -46,8 +46,8 @@ func (c *Client) ObserveLeader(ctx context.Context, name string) iter.Seq2[Leade
 		var last *Leader
 		for again := err == nil; again; again = errors.Is(err, ErrCompacted) {
 			err = c.followQueue(ctx, prefix, func(l Leader) bool {
-				same := last != nil && last.Revision == l.Revision
-				last = &l
+				same := last != nil && last.Revision == l.Revision && bytes.Equal(last.Value, l.Value) // etcd's clients can proclaim another
+				last = &Leader{Value: bytes.Clone(l.Value), Revision: l.Revision}
 				return same || yield(l, nil)
 			})
 		}
@@ -76,8 +76,9 @@ func (c *Client) followQueue(ctx context.Context, prefix []byte, each func(Leade
 		}
 		for i, e := range res.Events {
 			queue = slices.DeleteFunc(queue, func(kv KeyValue) bool { return bytes.Equal(kv.Key, e.Key) })
-			if !e.Deleted {
-				queue = append(queue, e.KeyValue)
+			if isQueued(prefix, e.KeyValue) {
+				place, _ := slices.BinarySearchFunc(queue, e.KeyValue, byCreation)
+				queue = slices.Insert(queue, place, e.KeyValue)
 			}
 			// A candidate that is deleted together with the leader has never led.
 			complete := i+1 == len(res.Events) || res.Events[i+1].Revision > e.Revision
@@ -92,5 +93,5 @@ func leaderOf(queue []KeyValue) Leader {
 	if len(queue) == 0 {
 		return Leader{}
 	}
-	return Leader{Value: queue[0].Value, Revision: queue[0].Revision}
+	return Leader{Value: bytes.Clone(queue[0].Value), Revision: queue[0].CreateRevision}
 }

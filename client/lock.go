@@ -2,9 +2,9 @@ package client
 
 // A lock is a queue of keys. Each call of Lock puts a key of its own under the lock's name, with its session's lease.
 //
-// Invariant: the key with the lowest revision holds the lock. Keys are written once and revisions grow, so nobody can
-// get ahead of a key that exists. One snapshot without a lower key therefore proves that the lock is held, until the
-// own key is deleted.
+// Invariant: the key that was created first holds the lock. Revisions grow, so nobody can get ahead of a key that
+// exists. One snapshot without an earlier key therefore proves that the lock is held, until the own key is deleted.
+// The mutexes and elections of etcd's clients follow the same rule with the same keys.
 //
 // A waiter watches the key just before its own, so a release wakes one waiter. That waiter reads the queue again: its
 // predecessor may have given up without ever holding the lock.
@@ -16,7 +16,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -45,8 +44,8 @@ const (
 // reentrant: two calls with one session exclude each other, too. ctx bounds only this call. The lock is held until
 // Unlock, or until the session ends.
 //
-// The name has 1 to 8,000 bytes, none of them 0. Keys that begin with the name and a byte 0 belong to the lock. Each
-// handover reads one key for each waiter.
+// The name has 1 to 8,000 bytes. The lock excludes a mutex of etcd's clients with the same name. Keep no data under the
+// name and a slash: each handover reads all keys there, and one with a lease and no further slash counts as a waiter.
 //
 // The error wraps the context's, the session's, ErrLockLost, or that of a read or write. A call that fails leaves the
 // queue. It waits up to a second for that, and then goes on in the background.
@@ -171,18 +170,26 @@ func (c *Client) readQueue(ctx context.Context, prefix []byte) (queue []KeyValue
 		if err != nil {
 			return nil, 0, err
 		}
-		queue = append(queue, kv)
+		if isQueued(prefix, kv) {
+			queue = append(queue, kv)
+		}
 	}
-	slices.SortFunc(queue, func(a, b KeyValue) int { return cmp.Compare(a.Revision, b.Revision) })
+	slices.SortFunc(queue, byCreation)
 	return queue, at, nil
 }
 
-// queuePrefix ends with a byte that no name has, so that the queue of "a" does not contain that of "a/b".
+func byCreation(a, b KeyValue) int { return cmp.Compare(a.CreateRevision, b.CreateRevision) }
+
+// isQueued reports whether a key with a queue's prefix belongs to it. The queue of "a" does not contain that of "a/b".
+func isQueued(prefix []byte, kv KeyValue) bool {
+	return kv.Lease != 0 && !slices.Contains(kv.Key[len(prefix):], '/')
+}
+
 func queuePrefix(name string) ([]byte, error) {
-	if name == "" || len(name) > 8000 || strings.Contains(name, "\x00") {
-		return nil, &InvalidError{Field: "name", Reason: "must have 1 to 8,000 bytes, none of them 0"}
+	if name == "" || len(name) > 8000 {
+		return nil, &InvalidError{Field: "name", Reason: "must have 1 to 8,000 bytes"}
 	}
-	return []byte(name + "\x00"), nil
+	return []byte(name + "/"), nil
 }
 
 func queueError(op, name string, err error) error {
@@ -224,6 +231,5 @@ func (l *Lock) Unlock(ctx context.Context) (err error) {
 	if err == nil {
 		return nil
 	}
-	name, _, _ := strings.Cut(string(l.key), "\x00")
-	return queueError("unlock", name, err)
+	return queueError("unlock", string(l.key[:bytes.LastIndexByte(l.key, '/')]), err)
 }

@@ -55,7 +55,7 @@ func (t *lockTest) node() *pb.NodeInfo {
 }
 
 func (t *lockTest) queued() int {
-	rows, _, err := t.c.ScanPage(t.ctx, client.ScanOptions{Start: []byte(t.Name()), End: []byte(t.Name() + "\x01")})
+	rows, _, err := t.c.ScanPage(t.ctx, client.ScanOptions{Start: []byte(t.Name() + "/"), End: []byte(t.Name() + "0")})
 	return len(must(rows, err))
 }
 
@@ -170,10 +170,11 @@ func lockLoss(t *lockTest) {
 
 func lockNames(t *lockTest) {
 	s := t.session()
+	must(t.c.Put(t.ctx, []byte("a/data"), nil))
 	for _, name := range []string{"a/b", "ab", "a", strings.Repeat("\xff", 8000)} {
 		must(s.Lock(t.ctx, name))
 	}
-	for i, err := range []error{failure(s.Lock(t.ctx, "")), failure(t.c.Leader(t.ctx, "a\x00")), failure(s.Lock(t.ctx, strings.Repeat("a", 8001))),
+	for i, err := range []error{failure(s.Lock(t.ctx, "")), failure(t.c.Leader(t.ctx, "")), failure(s.Lock(t.ctx, strings.Repeat("a", 8001))),
 		failure(s.Campaign(t.ctx, "b", make([]byte, client.ValueBytesMax+1)))} {
 		if !errors.As(err, new(*client.InvalidError)) {
 			t.Errorf("call %d: %v", i, err)
