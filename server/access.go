@@ -103,6 +103,13 @@ var accessTable = map[string]access{
 	etcdpb.Cluster_MemberUpdate_FullMethodName:  admins,
 	etcdpb.Cluster_MemberPromote_FullMethodName: admins,
 
+	etcdpb.Watch_Watch_FullMethodName:           clients,
+	etcdpb.Lease_LeaseGrant_FullMethodName:      clients,
+	etcdpb.Lease_LeaseRevoke_FullMethodName:     clients,
+	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  clients,
+	etcdpb.Lease_LeaseTimeToLive_FullMethodName: clients,
+	etcdpb.Lease_LeaseLeases_FullMethodName:     clients,
+
 	etcdpb.Maintenance_Status_FullMethodName:     clients,
 	etcdpb.Maintenance_Alarm_FullMethodName:      clients,
 	etcdpb.Maintenance_Defragment_FullMethodName: admins,

@@ -19,7 +19,8 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
-	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that.
+	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that. Watches get half as much
+	// in addition, at most 256 MiB.
 	MemoryBytes int64
 	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
 	Admit func(ctx context.Context, method string) error
@@ -36,6 +37,7 @@ type Server struct {
 
 	methods  []*method // set by Register
 	budget   *budget
+	ledger   *ledger
 	monitor  monitor
 	handlers sync.WaitGroup // goroutines of streams
 }
@@ -45,6 +47,7 @@ func New(cfg Config) *Server {
 	return &Server{
 		cfg: cfg, client: cfg.Client,
 		budget:  newBudget(int(max(cfg.MemoryBytes, budgetBytesMin))),
+		ledger:  newLedger(int(max(cfg.MemoryBytes, budgetBytesMin) / 2)),
 		monitor: monitor{calls: map[*call]struct{}{}},
 	}
 }
@@ -56,6 +59,8 @@ func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
 	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
 	pb.RegisterAuthServer(rpc, &authService{Server: s})
+	pb.RegisterWatchServer(rpc, watchService{Server: s})
+	pb.RegisterLeaseServer(rpc, leaseService{Server: s})
 }
 
 // header returns the header of a response.

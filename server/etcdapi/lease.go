@@ -1,0 +1,170 @@
+package etcdapi
+
+// Invariant: a keep-alive is answered by a command that was sent after it arrived. The answers of a stream are in the order
+// of its requests.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// leaseItemBytes is about the memory of a keep-alive that waits, or of an element of a list.
+const leaseItemBytes = 64
+
+type leaseService struct {
+	*Server
+	pb.UnimplementedLeaseServer
+}
+
+// existingLease converts the ID of a lease to look up. No lease has a negative ID, and none has 0.
+func existingLease(id int64) client.LeaseID { return client.LeaseID(max(id, 0)) }
+
+func seconds(d time.Duration) int64 { return int64(d / time.Second) }
+
+// LeaseGrant implements pb.LeaseServer.
+func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	switch {
+	case q.TTL > seconds(client.LeaseTTLMax):
+		return nil, rpctypes.ErrGRPCLeaseTTLTooLarge
+	case q.ID < 0:
+		return nil, &client.InvalidError{Field: "lease", Reason: "has a negative ID; choose a positive one, or 0 to let the cluster choose"}
+	}
+	newest, err := s.client.Revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	l, err := s.client.Grant(ctx, time.Duration(max(q.TTL, 0))*time.Second, client.WithLease(client.LeaseID(q.ID)))
+	if err != nil {
+		return nil, err
+	}
+	return &pb.LeaseGrantResponse{Header: s.header(newest), ID: int64(l.ID), TTL: seconds(l.TTL)}, nil
+}
+
+// LeaseRevoke implements pb.LeaseServer. A read at the header's revision finds none of the keys.
+func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	if err := s.client.Revoke(ctx, existingLease(q.ID)); err != nil {
+		return nil, err
+	}
+	newest, err := s.client.Revision(ctx)
+	if err != nil {
+		return nil, client.ErrUndetermined // another error would say that nothing was done
+	}
+	return &pb.LeaseRevokeResponse{Header: s.header(newest)}, nil
+}
+
+// LeaseTimeToLive implements pb.LeaseServer.
+func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	newest, err := s.client.Revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res := &pb.LeaseTimeToLiveResponse{Header: s.header(newest), ID: q.ID, TTL: -1}
+	l, err := s.client.TimeToLive(ctx, existingLease(q.ID))
+	if err == nil && q.Keys {
+		res.Keys, err = s.keysOf(ctx, l.ID)
+	}
+	switch {
+	case err == nil:
+		res.TTL, res.GrantedTTL = seconds(l.Remaining), seconds(l.TTL)
+	case !errors.Is(err, client.ErrLeaseNotFound):
+		return nil, err
+	}
+	return res, nil
+}
+
+func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]byte, err error) {
+	for key, err := range s.client.LeaseKeys(ctx, id) {
+		if err == nil {
+			err = s.reserve(ctx, leaseItemBytes+len(key))
+		}
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
+}
+
+// LeaseLeases implements pb.LeaseServer.
+func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	newest, err := s.client.Revision(ctx)
+	if err != nil {
+		return nil, err
+	}
+	res := &pb.LeaseLeasesResponse{Header: s.header(newest)}
+	for l, err := range s.client.Leases(ctx) {
+		if err == nil {
+			err = s.reserve(ctx, leaseItemBytes)
+		}
+		if err != nil {
+			return nil, err
+		}
+		res.Leases = append(res.Leases, &pb.LeaseStatus{ID: int64(l.ID)})
+	}
+	return res, nil
+}
+
+// LeaseKeepAlive implements pb.LeaseServer. All requests that arrive during one command share the next one.
+func (s leaseService) LeaseKeepAlive(rpc pb.Lease_LeaseKeepAliveServer) error {
+	ctx := rpc.Context()
+	a := s.ledger.open(ctx)
+	defer a.close()
+	requests, ended := newInbox[int64](a), make(chan error, 1)
+	go func() {
+		q, err := rpc.Recv()
+		for ; err == nil; q, err = rpc.Recv() {
+			requests.put(q.ID, leaseItemBytes)
+		}
+		ended <- err
+	}()
+	for {
+		select {
+		case <-requests.ready:
+			if err := s.answerKeepAlives(ctx, rpc, requests); err != nil {
+				return err
+			}
+		case err := <-ended:
+			if errors.Is(err, io.EOF) {
+				err = s.answerKeepAlives(ctx, rpc, requests)
+			}
+			return err
+		}
+	}
+}
+
+func (s leaseService) answerKeepAlives(ctx context.Context, rpc pb.Lease_LeaseKeepAliveServer, requests *inbox[int64]) error {
+	all, bytes := requests.take()
+	for ids := range slices.Chunk(all, shard.LeaseIDsMax) {
+		leases, header, err := s.keepAlive(ctx, ids)
+		for i := 0; err == nil && i < len(ids); i++ {
+			err = rpc.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: seconds(leases[i].TTL)})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return requests.account.add(-bytes)
+}
+
+// keepAlive asks for the revision first. So a lease that it finds alive had not ended at the header's revision.
+func (s leaseService) keepAlive(ctx context.Context, requested []int64) ([]client.Lease, *pb.ResponseHeader, error) {
+	newest, err := s.client.Revision(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	ids := make([]client.LeaseID, len(requested))
+	for i, id := range requested {
+		ids[i] = existingLease(id)
+	}
+	leases, err := s.client.KeepAliveAll(ctx, ids)
+	return leases, s.header(newest), err
+}

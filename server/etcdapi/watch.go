@@ -1,0 +1,352 @@
+package etcdapi
+
+// Each watch of a stream is a watch of the node's client. One goroutine serves them all, and is the only one that sends.
+//
+// Invariants:
+//   - A watch gets "created", then its events in order, and nothing after "canceled".
+//   - A revision is divided only into fragments. Nothing is sent between them.
+//   - A watch has one delivery in the stream at a time. If the client does not read, the watch's buffer fills, and later
+//     events wait on the disks.
+//   - Requests, watches and their events count in the stream's account.
+
+import (
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+const (
+	noWatchID = -1 // in a refusal, and in progress for all watches
+
+	// About what each takes in memory, without keys and values:
+	watchBytes        = 1 << 10
+	watchRequestBytes = 256
+	eventBytes        = 128
+
+	// ledgerBytesPerWatch gives the limit of a stream's watches. Those of single keys then fill less than half the ledger.
+	ledgerBytesPerWatch = 8 << 10
+	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
+	watchBufferBytesMax = 4 << 20
+	watchBufferBytesMin = 16 << 10
+	// watchResponseBytes bounds a response of several revisions, and a fragment of several events.
+	watchResponseBytes = 128 << 10
+)
+
+// Reasons for refusing a watch, in etcd's words.
+var (
+	errWatchIDTaken    = errors.New("mvcc: duplicate watch ID provided on the WatchStream")
+	errWatchRangeEmpty = errors.New("mvcc: watcher range is empty")
+)
+
+type watchService struct {
+	*Server
+	pb.UnimplementedWatchServer
+}
+
+// watchStream belongs to the goroutine of run, except for its inboxes.
+type watchStream struct {
+	*Server
+	ctx        context.Context
+	fail       context.CancelCauseFunc // ends ctx, and with it the stream and its watches
+	account    *account
+	rpc        pb.Watch_WatchServer
+	requests   *inbox[*pb.WatchRequest]
+	deliveries *inbox[delivery]
+
+	watches  map[int64]*watch
+	nextID   int64
+	known    client.Revisions // as of the last question
+	progress streamProgress
+}
+
+// watcher is what a stream needs of a *client.Watcher.
+type watcher interface {
+	NextFunc(done func(client.WatchResponse, error))
+	RequestProgressTo(client.Revision)
+	Close()
+}
+
+type watch struct {
+	watcher
+	id       int64
+	start    client.Revision // of the request; 0: now
+	fragment bool
+	notify   notifyState
+	closed   client.Revision // all events up to it were sent
+}
+
+// delivery is a result of NextFunc.
+type delivery struct {
+	client.WatchResponse
+	watch *watch
+	err   error
+	bytes int // in the account
+}
+
+// Watch implements pb.WatchServer.
+func (s watchService) Watch(rpc pb.Watch_WatchServer) error {
+	ctx := rpc.Context()
+	a := s.ledger.open(ctx)
+	defer a.close()
+	return s.newWatchStream(ctx, a, rpc).run()
+}
+
+func (s *Server) newWatchStream(ctx context.Context, a *account, rpc pb.Watch_WatchServer) *watchStream {
+	ctx, fail := context.WithCancelCause(ctx)
+	return &watchStream{Server: s, ctx: ctx, fail: fail, account: a, rpc: rpc, watches: map[int64]*watch{},
+		requests: newInbox[*pb.WatchRequest](a), deliveries: newInbox[delivery](a)}
+}
+
+func (s *watchStream) run() error {
+	go s.receive()
+	ticks := time.Tick(notifyInterval)
+	for s.ctx.Err() == nil {
+		select {
+		case <-s.ctx.Done():
+		case <-s.requests.ready:
+			s.serveRequests()
+		case <-s.deliveries.ready:
+			s.serveDeliveries()
+		case <-ticks:
+			s.endNotifyInterval()
+		case <-s.progress.holdEnds:
+			s.endHold()
+		}
+		s.answerProgress()
+	}
+	return context.Cause(s.ctx)
+}
+
+func (s *watchStream) receive() {
+	q, err := s.rpc.Recv()
+	for ; err == nil; q, err = s.rpc.Recv() {
+		s.requests.put(q, watchRequestBytes+proto.Size(q))
+	}
+	if !errors.Is(err, io.EOF) { // watches outlast the last request
+		s.fail(err)
+	}
+}
+
+// send sends nothing after a failure, so that a client never sees a gap.
+func (s *watchStream) send(revision client.Revision, res *pb.WatchResponse) {
+	if s.ctx.Err() != nil {
+		return
+	}
+	res.Header = s.header(revision)
+	if err := s.rpc.Send(res); err != nil {
+		s.fail(err)
+	}
+}
+
+// refresh asks for the cluster's revisions. If it reports false, the stream has failed.
+func (s *watchStream) refresh() bool {
+	known, err := s.client.Revisions(s.ctx)
+	if err != nil {
+		s.fail(err)
+		return false
+	}
+	s.known = known
+	return true
+}
+
+// serveRequests serves all requests that wait. They share one question for the revisions.
+func (s *watchStream) serveRequests() {
+	requests, bytes := s.requests.take()
+	defer s.account.release(bytes)
+	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q.GetCancelRequest() == nil }) && !s.refresh() {
+		return
+	}
+	for _, q := range requests {
+		switch {
+		case s.ctx.Err() != nil:
+			return
+		case q.GetCreateRequest() != nil:
+			s.create(q.GetCreateRequest())
+		case q.GetCancelRequest() != nil:
+			if w := s.watches[q.GetCancelRequest().WatchId]; w != nil {
+				s.cancel(w, 0)
+			}
+		case q.GetProgressRequest() != nil:
+			s.progress.requested = true
+		}
+	}
+}
+
+func (s *watchStream) create(q *pb.WatchCreateRequest) {
+	opened, err := s.open(q)
+	switch {
+	case errors.Is(err, client.ErrClosed):
+		s.fail(err)
+	case err != nil:
+		s.send(s.known.Newest, &pb.WatchResponse{WatchId: noWatchID, Created: true, Canceled: true, CancelReason: err.Error()})
+	default:
+		s.add(q, opened)
+	}
+}
+
+func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
+	key := q.Key
+	if len(key) == 0 {
+		key = []byte{0} // the smallest
+	}
+	start, end, empty := keyRange(key, q.RangeEnd)
+	switch {
+	case q.StartRevision < 0:
+		return nil, rpctypes.ErrCompacted
+	case empty:
+		return nil, errWatchRangeEmpty
+	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
+		return nil, errWatchIDTaken
+	case len(s.watches) >= s.ledger.bytesMax/ledgerBytesPerWatch:
+		return nil, rpctypes.ErrTooManyRequests
+	}
+	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
+		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
+		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Meter: s.account.add}
+	if o.From == 0 {
+		o.From = s.known.Newest + 1
+	}
+	return s.client.Watch(s.ctx, o)
+}
+
+// add makes an open watcher a watch of the stream.
+func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
+	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment}
+	if q.ProgressNotify {
+		w.notify = notifyIdle
+	}
+	for taken := w.id == 0; taken; s.nextID++ {
+		w.id, taken = s.nextID, s.watches[s.nextID] != nil
+	}
+	if err := s.account.add(watchBytes); err != nil {
+		s.fail(err)
+	}
+	s.watches[w.id] = w
+	s.send(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
+	switch {
+	case w.start == 0:
+		w.closed = s.known.Newest
+		s.progress.told = max(s.progress.told, w.closed)
+	case w.start < s.known.Compacted:
+		s.cancel(w, s.known.Compacted)
+		return
+	}
+	s.progress.include(w)
+	s.next(w)
+}
+
+// cancel ends a watch. compacted is 0 if its client has asked for that.
+func (s *watchStream) cancel(w *watch, compacted client.Revision) {
+	w.Close()
+	delete(s.watches, w.id)
+	delete(s.progress.behind, w)
+	s.account.release(watchBytes)
+	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted)})
+}
+
+// next asks for the next delivery of a watch.
+func (s *watchStream) next(w *watch) {
+	w.NextFunc(func(res client.WatchResponse, err error) {
+		d := delivery{WatchResponse: res, watch: w, err: err, bytes: sizeOfEvents(res.Events)}
+		if d.bytes > 0 && d.bytes < s.ledger.bytesMax/2 { // a larger revision may never fit
+			s.account.resumable.Store(true)
+		}
+		s.deliveries.put(d, d.bytes)
+	})
+}
+
+func (s *watchStream) serveDeliveries() {
+	deliveries, _ := s.deliveries.take() // each releases its own bytes
+	for i := range deliveries {
+		s.deliver(deliveries[i])
+		deliveries[i] = delivery{}
+	}
+}
+
+func (s *watchStream) deliver(d delivery) {
+	w := d.watch
+	switch compacted, isCompacted := errors.AsType[*client.CompactedError](d.err); {
+	case s.watches[w.id] != w:
+	case isCompacted:
+		if s.refresh() {
+			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))
+		}
+	case d.err != nil:
+		s.fail(d.err)
+	case s.progress.holds(d.Revision):
+		s.hold(d)
+		return
+	default:
+		s.sendEvents(w, d.Events)
+		s.progress.advance(w, d.Revision)
+		s.notifyIfDue(w)
+		s.next(w)
+	}
+	s.account.release(d.bytes)
+}
+
+// sendEvents sends whole revisions. A header has the revision of the last event: some clients resume after the one, and some
+// after the other.
+func (s *watchStream) sendEvents(w *watch, events []client.Event) {
+	for len(events) > 0 {
+		n := responseLength(events, w.fragment)
+		last := events[n-1].Revision
+		res := &pb.WatchResponse{WatchId: w.id, Events: make([]*mvccpb.Event, n), Fragment: n < len(events) && events[n].Revision == last}
+		for i := range res.Events {
+			res.Events[i] = toEvent(&events[i])
+		}
+		s.send(last, res)
+		events, s.progress.told = events[n:], max(s.progress.told, last)
+		if w.notify != notifyNever {
+			w.notify = notifyActive
+		}
+	}
+}
+
+// responseLength returns how many events the next response has: what fits, and at least a revision or, with fragments, an event.
+func responseLength(events []client.Event, fragment bool) (n int) {
+	bytes := 0
+	for i := range events {
+		if bytes += sizeOfEvent(&events[i]); bytes > watchResponseBytes && n > 0 {
+			break
+		}
+		if fragment || i+1 == len(events) || events[i+1].Revision != events[i].Revision {
+			n = i + 1
+		}
+	}
+	return n
+}
+
+func sizeOfEvents(events []client.Event) (bytes int) {
+	for i := range events {
+		bytes += sizeOfEvent(&events[i])
+	}
+	return bytes
+}
+
+func sizeOfEvent(e *client.Event) int {
+	if e == nil {
+		return 0
+	}
+	return eventBytes + len(e.Key) + len(e.Value) + sizeOfEvent(e.Previous)
+}
+
+func toEvent(e *client.Event) *mvccpb.Event {
+	out := &mvccpb.Event{Kv: toKeyValue(e.KeyValue)}
+	if e.Deleted {
+		out.Type = mvccpb.Event_DELETE
+	}
+	if e.Previous != nil {
+		out.PrevKv = toKeyValue(e.Previous.KeyValue)
+	}
+	return out
+}

@@ -1,0 +1,142 @@
+package etcdapi
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// streamTest plays the goroutine of a stream, its client and its watchers. The newest revision is 10.
+type streamTest struct {
+	pb.Watch_WatchServer
+	*watchStream
+	t    *testing.T
+	sent []string
+}
+
+type fakeWatcher struct {
+	done   func(client.WatchResponse, error)
+	wanted client.Revision
+}
+
+func (w *fakeWatcher) NextFunc(done func(client.WatchResponse, error)) { w.done = done }
+func (w *fakeWatcher) RequestProgressTo(r client.Revision)             { w.wanted = r }
+func (w *fakeWatcher) Close()                                          {}
+
+func newStreamTest(t *testing.T) *streamTest {
+	s, x := &Server{ledger: newLedger(ledgerBytesMax)}, &streamTest{t: t}
+	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
+	x.watchStream = s.newWatchStream(t.Context(), openAccount(t, s.ledger, nil), x)
+	x.known.Newest = 10
+	t.Cleanup(func() {
+		if s.ledger.bytes != len(x.watches)*watchBytes {
+			t.Errorf("%d watches hold %d bytes", len(x.watches), s.ledger.bytes)
+		}
+	})
+	return x
+}
+
+// Send notes a response as ID[revisions of events]@revision, with + for a fragment.
+func (x *streamTest) Send(res *pb.WatchResponse) error {
+	var revisions []int64
+	for _, e := range res.Events {
+		revisions = append(revisions, e.Kv.ModRevision)
+	}
+	if !res.Created && !res.Canceled {
+		x.sent = append(x.sent, fmt.Sprintf("%d%v@%d%s", res.WatchId, revisions, res.Header.Revision, map[bool]string{true: "+"}[res.Fragment]))
+	}
+	return nil
+}
+
+func (x *streamTest) watch(q *pb.WatchCreateRequest) *fakeWatcher {
+	w := new(fakeWatcher)
+	x.add(q, w)
+	return w
+}
+
+// deliver delivers events of which two fit a response.
+func (w *fakeWatcher) deliver(closed client.Revision, events ...client.Revision) {
+	res, done := client.WatchResponse{Revision: closed}, w.done
+	for _, r := range events {
+		res.Events = append(res.Events, client.Event{KeyValue: client.KeyValue{Revision: r, Value: make([]byte, watchResponseBytes/3)}})
+	}
+	w.done = nil
+	done(res, nil)
+}
+
+func (x *streamTest) expect(want string) {
+	x.t.Helper()
+	x.serveDeliveries()
+	x.answerProgress()
+	if got := strings.Join(x.sent, " "); got != want {
+		x.t.Fatalf("sent %q, want %q", got, want)
+	}
+	x.sent = nil
+}
+
+// beginRoundOfTwo returns two watches in a round, of which the first one has an event held back.
+func beginRoundOfTwo(t *testing.T) (x *streamTest, fast, slow *fakeWatcher) {
+	x = newStreamTest(t)
+	fast, slow = x.watch(&pb.WatchCreateRequest{StartRevision: 1}), x.watch(&pb.WatchCreateRequest{StartRevision: 1})
+	x.progress.requested = true
+	x.expect("")
+	fast.deliver(12, 10, 11)
+	x.expect("0[10]@10")
+	return x, fast, slow
+}
+
+func TestProgressComesBetweenTheEventsOfAllWatches(t *testing.T) {
+	x, _, slow := beginRoundOfTwo(t)
+	late := x.watch(&pb.WatchCreateRequest{StartRevision: 5})
+	slow.deliver(slow.wanted, 3)
+	x.expect("1[3]@3")
+	late.deliver(late.wanted)
+	x.expect("-1[]@10 0[11]@11")
+}
+
+func TestSlowWatchHoldsOthersBackOnce(t *testing.T) {
+	x, fast, slow := beginRoundOfTwo(t)
+	x.endHold()
+	x.progress.requested = true
+	x.expect("0[11]@11")
+	fast.deliver(13, 13)
+	x.expect("0[13]@13")
+	slow.deliver(slow.wanted)
+	x.expect("")
+	slow.deliver(slow.wanted)
+	x.expect("-1[]@13")
+}
+
+func TestCancelledWatchHoldsNothingBackAndGetsNothing(t *testing.T) {
+	x, _, slow := beginRoundOfTwo(t)
+	slow.deliver(3, 3)
+	x.cancel(x.watches[1], 0)
+	x.watch(&pb.WatchCreateRequest{WatchId: 1})
+	x.expect("-1[]@10 0[11]@11")
+}
+
+func TestNoProgressBeforeTheStartOfAWatch(t *testing.T) {
+	x := newStreamTest(t)
+	w := x.watch(&pb.WatchCreateRequest{StartRevision: 11, ProgressNotify: true})
+	for _, want := range []string{"", "0[]@11 -1[]@11"} {
+		x.progress.requested, x.watches[0].notify = true, notifyDue
+		x.expect("")
+		w.deliver(w.wanted)
+		x.expect(want)
+		x.known.Newest++
+	}
+}
+
+func TestOnlyFragmentsDivideARevision(t *testing.T) {
+	x := newStreamTest(t)
+	x.watch(&pb.WatchCreateRequest{StartRevision: 1, WatchId: 1}).deliver(9, 1, 2, 2, 2, 3, 4)
+	x.expect("1[1]@1 1[2 2 2]@2 1[3 4]@4")
+	x.watch(&pb.WatchCreateRequest{})
+	x.watch(&pb.WatchCreateRequest{StartRevision: 1, Fragment: true}).deliver(9, 1, 2, 2, 2, 3, 4)
+	x.expect("2[1 2]@2+ 2[2 2]@2 2[3 4]@4")
+}
