@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -109,6 +110,14 @@ var accessTable = map[string]access{
 	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  clients,
 	etcdpb.Lease_LeaseTimeToLive_FullMethodName: clients,
 	etcdpb.Lease_LeaseLeases_FullMethodName:     clients,
+
+	concurrencypb.Lock_Lock_FullMethodName:         clients,
+	concurrencypb.Lock_Unlock_FullMethodName:       clients,
+	concurrencypb.Election_Campaign_FullMethodName: clients,
+	concurrencypb.Election_Proclaim_FullMethodName: clients,
+	concurrencypb.Election_Leader_FullMethodName:   clients,
+	concurrencypb.Election_Observe_FullMethodName:  clients,
+	concurrencypb.Election_Resign_FullMethodName:   clients,
 
 	etcdpb.Maintenance_Status_FullMethodName:     clients,
 	etcdpb.Maintenance_Alarm_FullMethodName:      clients,

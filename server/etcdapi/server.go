@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -55,12 +56,15 @@ func New(cfg Config) *Server {
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	rpc = registrar{s, rpc}
-	pb.RegisterKVServer(rpc, newKVService(s))
+	kv := newKVService(s)
+	pb.RegisterKVServer(rpc, kv)
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
 	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
 	pb.RegisterAuthServer(rpc, &authService{Server: s})
 	pb.RegisterWatchServer(rpc, watchService{Server: s})
 	pb.RegisterLeaseServer(rpc, leaseService{Server: s})
+	concurrencypb.RegisterLockServer(rpc, lockService{Server: s, kv: kv})
+	concurrencypb.RegisterElectionServer(rpc, electionService{Server: s, kv: kv})
 }
 
 // header returns the header of a response.

@@ -59,13 +59,14 @@ type watchStream struct {
 	fail       context.CancelCauseFunc // ends ctx, and with it the stream and its watches
 	account    *account
 	rpc        pb.Watch_WatchServer
-	requests   *inbox[*pb.WatchRequest]
+	requests   *inbox[*pb.WatchRequest] // nil follows the last one
 	deliveries *inbox[delivery]
 
-	watches  map[int64]*watch
-	nextID   int64
-	known    client.Revisions // as of the last question
-	progress streamProgress
+	watches    map[int64]*watch
+	nextID     int64
+	known      client.Revisions // as of the last question
+	progress   streamProgress
+	halfClosed bool // no request follows; the stream lasts as long as its watches
 }
 
 // watcher is what a stream needs of a *client.Watcher.
@@ -109,7 +110,7 @@ func (s *Server) newWatchStream(ctx context.Context, a *account, rpc pb.Watch_Wa
 func (s *watchStream) run() error {
 	go s.receive()
 	ticks := time.Tick(notifyInterval)
-	for s.ctx.Err() == nil {
+	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
 		select {
 		case <-s.ctx.Done():
 		case <-s.requests.ready:
@@ -131,7 +132,9 @@ func (s *watchStream) receive() {
 	for ; err == nil; q, err = s.rpc.Recv() {
 		s.requests.put(q, watchRequestBytes+proto.Size(q))
 	}
-	if !errors.Is(err, io.EOF) { // watches outlast the last request
+	if errors.Is(err, io.EOF) {
+		s.requests.put(nil, 0)
+	} else {
 		s.fail(err)
 	}
 }
@@ -162,13 +165,15 @@ func (s *watchStream) refresh() bool {
 func (s *watchStream) serveRequests() {
 	requests, bytes := s.requests.take()
 	defer s.account.release(bytes)
-	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q.GetCancelRequest() == nil }) && !s.refresh() {
+	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q != nil && q.GetCancelRequest() == nil }) && !s.refresh() {
 		return
 	}
 	for _, q := range requests {
 		switch {
 		case s.ctx.Err() != nil:
 			return
+		case q == nil:
+			s.halfClosed = true
 		case q.GetCreateRequest() != nil:
 			s.create(q.GetCreateRequest())
 		case q.GetCancelRequest() != nil:
