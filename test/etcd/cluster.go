@@ -54,7 +54,7 @@ func (c *cluster) create(ctx context.Context) error {
 			return err
 		}
 		// Nodes join one after the other, which determines their IDs.
-		args := []any{"node", "list"}
+		args := []any{"status", "--wait"}
 		if id == 1 {
 			args = []any{"init", "--shards", 16}
 		}
