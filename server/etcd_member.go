@@ -35,3 +35,7 @@ func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.Node
 }
 
 func (m etcdMember) StoreBytes() int64 { return m.engine.Stats().DiskBytes }
+
+func (m etcdMember) StoreDir() string { return m.cfg.Store }
+
+func (m etcdMember) CanSpareDisk(bytes uint64) bool { return m.node.CanSpareDisk(bytes) }

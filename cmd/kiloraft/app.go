@@ -66,8 +66,12 @@ type kvClient interface {
 // libraryClient implements kvClient with the client library.
 type libraryClient struct{ *client.Client }
 
+func openLibrary(ctx context.Context, t target, timeout time.Duration) (*client.Client, error) {
+	return client.Open(ctx, client.Options{Endpoints: t.endpoints, Dialer: router.NewGRPCDialer(t.creds), DialTimeout: timeout, Timeout: timeout})
+}
+
 func openClient(ctx context.Context, t target, timeout time.Duration) (kvClient, error) {
-	c, err := client.Open(ctx, client.Options{Endpoints: t.endpoints, Dialer: router.NewGRPCDialer(t.creds), DialTimeout: timeout, Timeout: timeout})
+	c, err := openLibrary(ctx, t, timeout)
 	if err != nil {
 		return nil, err
 	}

@@ -43,20 +43,23 @@ func (t target) checkPlaintext(address string) error {
 }
 
 // target returns the target that the global flags name.
-func (a *app) target() (target, error) {
-	if len(a.global.endpoints) == 0 {
-		return target{}, usagef("--endpoints: it names no node")
+func (a *app) target() (target, error) { return a.targetAt("--endpoints", a.global.endpoints) }
+
+// targetAt returns the target with the endpoints that a flag names.
+func (a *app) targetAt(flag string, endpoints []string) (target, error) {
+	if len(endpoints) == 0 {
+		return target{}, usagef("%s: it names no node", flag)
 	}
-	for _, e := range a.global.endpoints {
-		if err := checkAddress("--endpoints", e); err != nil {
+	for _, e := range endpoints {
+		if err := checkAddress(flag, e); err != nil {
 			return target{}, err
 		}
 		if a.global.certsDir == "" && !isLoopback(e) {
-			return target{}, usagef("--endpoints: %s is not a loopback address and needs TLS: give --certs-dir", e)
+			return target{}, usagef("%s: %s is not a loopback address and needs TLS: give --certs-dir", flag, e)
 		}
 	}
 	creds, err := a.credentials()
-	return target{a.global.endpoints, creds, a.global.certsDir, a.global.timeout}, err
+	return target{endpoints, creds, a.global.certsDir, a.global.timeout}, err
 }
 
 // credentials returns the client certificate that the global flags name, or plaintext

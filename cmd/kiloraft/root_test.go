@@ -30,6 +30,12 @@ func TestWrongUsage(t *testing.T) {
 		{"kv delete a", "did you mean del?"},
 		{"node describe 1", "did you mean show?"},
 		{"kv", "a subcommand is missing: put, get, del, cas, scan or del-range"},
+		{"import etcd", "the source is missing"},
+		{"import etcd --snapshot f --endpoints a:1", "--into names Kiloraft"},
+		{"import etcd --snapshot f --replace", "name it with --into"},
+		{"import etcd --snapshot f --into a:1", "--into: a:1 is not a loopback address"},
+		{"import etcd --endpoints a:1 --etcd-user u", "ETCDCTL_PASSWORD"},
+		{"import etcd --endpoints a:1 --etcd-cert f", "need each other"},
 		{"kv frob", `there is no command "frob"`},
 		{"kv put a b --frob", "unknown flag: --frob"},
 		{"kv put a", "VALUE is missing"},
@@ -185,7 +191,7 @@ func TestWrongUsage(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, line := range []string{"", "kv", "kv put", "kv get", "kv del", "kv cas", "kv scan", "kv del-range", "txn", "status", "node", "node list", "shard", "shard list", "shard show",
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
-		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "start", "demo", "version"} {
+		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start", "demo", "version"} {
 		t.Run(line, func(t *testing.T) {
 			r := command{}.run(t, append(strings.Fields(line), "--help")...)
 			if r.code != exitDone || r.stderr != "" {

@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "client"},
-	{"server/etcdapi"},
+	{"server/etcdapi", "internal/etcdimport"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd"},
 }
@@ -31,7 +31,10 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/certs": {imports: []string{"shard"}, importers: []string{"router", "server", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
-	"internal/lint":   {},
+	// Snapshots of etcd need real files.
+	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
+	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},
+	"internal/lint":         {},
 	// Programs that start nodes as their children.
 	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Programs and tests that use a cluster of real processes.

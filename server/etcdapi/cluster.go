@@ -19,6 +19,10 @@ type Member interface {
 	URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error)
 	// StoreBytes returns the size of the node's store on disk.
 	StoreBytes() int64
+	// StoreDir returns the folder of the store. Temporary files may be created there.
+	StoreDir() string
+	// CanSpareDisk reports whether temporary files may take that many more bytes.
+	CanSpareDisk(bytes uint64) bool
 }
 
 // clusterService shows each node as a member with the node's ID. Clients and peers use the same port.

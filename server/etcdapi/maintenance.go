@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -18,10 +19,7 @@ const (
 type maintenanceService struct {
 	*Server
 	pb.UnimplementedMaintenanceServer
-}
-
-func newMaintenanceService(s *Server) *maintenanceService {
-	return &maintenanceService{Server: s}
+	hashing, snapshotting sync.Mutex
 }
 
 // Status answers also without a majority, as etcd does: it then names no leader, and an error.

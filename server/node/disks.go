@@ -26,7 +26,7 @@ import (
 // placement covers what is written in the meantime, and the ballast of package storage what the
 // reserve does not. The pressure of a silent node is forgotten: it receives no writes.
 //
-// The node's queue owns the fields, except own.
+// The node's queue owns the fields, except own and fullSpace.
 type disks struct {
 	node   *Node
 	limits placement.Limits // LowSpace and FullSpace are settings
@@ -34,6 +34,7 @@ type disks struct {
 	retention time.Duration
 
 	own       atomic.Int32  // this node's pressure
+	fullSpace atomic.Int64  // that of limits
 	fullAt    time.Duration // when this node's disk was last full; 0: never
 	pressedAt time.Duration // when this node last had a pressure, or was started
 	sentAt    time.Duration // when own was last sent
@@ -72,8 +73,22 @@ func (d *disks) SetRetention(retention time.Duration) {
 }
 
 // SetLowSpace and SetFullSpace set percentages of placement.Limits.
-func (d *disks) SetLowSpace(percent int64)  { d.limits.LowSpace = int(percent) }
-func (d *disks) SetFullSpace(percent int64) { d.limits.FullSpace = int(percent) }
+func (d *disks) SetLowSpace(percent int64) { d.limits.LowSpace = int(percent) }
+func (d *disks) SetFullSpace(percent int64) {
+	d.limits.FullSpace = int(percent)
+	d.fullSpace.Store(percent)
+}
+
+// CanSpareDisk reports whether temporary files may take that many more bytes of the store's disk. They must leave twice the free
+// space at which it counts as full. It asks the file system, and is safe for concurrent use.
+func (n *Node) CanSpareDisk(bytes uint64) bool {
+	capacity, available := n.cfg.Engine.DiskSpace()
+	return canSpare(capacity, available, bytes, int(n.disks.fullSpace.Load()))
+}
+
+func canSpare(capacity, available, bytes uint64, fullSpace int) bool {
+	return placement.Limits{FullSpace: fullSpace}.DiskPressure(capacity, (available-min(bytes, available))/2) < 1
+}
 
 // check looks at this node's disk, and repeats that.
 func (d *disks) check() {

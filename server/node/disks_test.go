@@ -51,3 +51,12 @@ func TestDiskNews(t *testing.T) {
 		}
 	}
 }
+
+func TestTemporaryFilesLeaveTwiceTheReserve(t *testing.T) {
+	const gib = 1 << 30 // the reserve of a large disk is 4
+	for bytes, want := range map[uint64]bool{0: true, 11 * gib: true, 13 * gib: false, 21 * gib: false} {
+		if got := canSpare(1000*gib, 20*gib, bytes, 95); got != want {
+			t.Errorf("%d of 20 GiB: %v", bytes/gib, got)
+		}
+	}
+}

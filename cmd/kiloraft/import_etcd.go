@@ -1,0 +1,236 @@
+package main
+
+// In this command alone --endpoints names etcd, as it does for etcdctl. Three rules keep source and target apart:
+// KILORAFT_ENDPOINTS never names the source, a source that is Kiloraft is refused, and --replace deletes only in a cluster that
+// the command line names.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/etcdimport"
+)
+
+// etcdImport is one run of `import etcd`.
+type etcdImport struct {
+	*app
+	config   etcdimport.Config
+	etcd     etcdimport.Etcd
+	tls      transport.TLSInfo
+	snapshot string
+	into     []string
+	once     bool
+
+	progress *progress
+	phase    etcdimport.Phase
+	shownAt  time.Time
+	caughtUp atomic.Bool // at some time
+}
+
+func (a *app) importEtcdCommand() *cobra.Command {
+	m := &etcdImport{app: a}
+	cmd := &cobra.Command{
+		Use:   "etcd",
+		Short: "Copy the keys and leases of a running etcd, or of its snapshot",
+		Long: `Copy the keys and leases of a running etcd, or of its snapshot, into an empty cluster.
+
+Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir is for Kiloraft, and needs the role admin.
+
+A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
+
+Revisions begin 1,000,000,000 above etcd's. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.`,
+		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
+  kiloraft import etcd --snapshot etcd.db`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := m.checkSource(cmd); err != nil {
+				return err
+			}
+			return m.run(cmd.Context())
+		},
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
+	f.StringVar(&m.snapshot, "snapshot", "", "read a `FILE` of etcdctl snapshot save instead")
+	f.StringVar(&m.tls.TrustedCAFile, "etcd-cacert", "", "`FILE` with the CA of etcd's certificates")
+	f.StringVar(&m.tls.CertFile, "etcd-cert", "", "`FILE` with a client certificate for etcd")
+	f.StringVar(&m.tls.KeyFile, "etcd-key", "", "`FILE` with the key of --etcd-cert")
+	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
+	groupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
+	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+defaultEndpoint+")")
+	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names")
+	groupFlags(cmd, "Target", "into", "replace")
+	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
+	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
+	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower")
+	return cmd
+}
+
+// checkSource checks the flags of the source, and completes m.etcd.
+func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
+	if m.snapshot != "" {
+		for _, flag := range []string{"endpoints", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user"} {
+			if cmd.Flags().Changed(flag) {
+				return usagef("--%s is for a running etcd and excludes --snapshot; --into names Kiloraft", flag)
+			}
+		}
+		return nil
+	}
+	if len(m.etcd.Endpoints) == 0 {
+		return usagef("the source is missing: give the --endpoints of etcd, or a --snapshot")
+	}
+	if (m.tls.CertFile == "") != (m.tls.KeyFile == "") {
+		return usagef("--etcd-cert and --etcd-key need each other")
+	}
+	m.etcd.Timeout = m.global.timeout
+	if m.etcd.User, m.etcd.Password, _ = strings.Cut(m.etcd.User, ":"); m.etcd.User != "" && m.etcd.Password == "" {
+		if m.etcd.Password, _ = m.lookupEnv("ETCDCTL_PASSWORD"); m.etcd.Password == "" {
+			return usagef("--etcd-user: the password is missing: set ETCDCTL_PASSWORD")
+		}
+	}
+	if m.tls.TrustedCAFile != "" || m.tls.CertFile != "" {
+		if m.etcd.TLS, err = m.tls.ClientConfig(); err != nil {
+			return fmt.Errorf("the certificates for etcd: %w", err)
+		}
+	}
+	return nil
+}
+
+func (m *etcdImport) destination() (target, error) {
+	if len(m.into) > 0 {
+		return m.targetAt("--into", m.into)
+	}
+	if m.config.Replace {
+		return target{}, usagef("--replace deletes all keys of a cluster: name it with --into")
+	}
+	if text, _ := m.lookupEnv(envName("endpoints")); text != "" {
+		return m.targetAt(envName("endpoints"), strings.Fields(strings.ReplaceAll(text, ",", " ")))
+	}
+	return m.targetAt("--into", []string{defaultEndpoint})
+}
+
+func (m *etcdImport) run(ctx context.Context) error {
+	t, err := m.destination()
+	if err != nil {
+		return err
+	}
+	source := m.snapshot + strings.Join(m.etcd.Endpoints, ",")
+	m.printMessage("source  etcd      %s\ntarget  Kiloraft  %s", source, strings.Join(t.endpoints, ","))
+	c, err := openLibrary(ctx, t, t.timeout)
+	if err != nil {
+		return fmt.Errorf("the Kiloraft cluster to write (--into): %w", err)
+	}
+	defer c.Close()
+	admin, err := dial(t)
+	if err != nil {
+		return err
+	}
+	defer admin.close()
+	m.config.AdvanceRevision = func(ctx context.Context, r client.Revision) error {
+		_, err := callAdmin(ctx, admin, kiloraftpb.AdminClient.AdvanceRevision, &kiloraftpb.AdvanceRevisionRequest{Revision: uint64(r)})
+		return err
+	}
+	m.progress = m.newProgress()
+	m.config.Target, m.config.Progress, m.config.Warn = c, m.show, m.say
+	result, err := m.transfer(ctx)
+	m.progress.clear()
+	if err != nil {
+		return explainImportError(err, result.TargetChanged)
+	}
+	return m.printResult(result)
+}
+
+// transfer imports. A signal, which ends signalled, finishes an import that has caught up. It abandons any other.
+func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, error) {
+	if m.snapshot != "" {
+		return etcdimport.FromSnapshot(signalled, m.config, m.snapshot)
+	}
+	finish := make(chan struct{})
+	if m.once {
+		close(finish)
+		return etcdimport.FromEtcd(signalled, m.config, m.etcd, finish)
+	}
+	ctx, abandon := context.WithCancel(context.WithoutCancel(signalled))
+	defer abandon()
+	defer context.AfterFunc(signalled, func() {
+		if m.caughtUp.Load() {
+			close(finish)
+		} else {
+			abandon()
+		}
+	})()
+	return etcdimport.FromEtcd(ctx, m.config, m.etcd, finish)
+}
+
+func (m *etcdImport) say(text string) {
+	m.progress.clear()
+	m.printMessage("%s", plainText(text))
+}
+
+func (m *etcdImport) show(p etcdimport.Progress) {
+	if p.Phase == m.phase && time.Since(m.shownAt) < 100*time.Millisecond {
+		return
+	}
+	m.phase, m.shownAt = p.Phase, time.Now()
+	done, total := uint64(p.Done), uint64(p.Total)
+	switch {
+	case p.Phase == etcdimport.Reading && total == 0:
+		m.progress.show(progressUpdate{text: "reading; " + plural(done, "key")})
+	case p.Phase == etcdimport.Reading:
+		m.progress.show(progressUpdate{text: "reading", done: done, total: total, unit: "keys"})
+	case p.Phase == etcdimport.Writing:
+		m.progress.show(progressUpdate{text: "writing", done: done, total: total, unit: "bytes"})
+	case p.Phase == etcdimport.CatchingUp:
+		m.progress.show(progressUpdate{text: "catching up; " + plural(total-done, "revision") + " behind"})
+	case !m.once && !m.caughtUp.Swap(true):
+		m.say("caught up with etcd at revision " + commas(done) + ", and following it")
+		m.say("To switch: stop etcd's clients, press Ctrl-C once (or send SIGTERM), and wait for \"imported\".")
+	default:
+		m.progress.show(progressUpdate{text: "caught up at revision " + commas(done)})
+	}
+}
+
+// explainImportError adds what to do, and in which state the target is.
+func explainImportError(err error, targetChanged bool) error {
+	switch {
+	case errors.Is(err, etcdimport.ErrNotEmpty):
+		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
+	case errors.Is(err, etcdimport.ErrUnsupported):
+		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
+	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
+		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
+	}
+	if targetChanged {
+		return fmt.Errorf("%w; the copy is incomplete: import again with --replace", err)
+	}
+	return fmt.Errorf("%w; no key was changed", err)
+}
+
+func (m *etcdImport) printResult(r etcdimport.Result) error {
+	if r.Missed > 0 {
+		m.say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", plural(uint64(r.Missed), "revision")))
+	}
+	if r.Skipped > 0 {
+		m.say("warning: skipped " + plural(uint64(r.Skipped), "write"))
+	}
+	record := struct {
+		Keys           int64  `json:"keys"`
+		Changes        int64  `json:"changes"`
+		Leases         int    `json:"leases"`
+		Skipped        int64  `json:"skipped"`
+		Missed         int64  `json:"missed_revisions"`
+		SourceRevision int64  `json:"source_revision"`
+		Revision       uint64 `json:"revision"`
+	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision)}
+	return m.printLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s", plural(uint64(r.Keys), "key"),
+		plural(uint64(r.Changes), "later change"), plural(uint64(r.Leases), "lease"), commas(uint64(r.SourceRevision)), commas(uint64(r.Revision)))
+}

@@ -1,0 +1,134 @@
+package etcdimport
+
+// Batches are written one after the other, so the order of the source is never inverted. One batch for each revision of the source
+// would be too slow to catch up. So groups share a batch, and thereby a revision, unless that hides something:
+//
+//   - Keys that are created with different leases must not tie. Two waiters of a lock would both find nobody before them.
+//   - A put must not replace the delete of its key. The key would keep its old create revision.
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// batchBytes bounds the keys and values of a batch with more than one group.
+const batchBytes = 1 << 20
+
+// write is a put or a delete.
+type write struct {
+	op      client.BatchOp
+	creates bool // its key
+}
+
+func putOf(kv *mvccpb.KeyValue, creates bool) write {
+	w := write{op: client.PutOp(kv.Key, kv.Value), creates: creates}
+	w.op.Lease = client.LeaseID(kv.Lease)
+	return w
+}
+
+// group is writes that should be atomic.
+type group []write
+
+// batch is groups that wait to be written. The zero batch is empty.
+type batch struct {
+	groups        []group
+	writes, bytes int
+	deleted       map[string]bool
+	creates       bool                    // some key
+	leases        map[client.LeaseID]bool // of the keys that it creates
+}
+
+// accepts reports whether a group may share the batch.
+func (b *batch) accepts(g group, strictOrder bool) bool {
+	bytes := b.bytes
+	for _, w := range g {
+		bytes += len(w.op.Key) + len(w.op.Value)
+		otherLease := len(b.leases) > 1 || len(b.leases) == 1 && !b.leases[w.op.Lease]
+		ties := strictOrder && b.creates || w.op.Lease != 0 && otherLease
+		if w.creates && ties || b.deleted[string(w.op.Key)] {
+			return false
+		}
+	}
+	return b.writes+len(g) <= shard.BatchOpsMax && bytes <= batchBytes
+}
+
+func (b *batch) add(g group) {
+	if b.groups == nil {
+		b.deleted, b.leases = map[string]bool{}, map[client.LeaseID]bool{}
+	}
+	b.groups, b.writes = append(b.groups, g), b.writes+len(g)
+	for _, w := range g {
+		b.bytes += len(w.op.Key) + len(w.op.Value)
+		b.creates = b.creates || w.creates
+		switch {
+		case w.op.Kind == shard.KindDelete:
+			b.deleted[string(w.op.Key)] = true
+		case w.creates && w.op.Lease != 0:
+			b.leases[w.op.Lease] = true
+		}
+	}
+}
+
+// add adds a group to the batch. It writes the batch first if that is necessary.
+func (m *importer) add(ctx context.Context, g group) error {
+	for _, w := range g {
+		if err := m.leases.need(ctx, int64(w.op.Lease)); err != nil {
+			return err
+		}
+	}
+	if !m.batch.accepts(g, m.StrictOrder) {
+		if err := m.flush(ctx); err != nil {
+			return err
+		}
+	}
+	m.batch.add(g)
+	return nil
+}
+
+func (m *importer) flush(ctx context.Context) error {
+	groups := m.batch.groups
+	m.batch = batch{}
+	return m.write(ctx, groups)
+}
+
+// write writes groups as one batch. If the target refuses that for its operations, bytes or shards, it writes two halves. A group
+// is divided last.
+func (m *importer) write(ctx context.Context, groups []group) error {
+	ops := lastOps(groups)
+	if len(ops) == 0 {
+		return nil
+	}
+	_, err := m.Target.Batch(ctx, client.BatchRequest{Then: ops})
+	if errors.Is(err, client.ErrLeaseNotFound) {
+		return ErrLeaseLost
+	}
+	if _, refused := errors.AsType[*client.InvalidError](err); !refused || len(ops) == 1 {
+		return err
+	}
+	if g := groups[0]; len(groups) == 1 {
+		groups = []group{g[:len(g)/2], g[len(g)/2:]}
+	}
+	if err := m.write(ctx, groups[:len(groups)/2]); err != nil {
+		return err
+	}
+	return m.write(ctx, groups[len(groups)/2:])
+}
+
+// lastOps returns the last operation on each key.
+func lastOps(groups []group) (ops []client.BatchOp) {
+	index := map[string]int{}
+	for _, w := range slices.Concat(groups...) {
+		if i, ok := index[string(w.op.Key)]; ok {
+			ops[i] = w.op
+		} else {
+			index[string(w.op.Key)], ops = len(ops), append(ops, w.op)
+		}
+	}
+	return ops
+}

@@ -1,0 +1,153 @@
+package etcdimport
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// RevisionGap is how far above the source's revision that of the target begins.
+const RevisionGap = 1_000_000_000
+
+var (
+	// ErrNotEmpty: nothing was changed. Use another cluster, or Config.Replace.
+	ErrNotEmpty = errors.New("the target is not empty")
+	// ErrUnsupported: a key is outside Kiloraft's limits. Remove it from the source, or use Config.SkipUnsupported.
+	ErrUnsupported = errors.New("the target cannot store it")
+	// ErrLeaseLost: keys may be missing in the target. Import again.
+	ErrLeaseLost = errors.New("a lease has ended in the target only: the import was held up for too long, or a client has revoked it")
+)
+
+// Config configures an import. Its functions are required, and are called on the goroutine of the import.
+type Config struct {
+	Target *client.Client
+	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
+	AdvanceRevision func(context.Context, client.Revision) error
+
+	Replace         bool // delete all keys and leases of the target
+	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
+	StrictOrder     bool // keys with different create revisions never get the same one; each costs a round trip
+
+	Progress func(Progress) // is called often, and must be fast
+	Warn     func(text string)
+}
+
+// Phase is what an import is doing.
+type Phase int
+
+const (
+	Reading    Phase = iota // the keys of the source
+	Writing                 // them to the target
+	CatchingUp              // with the writes since
+	CaughtUp                // and following
+)
+
+// Progress says how far an import has come.
+type Progress struct {
+	Phase Phase
+	// Done and Total are keys while Reading, bytes while Writing, and revisions of the source after that. A Total of 0 is unknown.
+	Done, Total int64
+}
+
+// Result describes an import, also one that has failed.
+type Result struct {
+	TargetChanged  bool
+	SourceRevision int64           // whose state the target has
+	Revision       client.Revision // of the target at the end
+	Keys           int64           // that the source had when it was last read whole, without the skipped
+	Changes        int64           // puts and deletes that were followed
+	Leases         int             // at the end
+	Skipped        int64           // writes of keys
+	Missed         int64           // revisions that the source wrote while the import finished
+}
+
+// source is a running etcd or a snapshot.
+type source interface {
+	// keys passes all keys of one revision to visit, with their number if that is known. It returns the revision.
+	keys(ctx context.Context, visit func(kv *mvccpb.KeyValue, total int64) error) (revision int64, err error)
+	// leaseIDs may be stale.
+	leaseIDs(ctx context.Context) ([]int64, error)
+	// leaseTTL returns the granted time to live in seconds, or 0 if there is no such lease. It is called concurrently.
+	leaseTTL(ctx context.Context, id int64) (int64, error)
+}
+
+// importer is one import.
+type importer struct {
+	Config
+	source source
+	leases *leases
+	batch  batch
+	result Result
+}
+
+// run carries out the beginning and the end of an import, and calls transfer in between.
+func run(ctx context.Context, cfg Config, s source, transfer func(*importer, context.Context) error) (Result, error) {
+	m := &importer{Config: cfg, source: s}
+	if err := m.checkEmpty(ctx); err != nil {
+		return Result{}, err
+	}
+	m.leases = startLeases(ctx, cfg.Target, s)
+	defer m.leases.stop()
+	err := transfer(m, ctx)
+	if err == nil {
+		err = m.finish(ctx)
+	}
+	return m.result, err
+}
+
+func (m *importer) checkEmpty(ctx context.Context) error {
+	if m.Replace {
+		return nil
+	}
+	for kv, err := range m.Target.Scan(ctx, client.ScanOptions{Limit: 1, KeysOnly: true}) {
+		return cmp.Or(err, fmt.Errorf("%w: it has the key %s", ErrNotEmpty, quoted(kv.Key)))
+	}
+	for l, err := range m.Target.Leases(ctx) {
+		return cmp.Or(err, fmt.Errorf("%w: it has the lease %v", ErrNotEmpty, l.ID))
+	}
+	return nil
+}
+
+func (m *importer) finish(ctx context.Context) (err error) {
+	if err = m.leases.sync(ctx); err != nil {
+		return err
+	}
+	if m.result.Leases, err = m.leases.handOver(ctx, m.Warn); err != nil {
+		return err
+	}
+	m.result.Revision, err = m.Target.Revision(ctx)
+	if err == nil && int64(m.result.Revision) <= m.result.SourceRevision { // the source has used up the gap
+		m.result.Revision = client.Revision(m.result.SourceRevision + RevisionGap)
+		err = m.AdvanceRevision(ctx, m.result.Revision)
+	}
+	return err
+}
+
+// admit reports whether a key can be stored. If it cannot and may not be skipped, the error is an ErrUnsupported.
+func (m *importer) admit(kv *mvccpb.KeyValue) (bool, error) {
+	var reason string
+	switch {
+	case len(kv.Key) > client.KeyBytesMax:
+		reason = fmt.Sprintf("has %d bytes, the limit is %d", len(kv.Key), client.KeyBytesMax)
+	case len(kv.Value) > client.ValueBytesMax:
+		reason = fmt.Sprintf("has a value of %d bytes, the limit is %d", len(kv.Value), client.ValueBytesMax)
+	case kv.Lease < 0:
+		reason = fmt.Sprintf("has a lease with the negative ID %d", kv.Lease)
+	default:
+		return true, nil
+	}
+	if !m.SkipUnsupported {
+		return false, fmt.Errorf("key %s %s: %w", quoted(kv.Key), reason, ErrUnsupported)
+	}
+	m.result.Skipped++
+	m.Warn(fmt.Sprintf("skipped: key %s %s", quoted(kv.Key), reason))
+	return false, nil
+}
+
+func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 200) + `"` }

@@ -1,0 +1,199 @@
+package etcdimport
+
+// Invariant: a lease that the import has granted is kept alive until the import revokes it or ends. Its time runs only in the
+// source, where its owner keeps it alive or does not.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+const (
+	leaseCallsMax = 256 // at the same time
+	renewInterval = client.LeaseTTLMin / 10
+	// endedLeaseTTL is the time to live, in seconds, of a lease that a put names and that the source has no more.
+	endedLeaseTTL = 60
+)
+
+// leases are the copies of the source's leases in the target. A goroutine keeps them alive.
+type leases struct {
+	target *client.Client
+	source source
+	stop   func() // ends the goroutine and waits for it
+
+	mu      sync.Mutex
+	granted map[int64]*lease
+	lost    bool // one of them has ended
+}
+
+type lease struct {
+	ttl       int64 // seconds
+	renewedAt time.Time
+}
+
+func (l *lease) duration() time.Duration {
+	return time.Duration(min(l.ttl, int64(client.LeaseTTLMax/time.Second))) * time.Second
+}
+
+func startLeases(ctx context.Context, target *client.Client, s source) *leases {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	ls := &leases{target: target, source: s, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
+	running.Go(func() {
+		for sleep(ctx, renewInterval) == nil {
+			now := time.Now()
+			due := ls.ids(func(_ int64, l *lease) bool { return now.Sub(l.renewedAt) > l.duration()/4 })
+			_ = forEach(ctx, due, ls.renew) // what has failed stays due
+		}
+	})
+	return ls
+}
+
+func (ls *leases) ids(match func(int64, *lease) bool) (ids []int64) {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	for id, l := range ls.granted {
+		if match(id, l) {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (ls *leases) find(id int64) *lease {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return ls.granted[id]
+}
+
+// need grants a lease, unless that is done or its ID is not positive. One that has ended in the source is granted too: the put
+// that names it is still to be repeated. The next sync revokes it.
+func (ls *leases) need(ctx context.Context, id int64) error {
+	if id <= 0 || ls.find(id) != nil {
+		return nil
+	}
+	ttl, err := ls.source.leaseTTL(ctx, id)
+	if err != nil {
+		return err
+	}
+	l := &lease{ttl: cmp.Or(ttl, endedLeaseTTL), renewedAt: time.Now()}
+	if _, err := ls.target.Grant(ctx, l.duration(), client.WithLease(client.LeaseID(id))); err != nil {
+		return err
+	}
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.granted[id] = l
+	return nil
+}
+
+func (ls *leases) renew(ctx context.Context, id int64) error {
+	l, sent := ls.find(id), time.Now()
+	_, err := ls.target.KeepAlive(ctx, client.LeaseID(id))
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	switch {
+	case l == nil || l != ls.granted[id]: // revoked meanwhile
+		return nil
+	case errors.Is(err, client.ErrLeaseNotFound):
+		ls.lost = true
+		return ErrLeaseLost
+	case err == nil:
+		l.renewedAt = sent
+	}
+	return err
+}
+
+func (ls *leases) revoke(ctx context.Context, id int64) error {
+	ls.mu.Lock()
+	delete(ls.granted, id)
+	ls.mu.Unlock()
+	if err := ls.target.Revoke(ctx, client.LeaseID(id)); !errors.Is(err, client.ErrLeaseNotFound) {
+		return err
+	}
+	return nil
+}
+
+// sync grants the leases that the source lists, and revokes those that have ended. No put may be waiting.
+func (ls *leases) sync(ctx context.Context) error {
+	ls.mu.Lock()
+	lost := ls.lost
+	ls.mu.Unlock()
+	if lost {
+		return ErrLeaseLost
+	}
+	listed, err := ls.source.leaseIDs(ctx)
+	if err != nil {
+		return err
+	}
+	slices.Sort(listed)
+	unlisted := ls.ids(func(id int64, _ *lease) bool { _, ok := slices.BinarySearch(listed, id); return !ok })
+	missing := slices.DeleteFunc(listed, func(id int64) bool { return ls.find(id) != nil })
+	if err := forEach(ctx, missing, ls.need); err != nil {
+		return err
+	}
+	return forEach(ctx, unlisted, func(ctx context.Context, id int64) error {
+		if ttl, err := ls.source.leaseTTL(ctx, id); err != nil || ttl > 0 {
+			return err
+		}
+		return ls.revoke(ctx, id)
+	})
+}
+
+// handOver checks each lease against the source, and gives it its whole time to live. It returns their number.
+func (ls *leases) handOver(ctx context.Context, warn func(string)) (int, error) {
+	all := func(int64, *lease) bool { return true }
+	var warnings []string
+	err := forEach(ctx, ls.ids(all), func(ctx context.Context, id int64) error {
+		ttl, err := ls.source.leaseTTL(ctx, id)
+		if err != nil {
+			return err
+		}
+		if ttl == 0 {
+			return ls.revoke(ctx, id)
+		}
+		ls.mu.Lock()
+		defer ls.mu.Unlock()
+		if has := ls.granted[id].ttl; has != ttl {
+			warnings = append(warnings, fmt.Sprintf("lease %x was granted anew with %d s during the import; it has %d s in the target", id, ttl, has))
+		}
+		return nil
+	})
+	if err != nil {
+		return 0, err
+	}
+	for _, text := range warnings {
+		warn(text)
+	}
+	ids := ls.ids(all)
+	return len(ids), forEach(ctx, ids, ls.renew)
+}
+
+// forEach calls f for many leases at the same time, until one call fails. The others are not cancelled: that would leave their
+// outcomes open.
+func forEach(ctx context.Context, ids []int64, f func(context.Context, int64) error) error {
+	calls, failed := errgroup.WithContext(context.Background())
+	calls.SetLimit(leaseCallsMax)
+	for _, id := range ids {
+		if failed.Err() == nil {
+			calls.Go(func() error { return f(ctx, id) })
+		}
+	}
+	return calls.Wait()
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}

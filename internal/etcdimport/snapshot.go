@@ -1,0 +1,41 @@
+package etcdimport
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+)
+
+// FromSnapshot imports a file of `etcdctl snapshot save`. It fails with the errors of this package, those of the target, and
+// etcdsnapshot.ErrDamaged.
+func FromSnapshot(ctx context.Context, cfg Config, path string) (Result, error) {
+	r, err := etcdsnapshot.Open(ctx, path)
+	if err != nil {
+		return Result{}, fmt.Errorf("snapshot %s: %w", path, err)
+	}
+	defer r.Close()
+	return run(ctx, cfg, snapshot{r}, (*importer).copy)
+}
+
+// snapshot implements source.
+type snapshot struct{ *etcdsnapshot.Reader }
+
+func (s snapshot) keys(ctx context.Context, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
+	return s.Revision, s.Keys(func(kv *mvccpb.KeyValue) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		return visit(kv, 0)
+	})
+}
+
+func (s snapshot) leaseIDs(context.Context) ([]int64, error) {
+	return slices.Collect(maps.Keys(s.Leases)), nil
+}
+
+func (s snapshot) leaseTTL(_ context.Context, id int64) (int64, error) { return s.Leases[id], nil }

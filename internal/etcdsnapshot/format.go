@@ -1,0 +1,70 @@
+// Package etcdsnapshot writes and reads the files of `etcdctl snapshot save`.
+//
+// A file is a bbolt database, followed by its SHA-256. Three buckets matter here:
+//
+//	key    revision "_" index ["t"]  →  mvccpb.KeyValue   one record for each write of a key; "t" marks a tombstone
+//	lease  ID                        →  {1: ID, 2: TTL}   a protobuf message; the TTL is in seconds
+//	meta   "finishedCompactRev",
+//	       "scheduledCompactRev"     →  revision "_" 0
+//
+// Numbers in keys have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is the
+// highest of all that the file names.
+package etcdsnapshot
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+)
+
+var (
+	keyBucket   = []byte("key")
+	leaseBucket = []byte("lease")
+	metaBucket  = []byte("meta")
+
+	compactionKeys = [][]byte{[]byte("finishedCompactRev"), []byte("scheduledCompactRev")}
+)
+
+func encodeRevision(revision, index int64) []byte {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, 17), uint64(revision))
+	return binary.BigEndian.AppendUint64(append(b, '_'), uint64(index))
+}
+
+func decodeRevision(b []byte) (revision int64, tombstone bool, err error) {
+	tombstone = len(b) == 18 && b[17] == 't'
+	if len(b) != 17 && !tombstone || b[8] != '_' || b[0] >= 0x80 {
+		return 0, false, fmt.Errorf("%w: %.32x is not a revision", ErrDamaged, b)
+	}
+	return int64(binary.BigEndian.Uint64(b)), tombstone, nil
+}
+
+const leaseIDField, leaseTTLField = 1, 2
+
+func encodeLease(id, ttl int64) (value []byte) {
+	value = protowire.AppendVarint(protowire.AppendTag(value, leaseIDField, protowire.VarintType), uint64(id))
+	return protowire.AppendVarint(protowire.AppendTag(value, leaseTTLField, protowire.VarintType), uint64(ttl))
+}
+
+func decodeLease(b []byte) (id, ttl int64, err error) {
+	for len(b) > 0 {
+		field, kind, length := protowire.ConsumeField(b)
+		if length < 0 {
+			return 0, 0, fmt.Errorf("%w: a lease: %w", ErrDamaged, protowire.ParseError(length))
+		}
+		if kind == protowire.VarintType {
+			_, _, tagLength := protowire.ConsumeTag(b)
+			switch v, _ := protowire.ConsumeVarint(b[tagLength:]); field {
+			case leaseIDField:
+				id = int64(v)
+			case leaseTTLField:
+				ttl = int64(v)
+			}
+		}
+		b = b[length:]
+	}
+	if id == 0 || ttl <= 0 {
+		return 0, 0, fmt.Errorf("%w: lease %x has a time to live of %d s", ErrDamaged, id, ttl)
+	}
+	return id, ttl, nil
+}

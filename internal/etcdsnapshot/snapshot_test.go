@@ -1,0 +1,144 @@
+package etcdsnapshot
+
+// Package test/etcd/migration checks the format against etcd itself.
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func testKey(i int) *mvccpb.KeyValue {
+	return &mvccpb.KeyValue{Key: fmt.Append(nil, i), Value: make([]byte, 1000), CreateRevision: 2, ModRevision: int64(2 + i%7), Version: 3, Lease: int64(i % 3)}
+}
+
+// build returns a database at revision 100. Keys name the leases 1 and 2, of which only 1 is added.
+func build(t *testing.T, keys int, checkSpace func(int) error) ([]byte, error) {
+	dir := t.TempDir()
+	w, err := NewWriter(dir, checkSpace)
+	if err != nil {
+		return nil, err
+	}
+	defer w.Close()
+	if names := must(os.ReadDir(dir)); len(names) > 0 {
+		t.Errorf("a crash would leave %v", names)
+	}
+	err = w.AddLease(1, 30)
+	for i := 0; i < keys && err == nil; i++ {
+		err = w.AddKey(testKey(i))
+	}
+	if err != nil {
+		return nil, err
+	}
+	database, err := w.Finish(t.Context(), 100)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(database)
+}
+
+func anySpace(int) error { return nil }
+
+func withChecksum(database []byte) []byte {
+	sum := sha256.Sum256(database)
+	return slices.Concat(database, sum[:])
+}
+
+func read(t *testing.T, file []byte) (*Reader, map[string]*mvccpb.KeyValue, error) {
+	path := filepath.Join(t.TempDir(), "db")
+	must(0, os.WriteFile(path, file, 0o600))
+	r, err := Open(t.Context(), path)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer r.Close()
+	keys := map[string]*mvccpb.KeyValue{}
+	return r, keys, r.Keys(func(kv *mvccpb.KeyValue) error { keys[string(kv.Key)] = kv; return nil })
+}
+
+func TestRoundTrip(t *testing.T) {
+	const count = 10_000 // several runs and transactions
+	announced := 0
+	database := must(build(t, count, func(bytes int) error { announced += bytes; return nil }))
+	if announced < len(database)+count*1000 {
+		t.Errorf("%d bytes were announced for a database of %d and its sorting", announced, len(database))
+	}
+	r, keys, err := read(t, withChecksum(database))
+	if err != nil || r.Revision != 100 || len(keys) != count || !maps.Equal(r.Leases, map[int64]int64{1: 30, 2: endedLeaseTTL}) {
+		t.Fatalf("%+v, %d keys, %v", r, len(keys), err)
+	}
+	for i := range count {
+		if got := keys[fmt.Sprint(i)]; !proto.Equal(got, testKey(i)) {
+			t.Fatalf("key %d: %v", i, got)
+		}
+	}
+}
+
+func TestNoSpace(t *testing.T) {
+	full := errors.New("full")
+	for refused := range 4 { // at the start, the two spools, the database
+		calls := 0
+		_, err := build(t, 10, func(int) error {
+			if calls++; calls == refused+1 {
+				return full
+			}
+			return nil
+		})
+		if err != full {
+			t.Errorf("write %d: %v", refused, err)
+		}
+	}
+}
+
+func TestDamagedFiles(t *testing.T) {
+	database := must(build(t, 100, anySpace))
+	flipped := withChecksum(database)
+	flipped[len(flipped)/2] ^= 1
+	page := os.Getpagesize()
+	for name, file := range map[string][]byte{
+		"empty":                  nil,
+		"no checksum":            database,
+		"cut off":                database[:4*page+sha256.Size],
+		"flipped bit":            flipped,
+		"not bbolt":              withChecksum(make([]byte, 8*page)),
+		"cut off before the sum": withChecksum(database[:4*page]),
+		"garbage before the sum": withChecksum(slices.Concat(database[:2*page], bytes.Repeat([]byte{0xfe}, len(database)))),
+		"other buckets":          withChecksum(bytes.ReplaceAll(database, leaseBucket, []byte("least"))),
+		"revisions out of order": withChecksum(bytes.ReplaceAll(database, encodeRevision(3, 1), encodeRevision(3, 9))),
+		"lease without a TTL":    withChecksum(bytes.ReplaceAll(database, encodeLease(1, 30), encodeLease(1, 0))),
+	} {
+		if _, _, err := read(t, file); !errors.Is(err, ErrDamaged) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+func FuzzDecoders(f *testing.F) {
+	f.Add(encodeLease(1, 2))
+	f.Add(encodeRevision(1, 2))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if revision, _, err := decodeRevision(b); err == nil && revision < 0 {
+			t.Error("a negative revision")
+		}
+		if _, ttl, err := decodeLease(b); err == nil && ttl <= 0 {
+			t.Error("no time to live")
+		}
+	})
+}

@@ -1,0 +1,58 @@
+package migration
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+func restore(t *testing.T, file string, flags ...string) *store {
+	dir := t.TempDir()
+	start(t, "etcdutl", "snapshot", "status", file).exits(0)
+	start(t, "etcdutl", append([]string{"snapshot", "restore", file, "--data-dir", dir}, flags...)...).exits(0)
+	return startEtcd(t, "--data-dir", dir)
+}
+
+func TestEtcdRestoresOurSnapshot(t *testing.T) {
+	t.Parallel()
+	source := startKiloraft(t, 8)
+	checkSame(t, nil, restore(t, source.saveSnapshot()).content(true))
+	source.fill()
+	revision, file := source.revision(), source.saveSnapshot()
+	checkSame(t, source.content(true), restore(t, file, "--bump-revision=1000000000", "--mark-compacted").content(true))
+	target := restore(t, file)
+	checkSame(t, source.content(true), target.content(true))
+	if _, err := target.Get(t.Context(), "a", clientv3.WithRev(revision-1)); !errors.Is(err, rpctypes.ErrCompacted) {
+		t.Errorf("a read of history that the file lacks: %v", err)
+	}
+	target.put("changed", "in etcd")
+	if kv := target.keys("changed")[0]; kv.ModRevision <= revision || kv.Version != 3 {
+		t.Errorf("after revision %d: %v", revision, kv)
+	}
+	must(target.Revoke(t.Context(), clientv3.LeaseID(target.keys("lock/9")[0].Lease)))
+	if target.has("lock/9") {
+		t.Error("a key has outlived its lease")
+	}
+	another := startKiloraft(t, 2)
+	another.importEtcd("--snapshot", file).exits(0)
+	checkImported(t, source, another)
+}
+
+func TestMakeMirror(t *testing.T) {
+	t.Parallel()
+	etcd, kiloraft := startEtcd(t), startKiloraft(t, 8)
+	for round, pair := range [][2]*store{{etcd, kiloraft}, {kiloraft, etcd}} {
+		source, target := pair[0], pair[1]
+		before, after := fmt.Sprint("before", round), fmt.Sprint("\xf0after", round)
+		source.put(before, "")
+		p := start(t, "etcdctl", "--endpoints", source.address, "make-mirror", target.address)
+		eventually(t, "the copy", func() bool { return target.has(before) })
+		source.do(clientv3.OpDelete(before), clientv3.OpPut(after, "v"))
+		eventually(t, "the change", func() bool { return target.has(after) })
+		p.kill()
+		checkSame(t, source.content(false), target.content(false))
+	}
+}
