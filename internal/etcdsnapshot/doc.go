@@ -1,0 +1,12 @@
+// Package etcdsnapshot writes and reads the files of `etcdctl snapshot save`.
+//
+// A file is a bbolt database, followed by its SHA-256. Three buckets matter here:
+//
+//	key    revision "_" index ["t"]  →  mvccpb.KeyValue   one record for each write of a key; "t" marks a tombstone
+//	lease  ID                        →  {1: ID, 2: TTL}   a protobuf message; the TTL is in seconds
+//	meta   "finishedCompactRev",
+//	       "scheduledCompactRev"     →  revision "_" 0
+//
+// Numbers in keys have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is the
+// highest of all that the file names.
+package etcdsnapshot
