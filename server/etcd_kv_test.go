@@ -193,3 +193,15 @@ func TestEtcdKVRefusals(t *testing.T) {
 		t.Errorf("after the refusals: %v, %v", r, err)
 	}
 }
+
+func TestEtcdTxnWhoseAnswerExceedsTheBudget(t *testing.T) {
+	c, ctx := startEtcd(t, 1), t.Context()
+	keys, _ := putSpreadKeys(t, c, 1, strings.Repeat("v", 2<<20))
+	gets := slices.Repeat([]clientv3.Op{clientv3.OpGet(keys[0])}, 100)
+	if _, err := c.Txn(ctx).Then(gets...).Commit(); !errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCRequestTooManyRequests)) {
+		t.Errorf("without a write: %v", err)
+	}
+	if _, err := c.Txn(ctx).Then(append(gets, clientv3.OpPut("k", ""))...).Commit(); !errors.Is(err, rpctypes.ErrTimeout) {
+		t.Errorf("after a write, which a refusal would deny: %v", err)
+	}
+}

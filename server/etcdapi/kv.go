@@ -56,6 +56,10 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		if last {
 			return s.addRows(ctx, final, rows)
 		}
+		if err := s.reserve(ctx, rowBytes(rows...)); err != nil { // Send waits for a slow reader
+			return err
+		}
+		defer s.release(ctx, rowBytes(rows...))
 		return stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: toKeyValues(rows)}})
 	})
 	if err != nil {

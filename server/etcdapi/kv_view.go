@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// Most ranges end within their first page. Memory for the later pages is reserved before they are requested.
-	firstPageBytes = 128 << 10
-	laterPageBytes = 1 << 20
+	// Most ranges end within their first page. Later pages double, and their memory is reserved while they are read.
+	firstPageBytes   = 128 << 10
+	largestPageBytes = 1 << 20
 	// rowOverheadBytes is the memory of a row besides its key and value.
 	rowOverheadBytes = 136
 	// getsAtOnce bounds the values that a request reads before it reserves memory for them.
@@ -124,17 +124,7 @@ type pageVisitor func(rows []client.KeyValue, last bool) error
 
 // scan reads one page after the other. It returns the keys that the limit has cut off. They may all be without a value.
 func (v *kvView) scan(ctx context.Context, o kvScan, visit pageVisitor) (rest keySpan, err error) {
-	for page := 0; o.keys.kind != noKeys; page++ {
-		pageBytes := firstPageBytes
-		if page > 0 {
-			pageBytes = laterPageBytes
-		}
-		if page == 1 {
-			if err := v.s.reserve(ctx, pageBytes); err != nil {
-				return rest, err
-			}
-			defer v.s.release(ctx, pageBytes)
-		}
+	for pageBytes := firstPageBytes; o.keys.kind != noKeys; pageBytes = min(2*pageBytes, largestPageBytes) {
 		rows, more, err := v.readPage(ctx, o, pageBytes)
 		if err != nil || len(rows) == 0 {
 			return rest, err
@@ -161,6 +151,12 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 			kv.Value = nil
 		}
 		return []client.KeyValue{kv}, false, nil
+	}
+	if pageBytes > firstPageBytes {
+		if err := v.s.reserve(ctx, pageBytes); err != nil {
+			return nil, false, err
+		}
+		defer v.s.release(ctx, pageBytes)
 	}
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
 		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
