@@ -83,6 +83,9 @@ type watch struct {
 	fragment bool
 	notify   notifyState
 	closed   client.Revision // all events up to it were sent
+	// compacted is the compacted revision when the watch began. Its events have no prev_kv, as in etcd: what they replaced is
+	// compacted. Kubernetes' tests rely on that.
+	compacted client.Revision
 }
 
 // delivery is a result of NextFunc.
@@ -225,7 +228,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
 
 // add makes an open watcher a watch of the stream.
 func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
-	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment}
+	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment, compacted: s.known.Compacted}
 	if q.ProgressNotify {
 		w.notify = notifyIdle
 	}
@@ -308,6 +311,9 @@ func (s *watchStream) sendEvents(w *watch, events []client.Event) {
 		res := &pb.WatchResponse{WatchId: w.id, Events: make([]*mvccpb.Event, n), Fragment: n < len(events) && events[n].Revision == last}
 		for i := range res.Events {
 			res.Events[i] = toEvent(&events[i])
+			if events[i].Revision <= w.compacted {
+				res.Events[i].PrevKv = nil
+			}
 		}
 		s.send(last, res)
 		events, s.progress.told = events[n:], max(s.progress.told, last)
