@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -11,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
 const (
@@ -58,11 +59,11 @@ func (c *cluster) create(ctx context.Context) error {
 		if id == 1 {
 			args = []any{"init", "--shards", 16}
 		}
-		if err := c.runCLIAt(ctx, n, nil, args...); err != nil {
+		if err := cli.Run(ctx, n.address, nil, args...); err != nil {
 			return err
 		}
 	}
-	return c.runCLI(ctx, nil, "status", "--wait")
+	return nil
 }
 
 func (c *cluster) start(n *node) error {
@@ -108,21 +109,9 @@ func (c *cluster) endpoints() (list []string) {
 	return list
 }
 
-// runCLI runs a kiloraft command. If v is not nil, it decodes the command's JSON document into v.
+// runCLI runs a kiloraft command at the first node.
 func (c *cluster) runCLI(ctx context.Context, v any, args ...any) error {
-	return c.runCLIAt(ctx, c.nodes[0], v, args...)
-}
-
-func (c *cluster) runCLIAt(ctx context.Context, n *node, v any, args ...any) error {
-	var words []string
-	for _, a := range args {
-		words = append(words, fmt.Sprint(a))
-	}
-	text, err := output(ctx, c.binary, append(words, "--endpoints", n.address, "--timeout=1m", "--output=json")...)
-	if err != nil || v == nil {
-		return err
-	}
-	return json.Unmarshal(text, v)
+	return cli.Run(ctx, c.nodes[0].address, v, args...)
 }
 
 // keyText returns a key as commands take it.

@@ -30,6 +30,7 @@ func main() {
 		fmt.Fprintln(os.Stderr, "etcd-suites:", err)
 		os.Exit(2)
 	}
+	forgetClusters()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	ok := c.runAll(ctx)
 	stop()
@@ -93,11 +94,18 @@ func verdict(ok bool) string {
 	return "FAILED"
 }
 
-// command returns a command that ends with ctx or with this process. It does not inherit the variables that would lead it to
-// somebody's cluster: the suites delete all keys.
+// forgetClusters removes the variables that would lead to somebody's cluster: the suites delete all keys.
+func forgetClusters() {
+	for _, e := range os.Environ() {
+		if name, _, _ := strings.Cut(e, "="); strings.HasPrefix(name, "KILORAFT_") || strings.HasPrefix(name, "ETCD") {
+			_ = os.Unsetenv(name)
+		}
+	}
+}
+
+// command returns a command that ends with ctx or with this process.
 func command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KILORAFT_") || strings.HasPrefix(e, "ETCD") })
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	return cmd
 }

@@ -11,6 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
 const (
@@ -147,7 +149,7 @@ func (n *nemesis) killLeader(ctx context.Context, key string) error {
 	if err := n.start(victim); err != nil {
 		return err
 	}
-	return n.runCLIAt(ctx, victim, nil, "status", "--wait")
+	return cli.Run(ctx, victim.address, nil, "status", "--wait")
 }
 
 // shardRecord is a part of what `kiloraft shard show` prints.

@@ -22,7 +22,9 @@ func summarize(log string) (r result) {
 	states := map[string]string{}
 	var recent []string
 	for line := range strings.Lines(log) {
-		recent = append(recent[max(0, len(recent)+1-excerptLines):], line)
+		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "---") { // not the logs of libraries
+			recent = append(recent[max(0, len(recent)+1-excerptLines):], line)
+		}
 		m := testLine.FindStringSubmatch(line)
 		if m == nil {
 			continue

@@ -31,6 +31,9 @@ const (
 
 const storageTests = "k8s.io/apiserver/pkg/storage/"
 
+// needNewStore matches the tests of etcd3 that name absolute revisions. They fail on a used etcd, too.
+const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
+
 var suites = []suite{
 	{name: "contract", build: goTests(".", "./contract"), servers: quietCluster},
 	{name: "contract-split", build: goTests(".", "./contract"), args: []string{"-split"}, servers: quietCluster},
@@ -43,7 +46,7 @@ var suites = []suite{
 	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm"}},
 	{name: "migration", build: migrationTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
-	{name: "etcd3-faults", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=1"}, servers: faultyCluster},
+	{name: "etcd3-faults", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=1", "-test.skip=" + needNewStore}, servers: faultyCluster},
 }
 
 // goTests builds the tests of a package, with the module in a folder.
@@ -132,7 +135,7 @@ func (c *config) runWithServers(ctx context.Context, s suite, cmd *exec.Cmd) (fa
 	if err != nil {
 		return "", err
 	}
-	cmd.Env = append(cmd.Env, "TMPDIR="+dir, "ETCD_COMMAND='"+script+"'")
+	cmd.Env = append(os.Environ(), "TMPDIR="+dir, fmt.Sprintf("ETCD_COMMAND='%s' '%s'", script, c.kiloraft))
 	if s.servers == ownServers {
 		return "", cmd.Run()
 	}

@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -23,6 +22,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
 var split = flag.Bool("split", false, "divide the keys of each test between shards, with the binary KILORAFT")
@@ -67,13 +68,11 @@ func setup(t *testing.T) *env {
 }
 
 func (e *env) splitShards() {
-	cmd := exec.CommandContext(e.ctx, os.Getenv("KILORAFT"), "shard", "split", "--timeout=1m", "--endpoints", endpoints()[0])
+	args := []any{"shard", "split"}
 	for _, at := range []string{"1", "4", "b", "c", "l2"} {
-		cmd.Args = append(cmd.Args, "--at", e.key(at))
+		args = append(args, "--at", e.key(at))
 	}
-	if text, err := cmd.CombinedOutput(); err != nil {
-		e.Fatalf("%v: %v: %s", cmd, err, text)
-	}
+	e.must(cli.Run(e.ctx, endpoints()[0], nil, args...))
 }
 
 func (e *env) key(s string) string   { return e.prefix + s }

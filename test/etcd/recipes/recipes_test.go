@@ -4,11 +4,9 @@ package recipes
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -20,6 +18,8 @@ import (
 	recipe "go.etcd.io/etcd/client/v3/experimental/recipes"
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
 const shards = 16
@@ -69,23 +69,20 @@ func (f *fixture) awaitKeys(n int) *clientv3.GetResponse {
 
 // spread waits for 16 keys, and makes each the first one of a new shard.
 func (f *fixture) spread() {
-	cmd := exec.CommandContext(f.ctx, os.Getenv("KILORAFT"), "shard", "split", "--output=json", "--endpoints", os.Getenv("ETCD_ENDPOINTS"))
+	args := []any{"shard", "split"}
 	for _, kv := range f.awaitKeys(shards).Kvs {
-		cmd.Args = append(cmd.Args, "--at", string(kv.Key))
+		args = append(args, "--at", string(kv.Key))
 	}
-	cmd.Stderr = os.Stderr
-	text, err := cmd.Output()
-	f.must(err)
 	var splits []struct {
 		Child int `json:"new_shard"`
 	}
-	f.must(json.Unmarshal(text, &splits))
+	f.must(cli.Run(f.ctx, os.Getenv("ETCD_ENDPOINTS"), &splits, args...))
 	children := map[int]bool{}
 	for _, s := range splits {
 		children[s.Child] = true
 	}
 	if len(children) != shards {
-		f.Fatalf("the keys are not in %d shards: %s", shards, text)
+		f.Fatalf("the keys are not in %d shards: %v", shards, splits)
 	}
 }
 
