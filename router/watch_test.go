@@ -222,10 +222,10 @@ func TestWatchReportsNoProgressInTheFuture(t *testing.T) {
 func TestCreditAndCancellationCauseNoProbe(t *testing.T) {
 	w := newWatchHarness(t, 1, 50)
 	w.env.Advance(10 * time.Second)
-	before := w.net.InfoRequests
-	w.attemptFor("a").send(2, 2, "a")
+	a, before := w.attemptFor("a"), w.net.InfoRequests
+	a.send(2, 2, "a")
+	w.net.LosesAnswers[a.address] = true // the fake node answers every control
 	w.expect("a@2 closed 2")
-	w.env.Advance(10 * time.Second)
 	w.watch.Cancel(router.ErrClosed)
 	if w.env.Advance(10 * time.Second); w.net.InfoRequests != before {
 		t.Errorf("%d probes", w.net.InfoRequests-before)
