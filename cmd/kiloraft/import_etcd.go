@@ -163,6 +163,7 @@ func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, err
 	defer abandon()
 	defer context.AfterFunc(signalled, func() {
 		if m.caughtUp.Load() {
+			m.printMessage("\nfinishing; a second Ctrl-C would leave the copy incomplete")
 			close(finish)
 		} else {
 			abandon()

@@ -147,7 +147,8 @@ func (f *follower) catchUp(ctx context.Context, events *feed) error {
 			f.Progress(Progress{phase, min(f.result.SourceRevision, newest), newest})
 		}
 	}
-	if f.copies = 0; phase == CaughtUp {
+	f.copies = 0
+	if phase == CaughtUp {
 		f.Progress(Progress{phase, newest, newest})
 	}
 	return nil

@@ -143,7 +143,8 @@ func visitNewest(c *bbolt.Cursor, visit func(*mvccpb.KeyValue) error) error {
 		if later != nil && bytes.Compare(key, later) >= 0 {
 			return fmt.Errorf("%w: revision %d is out of order", ErrDamaged, revision)
 		}
-		if later = key; len(value) == 0 { // left by `etcdutl snapshot restore --bump-revision`
+		later = key
+		if len(value) == 0 { // left by `etcdutl snapshot restore --bump-revision`
 			continue
 		}
 		kv := &mvccpb.KeyValue{}
