@@ -99,6 +99,9 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	if err := wl.checkWatchers(ctx); err != nil {
 		return fmt.Errorf("the watchers: %w", err)
 	}
+	if wl.etcdWrites.Load() == 0 || wl.etcdReads.Load() == 0 {
+		return errors.New("no write or no read through etcd's API has succeeded")
+	}
 	r.histories = wl.recorder.Keys()
 	if err := wl.recorder.Check(porcupineTimeout); err != nil {
 		if strings.Contains(err.Error(), "(Unknown)") {

@@ -2,8 +2,8 @@
 //
 //	make chaos DURATION=60s SEED=7 NODES=5
 //
-// Nodes are processes with mutual TLS. Clients work all the time. Meanwhile the nemesis injects
-// faults that follow from the seed:
+// Nodes are processes with mutual TLS. Clients work all the time, with Kiloraft's library and with
+// etcd's on the same keys. Meanwhile the nemesis injects faults that follow from the seed:
 //
 //   - processes: SIGKILL of one node or all, pauses longer than every timeout, rolling restarts;
 //   - disks: one or all are full and have space again, a lost disk whose node joins again;
@@ -17,7 +17,7 @@
 //   - the sum of 200 accounts in many shards, between which clients transfer money, is the same in
 //     every snapshot, on every replica;
 //   - every acknowledged write to a key that is written only once is there;
-//   - a prompt, a slow and a reopening watcher of all keys miss no event, and see none twice or out of order;
+//   - a prompt, a slow, a reopening and etcd's watcher of all keys miss no event, and see none twice or out of order;
 //   - the cluster becomes healthy within a bound, with exactly its nodes as members;
 //   - every key has one shard;
 //   - the replicas of every shard have equal content (kiloraft debug check);

@@ -25,6 +25,7 @@ func (r *report) print(fs *failures, took time.Duration) {
 		all, acknowledged := r.workload.uniqueWrites.count()
 		fmt.Printf("operations: %d done, %d undetermined, %d refused or unanswered; of keys written once: %d of %d writes acknowledged, %d of them lost\n",
 			r.workload.done.Load(), r.workload.undetermined.Load(), r.workload.refused.Load(), acknowledged, all, r.workload.uniqueWrites.lost)
+		fmt.Printf("through etcd's API: %d writes and %d reads done\n", r.workload.etcdWrites.Load(), r.workload.etcdReads.Load())
 		b := &r.workload.bank
 		fmt.Printf("accounts: %d transfers done, %d undetermined, %d conflicts; the total was checked %d times\n", b.transfers.Load(), b.undetermined.Load(), b.conflicts.Load(), b.audits.Load())
 		fmt.Printf("watchers: %d, the first with %d events\n", len(watcherKinds), r.workload.watchers.mirrors[0].events)

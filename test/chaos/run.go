@@ -126,7 +126,7 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	if err := wl.openAccounts(ctx, c); err != nil {
 		return fmt.Errorf("the accounts cannot be written: %w", err)
 	}
-	fs.logf("the cluster is healthy; %d clients start", keyRanges*clientsPerRange+uniqueKeyClients+1+transferClients+auditors)
+	fs.logf("the cluster is healthy; %d clients start", keyRanges*(clientsPerRange+1)+uniqueKeyClients+1+transferClients+auditors)
 	wl.start()
 	watchCtx, stopWatchers := context.WithCancel(ctx)
 	defer wl.watchers.running.Wait()

@@ -17,10 +17,12 @@ var watcherKinds = [...]struct {
 	bufferBytes int
 	pause       time.Duration // after every watcherPeriod
 	reopens     bool          // then
+	etcd        bool          // uses etcd's client
 }{
 	{name: "prompt"},
 	{name: "slow", bufferBytes: 64 << 10, pause: time.Second},
 	{name: "reopening", pause: 200 * time.Millisecond, reopens: true},
+	{name: "etcd", etcd: true},
 }
 
 const watcherPeriod = 2 * time.Second
@@ -105,6 +107,9 @@ func (wl *workload) startWatchers(ctx context.Context) {
 // watch follows the cluster until the i-th watcher has to end or to reopen its watch.
 func (wl *workload) watch(ctx context.Context, i int) error {
 	kind, m := watcherKinds[i], &wl.watchers.mirrors[i]
+	if kind.etcd {
+		return wl.watchWithEtcd(ctx, m)
+	}
 	w, err := wl.clients[i%len(wl.clients)].Watch(ctx, client.WatchOptions{From: m.closed + 1, Previous: true, BufferBytes: kind.bufferBytes})
 	if err != nil {
 		return err

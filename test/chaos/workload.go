@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/sim"
@@ -21,7 +23,7 @@ const (
 	// opsPerKey is the number of operations after which a slot gets a new key. Checking a history
 	// takes more than linear time.
 	opsPerKey = 80
-	// clientsPerRange is the number of clients of a key range. They use no other range, so that
+	// clientsPerRange is the number of native clients of a key range. They use no other range, so that
 	// the availability of each range is measured separately.
 	clientsPerRange = 2
 	// think is the longest pause between two operations of a client.
@@ -35,6 +37,7 @@ const (
 // workload is all clients of a run and their history.
 type workload struct {
 	clients       []*client.Client
+	etcd          *clientv3.Client
 	recorder      sim.Recorder
 	availability  *availability
 	uniqueWrites  uniqueWrites
@@ -49,6 +52,7 @@ type workload struct {
 	watchers      watchers
 
 	done, undetermined, refused atomic.Int64 // operations by outcome; a failed read counts as refused
+	etcdWrites, etcdReads       atomic.Int64 // those that were done through etcd's API
 }
 
 // slot holds the current key of a slot.
@@ -61,7 +65,11 @@ type slot struct {
 
 // openWorkload opens the client libraries.
 func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64, started time.Time) (*workload, error) {
-	wl := &workload{availability: a, seed: seed, failures: c.failures, started: started}
+	etcd, err := openEtcdClient(c)
+	if err != nil {
+		return nil, err
+	}
+	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, started: started}
 	for range clientLibraries {
 		opened, err := client.Open(ctx, client.Options{Endpoints: c.endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: discardLogger()})
 		if err != nil {
@@ -74,6 +82,7 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 }
 
 func (wl *workload) close() {
+	_ = wl.etcd.Close()
 	for _, c := range wl.clients {
 		_ = c.Close()
 	}
@@ -89,8 +98,9 @@ func (wl *workload) start() {
 	}
 	for keyRange := range keyRanges {
 		for range clientsPerRange {
-			begin(func(w *worker) { w.runOps(keyRange) })
+			begin(func(w *worker) { w.runOps(w, keyRange) })
 		}
+		begin(func(w *worker) { w.runOps(etcdWorker{w}, keyRange) })
 	}
 	for k := range uniqueKeyClients {
 		begin(func(w *worker) { w.writeUniqueKeys(k) })
@@ -129,8 +139,16 @@ func registerKey(keyRange, slot, generation int) string {
 	return fmt.Sprintf("%sr/%d/%06d", rangePrefix(keyRange), slot, generation)
 }
 
+// registers are the operations on single keys, through one of the two APIs. All but swap record themselves.
+type registers interface {
+	put(ctx context.Context, key string) error
+	delete(ctx context.Context, key string) error
+	get(ctx context.Context, key string) (client.KeyValue, error)
+	swap(ctx context.Context, key string, compare shard.Compare, value string) (client.SwapResult, error)
+}
+
 // runOps runs random operations on the keys of a range.
-func (w *worker) runOps(keyRange int) {
+func (w *worker) runOps(api registers, keyRange int) {
 	for !w.stopped.Load() {
 		i := w.rnd.IntN(slots)
 		s := &w.slots[keyRange][i]
@@ -139,14 +157,14 @@ func (w *worker) runOps(keyRange int) {
 		var err error
 		switch k := w.rnd.IntN(20); {
 		case k < 7:
-			err = w.put(ctx, key)
+			err = api.put(ctx, key)
 		case k < 9:
-			err = w.delete(ctx, key)
+			err = api.delete(ctx, key)
 		case k < 12:
-			err = w.compareAndSwap(ctx, key, seen)
+			err = w.compareAndSwap(ctx, api, key, seen)
 		default:
 			var found client.KeyValue
-			if found, err = w.get(ctx, key); err == nil {
+			if found, err = api.get(ctx, key); err == nil {
 				s.record(found)
 			}
 		}
@@ -230,19 +248,19 @@ func (w *worker) get(ctx context.Context, key string) (client.KeyValue, error) {
 
 // compareAndSwap compares with the last known value. It often fails, because other clients write,
 // too.
-func (w *worker) compareAndSwap(ctx context.Context, key string, seen client.KeyValue) error {
+func (w *worker) compareAndSwap(ctx context.Context, api registers, key string, seen client.KeyValue) error {
 	value := w.value()
-	compare, condition := shard.Compare{Kind: shard.CompareAbsent}, client.IfAbsent()
+	compare := shard.Compare{Kind: shard.CompareAbsent}
 	if seen.Revision != 0 && w.rnd.IntN(2) == 0 {
-		compare, condition = shard.Compare{Kind: shard.CompareRevision, Revision: seen.Revision}, client.IfRevision(seen.Revision)
+		compare = shard.Compare{Kind: shard.CompareRevision, Revision: seen.Revision}
 	} else if seen.Revision != 0 {
-		compare, condition = shard.Compare{Kind: shard.CompareValue, Value: seen.Value}, client.IfValue(seen.Value)
+		compare = shard.Compare{Kind: shard.CompareValue, Value: seen.Value}
 	}
 	full := []byte(fullKey(key))
 	compare.Key = full
 	c := w.recorder.BeginMultiOp(&sim.MultiOp{Client: w.id, Time: time.Since(w.started), Command: shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{compare},
 		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: full, Value: []byte(value)}}, Else: []shard.BatchOp{{Kind: shard.KindGet, Key: full}}}})
-	res, err := w.client.CompareAndSwap(ctx, []byte(key), condition, []byte(value))
+	res, err := api.swap(ctx, key, compare, value)
 	if err == nil {
 		result := shard.Result{Found: res.Current.Revision != 0, Revision: res.Current.Revision, Value: res.Current.Value}
 		if res.Swapped {
@@ -253,6 +271,17 @@ func (w *worker) compareAndSwap(ctx context.Context, key string, seen client.Key
 	}
 	w.recorder.EndMultiOp(c, err)
 	return err
+}
+
+func (w *worker) swap(ctx context.Context, key string, compare shard.Compare, value string) (client.SwapResult, error) {
+	condition := client.IfAbsent()
+	switch compare.Kind {
+	case shard.CompareRevision:
+		condition = client.IfRevision(compare.Revision)
+	case shard.CompareValue:
+		condition = client.IfValue(compare.Value)
+	}
+	return w.client.CompareAndSwap(ctx, []byte(key), condition, []byte(value))
 }
 
 // readAllKeys reads every key that was ever in use.
