@@ -63,13 +63,23 @@ func (t *streamsTest) watch(n int, keys ...string) etcdserverpb.Watch_WatchClien
 }
 
 func tooManyWatches(t *streamsTest) {
-	s := t.watch(17_000, "many")
+	greedy, other := *t, *t
+	ctx, cancel := context.WithCancel(t.ctx)
+	greedy.ctx, other.etcd = ctx, etcdClient(t.T, t.etcd.Endpoints()...)
+	s := greedy.watch(17_000, "many")
 	res := succeed(s.Recv())
 	for !res.Canceled {
 		res = succeed(s.Recv())
 	}
-	if res.CancelReason != rpctypes.ErrTooManyRequests.Error() || succeed(t.watch(1, "one").Recv()).Canceled {
-		t.Errorf("the refusal is %v; or another stream is refused, too", res)
+	if res.CancelReason != rpctypes.ErrTooManyRequests.Error() {
+		t.Errorf("the refusal is %v", res)
+	}
+	refused := func(t *streamsTest) bool { return succeed(t.watch(1, "one").Recv()).Canceled }
+	if !refused(t) || refused(&other) {
+		t.Error("the limit is not that of one connection")
+	}
+	for cancel(); refused(t); {
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 

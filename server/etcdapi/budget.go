@@ -13,6 +13,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
@@ -46,6 +47,8 @@ type share struct {
 	budget *budget
 	bytes  int
 	closed bool
+
+	watches atomic.Int64 // of all its streams
 }
 
 // claim is what one call or one message holds. It is safe for concurrent use.

@@ -32,7 +32,8 @@ const (
 	watchRequestBytes = 256
 	eventBytes        = 128
 
-	// ledgerBytesPerWatch gives the limit of a stream's watches. Those of single keys then fill less than half the ledger.
+	// ledgerBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the
+	// ledger. Streams that create at the same moment may exceed it by one each.
 	ledgerBytesPerWatch = 8 << 10
 	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
 	watchBufferBytesMax = 4 << 20
@@ -58,6 +59,7 @@ type watchStream struct {
 	ctx        context.Context
 	fail       context.CancelCauseFunc // ends ctx, and with it the stream and its watches
 	account    *account
+	connection *share
 	rpc        pb.Watch_WatchServer
 	requests   *inbox[*pb.WatchRequest] // nil follows the last one
 	deliveries *inbox[delivery]
@@ -106,11 +108,12 @@ func (s watchService) Watch(rpc pb.Watch_WatchServer) error {
 
 func (s *Server) newWatchStream(ctx context.Context, a *account, rpc pb.Watch_WatchServer) *watchStream {
 	ctx, fail := context.WithCancelCause(ctx)
-	return &watchStream{Server: s, ctx: ctx, fail: fail, account: a, rpc: rpc, watches: map[int64]*watch{},
+	return &watchStream{Server: s, ctx: ctx, fail: fail, account: a, connection: a.call.memory.share, rpc: rpc, watches: map[int64]*watch{},
 		requests: newInbox[*pb.WatchRequest](a), deliveries: newInbox[delivery](a)}
 }
 
 func (s *watchStream) run() error {
+	defer func() { s.connection.watches.Add(-int64(len(s.watches))) }()
 	go s.receive()
 	ticks := time.Tick(notifyInterval)
 	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
@@ -214,7 +217,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
 		return nil, errWatchRangeEmpty
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
-	case len(s.watches) >= s.ledger.bytesMax/ledgerBytesPerWatch:
+	case s.connection.watches.Load() >= int64(s.ledger.bytesMax/ledgerBytesPerWatch):
 		return nil, rpctypes.ErrTooManyRequests
 	}
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
@@ -239,6 +242,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 		s.fail(err)
 	}
 	s.watches[w.id] = w
+	s.connection.watches.Add(1)
 	s.send(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
 	switch {
 	case w.start == 0:
@@ -256,6 +260,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 func (s *watchStream) cancel(w *watch, compacted client.Revision) {
 	w.Close()
 	delete(s.watches, w.id)
+	s.connection.watches.Add(-1)
 	delete(s.progress.behind, w)
 	s.account.release(watchBytes)
 	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted)})

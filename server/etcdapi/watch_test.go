@@ -31,11 +31,11 @@ func (w *fakeWatcher) Close()                                          {}
 func newStreamTest(t *testing.T) *streamTest {
 	s, x := &Server{ledger: newLedger(ledgerBytesMax)}, &streamTest{t: t}
 	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
-	x.watchStream = s.newWatchStream(t.Context(), openAccount(t, s.ledger, nil), x)
+	x.watchStream = s.newWatchStream(t.Context(), openAccount(t, s.ledger, new(share)), x)
 	x.known.Newest = 10
 	t.Cleanup(func() {
-		if s.ledger.bytes != len(x.watches)*watchBytes {
-			t.Errorf("%d watches hold %d bytes", len(x.watches), s.ledger.bytes)
+		if s.ledger.bytes != len(x.watches)*watchBytes || x.connection.watches.Load() != int64(len(x.watches)) {
+			t.Errorf("%d watches hold %d bytes and count as %d", len(x.watches), s.ledger.bytes, x.connection.watches.Load())
 		}
 	})
 	return x
