@@ -34,6 +34,9 @@ func (c *MultiOp) String() string {
 func formatCompares(cs []shard.Compare) (s string) {
 	for i := range cs {
 		s += fmt.Sprintf(" %q:%d/%q/%d", cs[i].Key, cs[i].Kind, trimPadding(string(cs[i].Value)), cs[i].Revision)
+		if p := cs[i].Predicate; p != nil {
+			s += fmt.Sprintf("/%04b/%d", p.Accepts, p.Number)
+		}
 	}
 	return s
 }
