@@ -19,7 +19,7 @@ import (
 
 // echo serves the raw streams, on which it returns every frame, and a protobuf service.
 type echo struct {
-	kiloraftpb.UnimplementedKVServer
+	kiloraftpb.UnimplementedClusterServer
 	pool FramePool
 }
 
@@ -42,8 +42,8 @@ func (e *echo) Stream(s *RawStream) error {
 }
 func (e *echo) Snapshot(s *RawStream) error { return e.Stream(s) }
 
-func (e *echo) Get(_ context.Context, r *kiloraftpb.GetRequest) (*kiloraftpb.GetResponse, error) {
-	return &kiloraftpb.GetResponse{Found: true, Value: r.Key}, nil
+func (e *echo) InspectKey(_ context.Context, r *kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error) {
+	return &kiloraftpb.InspectKeyResponse{Node: uint64(r.Key[0])}, nil
 }
 
 func startEcho(t testing.TB) *grpc.ClientConn {
@@ -55,7 +55,7 @@ func startEcho(t testing.TB) *grpc.ClientConn {
 	server := grpc.NewServer(ServerOptions()...)
 	RegisterOperations(server, e)
 	RegisterPeerStream(server, e)
-	kiloraftpb.RegisterKVServer(server, e)
+	kiloraftpb.RegisterClusterServer(server, e)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
 	conn, err := grpc.NewClient("passthrough:///"+l.Addr().String(), append(DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
@@ -108,8 +108,8 @@ func TestRawStreams(t *testing.T) {
 		}
 	}
 	// A protobuf service works on the same server and connection.
-	got, err := kiloraftpb.NewKVClient(conn).Get(t.Context(), &kiloraftpb.GetRequest{Key: []byte("k")})
-	if err != nil || string(got.Value) != "k" {
+	got, err := kiloraftpb.NewClusterClient(conn).InspectKey(t.Context(), &kiloraftpb.InspectKeyRequest{Key: []byte("k")})
+	if err != nil || got.Node != 'k' {
 		t.Errorf("%v, %v", got, err)
 	}
 }
@@ -157,13 +157,13 @@ func TestRawStreamErrors(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := bad.SendMsg(&kiloraftpb.GetRequest{Key: []byte("k")}); err != nil {
+	if err := bad.SendMsg(&kiloraftpb.InspectKeyRequest{Key: []byte("k")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := bad.RecvMsg(&kiloraftpb.GetResponse{}); status.Code(err) != codes.Internal {
+	if err := bad.RecvMsg(&kiloraftpb.InspectKeyResponse{}); status.Code(err) != codes.Internal {
 		t.Errorf("a protobuf message on a raw stream gave %v", err)
 	}
-	if _, err := kiloraftpb.NewKVClient(conn).Get(t.Context(), &kiloraftpb.GetRequest{}); err != nil {
+	if _, err := kiloraftpb.NewClusterClient(conn).InspectKey(t.Context(), &kiloraftpb.InspectKeyRequest{Key: []byte("k")}); err != nil {
 		t.Errorf("the server is gone: %v", err)
 	}
 }

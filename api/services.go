@@ -13,7 +13,7 @@ const (
 	peerStreamService = "kiloraft.v1.PeerStream"
 )
 
-// Full names of the methods with raw streams, like KV_Get_FullMethodName of a generated service.
+// Full names of the methods with raw streams, like Admin_Init_FullMethodName of a generated service.
 const (
 	OperationsStreamMethod = "/" + operationsService + "/Stream"
 	PeerSnapshotMethod     = "/" + peerStreamService + "/Snapshot"

@@ -53,15 +53,6 @@ func (a access) admits(r certs.Role) bool {
 // accessTable lists every RPC of a node with the roles that may call it. An RPC that is not
 // listed is refused.
 var accessTable = map[string]access{
-	pb.KV_Get_FullMethodName:         clients,
-	pb.KV_Put_FullMethodName:         clients,
-	pb.KV_Delete_FullMethodName:      clients,
-	pb.KV_Scan_FullMethodName:        clients,
-	pb.KV_Cas_FullMethodName:         clients,
-	pb.KV_Batch_FullMethodName:       clients,
-	pb.KV_DeleteRange_FullMethodName: clients,
-	pb.KV_MultiGet_FullMethodName:    clients,
-	pb.KV_MultiPut_FullMethodName:    clients,
 	// Writes to the system keyspace are for nodes; see operations.
 	api.OperationsStreamMethod: clients,
 

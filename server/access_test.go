@@ -148,7 +148,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 	defer cancel()
 	// The expected roles are listed by service, independent of accessTable.
 	may := map[string][]certs.Role{
-		"KV": {certs.Client, certs.Admin, certs.Node}, "Cluster": {certs.Client, certs.Admin, certs.Node}, "Operations": {certs.Client, certs.Admin, certs.Node},
+		"Cluster": {certs.Client, certs.Admin, certs.Node}, "Operations": {certs.Client, certs.Admin, certs.Node},
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
@@ -221,11 +221,11 @@ func TestUnlistedRPCsAreRefused(t *testing.T) {
 	for _, secure := range []bool{true, false} {
 		g := &gate{secure: secure, refusals: &certs.Refusals{Log: slog.New(slog.DiscardHandler)}}
 		var denied *shard.DeniedError
-		if err := g.admit(t.Context(), "/kiloraft.v1.KV/Forgotten"); !errors.As(err, &denied) || !strings.Contains(err.Error(), "is open to no role") {
+		if err := g.admit(t.Context(), "/kiloraft.v1.Cluster/Forgotten"); !errors.As(err, &denied) || !strings.Contains(err.Error(), "is open to no role") {
 			t.Errorf("secure %v: %v", secure, err)
 		}
 		// With certificates, a caller without one is refused too.
-		if err := g.admit(t.Context(), pb.KV_Get_FullMethodName); secure != errors.As(err, &denied) {
+		if err := g.admit(t.Context(), pb.Cluster_Info_FullMethodName); secure != errors.As(err, &denied) {
 			t.Errorf("without a certificate, secure %v: %v", secure, err)
 		}
 	}

@@ -81,8 +81,8 @@ func streamError(s *api.RawStream) error {
 // ends that stream, or refuses that request, with the reason. It goes on serving.
 func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 	conn := startServer(t)
-	kv := pb.NewKVClient(conn)
-	if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: []byte("kept"), Value: []byte("safe")}); err != nil {
+	kv := etcdClient(t, addressOf(conn))
+	if _, err := kv.Put(t.Context(), "kept", "safe"); err != nil {
 		t.Fatal(err)
 	}
 	send := func(s *api.RawStream, frame []byte) {
@@ -190,8 +190,8 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 			t.Errorf("%v", answers)
 		}
 	})
-	got, err := kv.Get(t.Context(), &pb.GetRequest{Key: []byte("kept")})
-	if err != nil || string(got.Value) != "safe" {
+	got, err := kv.Get(t.Context(), "kept")
+	if err != nil || len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "safe" {
 		t.Errorf("%v %v", got, err)
 	}
 }
@@ -328,11 +328,11 @@ func TestIdleClientsGetTheNewestRevision(t *testing.T) {
 	s, g := openStreamWithHandshake(t, conn, shard.ClientHandshake{Cluster: cluster, Session: 1, Stream: 1, Node: 1})
 	// A refused stream of the same session, for another node, does not end the first one.
 	openStreamWithHandshake(t, conn, shard.ClientHandshake{Cluster: cluster, Session: 1, Stream: 2, Node: 9})
-	put, err := pb.NewKVClient(conn).Put(t.Context(), &pb.PutRequest{Key: []byte("k")})
-	if err != nil || put.Revision <= uint64(g.NewestRevision) {
+	put, err := etcdClient(t, addressOf(conn)).Put(t.Context(), "k", "")
+	if err != nil || uint64(put.Header.Revision) <= uint64(g.NewestRevision) {
 		t.Fatalf("%v, %v, newest revision in the handshake: %d", put, err, g.NewestRevision)
 	}
-	for known := uint64(0); known < put.Revision; {
+	for known := uint64(0); known < uint64(put.Header.Revision); {
 		frame, err := receiveResponses(s)
 		if err != nil {
 			t.Fatal(err)

@@ -23,7 +23,8 @@
 //	internal/certs   completes the TLS handshake
 //	access.go        checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
-//	kv.go            serves the same to other languages, by one unary RPC per operation
+//
+// Calls of etcd's API go from access.go to package server/etcdapi (etcd.go).
 //
 // # Stopping
 //

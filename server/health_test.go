@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
@@ -50,6 +51,10 @@ func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
 	if code, body := getHTTP(t, ports[1], "/livez"); code != 200 {
 		t.Errorf("/livez: %d %q", code, body)
 	}
+	kv := etcdpb.NewKVClient(etcdClient(t, ports[0]).ActiveConnection())
+	if _, err := kv.Put(ctx, &etcdpb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no cluster yet") {
+		t.Errorf("a put of etcd's client: %v", err)
+	}
 	cancel()
 	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
 		t.Error(err)
@@ -87,7 +92,7 @@ func TestHealthOverGRPC(t *testing.T) {
 		}
 		last = r.Status
 	}
-	for _, service := range []string{"", "kiloraft.v1.KV"} {
+	for _, service := range []string{"", "etcdserverpb.KV"} {
 		if r, err := checks.Check(ctx, &healthpb.HealthCheckRequest{Service: service}); err != nil || r.Status != healthpb.HealthCheckResponse_SERVING {
 			t.Errorf("service %q: %v, %v", service, r, err)
 		}
@@ -95,7 +100,7 @@ func TestHealthOverGRPC(t *testing.T) {
 	if _, err := checks.Check(ctx, &healthpb.HealthCheckRequest{Service: "other"}); status.Code(err) != codes.NotFound {
 		t.Errorf("an unknown service: %v", err)
 	}
-	if r, err := checks.List(ctx, &healthpb.HealthListRequest{}); err != nil || r.Statuses["kiloraft.v1.KV"].GetStatus() != healthpb.HealthCheckResponse_SERVING {
+	if r, err := checks.List(ctx, &healthpb.HealthListRequest{}); err != nil || r.Statuses["etcdserverpb.KV"].GetStatus() != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("%v, %v", r, err)
 	}
 	unknown, err := checks.Watch(ctx, &healthpb.HealthCheckRequest{Service: "other"})

@@ -14,20 +14,27 @@ func TestInspectKeyOverGRPC(t *testing.T) {
 	conn := startServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
-	c := &kvClient{pb.NewKVClient(conn), t, ctx}
+	c := etcdClient(t, addressOf(conn))
+	put := func(key, value string) uint64 {
+		r, err := c.Put(ctx, key, value)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return uint64(r.Header.Revision)
+	}
 	cluster := pb.NewClusterClient(conn)
-	written := c.put("k", "value")
-	deleted, err := c.Delete(ctx, &pb.DeleteRequest{Key: []byte("k")})
+	written := put("k", "value")
+	deleted, err := c.Delete(ctx, "k")
 	if err != nil {
 		t.Fatal(err)
 	}
-	other := c.put("other", "v")
+	other := put("other", "v")
 	r, err := cluster.InspectKey(ctx, &pb.InspectKeyRequest{Key: []byte("k")})
 	if err != nil || r.Node != 1 || r.Shard != 2 || r.Replica != 1 || !r.Leading || r.GcThreshold != 0 || r.LastRevision != other || r.Applied == 0 || r.More || len(r.Versions) != 2 {
 		t.Fatalf("%v, %v", r, err)
 	}
 	newest, oldest := r.Versions[0], r.Versions[1]
-	if newest.Revision != deleted.Revision || !newest.Tombstone || newest.Bytes != 0 || oldest.Revision != written || oldest.Tombstone || oldest.Bytes != 5 {
+	if newest.Revision != uint64(deleted.Header.Revision) || !newest.Tombstone || newest.Bytes != 0 || oldest.Revision != written || oldest.Tombstone || oldest.Bytes != 5 {
 		t.Errorf("%v", r.Versions)
 	}
 	if oldest.Session == 0 || newest.Session != oldest.Session || newest.Sequence <= oldest.Sequence {

@@ -312,7 +312,6 @@ func (s *server) newRPC() *grpc.Server {
 	pb.RegisterClusterServer(rpc, cluster)
 	pb.RegisterAdminServer(rpc, &adminService{cluster: cluster})
 	pb.RegisterPeerServer(rpc, &peerService{node: s.node})
-	pb.RegisterKVServer(rpc, newKVService(s.node.Router()))
 	s.etcd = s.newEtcdAPI(cluster)
 	s.etcd.Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})

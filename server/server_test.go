@@ -3,18 +3,17 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -77,26 +76,16 @@ func createCluster(t *testing.T, c *Config, shards int) {
 	}
 }
 
-func TestMultiPutOverGRPC(t *testing.T) {
-	kv := pb.NewKVClient(startServer(t))
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-	defer cancel()
-	var q pb.MultiPutRequest
-	for i := range 3 {
-		q.Pairs = append(q.Pairs, &pb.KeyValue{Key: fmt.Appendf(nil, "k%d", i), Value: []byte("v")})
+// expectError checks the code and the cause of an error. A nil cause stands for an InvalidError.
+func expectError(t *testing.T, what string, err error, code codes.Code, cause error) {
+	t.Helper()
+	var invalid *shard.InvalidError
+	ok := errors.Is(api.Error(err), cause)
+	if cause == nil {
+		ok = errors.As(api.Error(err), &invalid)
 	}
-	r, err := kv.MultiPut(ctx, &q)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i, outcome := range r.Results {
-		if outcome.Error != "" || outcome.Revision == 0 {
-			t.Errorf("pair %d: %v", i, outcome)
-		}
-	}
-	q.Pairs = append(q.Pairs, &pb.KeyValue{Value: []byte("no key")})
-	if r, err = kv.MultiPut(ctx, &q); err != nil || r.Results[3].Error == "" || r.Results[0].Error != "" {
-		t.Errorf("with one bad pair: %v, %v", r, err)
+	if status.Code(err) != code || !ok {
+		t.Errorf("%s: %v, want code %v for %v", what, err, code, cause)
 	}
 }
 

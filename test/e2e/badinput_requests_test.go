@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -14,111 +16,88 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func putOperation(key, value []byte) *pb.BatchOperation {
-	return &pb.BatchOperation{Operation: &pb.BatchOperation_Put{Put: &pb.KeyValue{Key: key, Value: value}}}
+// txnOperationsMax is etcd's limit of a list of operations.
+const txnOperationsMax = 128
+
+func putOperation(key, value []byte) *etcdpb.RequestOp {
+	return &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: key, Value: value}}}
+}
+
+func putOperations(count int, value []byte) (operations []*etcdpb.RequestOp) {
+	for i := range count {
+		operations = append(operations, putOperation(fmt.Appendf(nil, "x%d", i), value))
+	}
+	return operations
+}
+
+// send calls the method of etcd's KV service that takes the request.
+func (s *server) send(request any) error {
+	switch q := request.(type) {
+	case *etcdpb.RangeRequest:
+		return errorOf(s.kv.Range(s.ctx, q))
+	case *etcdpb.PutRequest:
+		return errorOf(s.kv.Put(s.ctx, q))
+	case *etcdpb.DeleteRangeRequest:
+		return errorOf(s.kv.DeleteRange(s.ctx, q))
+	case *etcdpb.CompactionRequest:
+		return errorOf(s.kv.Compact(s.ctx, q))
+	}
+	return errorOf(s.kv.Txn(s.ctx, request.(*etcdpb.TxnRequest)))
+}
+
+// answeredWith returns a check that a request gets one of etcd's errors, or none.
+func answeredWith(want error, request any) func(*server) error {
+	return func(s *server) error { return wantEtcdError(s.send(request), want) }
+}
+
+func txnOf(operations ...*etcdpb.RequestOp) *etcdpb.TxnRequest {
+	return &etcdpb.TxnRequest{Success: operations}
 }
 
 // badKeysAndValues returns every operation with keys and values outside the limits. It also has
 // valid ones at the limits, which the node must accept.
 func badKeysAndValues() (cases []badInput) {
-	absent := &pb.CasRequest_IfAbsent{IfAbsent: true}
-	operations := []struct {
-		name string
-		do   func(s *server, key []byte) error
-	}{
-		{"get", func(s *server, k []byte) error { return errorOf(s.kv.Get(s.ctx, &pb.GetRequest{Key: k})) }},
-		{"put", func(s *server, k []byte) error { return errorOf(s.kv.Put(s.ctx, &pb.PutRequest{Key: k})) }},
-		{"delete", func(s *server, k []byte) error { return errorOf(s.kv.Delete(s.ctx, &pb.DeleteRequest{Key: k})) }},
-		{"cas", func(s *server, k []byte) error {
-			return errorOf(s.kv.Cas(s.ctx, &pb.CasRequest{Key: k, Condition: absent}))
-		}},
-		{"batch put", func(s *server, k []byte) error {
-			return errorOf(s.kv.Batch(s.ctx, &pb.BatchRequest{Then: []*pb.BatchOperation{putOperation([]byte("x"), nil), putOperation(k, nil)}}))
-		}},
-		{"batch get", func(s *server, k []byte) error {
-			return errorOf(s.kv.Batch(s.ctx, &pb.BatchRequest{Then: []*pb.BatchOperation{{Operation: &pb.BatchOperation_Get{Get: k}}}}))
-		}},
-		{"batch compare", func(s *server, k []byte) error {
-			return errorOf(s.kv.Batch(s.ctx, &pb.BatchRequest{Compares: []*pb.Compare{{Key: k, Condition: &pb.Compare_Present{}}}, Then: []*pb.BatchOperation{putOperation([]byte("x"), nil)}}))
-		}},
-		{"multi-get", func(s *server, k []byte) error {
-			return errorOf(s.kv.MultiGet(s.ctx, &pb.MultiGetRequest{Keys: [][]byte{[]byte("kept"), k}}))
-		}},
-		{"inspect", func(s *server, k []byte) error {
-			return errorOf(s.clusterClient.InspectKey(s.ctx, &pb.InspectKeyRequest{Key: k}))
-		}},
-	}
-	for _, o := range operations {
+	long, huge := bytes.Repeat([]byte("k"), shard.KeyBytesMax+1), make([]byte, shard.ValueBytesMax+1)
+	x := []byte("x")
+	for name, request := range map[string]func(key []byte) any{
+		"get":     func(k []byte) any { return &etcdpb.RangeRequest{Key: k} },
+		"put":     func(k []byte) any { return &etcdpb.PutRequest{Key: k} },
+		"delete":  func(k []byte) any { return &etcdpb.DeleteRangeRequest{Key: k} },
+		"txn put": func(k []byte) any { return txnOf(putOperation(x, nil), putOperation(k, nil)) },
+		"txn get": func(k []byte) any {
+			return txnOf(&etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestRange{RequestRange: &etcdpb.RangeRequest{Key: k}}})
+		},
+		"txn compare": func(k []byte) any {
+			return &etcdpb.TxnRequest{Compare: []*etcdpb.Compare{{Key: k}}, Failure: putOperations(1, nil)}
+		},
+	} {
 		cases = append(cases,
-			badInput{o.name + " of an empty key", func(s *server) error { return wantInvalid(o.do(s, nil), "key", "empty") }},
-			badInput{o.name + " of a key that is a byte too long", func(s *server) error {
-				return wantInvalid(o.do(s, bytes.Repeat([]byte("k"), shard.KeyBytesMax+1)), "key", "8,193", "8,192")
+			badInput{name + " of an empty key", answeredWith(rpctypes.ErrGRPCEmptyKey, request(nil))},
+			badInput{name + " of a key that is a byte too long", func(s *server) error {
+				if !strings.HasSuffix(name, "put") {
+					return s.send(request(long)) // such a key has no value
+				}
+				return wantInvalid(s.send(request(long)), "key", "8,193", "8,192")
 			}})
 	}
-	// The end of a range may be a byte longer than the longest key, so that it can follow that
-	// key.
+	inspect := func(key []byte, words ...string) func(*server) error {
+		return func(s *server) error {
+			return wantInvalid(errorOf(s.clusterClient.InspectKey(s.ctx, &pb.InspectKeyRequest{Key: key})), words...)
+		}
+	}
 	longer := bytes.Repeat([]byte("k"), shard.KeyBytesMax+2)
-	long, huge := bytes.Repeat([]byte("k"), shard.KeyBytesMax+1), make([]byte, shard.ValueBytesMax+1)
 	return append(cases, []badInput{
-		{"scan from a key that is too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Scan(s.ctx, &pb.ScanRequest{Start: longer})), "longer")
-		}},
-		{"scan to a key that is too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Scan(s.ctx, &pb.ScanRequest{End: longer})), "longer")
-		}},
-		{"inverted scan", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Scan(s.ctx, &pb.ScanRequest{Start: []byte("b"), End: []byte("a")})), "range")
-		}},
-		{"scan of an empty range", func(s *server) error {
-			r, err := s.kv.Scan(s.ctx, &pb.ScanRequest{Start: []byte("a"), End: []byte("a")})
-			if err == nil && len(r.Rows) == 0 && !r.More {
-				return nil // an empty range may be valid
-			}
-			return wantInvalid(err, "range")
-		}},
-		{"inverted delete-range", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.DeleteRange(s.ctx, &pb.DeleteRangeRequest{Start: []byte("b"), End: []byte("a")})), "range")
-		}},
-		{"delete-range of an empty range", func(s *server) error {
-			r, err := s.kv.DeleteRange(s.ctx, &pb.DeleteRangeRequest{Start: []byte("kept"), End: []byte("kept")})
-			if err == nil && r.Deleted == 0 {
-				return nil
-			}
-			return wantInvalid(err, "range")
-		}},
-		{"delete-range to a key that is too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.DeleteRange(s.ctx, &pb.DeleteRangeRequest{Start: []byte("k"), End: longer})), "longer")
-		}},
-		{"put of a value that is a byte too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Put(s.ctx, &pb.PutRequest{Key: []byte("x"), Value: huge})), "value", "4,194,305", "4,194,304")
-		}},
-		{"cas of a value that is too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Cas(s.ctx, &pb.CasRequest{Key: []byte("x"), Value: huge, Condition: absent})), "value")
-		}},
-		{"batch of a value that is too long", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Batch(s.ctx, &pb.BatchRequest{Then: []*pb.BatchOperation{putOperation([]byte("x"), huge)}})), "value")
-		}},
-		{"batch of 9 MiB", func(s *server) error {
-			var q pb.BatchRequest
-			for i := range 3 {
-				q.Then = append(q.Then, putOperation([]byte{'x', byte(i)}, huge[:3<<20]))
-			}
-			return wantInvalid(errorOf(s.kv.Batch(s.ctx, &q)), "limit")
-		}},
-		{"multi-put of an empty key", func(s *server) error {
-			r, err := s.kv.MultiPut(s.ctx, &pb.MultiPutRequest{Pairs: []*pb.KeyValue{{Value: []byte("x")}}})
-			if err != nil || len(r.Results) != 1 || !strings.Contains(r.Results[0].Error, "empty") || r.Results[0].Undetermined {
-				return fmt.Errorf("%v, %v", r, err)
-			}
-			return nil
-		}},
-		{"multi-put of a value that is too long", func(s *server) error {
-			r, err := s.kv.MultiPut(s.ctx, &pb.MultiPutRequest{Pairs: []*pb.KeyValue{{Key: []byte("x"), Value: huge}}})
-			if err != nil || len(r.Results) != 1 || !strings.Contains(r.Results[0].Error, "limit") || r.Results[0].Undetermined {
-				return fmt.Errorf("%v, %v", r, err)
-			}
-			return nil
-		}},
+		{"inspect of an empty key", inspect(nil, "key", "empty")},
+		{"inspect of a key that is a byte too long", inspect(long, "key", "8,193", "8,192")},
+		{"range from a key that is too long (valid)", answeredWith(nil, &etcdpb.RangeRequest{Key: longer, RangeEnd: x})},
+		{"range to a key that is too long (valid)", answeredWith(nil, &etcdpb.RangeRequest{Key: []byte("k"), RangeEnd: longer})},
+		{"delete-range to a key that is too long (valid)", answeredWith(nil, &etcdpb.DeleteRangeRequest{Key: []byte("kk"), RangeEnd: longer})},
+		{"inverted range (valid)", answeredWith(nil, &etcdpb.RangeRequest{Key: x, RangeEnd: []byte("a")})},
+		{"inverted delete-range (valid)", answeredWith(nil, &etcdpb.DeleteRangeRequest{Key: x, RangeEnd: []byte("a")})},
+		{"delete-range of an empty range (valid)", answeredWith(nil, &etcdpb.DeleteRangeRequest{Key: []byte("kept"), RangeEnd: []byte("kept")})},
+		{"put of a value that is a byte too long", answeredWith(rpctypes.ErrGRPCRequestTooLarge, &etcdpb.PutRequest{Key: x, Value: huge})},
+		{"txn with a value that is too long", answeredWith(rpctypes.ErrGRPCRequestTooLarge, txnOf(putOperation(x, huge)))},
+		{"txn of 9 MiB", answeredWith(rpctypes.ErrGRPCRequestTooLarge, txnOf(putOperations(3, huge[:3<<20])...))},
 		{"the longest key and the longest value (valid)", func(s *server) error { return s.roundTrip(long[1:], huge[1:]) }},
 		{"a key with every byte (valid)", func(s *server) error {
 			key := make([]byte, 256)
@@ -137,49 +116,33 @@ func badKeysAndValues() (cases []badInput) {
 			}
 			return nil
 		}},
-		{"the largest batch (valid)", func(s *server) error {
-			var put, del pb.BatchRequest
-			for i := range shard.BatchOpsMax {
-				key := fmt.Appendf(nil, "x%d", i)
-				put.Then = append(put.Then, putOperation(key, key))
-				del.Then = append(del.Then, &pb.BatchOperation{Operation: &pb.BatchOperation_Delete{Delete: key}})
-			}
-			return errors.Join(errorOf(s.kv.Batch(s.ctx, &put)), errorOf(s.kv.Batch(s.ctx, &del)))
+		{"the longest txn (valid)", func(s *server) error {
+			return errors.Join(s.send(txnOf(putOperations(txnOperationsMax, x)...)), s.send(&etcdpb.DeleteRangeRequest{Key: x, RangeEnd: []byte("y")}))
 		}},
 	}...)
 }
 
-// roundTrip writes, reads and deletes a key.
+// roundTrip writes a key, reads it alone and as the first of a range, and deletes it.
 func (s *server) roundTrip(key, value []byte) error {
-	if _, err := s.kv.Put(s.ctx, &pb.PutRequest{Key: key, Value: value}); err != nil {
+	if err := s.send(&etcdpb.PutRequest{Key: key, Value: value}); err != nil {
 		return err
 	}
-	r, err := s.kv.Get(s.ctx, &pb.GetRequest{Key: key})
-	if err == nil && (!r.Found || !bytes.Equal(r.Value, value)) {
-		err = fmt.Errorf("the key has a value of %d bytes, want %d", len(r.Value), len(value))
+	for _, end := range [][]byte{nil, {0}} {
+		r, err := s.kv.Range(s.ctx, &etcdpb.RangeRequest{Key: key, RangeEnd: end, Limit: 1})
+		if err != nil {
+			return err
+		}
+		if len(r.Kvs) != 1 || !bytes.Equal(r.Kvs[0].Key, key) || !bytes.Equal(r.Kvs[0].Value, value) {
+			return fmt.Errorf("a range from the key to %q does not return it with its value", end)
+		}
 	}
-	page, scanErr := s.kv.Scan(s.ctx, &pb.ScanRequest{Start: key, Limit: 1})
-	if scanErr == nil && (len(page.Rows) != 1 || !bytes.Equal(page.Rows[0].Key, key)) {
-		scanErr = errors.New("a scan from the key does not return it first")
-	}
-	return errors.Join(err, scanErr, errorOf(s.kv.Delete(s.ctx, &pb.DeleteRequest{Key: key})))
+	return s.send(&etcdpb.DeleteRangeRequest{Key: key})
 }
 
 // badRequests returns calls with invalid arguments, and calls for shards, nodes and operations
 // that do not exist.
 func badRequests() []badInput {
-	zero, last := uint64(0), uint64(1<<64-1)
-	var many []*pb.BatchOperation
-	for i := range shard.BatchOpsMax + 1 {
-		many = append(many, putOperation(fmt.Appendf(nil, "x%d", i), nil))
-	}
-	batch := func(q *pb.BatchRequest) func(s *server) error {
-		return func(s *server) error { return wantInvalid(errorOf(s.kv.Batch(s.ctx, q))) }
-	}
-	cas := func(q *pb.CasRequest) func(s *server) error {
-		return func(s *server) error { q.Key = []byte("kept"); return wantInvalid(errorOf(s.kv.Cas(s.ctx, q))) }
-	}
-	at := func(revision *uint64) *pb.GetRequest { return &pb.GetRequest{Key: []byte("kept"), Revision: revision} }
+	kept, many := []byte("kept"), putOperations(txnOperationsMax+1, nil)
 	setting := func(name, value string, words ...string) func(s *server) error {
 		return func(s *server) error {
 			return wantInvalid(errorOf(s.admin.SetSetting(s.ctx, &pb.SetSettingRequest{Name: name, Value: value})), words...)
@@ -197,47 +160,18 @@ func badRequests() []badInput {
 		}
 	}
 	return []badInput{
-		{"get at revision 0", func(s *server) error { return wantInvalid(errorOf(s.kv.Get(s.ctx, at(&zero))), "revision") }},
-		{"get at revision 2^64-1", func(s *server) error { return wantInvalid(errorOf(s.kv.Get(s.ctx, at(&last))), "revision") }},
-		{"get at a future revision", func(s *server) error {
-			future := uint64(1 << 40)
-			return wantError(errorOf(s.kv.Get(s.ctx, at(&future))), shard.ErrFutureRevision)
-		}},
-		{"scan at a future revision", func(s *server) error {
-			future := uint64(1 << 40)
-			return wantError(errorOf(s.kv.Scan(s.ctx, &pb.ScanRequest{Revision: &future})), shard.ErrFutureRevision)
-		}},
-		{"scan at revision 0", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Scan(s.ctx, &pb.ScanRequest{Revision: &zero})), "revision")
-		}},
-		{"get from any replica without a revision", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.Get(s.ctx, &pb.GetRequest{Key: []byte("kept"), AnyReplica: true})))
-		}},
-		{"cas without a condition", cas(&pb.CasRequest{})},
-		{"cas with if_revision 0", cas(&pb.CasRequest{Condition: &pb.CasRequest_IfRevision{}})},
-		{"cas with if_absent false", cas(&pb.CasRequest{Condition: &pb.CasRequest_IfAbsent{}})},
-		{"cas with if_revision 2^64-1", cas(&pb.CasRequest{Condition: &pb.CasRequest_IfRevision{IfRevision: last}})},
-		{"empty batch", batch(&pb.BatchRequest{})},
-		{"batch with an empty operation", batch(&pb.BatchRequest{Then: []*pb.BatchOperation{{}}})},
-		{"batch with an empty compare", batch(&pb.BatchRequest{Compares: []*pb.Compare{{Key: []byte("a")}}, Then: many[:1]})},
-		{"batch with a key twice", batch(&pb.BatchRequest{Then: []*pb.BatchOperation{many[0], many[0]}})},
-		{"batch with one operation too many", batch(&pb.BatchRequest{Then: many})},
-		{"multi-get without keys", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.MultiGet(s.ctx, &pb.MultiGetRequest{})), "keys")
-		}},
-		{"multi-get of 10,001 keys", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.MultiGet(s.ctx, &pb.MultiGetRequest{Keys: make([][]byte, 10_001)})), "10001")
-		}},
-		{"multi-put without pairs", func(s *server) error {
-			return wantInvalid(errorOf(s.kv.MultiPut(s.ctx, &pb.MultiPutRequest{})), "keys")
-		}},
-		{"multi-put of 10,001 keys", func(s *server) error {
-			q := &pb.MultiPutRequest{Pairs: make([]*pb.KeyValue, 10_001)}
-			for i := range q.Pairs {
-				q.Pairs[i] = &pb.KeyValue{Key: []byte("x")}
-			}
-			return wantInvalid(errorOf(s.kv.MultiPut(s.ctx, q)), "10001")
-		}},
+		{"get at revision 2^63-1", answeredWith(rpctypes.ErrGRPCFutureRev, &etcdpb.RangeRequest{Key: kept, Revision: 1<<63 - 1})},
+		{"get at a future revision", answeredWith(rpctypes.ErrGRPCFutureRev, &etcdpb.RangeRequest{Key: kept, Revision: 1 << 40})},
+		{"range at a future revision", answeredWith(rpctypes.ErrGRPCFutureRev, &etcdpb.RangeRequest{Key: kept, RangeEnd: []byte{0}, Revision: 1 << 40})},
+		{"compaction at a future revision", answeredWith(rpctypes.ErrGRPCFutureRev, &etcdpb.CompactionRequest{Revision: 1 << 40})},
+		{"unknown sort order", answeredWith(rpctypes.ErrGRPCInvalidSortOption, &etcdpb.RangeRequest{Key: kept, SortOrder: 9})},
+		{"put with an unknown lease", answeredWith(rpctypes.ErrGRPCLeaseNotFound, &etcdpb.PutRequest{Key: kept, Lease: 77})},
+		{"put with a value that it ignores", answeredWith(rpctypes.ErrGRPCValueProvided, &etcdpb.PutRequest{Key: kept, Value: kept, IgnoreValue: true})},
+		{"put with a lease that it ignores", answeredWith(rpctypes.ErrGRPCLeaseProvided, &etcdpb.PutRequest{Key: kept, Lease: 77, IgnoreLease: true})},
+		{"put that keeps the value of no key", answeredWith(rpctypes.ErrGRPCKeyNotFound, &etcdpb.PutRequest{Key: []byte("x"), IgnoreValue: true})},
+		{"txn with an empty operation", answeredWith(rpctypes.ErrGRPCKeyNotFound, txnOf(&etcdpb.RequestOp{}))},
+		{"txn with a key twice", answeredWith(rpctypes.ErrGRPCDuplicateKey, txnOf(many[0], many[0]))},
+		{"txn with one operation too many", answeredWith(rpctypes.ErrGRPCTooManyOps, txnOf(many...))},
 		{"unknown setting", setting("kv.retentoin", "1m", "kv.retentoin")},
 		{"setting without a name", setting("", "1m")},
 		{"setting with a value of another type", setting("kv.retention", "often", "kv.retention", "duration")},
@@ -304,7 +238,7 @@ func wantStatusError(err error) error {
 
 // readCompactedRevision reads at one revision until that is older than the retention.
 func readCompactedRevision(s *server) error {
-	old, err := s.kv.Put(s.ctx, &pb.PutRequest{Key: []byte("x")})
+	old, err := s.kv.Put(s.ctx, &etcdpb.PutRequest{Key: []byte("x")})
 	if err == nil {
 		err = errorOf(s.admin.SetSetting(s.ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "1s"}))
 	}
@@ -312,12 +246,12 @@ func readCompactedRevision(s *server) error {
 		return err
 	}
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		if err := errorOf(s.kv.Delete(s.ctx, &pb.DeleteRequest{Key: []byte("x")})); err != nil {
+		if err := s.roundTrip([]byte("x"), nil); err != nil {
 			return err
 		}
-		if err = errorOf(s.kv.Get(s.ctx, &pb.GetRequest{Key: []byte("x"), Revision: &old.Revision})); err != nil {
+		if err = s.send(&etcdpb.RangeRequest{Key: []byte("x"), Revision: old.Header.Revision}); err != nil {
 			break
 		}
 	}
-	return errors.Join(wantError(err, shard.ErrCompacted), errorOf(s.admin.SetSetting(s.ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "10m"})))
+	return errors.Join(wantEtcdError(err, rpctypes.ErrGRPCCompacted), errorOf(s.admin.SetSetting(s.ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "10m"})))
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -75,7 +76,7 @@ type server struct {
 	*cluster
 	ctx            context.Context
 	conn           *grpc.ClientConn
-	kv             pb.KVClient
+	kv             etcdpb.KVClient
 	clusterClient  pb.ClusterClient
 	admin          pb.AdminClient
 	peer           pb.PeerClient
@@ -94,7 +95,7 @@ func startServer(t *testing.T) *server {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.conn.Close() })
-	s.kv, s.clusterClient, s.admin, s.peer = pb.NewKVClient(s.conn), pb.NewClusterClient(s.conn), pb.NewAdminClient(s.conn), pb.NewPeerClient(s.conn)
+	s.kv, s.clusterClient, s.admin, s.peer = etcdpb.NewKVClient(s.conn), pb.NewClusterClient(s.conn), pb.NewAdminClient(s.conn), pb.NewPeerClient(s.conn)
 	r, err := s.clusterClient.Info(s.ctx, &pb.InfoRequest{})
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +104,7 @@ func startServer(t *testing.T) *server {
 		t.Fatal(err)
 	}
 	for _, k := range []string{"kept", "a", "\x90"} {
-		if _, err := s.kv.Put(s.ctx, &pb.PutRequest{Key: []byte(k), Value: []byte("safe")}); err != nil {
+		if _, err := s.kv.Put(s.ctx, &etcdpb.PutRequest{Key: []byte(k), Value: []byte("safe")}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -116,8 +117,8 @@ func (s *server) checkServing() error {
 	ctx, cancel := context.WithTimeout(s.ctx, 20*time.Second)
 	defer cancel()
 	for _, k := range []string{"kept", "\x90"} {
-		r, err := s.kv.Get(ctx, &pb.GetRequest{Key: []byte(k)})
-		if err != nil || string(r.Value) != "safe" {
+		r, err := s.kv.Range(ctx, &etcdpb.RangeRequest{Key: []byte(k)})
+		if err != nil || len(r.Kvs) != 1 || string(r.Kvs[0].Value) != "safe" {
 			return fmt.Errorf("get %q: %v, %v", k, r, err)
 		}
 	}
@@ -128,19 +129,14 @@ func (s *server) checkServing() error {
 func (s *server) content() map[string]string {
 	s.t.Helper()
 	all := map[string]string{}
-	for q := (&pb.ScanRequest{}); ; {
-		page, err := s.kv.Scan(s.ctx, q)
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		for _, row := range page.Rows {
-			all[string(row.Key)] = fmt.Sprintf("%s at %d", row.Value, row.Revision)
-		}
-		if !page.More {
-			return all
-		}
-		q.Start = page.Resume
+	r, err := s.kv.Range(s.ctx, &etcdpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
+	if err != nil {
+		s.t.Fatal(err)
 	}
+	for _, kv := range r.Kvs {
+		all[string(kv.Key)] = fmt.Sprintf("%s at %d", kv.Value, kv.ModRevision)
+	}
+	return all
 }
 
 // wantInvalid returns an error unless err is an InvalidError that contains words.

@@ -14,7 +14,7 @@ import (
 // read and write. Each node hands its leaders over first, and no operation fails.
 func TestRollingRestart(t *testing.T) {
 	c := startCluster(t, 3, 6)
-	client := c.client()
+	client, etcd := c.client(), etcdClientOf(t, nil, c.nodes...)
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	for i := range 6 {
@@ -32,6 +32,7 @@ func TestRollingRestart(t *testing.T) {
 			}
 		})
 	}
+	clients.Go(func() { putAndWatchThroughEtcd(ctx, t, etcd) })
 	for _, p := range c.nodes {
 		p.waitReady()
 		p.signal(syscall.SIGTERM)
