@@ -66,15 +66,18 @@ type clientStreams struct {
 	stop *stopSignals
 }
 
-func (o *clientStreams) Stream(s *api.RawStream) error {
-	id := o.node.Identity()
-	store, trusted := o.node.Store(), fromNode(s.Context())
-	info := &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: store.NewestRevision,
-		addresses: o.node.Addresses, addressesVersion: o.node.AddressesVersion,
+// nodeInfoOf returns the nodeInfo for one stream. A trusted one may write the system keyspace.
+func nodeInfoOf(n *node.Node, trusted bool) *nodeInfo {
+	id, store := n.Identity(), n.Store()
+	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: store.NewestRevision,
+		addresses: n.Addresses, addressesVersion: n.AddressesVersion,
 		open: func(session shard.Session, number uint64) (executor, error) {
 			return store.OpenStream(session, number, trusted)
 		}}
-	err := serveOperations(s, info, o.stop)
+}
+
+func (o *clientStreams) Stream(s *api.RawStream) error {
+	err := serveOperations(s, nodeInfoOf(o.node, fromNode(s.Context())), o.stop)
 	if err != nil && s.Context().Err() == nil {
 		o.log.Info("a client stream was cut off", "err", err)
 	}

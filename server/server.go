@@ -141,7 +141,7 @@ type server struct {
 
 	transport *transport.TCP
 	peers     *peerClient
-	dialer    *router.GRPCDialer // of the node's own router
+	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
 	etcd      *etcdapi.Server
 }
@@ -242,7 +242,7 @@ func (s *server) startNode(ctx context.Context) error {
 	if s.transport, err = s.newTransport(addresses); err != nil {
 		return err
 	}
-	s.dialer = router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode))
+	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode)))
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport,
 		Dialer: s.dialer, Peers: s.peers,
@@ -286,6 +286,7 @@ func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	rpc := s.newRPC()
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, s.etcd)
+	close(s.dialer.serving)
 	s.health.node.Store(s.node)
 	all.Go(func() error {
 		s.etcd.Monitor()
@@ -306,8 +307,11 @@ func (s *server) serve(ctx context.Context) error {
 	return all.Wait()
 }
 
+// callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
+const callWorkers = 512
+
 func (s *server) newRPC() *grpc.Server {
-	rpc := grpc.NewServer(append(s.security.serverOptions(), s.calls.options()...)...)
+	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
 	cluster := &clusterService{node: s.node, peers: s.peers}
 	pb.RegisterClusterServer(rpc, cluster)
 	pb.RegisterAdminServer(rpc, &adminService{cluster: cluster})
@@ -332,7 +336,7 @@ func (s *server) close() {
 		s.peers.close()
 	}
 	if s.dialer != nil {
-		_ = s.dialer.Close()
+		s.dialer.close()
 	}
 	if s.transport != nil {
 		s.transport.Close()
