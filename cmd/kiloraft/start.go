@@ -53,7 +53,7 @@ func (a *app) startCommand() *cobra.Command {
 	ignoreGlobalFlags(cmd, "endpoints", "client", "output", "timeout")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
-	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much")
+	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much, and more for large responses to etcd's clients")
 	f.StringVar(&c.Listen, "listen", "127.0.0.1:7400", "serve clients and other nodes on `ADDRESS`")
 	f.StringVar(&c.Advertise, "advertise", "", "`ADDRESS` at which others reach this node (default: that of --listen)")
 	f.StringVar(&c.HTTP, "http", "127.0.0.1:7401", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")

@@ -1,4 +1,3 @@
-// Package etcdapi serves etcd's v3 API on all keys of the store.
 package etcdapi
 
 import (

@@ -1,0 +1,39 @@
+// Package etcdapi serves etcd's v3 API on all keys of the store: KV, Watch, Lease, Lock, Election, Cluster, Maintenance and Auth.
+// docs/etcd.md lists the differences to etcd.
+//
+//	s := etcdapi.New(config)
+//	s.Register(rpc)
+//	go s.Monitor()
+//	...
+//	close(stopping) // Config.Stopping
+//	rpc.GracefulStop()
+//	s.Wait()
+//
+// The package is a layer on the node's own client, and stores nothing. So any node serves any key. etcd's clients never repeat a
+// write. The node's client does so for them, and the write takes effect once.
+//
+// # A call
+//
+//	call.go         checks the caller's role, and runs the steps below
+//	message.go      counts the request against the budget (budget.go), then reads and decodes it
+//	call_stream.go  does so for each request of a stream
+//	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth.go
+//	                handle it
+//	message.go      encodes the response, which counts until it has left
+//	errors.go       gives an error etcd's code and text
+//	metrics.go      reports the calls by method and code
+//
+// # Duties of a handler
+//
+//  1. Reserve memory for what grows with the data (Server.reserve). Watches have a budget of their own (ledger.go).
+//  2. Return the errors of package client as they are, or those of package rpctypes.
+//  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
+//  4. Return when the context ends.
+//  5. Be listed in the access table of package server. Be listed in waitingMethods if it is unary and waits for other clients.
+//
+// # Time
+//
+// A call has only the deadline that its caller gives it. Each of its requests to the cluster ends after 7 s. So a long range or a
+// snapshot goes on while it makes progress, and ends with Unavailable when a majority is lost. Streams and waits for locks end when
+// the meta shard is silent, or the node stops (monitor.go).
+package etcdapi
