@@ -16,6 +16,7 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Stopping:   s.signals.ending,
 
 		MemoryBytes: s.cfg.MemoryBytes,
+		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
 	})
 }

@@ -49,6 +49,8 @@ type Config struct {
 	Raft node.RaftConfig
 	// Ready, if it is not nil, is called once, when the node serves.
 	Ready func(storage.Identity)
+	// OnCallMemory is etcdapi.Config.OnMemory.
+	OnCallMemory func(bytes int64)
 
 	observe func(*grpc.Server) // for tests: called with the server before it serves
 }

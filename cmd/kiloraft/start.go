@@ -43,6 +43,8 @@ func (a *app) startCommand() *cobra.Command {
 			c.Logger = a.logger(level)
 			// Requests and messages in progress may take as much memory again as the store.
 			a.relaxGC(2 * c.MemoryBytes)
+			// Large responses come on top. With a limit below the live heap the collector would run all the time.
+			c.OnCallMemory = func(bytes int64) { a.relaxGC(2 * (c.MemoryBytes + bytes)) }
 			err = a.runServer(cmd.Context(), c)
 			if cmd.Context().Err() != nil && (err == nil || err == context.Canceled) {
 				return nil // a signal has stopped the node

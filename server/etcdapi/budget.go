@@ -48,7 +48,8 @@ type share struct {
 	bytes  int
 	closed bool
 
-	watches atomic.Int64 // of all its streams
+	watches atomic.Int64  // of all its streams
+	scans   chan struct{} // has an element for each slot that is taken
 }
 
 // claim is what one call or one message holds. It is safe for concurrent use.
@@ -78,7 +79,7 @@ func (b *budget) shareOf(connection context.Context) *share {
 	if s := b.shares[connection]; s != nil {
 		return s
 	}
-	s := &share{budget: b}
+	s := &share{budget: b, scans: make(chan struct{}, scanSlots)}
 	b.shares[connection] = s
 	context.AfterFunc(connection, func() {
 		b.mu.Lock()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -284,4 +285,22 @@ func TestStatusOf(t *testing.T) {
 			t.Errorf("%v after an attempt with an open outcome becomes %v", c.err, got)
 		}
 	}
+}
+
+func TestScansOfAConnectionTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &call{Context: t.Context(), memory: claim{share: newBudget(0).shareOf(t.Context())}}
+		began := time.Now()
+		for i := range 2 * scanSlots {
+			if done, _ := takeScanSlot(c); i < scanSlots {
+				done()
+			}
+		}
+		if time.Since(began) != 0 {
+			t.Error("a scan has waited although slots were free")
+		}
+		if _, err := takeScanSlot(c); err != nil || time.Since(began) != scanSlotTime {
+			t.Errorf("behind scans that hang: %v after %v", err, time.Since(began))
+		}
+	})
 }

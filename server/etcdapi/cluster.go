@@ -32,6 +32,9 @@ type clusterService struct {
 }
 
 func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	// The records of the nodes are read with retries, which outlast the timeout of one request.
+	ctx, cancel := context.WithTimeout(ctx, cutOffTicks*monitorTick)
+	defer cancel()
 	urls, err := s.cfg.Member.URLs(ctx, q.Linearizable)
 	if err != nil {
 		return nil, err

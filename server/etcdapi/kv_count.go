@@ -40,6 +40,11 @@ func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	if keys.kind == noKeys {
 		return 0, nil
 	}
+	done, err := takeScanSlot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
 	start, end := keys.bounds()
 	return v.s.client.Count(ctx, start, end, v.at)
 }

@@ -158,6 +158,11 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 		}
 		defer v.s.release(ctx, pageBytes)
 	}
+	done, err := takeScanSlot(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	defer done()
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
 		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
 	return rows, resume != nil, err

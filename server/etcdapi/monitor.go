@@ -118,6 +118,7 @@ func (s *Server) Monitor() {
 	ticker := time.NewTicker(monitorTick)
 	defer ticker.Stop()
 	answers, asking := make(chan error, 1), false
+	reported := 0
 	for {
 		select {
 		case <-s.cfg.Stopping:
@@ -127,6 +128,7 @@ func (s *Server) Monitor() {
 				s.monitor.answered()
 			}
 		case <-ticker.C:
+			reported = s.reportMemory(reported)
 			if leader, _ := s.cfg.MetaLeader(); s.monitor.tick(leader != 0) && !asking {
 				asking = true
 				go func() {
@@ -136,6 +138,16 @@ func (s *Server) Monitor() {
 			}
 		}
 	}
+}
+
+// reportMemory calls Config.OnMemory if there is a change, and returns what it knows now.
+func (s *Server) reportMemory(reported int) int {
+	const stepBytes = 16 << 20
+	bytes, _ := s.budget.usage()
+	if bytes -= bytes % stepBytes; bytes != reported && s.cfg.OnMemory != nil {
+		s.cfg.OnMemory(int64(bytes))
+	}
+	return bytes
 }
 
 // Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.

@@ -22,6 +22,8 @@ type Config struct {
 	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that. Watches get half as much
 	// in addition, at most 256 MiB.
 	MemoryBytes int64
+	// OnMemory, if it is not nil, is told how much of the budget calls hold, in steps of 16 MiB and at most twice a second.
+	OnMemory func(bytes int64)
 	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
 	Admit func(ctx context.Context, method string) error
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.

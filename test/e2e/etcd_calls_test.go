@@ -199,16 +199,17 @@ func TestGreedyEtcdClient(t *testing.T) {
 			}
 		})
 	}
-	var heapMax float64
 	var slowest time.Duration
 	for first := true; first || answered.Load() < streams; first = false {
 		began := time.Now()
 		if err := errors.Join(errorOf(other.Put(ctx, "k", "v")), errorOf(other.Get(ctx, "/pods/1"))); err != nil {
 			t.Fatalf("another client: %v", err)
 		}
-		slowest, heapMax = max(slowest, time.Since(began)), max(heapMax, node.metric("go_memstats_heap_sys_bytes"))
+		slowest = max(slowest, time.Since(began))
+		time.Sleep(10 * time.Millisecond)
 	}
 	callers.Wait()
+	heapMax := node.metric("go_memstats_heap_sys_bytes") // never shrinks
 	t.Logf("%d calls were refused; heap at most %.0f MiB; the slowest put and get of another client took %v", refused.Load(), heapMax/(1<<20), slowest)
 	if refused.Load() < streams*9/10 || heapMax > 768<<20 {
 		t.Error("too few were refused, or the heap is too large")
