@@ -46,7 +46,8 @@ type Group struct {
 	proposals         proposals
 	reads             reads
 	syncs             syncState
-	transfer          *transfer // of leadership; nil if none is under way
+	transfer          *transfer       // of leadership; nil if none is under way
+	takeOver          *raftpb.Message // the leader's order to campaign, while it waits for committed entries to be applied
 	joint             jointConfiguration
 	removal           removal
 	outgoingSnapshots outgoingSnapshots

@@ -256,6 +256,32 @@ func TestTransferNeedsATargetThatIsReady(t *testing.T) {
 	}
 }
 
+// The order to take over may arrive together with the commit of a membership change.
+func TestTransferRightAfterAChange(t *testing.T) {
+	c := newCluster(t, 45, 4)
+	c.bootstrap(5, 1, 2, 3)
+	c.start()
+	c.put(5, "k=v")
+	for id := shard.ReplicaID(4); id < 14; id++ {
+		for _, change := range []shard.Change{{Kind: shard.AddLearner, Replica: id, Node: 4}, {Kind: shard.RemoveLearner, Replica: id}} {
+			if err := c.change(5, change); err != nil {
+				t.Fatal(err)
+			}
+			l, o := c.waitLeader(5), &outcome{}
+			target := c.node(l.id%3 + 1)
+			target.env.pause()
+			l.group(5).TransferLeader(shard.ReplicaID(target.id), func(err error) { o.err = err; o.calls++ })
+			c.runFor(20 * time.Millisecond)
+			target.env.resume()
+			c.until("handed over", o.done)
+			if o.err != nil {
+				t.Fatalf("after %v: %v", change, o.err)
+			}
+			c.runFor(time.Second)
+		}
+	}
+}
+
 // lostCommitAfterRemoval shrinks a shard of two to one voter and removes the other replica. Then
 // the voter that is left forgets in a crash what it has applied. It must be able to lead by what
 // its log says: no other replica can tell it that the removal was committed.

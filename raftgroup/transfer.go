@@ -3,6 +3,8 @@ package raftgroup
 import (
 	"fmt"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -45,6 +47,37 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		g.terms.transferTerm = term // before the order leaves
 		g.status.stale = true
 		g.raft.TransferLeader(uint64(target))
+	}
+}
+
+// keepTakeOver is called after a message was stepped. raft ignores the order to take over while a committed membership change
+// is unapplied, and the leader does not repeat it. Writes would wait for an election timeout. So the order is stepped again
+// later, which is as safe as a duplicate from the network.
+func (g *Group) keepTakeOver(m *raftpb.Message) {
+	if m.Type != raftpb.MsgTimeoutNow {
+		return
+	}
+	if st := g.raft.BasicStatus(); st.Term == m.Term && st.Applied < st.Commit {
+		g.takeOver = new(*m)
+	}
+}
+
+func (g *Group) takeOverIsDue() bool {
+	if g.takeOver == nil {
+		return false
+	}
+	st := g.raft.BasicStatus()
+	return st.Applied >= st.Commit
+}
+
+func (g *Group) repeatTakeOver() {
+	if !g.takeOverIsDue() {
+		return
+	}
+	m := g.takeOver
+	g.takeOver = nil
+	if m.Term == g.raft.BasicStatus().Term && g.mayAnswer(m) {
+		_ = g.raft.Step(*m) // an error means that the sender is not a member any more
 	}
 }
 

@@ -50,6 +50,7 @@ func (g *Group) turn(r *round) {
 		g.incomingSnapshot.discardUnaccepted()
 		return
 	}
+	g.repeatTakeOver()
 	g.stepMessages(m)
 	for _, q := range m.requests {
 		q.run()
@@ -119,6 +120,7 @@ func (g *Group) stepMessages(mail *mail) {
 		g.heardPromise(&m.msg, m.promised)
 		g.learnCommitted(&m.msg)
 		g.learnHeld(&m.msg)
+		g.keepTakeOver(&m.msg)
 	}
 	g.host.incomingBytes.Add(-bytes)
 }
@@ -171,7 +173,7 @@ func (g *Group) release() {
 	if g.incomingSnapshot.parked() {
 		return // it stays marked as queued, so only the end of the ingest wakes it
 	}
-	if g.stopped == nil && (!g.mailbox.taken.empty() || g.raft.HasReady() || g.proposals.canPropose()) {
+	if g.stopped == nil && (!g.mailbox.taken.empty() || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()) {
 		g.worker.enqueue(g)
 		return
 	}
