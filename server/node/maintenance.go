@@ -160,6 +160,10 @@ func (n *Node) announceAddresses() {
 	}
 }
 
+// newNodeStartTime is about how long a node takes from its admission to its first report. A slower one waits for placement's
+// next regular poll.
+const newNodeStartTime = 100 * time.Millisecond
+
 // Admit gives an ID to a node that joins the cluster. It first checks that the address leads to
 // that node, which token proves. Otherwise the cluster would have a node that none can reach. It
 // returns a NotReadyError if the address does not lead there, or not yet.
@@ -171,7 +175,12 @@ func (n *Node) Admit(address string, token uint64, done func(shard.NodeID, error
 		case !said.Cluster.IsZero() || said.Token != token:
 			done(0, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
 		default:
-			n.maintenance.catalog.AllocateNode(done)
+			n.maintenance.catalog.AllocateNode(func(id shard.NodeID, err error) {
+				if err == nil { // a young cluster has single replicas until placement has seen its nodes
+					n.after(newNodeStartTime, n.driver.PollNow)
+				}
+				done(id, err)
+			})
 		}
 	})
 }
