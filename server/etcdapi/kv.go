@@ -41,12 +41,19 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	return response, nil
 }
 
-// RangeStream implements pb.KVServer. It holds one page at a time.
+// RangeStream implements pb.KVServer. It holds one page at a time, unless it has to sort.
 func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServer) error {
 	if err := checkRangeStream(r); err != nil {
 		return err
 	}
 	ctx := stream.Context()
+	if r.SortTarget != pb.RangeRequest_KEY { // etcd accepts a target without an order
+		response, err := s.Range(ctx, r)
+		if err != nil {
+			return err
+		}
+		return stream.Send(&pb.RangeStreamResponse{RangeResponse: response})
+	}
 	v, newest, err := s.viewFor(ctx, r)
 	if err != nil {
 		return err

@@ -30,7 +30,7 @@ func checkRangeStream(r *pb.RangeRequest) error {
 	switch err := checkRange(r); {
 	case err != nil:
 		return err
-	case r.SortTarget != pb.RangeRequest_KEY || r.SortOrder == pb.RangeRequest_DESCEND:
+	case r.SortTarget != pb.RangeRequest_KEY && r.SortOrder != pb.RangeRequest_NONE || r.SortOrder == pb.RangeRequest_DESCEND:
 		return status.Error(codes.Unimplemented, "RangeStream does not support custom sort orders")
 	case hasFilters(r):
 		return status.Error(codes.Unimplemented, "RangeStream does not support revision filters")
