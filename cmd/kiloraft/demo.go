@@ -39,8 +39,8 @@ func (a *app) demoCommand() *cobra.Command {
 		Long: "Run a cluster of real processes on this machine, with its data in a temporary folder, until Ctrl-C. The folder is " +
 			"removed at the end.\n\n" +
 			"With --exec, run a command on the cluster once all nodes are live and all shards are replicated. The command runs by " +
-			"`sh -c`, with KILORAFT_ENDPOINTS and ETCDCTL_ENDPOINTS set and this program in PATH. The cluster stops when the command ends, and the exit " +
-			"code is the command's. With --secure, also KILORAFT_CERTS_DIR, ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY are set.",
+			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH. The cluster stops when the command ends, and the exit " +
+			"code is the command's. With --secure, also KILORAFT_CERTS_DIR is set.",
 		Example: `  kiloraft demo
   kiloraft demo --shards 48 --exec 'kiloraft bench put --duration 10s'`,
 		Args: noArguments,
@@ -250,10 +250,6 @@ func (d *demo) printInstructions(status *kiloraftpb.StatusResponse) {
 	for _, n := range d.nodes {
 		d.printf("  node %-2d %-15s  %s://%-15s  %s\n", n.number, n.address, scheme, n.http, plural(leaders[n.address], "leader"))
 	}
-	etcdctl := "etcdctl"
-	for _, flag := range d.etcdctlFlags() {
-		etcdctl += " --" + flag[0] + " " + flag[1]
-	}
 	d.printf(`
 Try, in another terminal:
   export KILORAFT_ENDPOINTS=%s%[3]s
@@ -264,17 +260,16 @@ Try, in another terminal:
 Or with etcd's own tools:
   %[4]s put hello world
 Ctrl-C stops the cluster.
-`, d.endpoints(), programName(), exportCerts, etcdctl)
+`, d.endpoints(), programName(), exportCerts, d.etcdctl())
 }
 
-// etcdctlFlags returns the names and values of the flags with which etcdctl reaches the cluster.
-func (d *demo) etcdctlFlags() [][2]string {
-	flags := [][2]string{{"endpoints", d.endpoints()}}
-	if !d.secure {
-		return flags
+// etcdctl returns that command with the flags that reach the cluster.
+func (d *demo) etcdctl() string {
+	command := "etcdctl --endpoints " + d.endpoints()
+	if d.secure {
+		command += fmt.Sprintf(" --cacert %[1]s/ca.crt --cert %[1]s/client.%[2]s.crt --key %[1]s/client.%[2]s.key", d.certsDir(), demoClient)
 	}
-	client := filepath.Join(d.certsDir(), "client."+demoClient)
-	return append(flags, [][2]string{{"cacert", filepath.Join(d.certsDir(), "ca.crt")}, {"cert", client + ".crt"}, {"key", client + ".key"}}...)
+	return command
 }
 
 // endpoints returns the addresses of all nodes, as --endpoints takes them.
@@ -304,9 +299,6 @@ func (d *demo) runCommand(ctx context.Context) error {
 		"PATH="+filepath.Dir(d.binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
 	if d.secure {
 		cmd.Env = append(cmd.Env, "KILORAFT_CERTS_DIR="+d.certsDir())
-	}
-	for _, flag := range d.etcdctlFlags() {
-		cmd.Env = append(cmd.Env, "ETCDCTL_"+strings.ToUpper(flag[0])+"="+flag[1])
 	}
 	// On a terminal the command must stay in the foreground, and gets Ctrl-C itself. Elsewhere it
 	// has a process group of its own, so that signals reach all that the shell has started.

@@ -75,7 +75,7 @@ func withoutFlagVariables(environ []string) []string {
 func withoutCertVariables(environ []string) []string {
 	return slices.DeleteFunc(environ, func(e string) bool {
 		name, _, _ := strings.Cut(e, "=")
-		return slices.Contains([]string{envName("certs-dir"), envName("client"), "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY"}, name)
+		return name == envName("certs-dir") || name == envName("client")
 	})
 }
 

@@ -50,7 +50,7 @@ func TestDemoExec(t *testing.T) {
 	useFakeNodes(t, "fine")
 	t.Setenv("KILORAFT_MEMORY", "nonsense") // for nodes that the user starts, not for those of a demo
 	c := command{}
-	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "${PATH%%:*}"; [ "$ETCDCTL_ENDPOINTS" = "$KILORAFT_ENDPOINTS" ] && exit 5`)
+	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "${PATH%%:*}"; exit 5`)
 	if r.code != 5 || r.stderr != "" {
 		t.Fatalf("demo: %+v", r)
 	}
