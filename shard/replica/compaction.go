@@ -44,7 +44,7 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	}
 	switch {
 	case c.asking || c.aged != c.learned || due == 0:
-	case due == c.learned && c.m.diskPressure.Load() > 0:
+	case due == c.learned && (c.m.diskPressure.Load() > 0 || c.m.store.fullNodes.Load() != nil):
 		c.advancePast(due)
 	case dueOfLeaders == 0 || dueOfLeaders < c.learned:
 	case due > c.learned || now-c.learnedAt >= retention:
@@ -54,7 +54,7 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 }
 
 // advancePast spends a revision to advance C above the last write. That may be a delete which is to free
-// a full disk, and no put can follow it before it has.
+// a full disk, and no put can follow it before it has. The disk may be that of another node, which leads nothing.
 func (c *compaction) advancePast(due shard.Revision) {
 	revisions := c.m.store.cfg.Revisions
 	c.asking = true

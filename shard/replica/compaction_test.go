@@ -80,3 +80,11 @@ func TestFullDiskCollectsAfterTheLastWrite(t *testing.T) {
 		t.Errorf("the newest revision is %d", h.revisions.next)
 	}
 }
+
+// The full node may lead nothing. Then it never learns the compacted revision.
+func TestFullDiskOfAFollowerCollectsAfterTheLastWrite(t *testing.T) {
+	h, g, expect := newCompactionTest(t)
+	h.store.SetFullNodes([]shard.NodeID{2})
+	h.runFor(time.Minute, g)
+	expect(6, 5)
+}
