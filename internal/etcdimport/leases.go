@@ -38,6 +38,7 @@ type leases struct {
 type lease struct {
 	ttl       int64 // seconds
 	renewedAt time.Time
+	missed    int // by this many syncs in a row: the source had no such lease
 }
 
 func (l *lease) duration() time.Duration {
@@ -76,7 +77,7 @@ func (ls *leases) find(id int64) *lease {
 }
 
 // need grants a lease, unless that is done or its ID is not positive. One that has ended in the source is granted too: the put
-// that names it is still to be repeated. The next sync revokes it.
+// that names it is still to be repeated. A later sync revokes it.
 func (ls *leases) need(ctx context.Context, id int64) error {
 	if id <= 0 || ls.find(id) != nil {
 		return nil
@@ -135,17 +136,36 @@ func (ls *leases) sync(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(listed)
-	unlisted := ls.ids(func(id int64, _ *lease) bool { _, ok := slices.BinarySearch(listed, id); return !ok })
+	ended, err := ls.ended(ctx, listed)
+	if err != nil {
+		return err
+	}
 	missing := slices.DeleteFunc(listed, func(id int64) bool { return ls.find(id) != nil })
 	if err := forEach(ctx, missing, ls.need); err != nil {
 		return err
 	}
-	return forEach(ctx, unlisted, func(ctx context.Context, id int64) error {
-		if ttl, err := ls.source.leaseTTL(ctx, id); err != nil || ttl > 0 {
-			return err
+	return forEach(ctx, ended, ls.revoke)
+}
+
+// ended returns the leases that the source lacks now, and lacked at the sync before. The import has caught up in between. An
+// earlier revoke would delete keys that had left the lease in the source, by puts that were still to be repeated. listed is sorted.
+func (ls *leases) ended(ctx context.Context, listed []int64) ([]int64, error) {
+	unlisted := ls.ids(func(id int64, l *lease) bool {
+		_, ok := slices.BinarySearch(listed, id)
+		if ok {
+			l.missed = 0
 		}
-		return ls.revoke(ctx, id)
+		return !ok
 	})
+	err := forEach(ctx, unlisted, func(ctx context.Context, id int64) error {
+		ttl, err := ls.source.leaseTTL(ctx, id)
+		l := ls.find(id)
+		if l.missed++; err != nil || ttl > 0 {
+			l.missed = 0
+		}
+		return err
+	})
+	return ls.ids(func(_ int64, l *lease) bool { return l.missed > 1 }), err
 }
 
 // handOver checks each lease against the source, and gives it its whole time to live. It returns their number.
