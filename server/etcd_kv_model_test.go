@@ -105,13 +105,14 @@ func (m *kvModel) run(r *etcdpb.TxnRequest, state kvState, header *etcdpb.Respon
 	for _, op := range list {
 		response := &etcdpb.ResponseOp{}
 		out.Responses = append(out.Responses, response)
+		own := proto.CloneOf(header)
 		switch get, put, del := op.GetRequestRange(), op.GetRequestPut(), op.GetRequestDeleteRange(); {
 		case get.GetRevision() > m.newest:
 			return nil, rpctypes.ErrGRPCFutureRev
 		case get.GetRevision() > 0:
-			response.Response = &etcdpb.ResponseOp_ResponseRange{ResponseRange: m.states[get.Revision].read(get, header)}
+			response.Response = &etcdpb.ResponseOp_ResponseRange{ResponseRange: m.states[get.Revision].read(get, own)}
 		case get != nil:
-			response.Response = &etcdpb.ResponseOp_ResponseRange{ResponseRange: state.read(get, header)}
+			response.Response = &etcdpb.ResponseOp_ResponseRange{ResponseRange: state.read(get, own)}
 		case put != nil:
 			old := state[string(put.Key)]
 			if old == nil && (put.IgnoreValue || put.IgnoreLease) {
@@ -128,9 +129,9 @@ func (m *kvModel) run(r *etcdpb.TxnRequest, state kvState, header *etcdpb.Respon
 			if state[string(put.Key)] = kv; !put.PrevKv {
 				old = nil
 			}
-			response.Response = &etcdpb.ResponseOp_ResponsePut{ResponsePut: &etcdpb.PutResponse{Header: header, PrevKv: old}}
+			response.Response = &etcdpb.ResponseOp_ResponsePut{ResponsePut: &etcdpb.PutResponse{Header: own, PrevKv: old}}
 		case del != nil:
-			deleted := &etcdpb.DeleteRangeResponse{Header: header}
+			deleted := &etcdpb.DeleteRangeResponse{Header: own}
 			for _, kv := range state.rows(del.Key, del.RangeEnd) {
 				delete(state, string(kv.Key))
 				if deleted.Deleted++; del.PrevKv {
@@ -144,6 +145,9 @@ func (m *kvModel) run(r *etcdpb.TxnRequest, state kvState, header *etcdpb.Respon
 				return nil, err
 			}
 			response.Response = &etcdpb.ResponseOp_ResponseTxn{ResponseTxn: nested}
+		}
+		if own.Revision = m.newest; !maps.Equal(state, m.states[m.newest]) {
+			own.Revision++
 		}
 	}
 	return out, nil

@@ -161,6 +161,7 @@ func TestEtcdKVRefusals(t *testing.T) {
 	_, revision := putSpreadKeys(t, c, 100, "v")
 	errorOf := func(_ any, err error) error { return err }
 	txn := func(ops ...clientv3.Op) error { return errorOf(c.Txn(ctx).Then(ops...).Commit()) }
+	unknownLease, future := clientv3.OpPut("k", "", clientv3.WithLease(7)), clientv3.OpGet("k", clientv3.WithRev(revision+1))
 	gets := func(n int) clientv3.Op {
 		return clientv3.OpTxn(nil, slices.Repeat([]clientv3.Op{clientv3.OpGet("k")}, n), nil)
 	}
@@ -177,6 +178,9 @@ func TestEtcdKVRefusals(t *testing.T) {
 		{"get below it", errorOf(c.Get(ctx, "k", clientv3.WithRev(revision-1))), rpctypes.ErrCompacted},
 		{"get below it after a put", txn(clientv3.OpPut("k", ""), clientv3.OpGet("k", clientv3.WithRev(revision-1))), rpctypes.ErrCompacted},
 		{"negative lease", errorOf(c.Put(ctx, "k", "", clientv3.WithLease(-1))), rpctypes.ErrLeaseNotFound},
+		{"unknown lease and no key", txn(clientv3.OpPut("k", "", clientv3.WithLease(7), clientv3.WithIgnoreValue())), rpctypes.ErrLeaseNotFound},
+		{"unknown lease, then the future", txn(unknownLease, future), rpctypes.ErrLeaseNotFound},
+		{"the future, then an unknown lease", txn(future, unknownLease), rpctypes.ErrFutureRev},
 		{"large value", errorOf(c.Put(ctx, "k", strings.Repeat("v", client.ValueBytesMax+1))), rpctypes.ErrRequestTooLarge},
 		{"longest nested list", txn(gets(127)), nil},
 		{"longer nested list", txn(gets(128)), rpctypes.ErrTooManyOps},

@@ -81,13 +81,13 @@ func (s *kvService) viewFor(ctx context.Context, r *pb.RangeRequest) (v kvView, 
 	if err != nil {
 		return v, 0, err
 	}
-	at, err := revisionToRead(r, revisions)
+	at, err := revisionToRead(r.Revision, revisions)
 	return kvView{s: s, at: at}, revisions.Newest, err
 }
 
-func revisionToRead(r *pb.RangeRequest, revisions client.Revisions) (client.Revision, error) {
-	switch at := client.Revision(r.Revision); {
-	case r.Revision <= 0:
+func revisionToRead(requested int64, revisions client.Revisions) (client.Revision, error) {
+	switch at := client.Revision(requested); {
+	case requested <= 0:
 		return revisions.Newest, nil
 	case at > revisions.Newest:
 		return 0, rpctypes.ErrGRPCFutureRev

@@ -23,11 +23,15 @@ const (
 
 // spanOf converts etcd's key and range_end, which may be longer than any key of the store.
 func spanOf(key, rangeEnd []byte) keySpan {
-	if len(rangeEnd) == 0 && len(key) <= client.KeyBytesMax {
-		return keySpan{kind: oneKey, start: key}
+	switch {
+	case string(rangeEnd) == "\x00":
+		return spanBetween(key, nil)
+	case len(rangeEnd) > 0:
+		return spanBetween(key, rangeEnd)
+	case len(key) > client.KeyBytesMax:
+		return keySpan{}
 	}
-	start, end, _ := keyRange(key, rangeEnd)
-	return spanBetween(start, end)
+	return keySpan{kind: oneKey, start: key}
 }
 
 // spanBetween returns [start, end). It cuts a bound one byte after the longest key: later bytes decide no comparison with a key.

@@ -73,15 +73,3 @@ func (s *Server) header(revision client.Revision) *pb.ResponseHeader {
 	_, term := s.cfg.MetaLeader()
 	return &pb.ResponseHeader{ClusterId: binary.BigEndian.Uint64(s.cfg.Cluster[:]), MemberId: uint64(s.cfg.Node), Revision: int64(revision), RaftTerm: max(term, 1)}
 }
-
-// keyRange converts etcd's key and range_end to [start, end), where a nil end is unbounded. A range that is empty must not be
-// passed to the client.
-func keyRange(key, rangeEnd []byte) (start, end []byte, empty bool) {
-	switch string(rangeEnd) {
-	case "":
-		return key, append(key[:len(key):len(key)], 0), false
-	case "\x00":
-		return key, nil, false
-	}
-	return key, rangeEnd, string(rangeEnd) <= string(key)
-}

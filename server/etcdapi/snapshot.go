@@ -43,14 +43,9 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	revision := client.Revision(q.Revision)
-	switch {
-	case q.Revision <= 0:
-		revision = revisions.Newest
-	case revision < revisions.Compacted:
-		return nil, rpctypes.ErrGRPCCompacted
-	case revision > revisions.Newest:
-		return nil, rpctypes.ErrGRPCFutureRev
+	revision, err := revisionToRead(q.Revision, revisions)
+	if err != nil {
+		return nil, err
 	}
 	hash := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	var head []byte

@@ -53,7 +53,7 @@ type txn struct {
 
 	steps  []txnStep
 	guards []client.Compare
-	header *pb.ResponseHeader // shared by all responses
+	header *pb.ResponseHeader // of the transaction and its nested ones
 }
 
 type planMode byte

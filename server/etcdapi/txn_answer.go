@@ -8,20 +8,25 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 )
 
-// answer fills the responses of all steps. The view is the state before the transaction.
+// answer fills the responses of all steps. The view is the state before the transaction. The responses before the first change
+// have the revision of that state.
 func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 	t.header.Revision = int64(revision)
+	header := t.view.s.header(t.view.at)
 	err := t.view.load(ctx, t.keysToAnswer())
 	for i := 0; i < len(t.steps) && err == nil; i++ {
 		step, overlay := &t.steps[i], &t.view.overlay
+		if step.isPut() || step.deleted > 0 {
+			header = t.header
+		}
 		switch op := step.request.Request.(type) {
 		case *pb.RequestOp_RequestRange:
-			err = t.answerRange(ctx, step, op.RequestRange)
+			err = t.answerRange(ctx, step, header, op.RequestRange)
 		case *pb.RequestOp_RequestPut:
 			err = t.answerPut(ctx, step)
 			overlay.puts = append(overlay.puts, client.KeyValue{Key: step.put.Key, Value: step.put.Value, Revision: revision, KeyMeta: client.KeyMeta{Lease: step.put.Lease}})
 		case *pb.RequestOp_RequestDeleteRange:
-			err = t.answerDelete(ctx, step)
+			err = t.answerDelete(ctx, step, header)
 		}
 		overlay.written = append(overlay.written, step.writes...)
 	}
@@ -41,7 +46,7 @@ func (t *txn) keysToAnswer() (spans []keySpan) {
 	return spans
 }
 
-func (t *txn) answerRange(ctx context.Context, step *txnStep, r *pb.RangeRequest) error {
+func (t *txn) answerRange(ctx context.Context, step *txnStep, header *pb.ResponseHeader, r *pb.RangeRequest) error {
 	v := &t.view
 	if r.Revision > 0 {
 		v = &kvView{s: v.s, at: client.Revision(r.Revision)}
@@ -50,7 +55,7 @@ func (t *txn) answerRange(ctx context.Context, step *txnStep, r *pb.RangeRequest
 	if err != nil {
 		return err
 	}
-	response.Header = t.header
+	response.Header = header
 	step.response.Response = &pb.ResponseOp_ResponseRange{ResponseRange: response}
 	return nil
 }
@@ -69,8 +74,8 @@ func (t *txn) answerPut(ctx context.Context, step *txnStep) error {
 	return t.view.s.reserve(ctx, rowBytes(old))
 }
 
-func (t *txn) answerDelete(ctx context.Context, step *txnStep) error {
-	response := &pb.DeleteRangeResponse{Header: t.header, Deleted: step.deleted}
+func (t *txn) answerDelete(ctx context.Context, step *txnStep, header *pb.ResponseHeader) error {
+	response := &pb.DeleteRangeResponse{Header: header, Deleted: step.deleted}
 	step.response.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: response}
 	if !step.wantsPrevious() || step.deleted == 0 {
 		return nil

@@ -56,7 +56,9 @@ func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, e
 		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: nested}}, err
 	case *pb.RequestOp_RequestRange:
 		step.keys = spanOf(op.RequestRange.Key, op.RequestRange.RangeEnd)
-		_, err = revisionToRead(op.RequestRange, t.revisions)
+		if _, err = revisionToRead(op.RequestRange.Revision, t.revisions); err != nil {
+			err = t.refuse(ctx, 0, err)
+		}
 	case *pb.RequestOp_RequestPut:
 		step.keys = spanOf(op.RequestPut.Key, nil)
 		step.writes = []keySpan{step.keys}
@@ -69,10 +71,24 @@ func (t *txn) planOp(ctx context.Context, op *pb.RequestOp) (_ *pb.ResponseOp, e
 	return step.response, err
 }
 
-// refuse returns a refusal that depends on the branch.
-func (t *txn) refuse(refusal error) error {
+// refuse returns a refusal that depends on the branch. lease is that of the refused operation, or 0. etcd reports the first refusal,
+// so the leases up to here are checked now. Otherwise only the commit checks them.
+func (t *txn) refuse(ctx context.Context, lease int64, refusal error) error {
 	if t.mode == onLatest {
 		return errPlanAgain
+	}
+	leases := []int64{lease}
+	for i := range t.steps {
+		leases = append(leases, t.steps[i].request.GetRequestPut().GetLease())
+	}
+	slices.Sort(leases)
+	for _, id := range slices.Compact(leases) {
+		if id == 0 {
+			continue
+		}
+		if _, err := t.view.s.client.TimeToLive(ctx, client.LeaseID(id)); err != nil {
+			return err
+		}
 	}
 	return refusal
 }
@@ -83,7 +99,7 @@ const guardValueBytesMax = 16 << 10
 func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, error) {
 	put := client.PutOp(r.Key, r.Value)
 	if put.Lease = client.LeaseID(r.Lease); r.Lease < 0 {
-		return put, t.refuse(rpctypes.ErrGRPCLeaseNotFound)
+		return put, t.refuse(ctx, 0, rpctypes.ErrGRPCLeaseNotFound)
 	}
 	if !r.IgnoreValue && !r.IgnoreLease {
 		return put, nil
@@ -93,7 +109,7 @@ func (t *txn) planPut(ctx context.Context, r *pb.PutRequest) (client.BatchOp, er
 		return put, err
 	}
 	if old.Revision == 0 {
-		return put, t.refuse(rpctypes.ErrGRPCKeyNotFound)
+		return put, t.refuse(ctx, r.Lease, rpctypes.ErrGRPCKeyNotFound)
 	}
 	if r.IgnoreLease {
 		put.Lease = old.Lease

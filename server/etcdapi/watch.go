@@ -209,17 +209,18 @@ func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
 	if len(key) == 0 {
 		key = []byte{0} // the smallest
 	}
-	start, end, empty := keyRange(key, q.RangeEnd)
+	keys := spanOf(key, q.RangeEnd)
 	switch {
 	case q.StartRevision < 0:
 		return nil, rpctypes.ErrCompacted
-	case empty:
+	case keys.kind == noKeys:
 		return nil, errWatchRangeEmpty
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
 	case s.connection.watches.Load() >= int64(s.ledger.bytesMax/ledgerBytesPerWatch):
 		return nil, rpctypes.ErrTooManyRequests
 	}
+	start, end := keys.bounds()
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
 		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
 		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Meter: s.account.add}
