@@ -6,6 +6,8 @@ package etcdapi
 //
 // A client whose connection breaks calls again with the same lease, and so the same key. The first call may still be
 // about to delete it. So every call puts the key, which keeps its place, and deletes only the version that it has put.
+// The other call may also have put first, and reported success meanwhile. So a key that was put twice is deleted only while
+// its predecessor exists.
 
 import (
 	"bytes"
@@ -21,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // defaultLockTTL is that of the lease for a call that names none, as in etcd.
@@ -66,16 +69,15 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	if own, err = s.enqueue(ctx, prefix, lease, value); err != nil {
 		return own, 0, err
 	}
-	mayHold := own.Version > 1 // by an earlier call
+	var predecessor client.KeyValue
 	for err == nil {
-		var predecessor []byte
-		if predecessor, at, err = s.predecessor(ctx, prefix, own); predecessor == nil {
+		if predecessor, at, err = s.predecessor(ctx, prefix, own); predecessor.Key == nil {
 			break
 		}
-		mayHold, err = false, s.awaitDelete(ctx, a, predecessor, at)
+		err = s.awaitDelete(ctx, a, predecessor.Key, at)
 	}
-	if err != nil && !mayHold {
-		s.dequeue(ctx, own)
+	if err != nil {
+		s.dequeue(ctx, own, predecessor)
 	}
 	return own, at, err
 }
@@ -101,20 +103,31 @@ func (s *Server) enqueue(ctx context.Context, prefix []byte, lease int64, value 
 	return client.KeyValue{Key: key, Revision: res.Revision, KeyMeta: res.Results[1].KeyMeta}, nil
 }
 
-// dequeue deletes a key unless it was put again. If that fails, the key goes with its lease.
-func (s *Server) dequeue(ctx context.Context, own client.KeyValue) {
-	ctx = context.WithoutCancel(ctx)
-	_, _ = s.client.Batch(ctx, client.BatchRequest{Compares: []client.Compare{{Key: own.Key, If: client.IfRevision(own.Revision)}}, Then: []client.BatchOp{client.DeleteOp(own.Key)}})
+// dequeue deletes a key unless another call may rely on it. A key that stays goes with its lease.
+func (s *Server) dequeue(ctx context.Context, own, predecessor client.KeyValue) {
+	compares := []client.Compare{{Key: own.Key, If: client.IfRevision(own.Revision)}}
+	if own.Version > 1 {
+		if predecessor.Key == nil {
+			return
+		}
+		exists := client.Predicate{Field: shard.FieldCreateRevision, Accepts: shard.Equal, Number: int64(predecessor.CreateRevision)}
+		compares = append(compares, client.Compare{Key: predecessor.Key, If: client.If(exists)})
+	}
+	_, _ = s.client.Batch(context.WithoutCancel(ctx), client.BatchRequest{Compares: compares, Then: []client.BatchOp{client.DeleteOp(own.Key)}})
 }
 
-// predecessor returns the key just before one in its queue, and the revision at which it was. The first key has nil.
-func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyValue) (key []byte, at client.Revision, err error) {
-	var before client.KeyValue
+// predecessor returns the key just before one in its queue, and the revision at which it was. The first key has the zero value.
+func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyValue) (before client.KeyValue, at client.Revision, err error) {
+	done, err := takeScanSlot(ctx)
+	if err != nil {
+		return client.KeyValue{}, 0, err
+	}
+	defer done()
 	queued := false
 	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix), KeysOnly: true, At: &at}) {
 		switch {
 		case err != nil:
-			return nil, 0, err
+			return client.KeyValue{}, 0, err
 		case kv.CreateRevision == own.CreateRevision:
 			queued = queued || bytes.Equal(kv.Key, own.Key)
 		case before.CreateRevision < kv.CreateRevision && kv.CreateRevision < own.CreateRevision:
@@ -122,9 +135,9 @@ func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyV
 		}
 	}
 	if !queued {
-		return nil, 0, errSessionExpired
+		return client.KeyValue{}, 0, errSessionExpired
 	}
-	return bytes.Clone(before.Key), at, nil // a waiter must not keep its page in memory
+	return client.KeyValue{Key: bytes.Clone(before.Key), KeyMeta: before.KeyMeta}, at, nil // a waiter must not keep its page in memory
 }
 
 // awaitDelete returns nil when a key may have been deleted after a revision.
