@@ -1,7 +1,10 @@
 package server
 
 import (
+	"sync"
+
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 )
 
@@ -9,6 +12,7 @@ import (
 func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 	return etcdapi.New(etcdapi.Config{
 		Client:     client.FromRouter(s.node.Router()),
+		BulkClient: sync.OnceValue(s.openBulkClient),
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
@@ -19,4 +23,10 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
 	})
+}
+
+// openBulkClient starts the router of etcdapi.Config.BulkClient. Most nodes never need it.
+func (s *server) openBulkClient() *client.Client {
+	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise}, Cluster: s.identity.Cluster, Logger: s.log})
+	return client.FromRouter(s.bulkRouter)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -12,12 +13,15 @@ import (
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // streamsTest has a connection of its own, and a native client.
@@ -42,7 +46,7 @@ func TestEtcdWatchesLeasesAndLocks(t *testing.T) {
 	defer native.Close()
 	for name, test := range map[string]func(*streamsTest){
 		"TooManyWatches": tooManyWatches, "UnreadEvents": unreadEvents, "ProgressUnderWrites": progressUnderWrites,
-		"KeepAlives": keepAlivesInOrder, "LockWaiters": lockWaiters, "Election": electionTerms,
+		"KeepAlives": keepAlivesInOrder, "LockWaiters": lockWaiters, "LockOfTwoCalls": lockOfTwoCalls, "Election": electionTerms,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -80,6 +84,30 @@ func tooManyWatches(t *streamsTest) {
 	}
 	for cancel(); refused(t); {
 		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// The bulk client is closed, so a watch that uses it fails.
+func TestOnlyConnectionsWithManyWatchesUseTheBulkClient(t *testing.T) {
+	options := client.Options{Endpoints: startEtcd(t, 1).Endpoints()}
+	own, bulk := succeed(client.Open(t.Context(), options)), succeed(client.Open(t.Context(), options))
+	defer own.Close()
+	succeed(0, bulk.Close())
+	rpc, l := grpc.NewServer(), succeed(net.Listen("tcp", "127.0.0.1:0"))
+	etcdapi.New(etcdapi.Config{Client: own, BulkClient: func() *client.Client { return bulk },
+		Admit: func(context.Context, string) error { return nil }, MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 }}).Register(rpc)
+	go func() { _ = rpc.Serve(l) }()
+	defer rpc.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	x := &streamsTest{t, ctx, etcdClient(t, l.Addr().String()), own}
+	for range 16 {
+		succeed(x.watch(1, "key").Recv())
+	}
+	_, watchErr := x.watch(1, "key").Recv()
+	_, observeErr := succeed(concurrencypb.NewElectionClient(x.etcd.ActiveConnection()).Observe(ctx, &concurrencypb.LeaderRequest{Name: []byte("name")})).Recv()
+	if rpctypes.Error(watchErr) != rpctypes.ErrStopped || rpctypes.Error(observeErr) != rpctypes.ErrStopped {
+		t.Errorf("the next watch: %v; an observer: %v", watchErr, observeErr)
 	}
 }
 
@@ -198,6 +226,32 @@ func lockWaiters(t *streamsTest) {
 	succeed(locks.Unlock(t.ctx, &concurrencypb.UnlockRequest{Key: holder.Key}))
 	if lost, last := <-lost, <-last; status.Convert(lost).Message() != "mutex: session is expired" || last != nil {
 		t.Errorf("with a revoked lease: %v; the repeated call: %v", lost, last)
+	}
+}
+
+// lockOfTwoCalls cancels a repeated call while the lock passes to its key. The first call may have reported success by then.
+func lockOfTwoCalls(t *streamsTest) {
+	locks, lease := concurrencypb.NewLockClient(t.etcd.ActiveConnection()), t.lease()
+	var holders []string
+	for i := range 40 {
+		name := fmt.Appendf(nil, "twice%d", i)
+		before := succeed(locks.Lock(t.ctx, &concurrencypb.LockRequest{Name: name}))
+		key := fmt.Sprintf("%s/%x", name, lease)
+		succeed(t.etcd.Put(t.ctx, key, "", clientv3.WithLease(clientv3.LeaseID(lease)))) // as the first call does
+		t.awaitSubscriptions(0)
+		ctx, cancel := context.WithCancel(t.ctx)
+		go func() { _, _ = locks.Lock(ctx, &concurrencypb.LockRequest{Name: name, Lease: lease}) }()
+		t.awaitSubscriptions(1)
+		time.AfterFunc(time.Duration(i)*20*time.Microsecond, cancel)
+		released := succeed(locks.Unlock(t.ctx, &concurrencypb.UnlockRequest{Key: before.Key})).Header.Revision
+		if succeed(t.etcd.Get(t.ctx, key, clientv3.WithRev(released))).Count == 1 {
+			holders = append(holders, key)
+		}
+	}
+	for _, key := range holders {
+		if succeed(t.etcd.Get(t.ctx, key)).Count == 0 {
+			t.Errorf("%s was deleted while it held the lock", key)
+		}
 	}
 }
 

@@ -146,6 +146,8 @@ type server struct {
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
 	etcd      *etcdapi.Server
+
+	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
 }
 
 // bind opens the ports. It runs first, so a port in use does not spend an incarnation.

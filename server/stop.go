@@ -60,6 +60,9 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	defer forced.Stop()
 	<-stopped
 	s.etcd.Wait()
+	if s.bulkRouter != nil {
+		s.bulkRouter.Close()
+	}
 }
 
 func (s *server) handOver() {

@@ -136,6 +136,8 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 // statusOfCall is statusOf, but chooses between "no leader" and "request timed out" by what the node knows and the caller expects.
 func (s *Server) statusOfCall(c *call, cause error) error {
 	switch err := statusOf(cause); {
+	case c.method.clientStreams && errors.Is(cause, client.ErrBusy):
+		return rpctypes.ErrGRPCTimeout // after "too many requests" etcd's client gives up its watches
 	case err != rpctypes.ErrGRPCNoLeader && err != rpctypes.ErrGRPCTimeout:
 		return err
 	case !c.method.unary && !c.needsLeader:

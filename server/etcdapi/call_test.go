@@ -304,3 +304,11 @@ func TestScansOfAConnectionTakeTurns(t *testing.T) {
 		}
 	})
 }
+
+func TestOverloadEndsAWatchSoThatItsClientResumes(t *testing.T) {
+	for m, want := range map[*method]error{{clientStreams: true}: rpctypes.ErrGRPCTimeout, {unary: true}: rpctypes.ErrGRPCRequestTooManyRequests} {
+		if err := new(Server).statusOfCall(&call{method: m, needsLeader: true}, client.ErrBusy); err != want {
+			t.Errorf("%v, want %v", err, want)
+		}
+	}
+}

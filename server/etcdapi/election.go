@@ -85,6 +85,11 @@ func (s electionService) Leader(ctx context.Context, q *concurrencypb.LeaderRequ
 
 // leaderAt returns the first key of a queue, or the zero value. Revision 0 is the newest one, which it returns.
 func (s electionService) leaderAt(ctx context.Context, prefix []byte, at client.Revision) (leader client.KeyValue, _ client.Revision, err error) {
+	done, err := takeScanSlot(ctx)
+	if err != nil {
+		return leader, 0, err
+	}
+	defer done()
 	if at == 0 {
 		if at, err = s.client.Revision(ctx); err != nil {
 			return leader, 0, err
@@ -134,7 +139,9 @@ func (o *observer) follow(ctx context.Context) error {
 	if err := o.look(ctx, 0); err != nil {
 		return err
 	}
-	w, err := o.client.Watch(ctx, client.WatchOptions{Start: o.prefix, End: client.PrefixEnd(o.prefix), From: o.at + 1, BufferBytes: watchBufferBytesMin, Meter: o.account.add})
+	watches := &o.account.call.memory.share.watches
+	defer watches.Add(-1)
+	w, err := o.clientForWatch(watches.Add(1)).Watch(ctx, client.WatchOptions{Start: o.prefix, End: client.PrefixEnd(o.prefix), From: o.at + 1, BufferBytes: watchBufferBytesMin, Meter: o.account.add})
 	if err != nil {
 		return err
 	}

@@ -19,6 +19,9 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
+	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
+	// have many.
+	BulkClient func() *client.Client
 	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that. Watches get half as much
 	// in addition, at most 256 MiB.
 	MemoryBytes int64

@@ -1,6 +1,6 @@
 package etcdapi
 
-// Each watch of a stream is a watch of the node's client. One goroutine serves them all, and is the only one that sends.
+// Each watch of a stream is a watch of one of the node's clients. One goroutine serves them all, and is the only one that sends.
 //
 // Invariants:
 //   - A watch gets "created", then its events in order, and nothing after "canceled".
@@ -33,8 +33,10 @@ const (
 	eventBytes        = 128
 
 	// ledgerBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the
-	// ledger. Streams that create at the same moment may exceed it by one each.
+	// ledger.
 	ledgerBytesPerWatch = 8 << 10
+	// modestWatches of a connection share the node's own client with all calls.
+	modestWatches = 16
 	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
 	watchBufferBytesMax = 4 << 20
 	watchBufferBytesMin = 16 << 10
@@ -193,7 +195,10 @@ func (s *watchStream) serveRequests() {
 }
 
 func (s *watchStream) create(q *pb.WatchCreateRequest) {
-	opened, err := s.open(q)
+	opened, err := s.open(q, s.connection.watches.Add(1))
+	if err != nil {
+		s.connection.watches.Add(-1)
+	}
 	switch {
 	case errors.Is(err, client.ErrClosed):
 		s.fail(err)
@@ -204,7 +209,8 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 	}
 }
 
-func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
+// open opens the nth watch of the connection.
+func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (*client.Watcher, error) {
 	key := q.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest
@@ -217,7 +223,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
 		return nil, errWatchRangeEmpty
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
-	case s.connection.watches.Load() >= int64(s.ledger.bytesMax/ledgerBytesPerWatch):
+	case n > int64(s.ledger.bytesMax/ledgerBytesPerWatch):
 		return nil, rpctypes.ErrTooManyRequests
 	}
 	start, end := keys.bounds()
@@ -227,10 +233,19 @@ func (s *watchStream) open(q *pb.WatchCreateRequest) (*client.Watcher, error) {
 	if o.From == 0 {
 		o.From = s.known.Newest + 1
 	}
-	return s.client.Watch(s.ctx, o)
+	return s.clientForWatch(n).Watch(s.ctx, o)
 }
 
-// add makes an open watcher a watch of the stream.
+// clientForWatch returns the client for the nth watch of a connection. Each watch gets its own copy of an event, and a node answers
+// a client in order. So a thousand copies would delay the events and calls of all others, and the node's own requests.
+func (s *Server) clientForWatch(n int64) *client.Client {
+	if n > modestWatches {
+		return s.cfg.BulkClient()
+	}
+	return s.client
+}
+
+// add makes an open watcher a watch of the stream. The connection counts it already.
 func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	w := &watch{watcher: opened, id: q.WatchId, start: client.Revision(q.StartRevision), fragment: q.Fragment, compacted: s.known.Compacted}
 	if q.ProgressNotify {
@@ -243,7 +258,6 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 		s.fail(err)
 	}
 	s.watches[w.id] = w
-	s.connection.watches.Add(1)
 	s.send(s.known.Newest, &pb.WatchResponse{WatchId: w.id, Created: true})
 	switch {
 	case w.start == 0:
@@ -311,10 +325,14 @@ func (s *watchStream) deliver(d delivery) {
 // sendEvents sends whole revisions. A header has the revision of the last event: some clients resume after the one, and some
 // after the other.
 func (s *watchStream) sendEvents(w *watch, events []client.Event) {
-	for len(events) > 0 {
+	for divided := false; len(events) > 0; {
 		n := responseLength(events, w.fragment)
+		for divided && events[n-1].Revision > events[0].Revision { // clients join fragments under the header of the first one
+			n--
+		}
 		last := events[n-1].Revision
-		res := &pb.WatchResponse{WatchId: w.id, Events: make([]*mvccpb.Event, n), Fragment: n < len(events) && events[n].Revision == last}
+		divided = n < len(events) && events[n].Revision == last
+		res := &pb.WatchResponse{WatchId: w.id, Events: make([]*mvccpb.Event, n), Fragment: divided}
 		for i := range res.Events {
 			res.Events[i] = toEvent(&events[i])
 			if events[i].Revision <= w.compacted {

@@ -55,6 +55,7 @@ func (x *streamTest) Send(res *pb.WatchResponse) error {
 
 func (x *streamTest) watch(q *pb.WatchCreateRequest) *fakeWatcher {
 	w := new(fakeWatcher)
+	x.connection.watches.Add(1)
 	x.add(q, w)
 	return w
 }
@@ -139,4 +140,6 @@ func TestOnlyFragmentsDivideARevision(t *testing.T) {
 	x.watch(&pb.WatchCreateRequest{})
 	x.watch(&pb.WatchCreateRequest{StartRevision: 1, Fragment: true}).deliver(9, 1, 2, 2, 2, 3, 4)
 	x.expect("2[1 2]@2+ 2[2 2]@2 2[3 4]@4")
+	x.watch(&pb.WatchCreateRequest{StartRevision: 1, Fragment: true}).deliver(9, 2, 2, 2, 3)
+	x.expect("3[2 2]@2+ 3[2]@2 3[3]@3")
 }
