@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,6 +33,18 @@ func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.Node
 		nodes[id] = scheme + address
 	}
 	return nodes, nil
+}
+
+func (m etcdMember) ReadStale(ctx context.Context, key []byte) (client.KeyValue, client.Revision, error) {
+	type answer struct {
+		row shard.Row
+		at  shard.Revision
+	}
+	a, err := await(ctx, func(done func(answer, error)) {
+		m.node.Store().ReadStale(shard.UserKey(key), func(row shard.Row, at shard.Revision, err error) { done(answer{row, at}, err) })
+	})
+	a.row.Key = key
+	return client.KeyValue(a.row), a.at, err
 }
 
 func (m etcdMember) StoreBytes() int64 { return m.engine.Stats().DiskBytes }

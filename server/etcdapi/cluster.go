@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -17,6 +18,8 @@ import (
 type Member interface {
 	// URLs returns the URL of each node of the cluster. If linearizable, the meta shard has to answer.
 	URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error)
+	// ReadStale reads a key from the node's own replica, at the newest revision that it has. It fails if there is none.
+	ReadStale(ctx context.Context, key []byte) (client.KeyValue, client.Revision, error)
 	// StoreBytes returns the size of the node's store on disk.
 	StoreBytes() int64
 	// StoreDir returns the folder of the store. Temporary files may be created there.

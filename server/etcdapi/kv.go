@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -12,7 +13,7 @@ import (
 // kvService is etcd's KV service.
 //
 // Invariant: header.revision is not below the newest revision when the request arrived. A response is true at header.revision,
-// unless the request names a revision.
+// unless the request names a revision. A serializable get that finds no majority may have an older header.revision.
 type kvService struct {
 	*Server
 	pb.UnimplementedKVServer
@@ -29,6 +30,37 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
+	if r.Serializable && len(r.RangeEnd) == 0 && r.Revision <= 0 {
+		return s.getSerializable(ctx, r)
+	}
+	return s.rangeLinearizable(ctx, r)
+}
+
+// majorityWait is how long a serializable get waits for a linearizable answer.
+const majorityWait = 500 * time.Millisecond
+
+// getSerializable falls back on the node's own replica. Ranges cannot: the replicas of several shards may have no revision in common.
+func (s *kvService) getSerializable(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	brief, cancel := context.WithTimeout(ctx, majorityWait)
+	defer cancel()
+	if response, err := s.rangeLinearizable(brief, r); err == nil {
+		return response, nil
+	}
+	kv, at, err := s.cfg.Member.ReadStale(ctx, r.Key)
+	if err != nil {
+		return s.rangeLinearizable(ctx, r)
+	}
+	v := kvView{s: s, at: at}
+	v.remember(kv)
+	response, err := v.readSorted(ctx, r) // reads only what the view remembers
+	if err != nil {
+		return nil, err
+	}
+	response.Header = s.header(at)
+	return response, nil
+}
+
+func (s *kvService) rangeLinearizable(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	v, newest, err := s.viewFor(ctx, r)
 	if err != nil {
 		return nil, err

@@ -75,6 +75,25 @@ func (rd *read) readAtRevision() {
 	}
 }
 
+// ReadStale reads a full key from this node's replica and asks nobody. at is the newest revision that the replica can serve
+// so, however old that is. The row's Revision is 0 if the key had no value. done is called once, must not block, and owns the
+// row. The error is ErrUnavailable if no replica here has the key, or that of a get.
+func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision, err error)) {
+	c := shard.Command{Kind: shard.KindGet, Key: key, AnyReplica: true}
+	r := s.replicas.covering(&c)
+	if r == nil {
+		done(shard.Row{}, 0, shard.ErrUnavailable)
+		return
+	}
+	state, _ := r.State() // a replica with a span has one
+	c.Revision = max(state.LastFinalRevision(), shard.InitialRevision)
+	target := shard.Target{Shard: r.shardID, EpochVersion: state.Descriptor.Epoch.Version, Replica: r.replicaID}
+	s.Execute(shard.Request{Target: target, Command: shard.AppendCommand(nil, &c)}, func(p shard.Response) {
+		res := p.Result.Clone()
+		done(shard.Row{Key: key, Value: res.Value, Revision: res.Revision, KeyMeta: res.KeyMeta}, c.Revision, p.Err)
+	})
+}
+
 // coveredBy reports whether a view of a replica with this last revision has all that the read
 // may return.
 func (rd *read) coveredBy(last shard.Revision) bool {

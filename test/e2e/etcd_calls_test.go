@@ -22,6 +22,8 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
 // etcdClientOf returns etcd's client for some nodes. It is closed with the test.
@@ -127,6 +129,15 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	kv, kept := etcdpb.NewKVClient(conn), []byte("kept")
+	put, err := kv.Put(ctx, &etcdpb.PutRequest{Key: kept, Value: kept})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.waitFor(time.Minute, "the first node has applied the put", func() bool {
+		seen, _ := pb.NewClusterClient(conn).InspectKey(ctx, &pb.InspectKeyRequest{Key: kept})
+		return seen.GetLastRevision() >= uint64(put.Header.Revision)
+	})
 	c.nodes[1].kill()
 	c.nodes[2].kill()
 	if err := calls["open watch with hasleader"].RecvMsg(&emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
@@ -153,6 +164,13 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 		if err := beginCall(clientv3.WithRequireLeader(ctx), t, conn, method, request).RecvMsg(&emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 			t.Errorf("%s with hasleader: %v", method, err)
 		}
+	}
+	stale, err := kv.Range(ctx, &etcdpb.RangeRequest{Key: kept, Serializable: true})
+	if err != nil || len(stale.Kvs) != 1 || string(stale.Kvs[0].Value) != "kept" || stale.Kvs[0].Version != 1 || stale.Header.Revision != put.Header.Revision {
+		t.Errorf("a serializable get: %v, %v", stale, err)
+	}
+	if stale, err = kv.Range(ctx, &etcdpb.RangeRequest{Key: []byte{0xfe}, Serializable: true}); err != nil || stale.Count != 0 {
+		t.Errorf("a serializable get in a shard without writes: %v, %v", stale, err)
 	}
 	for name, stream := range calls {
 		if err := stream.RecvMsg(&emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) && !errors.Is(err, rpctypes.ErrGRPCTimeout) {

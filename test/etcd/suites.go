@@ -42,9 +42,8 @@ var suites = []suite{
 	{name: "etcd3", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=8"}},
 	{name: "cacher", build: goTests("kubernetes", storageTests+"cacher"), args: []string{"-test.parallel=8"}},
 	{name: "factory", build: goTests("kubernetes", storageTests+"storagebackend/factory"), args: []string{"-test.parallel=8"}},
-	// Kiloraft has certificates instead of users, commands of its own for membership, and no quota. Its serializable reads
-	// need a majority, as all others do.
-	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm|TestKVGetNoQuorum/Serializable"}},
+	// Kiloraft has certificates instead of users, commands of its own for membership, and no quota.
+	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm"}},
 	{name: "migration", build: migrationTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
 	{name: "etcd3-faults", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=1", "-test.skip=" + needNewStore}, servers: faultyCluster},
