@@ -19,21 +19,30 @@ const (
 	// Others may have sent the same operation, because its caller chose it; or a replica had
 	// stopped before the attempt was proposed (shard.ErrStopped).
 	marked
-	// undetermined: an attempt may have taken effect, and its answer is lost. Attempts
+	// unmarkedLost: the unmarked attempt may have taken effect, and its answer is lost. Attempts
 	// carry the retry mark.
-	undetermined
+	unmarkedLost
+	// markedLost: the answer to a marked attempt is lost. That attempt may enter the log after later ones.
+	markedLost
 )
 
 // marked reports whether attempts carry the retry mark.
 func (o outcome) marked() bool { return o != unmarked }
+
+// undetermined reports whether an attempt may have taken effect.
+func (o outcome) undetermined() bool { return o >= unmarkedLost }
 
 // answerLost handles an attempt of a write after which leavesOpen is true, or whose connection
 // was lost. It either ends the write, or marks it and reports true: the caller sends it again.
 func (r *Router) answerLost(q *Request, cause error) bool {
 	q.lastError = cause
 	before := q.outcome
-	if !errors.Is(cause, shard.ErrStopped) { // else the replica had stopped before
-		q.outcome = undetermined
+	switch {
+	case errors.Is(cause, shard.ErrStopped): // the replica had stopped before
+	case before.marked():
+		q.outcome = markedLost
+	default:
+		q.outcome = unmarkedLost
 	}
 	if q.system && !q.kind.ChangesLease() && !q.kind.Compacts() || q.retriesLeft <= 0 {
 		// Keys of the system keyspace have no versions in which to find an attempt.
@@ -60,8 +69,12 @@ func leavesOpen(err error) bool {
 
 // writeError returns the error with which a write ends. Whatever answer the last attempt got, an
 // earlier one whose answer is lost may have taken effect.
+//
+// The exception is a marked put that is refused for its lease. Only the state machine does that, after it has
+// looked for earlier attempts. The unmarked attempt cannot follow it in the log.
 func (r *Router) writeError(q *Request, err error) error {
-	if q.outcome == undetermined && !errors.Is(err, shard.ErrUndetermined) {
+	refused := q.outcome == unmarkedLost && q.kind == shard.KindPut && errors.Is(err, shard.ErrLeaseNotFound)
+	if q.outcome.undetermined() && !refused && !errors.Is(err, shard.ErrUndetermined) {
 		err = &undeterminedError{cause: err}
 	}
 	if errors.Is(err, shard.ErrUndetermined) {

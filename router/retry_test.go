@@ -285,6 +285,25 @@ func TestARefusalAfterALostAnswer(t *testing.T) {
 	}
 }
 
+// A marked attempt whose answer is lost may still arrive, and find the lease granted again.
+func TestADeadLeaseDecidesAPutUnlessAMarkedAttemptIsLost(t *testing.T) {
+	for _, lost := range []int{1, 2} {
+		w := newHarness(t, routertest.NewCluster(1, 3, 1))
+		w.warm()
+		attempts := 0
+		w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
+			if attempts++; attempts <= lost {
+				return shard.Response{Err: shard.ErrUndetermined}, true
+			}
+			return shard.Response{Err: shard.ErrLeaseNotFound}, true
+		})
+		err := w.do(put("a", "v"), 0).wait().err
+		if !errors.Is(err, shard.ErrLeaseNotFound) || errors.Is(err, shard.ErrUndetermined) != (lost > 1) {
+			t.Errorf("after %d lost answers: %v", lost, err)
+		}
+	}
+}
+
 func TestWithoutRetriesALostAnswerIsUndetermined(t *testing.T) {
 	w := newHarness(t, routertest.NewCluster(1, 3, 1))
 	w.warm()
