@@ -27,7 +27,7 @@ import (
 func (g *Group) truncate(b *storage.Batch, applied uint64) error {
 	size, limit := g.log.Bytes(), g.host.cfg.LogBytesMax
 	first, err := g.log.FirstIndex()
-	if err != nil || applied < first || size <= limit && applied-first < storage.RangeDeleteEntries {
+	if err != nil || applied < first || size <= limit && !g.log.WorthTruncating(applied) {
 		return err
 	}
 	last := min(applied, g.heldByAll()) // entry to delete
@@ -40,7 +40,7 @@ func (g *Group) truncate(b *storage.Batch, applied uint64) error {
 	if size <= snapshotHoldsTimes*limit {
 		last = min(last, g.outgoingSnapshots.keptAfter())
 	}
-	if last < first || size <= limit && last-first < storage.RangeDeleteEntries {
+	if last < first || size <= limit && !g.log.WorthTruncating(last) {
 		return nil
 	}
 	return g.log.Truncate(b, last)

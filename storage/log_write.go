@@ -66,6 +66,15 @@ func (l *Log) SetHardState(b *Batch, hs raftpb.HardState) {
 	l.hardState = raftpb.HardState{Term: hs.Term, Vote: hs.Vote, Commit: max(hs.Commit, l.hardState.Commit)}
 }
 
+// truncationBytes is the size from which fewer than RangeDeleteEntries entries are worth a tombstone each. Otherwise
+// the large entries of some dozen busy logs would be half of every flush.
+const truncationBytes = 256 << 10
+
+// WorthTruncating reports whether to remove the entries up to index costs less than to keep them. index is in the log.
+func (l *Log) WorthTruncating(index uint64) bool {
+	return index-l.anchor > RangeDeleteEntries || l.Bytes() >= truncationBytes && l.sizes.at(index)-l.sizes.at(l.anchor) >= truncationBytes
+}
+
 // Truncate stages the removal of all entries up to and including index. Their effects must
 // be in a batch that was committed before b. Then a crash that keeps the removal keeps the
 // effects, too. An index that was removed before changes nothing.

@@ -26,6 +26,10 @@ import (
 // log in a reused file.
 const walAheadBytes = 1 << 20
 
+// walLargeSyncBytes: a log whose syncs write as much on average is not written ahead. To write it twice would cost
+// more than the commits to the journal.
+const walLargeSyncBytes = 32 << 10
+
 var walZeros [walAheadBytes]byte
 
 // walFS counts the syncs of WAL files, and writes these files ahead.
@@ -65,10 +69,12 @@ func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
 // beginning to its end.
 type walFile struct {
 	vfs.File
-	syncs    *atomic.Uint64
-	end      int64 // of the log
-	written  int64 // the file's blocks up to here were written once
-	reserved int64 // the file system has reserved blocks up to here
+	syncs     *atomic.Uint64
+	end       int64 // of the log
+	written   int64 // the file's blocks up to here were written once
+	reserved  int64 // the file system has reserved blocks up to here
+	synced    int64 // end at the last sync
+	syncBytes int64 // moving average of what a sync writes
 }
 
 // Preallocate implements vfs.File.
@@ -84,7 +90,7 @@ func (f *walFile) Preallocate(offset, length int64) error {
 func (f *walFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.end += int64(n)
-	if err == nil && f.end > f.written {
+	if err == nil && f.end > f.written && f.syncBytes < walLargeSyncBytes {
 		f.writeAhead()
 	}
 	return n, err
@@ -107,12 +113,18 @@ func (f *walFile) writeAhead() {
 
 // Sync implements vfs.File.
 func (f *walFile) Sync() error {
-	f.syncs.Add(1)
+	f.countSync()
 	return f.File.Sync()
 }
 
 // SyncData implements vfs.File.
 func (f *walFile) SyncData() error {
-	f.syncs.Add(1)
+	f.countSync()
 	return f.File.SyncData()
+}
+
+func (f *walFile) countSync() {
+	f.syncs.Add(1)
+	f.syncBytes += (f.end - f.synced - f.syncBytes) / 8
+	f.synced = f.end
 }

@@ -31,12 +31,20 @@ type Reader interface {
 	Close() error
 }
 
+// KeyCache remembers what a machine has written, and may forget any of it.
+type KeyCache interface {
+	// Get returns what the last Set of key has passed, if that is still known.
+	Get(key []byte) (meta shard.KeyMeta, known bool)
+	// Set does not keep key. meta is zero if the key was deleted.
+	Set(key []byte, meta shard.KeyMeta)
+	Clear()
+}
+
 // Machine is the state machine of one replica. It is not safe for concurrent use: only the
 // turn of its group calls it.
 type Machine struct {
-	// Recent spares a read for each key that it knows. It returns what a view would show of the key's value, or zero if
-	// there is none. It may be nil.
-	Recent func(key []byte) (meta shard.KeyMeta, known bool)
+	// Recent spares a read for each key that it knows. It may be nil.
+	Recent KeyCache
 
 	openView func() Reader
 
@@ -74,6 +82,7 @@ func New(state *storage.ReplicaState, openView func() Reader) *Machine {
 // Reset replaces the state by that of an installed snapshot.
 func (m *Machine) Reset(state *storage.ReplicaState) {
 	m.turn.reset()
+	m.clearRecent()
 	m.checks = nil
 	m.initialized = state != nil
 	m.state = storage.ReplicaState{}
@@ -139,7 +148,14 @@ func (m *Machine) rollBackEntry() {
 	m.state.Descriptor = m.saved.descriptor
 	m.state.Parts, m.state.Decisions, m.state.Fence = m.saved.parts, m.saved.decisions, m.saved.fence
 	m.turn.rollBackEntry()
+	m.clearRecent()
 	m.checks = slices.DeleteFunc(m.checks, func(c Check) bool { return c.Position == m.position })
+}
+
+func (m *Machine) clearRecent() {
+	if m.Recent != nil {
+		m.Recent.Clear()
+	}
 }
 
 func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
@@ -322,12 +338,17 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 // that it replaces, or zero.
 func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *shard.BatchOp, previous shard.KeyMeta) {
 	h := storage.VersionHeader{Op: op, Tombstone: o.Kind == shard.KindDelete}
+	var current shard.KeyMeta
 	if h.Tombstone {
 		h.Version = min(previous.Version, 1)
 	} else {
-		h.KeyMeta = previous.AfterPut(rev, o.Lease)
+		current = previous.AfterPut(rev, o.Lease)
+		h.KeyMeta = current
 	}
 	m.writeVersion(b, rev, o.Key, h, o.Value)
+	if m.Recent != nil {
+		m.Recent.Set(o.Key, current)
+	}
 }
 
 func (m *Machine) writeVersion(b *storage.Batch, rev shard.Revision, key []byte, h storage.VersionHeader, value []byte) {

@@ -130,8 +130,8 @@ func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error)
 
 // keyMeta returns what the newest value of a key records about it; zero if it has none.
 func (m *Machine) keyMeta(key []byte) (shard.KeyMeta, error) {
-	if m.Recent != nil && m.turn.versions.versionAt(key, shard.MaxRevision) == nil {
-		if meta, known := m.Recent(key); known {
+	if m.Recent != nil {
+		if meta, known := m.Recent.Get(key); known {
 			return meta, nil
 		}
 	}

@@ -131,7 +131,7 @@ func (r *Replica) setRecent(batch []*write) (unread []*write) {
 		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
 			continue
 		}
-		if w.header.Previous, w.header.HasPrevious = r.recent(w.key); !w.header.HasPrevious {
+		if w.header.Previous, w.header.HasPrevious = r.recent.Get(w.key); !w.header.HasPrevious {
 			unread = append(unread, w)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // recentKeys caches the KeyMeta of the keys that this node's replicas have written last. To read it from the store
@@ -40,29 +39,34 @@ func digestOf(key []byte) keyDigest {
 	return keyDigest(sum[:])
 }
 
-func (r *Replica) forgetRecent() { r.generation.Store(r.store.previous.recent.generations.Add(1)) }
+// keyCache is one replica's part of recentKeys. It is safe for concurrent use.
+type keyCache struct {
+	all        *recentKeys
+	generation atomic.Uint64
+}
 
-func (r *Replica) recent(key []byte) (meta shard.KeyMeta, known bool) {
-	c, generation, d := &r.store.previous.recent, r.generation.Load(), digestOf(key)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	e, ok := c.newer[d]
+// Clear implements machine.KeyCache.
+func (c *keyCache) Clear() { c.generation.Store(c.all.generations.Add(1)) }
+
+// Get implements machine.KeyCache.
+func (c *keyCache) Get(key []byte) (meta shard.KeyMeta, known bool) {
+	all, generation, d := c.all, c.generation.Load(), digestOf(key)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	e, ok := all.newer[d]
 	if !ok {
-		e, ok = c.older[d]
+		e, ok = all.older[d]
 	}
 	return e.meta, ok && e.generation == generation
 }
 
-// applied records a version that Changes its key.
-func (c *recentKeys) applied(generation uint64, key []byte, h *storage.VersionHeader) {
-	d, e := digestOf(key), recentKey{generation: generation}
-	if !h.Tombstone {
-		e.meta = h.KeyMeta
+// Set implements machine.KeyCache.
+func (c *keyCache) Set(key []byte, meta shard.KeyMeta) {
+	all, d := c.all, digestOf(key)
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.newer == nil || len(all.newer) == recentKeysMax {
+		all.newer, all.older = map[keyDigest]recentKey{}, all.newer
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.newer == nil || len(c.newer) == recentKeysMax {
-		c.newer, c.older = map[keyDigest]recentKey{}, c.newer
-	}
-	c.newer[d] = e
+	all.newer[d] = recentKey{c.generation.Load(), meta}
 }

@@ -36,7 +36,7 @@ type Replica struct {
 	seq          seqlock                          // guards descriptor and the data that belongs to it
 	descriptor   atomic.Pointer[shard.Descriptor] // nil while not initialized; stored during a write of seq
 	leadership   atomic.Pointer[raftgroup.Leadership]
-	generation   atomic.Uint64 // see recentKeys
+	recent       keyCache
 	lastRevision atomic.Uint64 // of the published state, like gcThreshold and parts
 	gcThreshold  atomic.Uint64
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
@@ -64,8 +64,8 @@ type Replica struct {
 func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, state *storage.ReplicaState) *Replica {
 	r := &Replica{store: s, group: g, shardID: id, replicaID: replicaID}
 	r.machine = machine.New(state, func() machine.Reader { return s.cfg.Engine.NewView() })
-	r.machine.Recent = r.recent
-	r.forgetRecent()
+	r.recent.all, r.machine.Recent = &r.store.previous.recent, &r.recent
+	r.recent.Clear()
 	r.leadership.Store(&raftgroup.Leadership{})
 	r.allocator.init(r)
 	r.blocked.r, r.resolver.r = r, r

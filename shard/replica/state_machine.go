@@ -95,18 +95,14 @@ func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
 	m.resultBytes, m.batch = 0, nil
 }
 
-// recordChanges passes what the replica has written to recentKeys and to its feed.
+// recordChanges passes what the replica has written to its feed.
 func (m stateMachine) recordChanges() {
-	generation, x := m.generation.Load(), m.source.Load()
-	if m.batch == nil {
+	x := m.source.Load()
+	if x == nil || m.batch == nil {
 		return
 	}
 	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
-		if !h.Changes() {
-			return
-		}
-		m.store.previous.recent.applied(generation, key, &h)
-		if x != nil {
+		if h.Changes() {
 			x.events = append(x.events, h.Event(key, rev, value))
 		}
 	})
@@ -144,7 +140,6 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 		return
 	}
 	m.machine.Reset(state)
-	m.forgetRecent()
 	m.gc.countsStale.Store(true)
 	m.publish()
 	m.publishDescriptor()
