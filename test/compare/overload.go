@@ -76,6 +76,7 @@ func (c *config) measureOverload(ctx context.Context, r *report, s system) (err 
 		if err != nil {
 			return err
 		}
+		logf("%s, %.0f s after the overload: %s/s", s.name, time.Since(ended).Seconds(), numberText(now.OpsPerSec))
 		if now.OpsPerSec >= recoveredShare*peak.OpsPerSec {
 			f.RecoverySeconds = time.Since(ended).Seconds()
 		}
