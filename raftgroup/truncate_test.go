@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -55,6 +56,20 @@ func TestTruncationOfWhatAllHave(t *testing.T) {
 	for _, n := range c.nodes {
 		if length := c.logLength(5, n); length > 2*storage.RangeDeleteEntries {
 			t.Errorf("after the return the log on node %d has %d entries", n.id, length)
+		}
+	}
+}
+
+func TestLargeEntriesAreTruncatedSooner(t *testing.T) {
+	c := newCluster(t, 36, 3)
+	c.startShard()
+	for range 100 {
+		c.put(5, "k="+strings.Repeat("v", 16<<10))
+	}
+	c.mustAgree(5)
+	for _, n := range c.nodes {
+		if length := c.logLength(5, n); length > 40 {
+			t.Errorf("the log on node %d has %d entries", n.id, length)
 		}
 	}
 }

@@ -10,16 +10,34 @@ import (
 // compactionLookInterval is the time between two looks at the limit while compactions use all of it.
 const compactionLookInterval = 100 * time.Millisecond
 
+// compactionLoadInterval is the time between two readings of Pebble's metrics while compactions run.
+const compactionLoadInterval = 250 * time.Millisecond
+
+// compactedDB is what the scheduler needs of a database.
+type compactedDB interface {
+	pebble.DBForCompaction
+	Metrics() *pebble.Metrics
+}
+
+// compactionLoad is the last reading of the metrics.
+type compactionLoad struct {
+	at          time.Time
+	walBytes    uint64
+	restPerWork float64
+}
+
 // compactionScheduler runs as many compactions at once as Pebble allows, like Pebble's own
 // pebble.ConcurrencyLimitScheduler. The limit may grow while a compaction waits, so both look at it ten times per
 // second. This one does so only while compactions run: the looks would be a tenth of what wakes an idle node.
+// It also paces them (compaction_pacer.go).
 //
 // Pebble holds its locks when it calls TrySchedule and UpdateGetAllowedWithoutPermission. So mu is taken after them.
 // granting is taken before them.
 type compactionScheduler struct {
-	db pebble.DBForCompaction
+	db compactedDB
 
-	granting sync.Mutex // held while waiting compactions are started
+	granting sync.Mutex // held while waiting compactions are started, or the load is read
+	load     compactionLoad
 
 	mu      sync.Mutex // guards what follows
 	running int
@@ -28,7 +46,9 @@ type compactionScheduler struct {
 }
 
 // Register implements pebble.CompactionScheduler.
-func (s *compactionScheduler) Register(_ int, db pebble.DBForCompaction) { s.db = db }
+func (s *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
+	s.db, s.load.at = db.(compactedDB), time.Now()
+}
 
 // Unregister implements pebble.CompactionScheduler. It waits for a grant that is under way.
 func (s *compactionScheduler) Unregister() {
@@ -44,7 +64,7 @@ func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle)
 	if !s.begin() {
 		return false, nil
 	}
-	return true, s
+	return true, &compactionGrant{scheduler: s}
 }
 
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. The limit may have grown.
@@ -93,24 +113,51 @@ func (s *compactionScheduler) grant() {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	for s.begin() {
-		if waiting, _ := s.db.GetWaitingCompaction(); !waiting || !s.db.Schedule(s) {
+		if waiting, _ := s.db.GetWaitingCompaction(); !waiting || !s.db.Schedule(&compactionGrant{scheduler: s}) {
 			s.end()
 			return
 		}
 	}
 }
 
-// Done implements pebble.CompactionGrantHandle.
-func (s *compactionScheduler) Done() {
-	s.end()
-	s.grant()
+// restPerWork returns the pace for the database's present load. A database that is closing waits for its compactions.
+func (s *compactionScheduler) restPerWork() float64 {
+	s.granting.Lock()
+	defer s.granting.Unlock()
+	s.mu.Lock()
+	closed := s.closed
+	s.mu.Unlock()
+	if closed {
+		return 0
+	}
+	if elapsed := time.Since(s.load.at); elapsed >= compactionLoadInterval {
+		m := s.db.Metrics()
+		written := float64(m.WAL.BytesIn-s.load.walBytes) / elapsed.Seconds()
+		s.load = compactionLoad{time.Now(), m.WAL.BytesIn, restPerWork(int(m.Levels[0].Sublevels), written)}
+	}
+	return s.load.restPerWork
+}
+
+// compactionGrant is the permission for one compaction.
+type compactionGrant struct {
+	scheduler *compactionScheduler
+	pacer     compactionPacer
 }
 
 // Started implements pebble.CompactionGrantHandle.
-func (s *compactionScheduler) Started() {}
+func (g *compactionGrant) Started() { g.pacer = compactionPacer{yield: yieldCore, resumed: time.Now()} }
+
+// CumulativeStats implements pebble.CompactionGrantHandle. Pebble calls it every 128 keys, on the compaction's goroutine and
+// without a lock.
+func (g *compactionGrant) CumulativeStats(pebble.CompactionGrantHandleStats) {
+	g.pacer.pause(g.scheduler.restPerWork())
+}
 
 // MeasureCPU implements pebble.CompactionGrantHandle.
-func (s *compactionScheduler) MeasureCPU(pebble.CompactionGoroutineKind) {}
+func (g *compactionGrant) MeasureCPU(pebble.CompactionGoroutineKind) {}
 
-// CumulativeStats implements pebble.CompactionGrantHandle.
-func (s *compactionScheduler) CumulativeStats(pebble.CompactionGrantHandleStats) {}
+// Done implements pebble.CompactionGrantHandle.
+func (g *compactionGrant) Done() {
+	g.scheduler.end()
+	g.scheduler.grant()
+}

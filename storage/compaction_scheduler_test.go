@@ -15,6 +15,7 @@ import (
 
 // compactionQueue is a database whose compactions wait until the scheduler starts them.
 type compactionQueue struct {
+	compactedDB
 	limit, waiting, started atomic.Int32
 	meanwhile               func() // called while the scheduler asks what waits
 }
@@ -66,8 +67,9 @@ func TestCompactionScheduler(t *testing.T) {
 		refused()
 		q.limit.Store(2)
 		started(2)
-		s.Done()
-		s.Done()
+		for range 2 {
+			(&compactionGrant{scheduler: s}).Done()
+		}
 		started(2)
 		if s.running != 0 || s.timer != nil {
 			t.Errorf("%d compactions run, and a timer: %v", s.running, s.timer != nil)

@@ -106,6 +106,28 @@ func TestWALIsWrittenAhead(t *testing.T) {
 	f.Close()
 }
 
+func TestWALWithLargeSyncsIsWrittenOnce(t *testing.T) {
+	f, err := (&walFS{FS: &reservingFS{FS: vfs.NewMem()}}).Create("1.log", vfs.WriteCategoryUnspecified)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	_ = f.Preallocate(0, 64<<20)
+	var end int64
+	for _, size := range []int64{4 * walLargeSyncBytes, 100} {
+		for range 30 {
+			_, err := f.Write(make([]byte, size))
+			if err := errors.Join(err, f.SyncData()); err != nil {
+				t.Fatal(err)
+			}
+			end += size
+		}
+		if info, _ := f.Stat(); (info.Size() > end) != (size == 100) {
+			t.Errorf("after syncs of %d bytes the log has %d bytes and its file %d", size, end, info.Size())
+		}
+	}
+}
+
 // A store on a real disk opens again although its WAL ends in zeros, as after a crash.
 func TestWALWithZerosAtItsEnd(t *testing.T) {
 	dir, copied := t.TempDir(), t.TempDir()

@@ -1,0 +1,60 @@
+package storage
+
+import (
+	"math"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// loadedDB is a database that writes its WAL at a steady rate.
+type loadedDB struct {
+	pebble.DBForCompaction
+	began             time.Time
+	sublevels         int32
+	walBytesPerSecond float64
+}
+
+func (db *loadedDB) Metrics() *pebble.Metrics {
+	var m pebble.Metrics
+	m.Levels[0].Sublevels, m.WAL.BytesIn = db.sublevels, uint64(time.Since(db.began).Seconds()*db.walBytesPerSecond)
+	return &m
+}
+
+func TestCompactionsRestOnlyForWrites(t *testing.T) {
+	stop := int32(serverOptions(1<<30, 0).L0StopWritesThreshold)
+	for name, c := range map[string]struct {
+		db      loadedDB
+		yield   time.Duration
+		closing bool
+		seconds float64 // that a second of work takes
+	}{
+		"busy machine":       {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, seconds: 9},
+		"L0 grows":           {db: loadedDB{walBytesPerSecond: 1e7, sublevels: 15}, yield: time.Millisecond, seconds: 3},
+		"halfway to a stall": {db: loadedDB{walBytesPerSecond: 1e7, sublevels: stop / 2}, yield: time.Millisecond, seconds: 1},
+		"free core":          {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Microsecond, seconds: 1},
+		"few writes":         {db: loadedDB{walBytesPerSecond: 5e5}, yield: time.Millisecond, seconds: 1},
+		"closing":            {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, closing: true, seconds: 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c.db.began = time.Now()
+			g := compactionGrant{scheduler: &compactionScheduler{}}
+			if g.scheduler.Register(0, &c.db); c.closing {
+				g.scheduler.Unregister()
+			}
+			time.Sleep(time.Minute)
+			began := time.Now()
+			g.Started()
+			g.pacer.yield = func() { time.Sleep(c.yield) }
+			for range 4000 {
+				time.Sleep(250 * time.Microsecond)
+				g.CumulativeStats(pebble.CompactionGrantHandleStats{})
+			}
+			if took := time.Since(began); math.Abs(took.Seconds()-c.seconds) > 0.01 {
+				t.Errorf("%s: a second of work takes %v, want %v s", name, took, c.seconds)
+			}
+		})
+	}
+}
