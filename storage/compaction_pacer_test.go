@@ -58,3 +58,25 @@ func TestCompactionsRestOnlyForWrites(t *testing.T) {
 		})
 	}
 }
+
+// The compaction that frees a replica's space neither rests nor waits for the places of those that do.
+func TestHurriedCompactionsAreNotPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, s := &compactionQueue{}, &compactionScheduler{}
+		q.limit.Store(1 << 20)
+		s.Register(0, &loadedDB{DBForCompaction: q, began: time.Now(), walBytesPerSecond: 1e7})
+		defer s.Unregister()
+		time.Sleep(time.Second)
+		s.restPerWork()
+		for ok := true; ok; {
+			ok, _ = s.TrySchedule()
+		}
+		done := s.hurry()
+		if !s.begin() || s.restPerWork() != 0 {
+			t.Error("compactions are paced in a hurry")
+		}
+		if done(); s.begin() || s.restPerWork() == 0 {
+			t.Error("compactions are not paced afterwards")
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"runtime"
 	"sync"
 	"time"
 
@@ -29,7 +30,7 @@ type compactionLoad struct {
 // compactionScheduler runs as many compactions at once as Pebble allows, like Pebble's own
 // pebble.ConcurrencyLimitScheduler. The limit may grow while a compaction waits, so both look at it ten times per
 // second. This one does so only while compactions run: the looks would be a tenth of what wakes an idle node.
-// It also paces them (compaction_pacer.go).
+// It also paces them (compaction_pacer.go), and gives them at most half of the cores meanwhile.
 //
 // Pebble holds its locks when it calls TrySchedule and UpdateGetAllowedWithoutPermission. So mu is taken after them.
 // granting is taken before them.
@@ -43,6 +44,8 @@ type compactionScheduler struct {
 	running int
 	timer   *time.Timer // calls grant; nil while there is no need to look again
 	closed  bool
+	paced   bool // as of the last reading of the load
+	hurried int  // callers of hurry that are not done
 }
 
 // Register implements pebble.CompactionScheduler.
@@ -83,7 +86,11 @@ func (s *compactionScheduler) begin() bool {
 	if s.closed {
 		return false
 	}
-	if s.running < s.db.GetAllowedWithoutPermission() {
+	limit := s.db.GetAllowedWithoutPermission()
+	if s.paced && s.hurried == 0 {
+		limit = min(limit, max(1, runtime.GOMAXPROCS(0)/2))
+	}
+	if s.running < limit {
 		s.running++
 		return true
 	}
@@ -120,20 +127,35 @@ func (s *compactionScheduler) grant() {
 	}
 }
 
+// hurry suspends pacing until done is called. Pebble starts a manual compaction only when no other one can start, so a
+// backlog of paced ones would hold it up for as long as the writes last.
+func (s *compactionScheduler) hurry() (done func()) {
+	add := func(n int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.hurried += n
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
 // restPerWork returns the pace for the database's present load. A database that is closing waits for its compactions.
 func (s *compactionScheduler) restPerWork() float64 {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	s.mu.Lock()
-	closed := s.closed
+	awaited := s.closed || s.hurried > 0
 	s.mu.Unlock()
-	if closed {
+	if awaited {
 		return 0
 	}
 	if elapsed := time.Since(s.load.at); elapsed >= compactionLoadInterval {
 		m := s.db.Metrics()
 		written := float64(m.WAL.BytesIn-s.load.walBytes) / elapsed.Seconds()
 		s.load = compactionLoad{time.Now(), m.WAL.BytesIn, restPerWork(int(m.Levels[0].Sublevels), written)}
+		s.mu.Lock()
+		s.paced = s.load.restPerWork > 0
+		s.mu.Unlock()
 	}
 	return s.load.restPerWork
 }

@@ -108,6 +108,7 @@ func TestCompactionsOfPebble(t *testing.T) {
 	const limit = 2
 	var running, most atomic.Int32
 	o := serverOptions(0, 0)
+	o.Experimental.CompactionScheduler = &compactionScheduler{}
 	o.FS, o.Logger = vfs.NewMem(), pebbleLogger{newEngine(quietConfig())}
 	o.MemTableSize, o.L0CompactionThreshold, o.LBaseMaxBytes = 64<<10, 2, 256<<10
 	o.CompactionConcurrencyRange = func() (int, int) { return 1, limit }

@@ -14,12 +14,13 @@ import (
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
 type Engine struct {
-	cfg        Config   // its FS is the caller's with the ballast
-	fs         *walFS   // cfg.FS with WAL files that are written ahead
-	ballast    *ballast // nil if simulated
-	db         *pebble.DB
-	lock       *pebble.Lock
-	entryCache entryCache
+	cfg         Config   // its FS is the caller's with the ballast
+	fs          *walFS   // cfg.FS with WAL files that are written ahead
+	ballast     *ballast // nil if simulated
+	compactions compactionScheduler
+	db          *pebble.DB
+	lock        *pebble.Lock
+	entryCache  entryCache
 	// sstOptions are db's options with defaults filled in, for the SST files of imports.
 	sstOptions    *pebble.Options
 	memtableBytes uint64 // set with sstOptions
@@ -63,6 +64,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
 		o.FS = &compactionFS{e.fs, e}
+		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
 	}
 	e.memtableBytes = o.MemTableSize

@@ -74,8 +74,7 @@ func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	o.L0StopWritesThreshold = 48
 	o.TargetFileSizes[0] = 4 << 20
 	o.FlushSplitBytes = 8 << 20
-	o.CompactionConcurrencyRange = func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) }
-	o.Experimental.CompactionScheduler = &compactionScheduler{}
+	o.CompactionConcurrencyRange = func() (int, int) { return 1, max(2, runtime.GOMAXPROCS(0)/2) }
 	// Small steady writes: an fsync on ext4 may flush others' dirty pages too.
 	o.BytesPerSync = 512 << 10
 	o.WALBytesPerSync = 512 << 10

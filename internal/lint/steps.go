@@ -19,6 +19,8 @@ var Adapters = map[string]string{
 	"raftgroup/transport/tcp_peer.go":      "the TCP transport",
 	"router/grpc.go":                       "the gRPC client connection",
 	"storage/compaction_scheduler.go":      "looks again whether Pebble allows more compactions",
+	"storage/compaction_pacer.go":          "lets the goroutine of a compaction rest",
+	"storage/yield_linux.go":               "offers the core of a compaction to other threads",
 	"storage/compaction_space.go":          "lets Pebble's compactions wait for disk space",
 	"storage/descriptors.go":               "waits for file descriptors",
 	"storage/sync_wait.go":                 "waits for Pebble to sync the WAL",
