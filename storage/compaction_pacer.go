@@ -8,7 +8,7 @@ import "time"
 // price is a deeper L0, and so slower reads, while the writes last.
 //
 // Invariants:
-//   - A compaction rests only while the store takes many writes and another thread wants its core.
+//   - A compaction rests only while the store takes many writes, its disk has room, and another thread wants its core.
 //   - It rests at most restPerWorkMax times as long as it works, plus one rest. That bound falls as L0 grows. It is 0 at
 //     unpacedSublevels, long before Pebble stops writes.
 const (

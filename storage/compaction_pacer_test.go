@@ -26,21 +26,22 @@ func (db *loadedDB) Metrics() *pebble.Metrics {
 func TestCompactionsRestOnlyForWrites(t *testing.T) {
 	stop := int32(serverOptions(1<<30, 0).L0StopWritesThreshold)
 	for name, c := range map[string]struct {
-		db      loadedDB
-		yield   time.Duration
-		closing bool
-		seconds float64 // that a second of work takes
+		db               loadedDB
+		yield            time.Duration
+		closing, lowDisk bool
+		seconds          float64 // that a second of work takes
 	}{
 		"busy machine":       {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, seconds: 9},
 		"L0 grows":           {db: loadedDB{walBytesPerSecond: 1e7, sublevels: 15}, yield: time.Millisecond, seconds: 3},
 		"halfway to a stall": {db: loadedDB{walBytesPerSecond: 1e7, sublevels: stop / 2}, yield: time.Millisecond, seconds: 1},
 		"free core":          {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Microsecond, seconds: 1},
 		"few writes":         {db: loadedDB{walBytesPerSecond: 5e5}, yield: time.Millisecond, seconds: 1},
+		"little space":       {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, lowDisk: true, seconds: 1},
 		"closing":            {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, closing: true, seconds: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.db.began = time.Now()
-			g := compactionGrant{scheduler: &compactionScheduler{}}
+			g := compactionGrant{scheduler: &compactionScheduler{diskHasRoom: func() bool { return !c.lowDisk }}}
 			if g.scheduler.Register(0, &c.db); c.closing {
 				g.scheduler.Unregister()
 			}

@@ -35,7 +35,8 @@ type compactionLoad struct {
 // Pebble holds its locks when it calls TrySchedule and UpdateGetAllowedWithoutPermission. So mu is taken after them.
 // granting is taken before them.
 type compactionScheduler struct {
-	db compactedDB
+	db          compactedDB
+	diskHasRoom func() bool // for the backlog of paced compactions; nil: always
 
 	granting sync.Mutex // held while waiting compactions are started, or the load is read
 	load     compactionLoad
@@ -152,7 +153,10 @@ func (s *compactionScheduler) restPerWork() float64 {
 	if elapsed := time.Since(s.load.at); elapsed >= compactionLoadInterval {
 		m := s.db.Metrics()
 		written := float64(m.WAL.BytesIn-s.load.walBytes) / elapsed.Seconds()
-		s.load = compactionLoad{time.Now(), m.WAL.BytesIn, restPerWork(int(m.Levels[0].Sublevels), written)}
+		s.load = compactionLoad{at: time.Now(), walBytes: m.WAL.BytesIn}
+		if s.diskHasRoom == nil || s.diskHasRoom() {
+			s.load.restPerWork = restPerWork(int(m.Levels[0].Sublevels), written)
+		}
 		s.mu.Lock()
 		s.paced = s.load.restPerWork > 0
 		s.mu.Unlock()

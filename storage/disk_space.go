@@ -66,6 +66,13 @@ func (e *Engine) DiskSpace() (capacity, available uint64) {
 	return usage.TotalBytes, min(usage.AvailBytes, usage.TotalBytes)
 }
 
+// diskHasRoomForBacklog reports whether L0 may grow deep. Its compaction then needs as much space again, and that of the
+// level below, before it frees any.
+func (e *Engine) diskHasRoomForBacklog() bool {
+	_, available := e.DiskSpace()
+	return available >= 3*unpacedSublevels*e.memtableBytes
+}
+
 // RestoreBallast creates the ballast if it is missing and the disk has space for it. Call it from
 // time to time: the ballast is deleted when the disk is full.
 func (e *Engine) RestoreBallast() {

@@ -64,6 +64,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
 		o.FS = &compactionFS{e.fs, e}
+		e.compactions.diskHasRoom = e.diskHasRoomForBacklog
 		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
 	}
