@@ -44,6 +44,7 @@ func (t *nodeTable) get(id shard.NodeID) *nodeState {
 // nodeState is what the driver knows of a node.
 type nodeState struct {
 	record    router.NodeRecord // without an ID until it was read
+	stateSeq  uint64            // eventSeq when the record's state last changed
 	everSeen  bool              // by this driver
 	lastSeen  time.Duration     // when it last answered
 	silence   time.Duration

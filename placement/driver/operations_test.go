@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -389,6 +390,44 @@ func TestADrainingNodeLeadsNothingAndKeepsItsReplicas(t *testing.T) {
 	}
 	w.setNodeState(2, shard.Serving)
 	w.until(20*time.Second, "leaders in balance", w.upReplicated)
+}
+
+// A draining node without leaders in the summary is reported as drained, and may be stopped. It may have got a
+// leader since the last poll, from an operator or by an election.
+func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
+	for offset := time.Duration(0); offset < fullPollIntervalMin; offset += fullPollIntervalMin / 10 {
+		w := newCluster(t, 3, 1)
+		d := w.newDriver()
+		d.Start(1)
+		w.until(10*time.Second, "up-replicated", w.steady)
+		w.env.RunFor(2*time.Second + offset)
+		i := slices.Index(w.leaders(), 0)
+		node := shard.NodeID(i + 1)
+		w.shards[1].lead(node)
+		w.setNodeState(node, shard.Draining)
+		d.queue.Submit(d.readRecords)
+		for drained, end := false, w.env.Now()+10*time.Second; !drained; w.env.RunFor(callTime / 2) {
+			n := d.Summary().Nodes[i]
+			if drained = n.State == shard.Draining && n.Leaders == 0; drained && w.leaders()[i] > 0 || w.env.Now() > end {
+				t.Fatalf("after %v: node %d leads %d shards, and its summary is %+v", offset, node, w.leaders()[i], n)
+			}
+		}
+	}
+}
+
+func TestANodeIsNotDrainedWhileALeaderMovesToIt(t *testing.T) {
+	w := newCluster(t, 3, 1)
+	d := w.newDriver()
+	d.Start(1)
+	w.until(10*time.Second, "up-replicated", w.steady)
+	w.env.RunFor(2 * time.Second)
+	i := slices.Index(w.leaders(), 0)
+	node := shard.NodeID(i + 1)
+	d.shards.sorted[1].InFlight = &placement.Step{Kind: placement.TransferLeader, Node: node}
+	d.nodes.get(node).record.State = shard.Draining
+	if d.publishSummary(w.env.Now()); d.Summary().Nodes[i].Leaders != 1 {
+		t.Errorf("%+v", d.Summary().Nodes[i])
+	}
 }
 
 // A node that stops has handed its leaders over. It answers the polls until it is gone, and gets no

@@ -42,6 +42,7 @@ type poll struct {
 	nextSoon bool // the next poll follows this one after catchUpPollInterval
 
 	everFull  bool
+	fullSeq   uint64        // eventSeq of the last full poll that was answered
 	fullAt    time.Duration // when the last full poll started
 	askedAt   time.Duration // when the last poll of any kind started
 	recordsAt time.Duration // when the records were last read
@@ -223,6 +224,7 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 		}
 	}
 	if only == nil && len(reports) > 0 {
+		d.poll.fullSeq = startedSeq
 		d.addListedNodes()
 		d.findGivenUp(now)
 	}

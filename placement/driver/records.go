@@ -67,7 +67,9 @@ func (d *Driver) readRecords() {
 func (d *Driver) updateNodes(records []router.NodeRecord) (changed bool) {
 	for i := range records {
 		n := d.nodes.get(records[i].ID)
-		changed = changed || n.record.State != records[i].State
+		if n.record.State != records[i].State {
+			changed, n.stateSeq, d.poll.nextFull = true, d.eventSeq, true
+		}
 		n.record = records[i]
 	}
 	return changed

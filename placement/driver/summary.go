@@ -27,7 +27,7 @@ type Summary struct {
 // NodeSummary is what a driver knows of a node.
 type NodeSummary struct {
 	ID    shard.NodeID
-	State shard.NodeState
+	State shard.NodeState // Draining only once Leaders was counted during the drain
 	Live  bool
 	Dead  bool
 	// Silence is how long the node has not answered this driver.
@@ -63,11 +63,16 @@ func (d *Driver) publishSummary(now time.Duration) {
 	for _, id := range d.nodes.ids() {
 		n := d.nodes.byID[id]
 		index[id] = len(summary.Nodes)
-		summary.Nodes = append(summary.Nodes, NodeSummary{ID: id, State: n.record.State, Live: n.isLive(now), Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now)})
+		summary.Nodes = append(summary.Nodes, NodeSummary{ID: id, State: d.reportedState(n), Live: n.isLive(now), Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now)})
 	}
 	for _, s := range d.shards.sorted {
 		if i, ok := index[s.Leader]; ok {
 			summary.Nodes[i].Leaders++
+		}
+		if st := s.InFlight; st != nil && st.Kind == placement.TransferLeader && st.Node != s.Leader {
+			if i, ok := index[st.Node]; ok && summary.Nodes[i].State == shard.Draining {
+				summary.Nodes[i].Leaders++ // the transfer began before the drain
+			}
 		}
 		unplaceable := d.plan.IsUnplaceable(&s.Descriptor)
 		for _, r := range s.Descriptor.Replicas {
@@ -102,6 +107,15 @@ func (d *Driver) publishSummary(now time.Duration) {
 		summary.Operations = append(summary.Operations, OperationStatus{op.record.ID, text})
 	}
 	d.summary.Store(summary)
+}
+
+// reportedState returns a node's state for the summary. Operators stop a draining node when it has no leaders. An older
+// poll misses those that it has got since, so the drain shows only after a poll that began during it.
+func (d *Driver) reportedState(n *nodeState) shard.NodeState {
+	if n.record.State == shard.Draining && d.poll.fullSeq <= n.stateSeq {
+		return shard.Serving
+	}
+	return n.record.State
 }
 
 // keeps reports whether a shard has to leave the node, or its leader.
