@@ -252,7 +252,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Dialer: s.dialer, Peers: s.peers,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
-		Join: s.cfg.Join, UnixNow: unixNow,
+		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: s.cfg.MemoryBytes / rowCacheDivisor,
 	})
 	if err != nil { // most likely something about the store's content
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
@@ -310,6 +310,9 @@ func (s *server) serve(ctx context.Context) error {
 	})
 	return all.Wait()
 }
+
+// rowCacheDivisor: the row cache may take this fraction of the engine's memory, in addition to it.
+const rowCacheDivisor = 16
 
 // callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
 const callWorkers = 512

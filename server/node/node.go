@@ -28,7 +28,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
-// Raft, AdvanceBoundBy, FeedBytes and WrapMachine are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes and WrapMachine are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -55,6 +55,8 @@ type Config struct {
 	AdvanceBoundBy uint64
 	// FeedBytes is feed.Config.MemoryBytes.
 	FeedBytes int
+	// RowCacheBytes is replica.Config.RowCacheBytes.
+	RowCacheBytes int64
 	// WrapMachine, if it is not nil, wraps each replica's state machine. A simulation observes the
 	// replicas that way.
 	WrapMachine func(*raftgroup.Group, raftgroup.Machine) raftgroup.Machine
@@ -134,7 +136,7 @@ func New(cfg Config) (*Node, error) {
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger})
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.oracle,
-		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes,
+		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
 		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})

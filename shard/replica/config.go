@@ -72,7 +72,8 @@ type Config struct {
 	WritesMax     int64 // default 262,144
 	WriteBytesMax int64 // default 128 MiB
 
-	FeedBytes int // see feed.Config.MemoryBytes
+	FeedBytes     int   // see feed.Config.MemoryBytes
+	RowCacheBytes int64 // for the values that gets have read; default 32 MiB
 
 	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
 	Retention     time.Duration // default 10 minutes
@@ -90,6 +91,7 @@ func (c *Config) setDefaults() {
 	orInt(&c.ReadBytesMax, 32<<20)
 	orInt(&c.WritesMax, 1<<18)
 	orInt(&c.WriteBytesMax, 128<<20)
+	orInt(&c.RowCacheBytes, 32<<20)
 	orInt(&c.GCRate, 50_000)
 	if c.Retention == 0 {
 		c.Retention = 10 * time.Minute

@@ -51,7 +51,7 @@ func TestLoadFollowsRequests(t *testing.T) {
 			t.Error("served a key of another shard")
 		}
 		h.store.openView = func() view { return brokenView{} }
-		if p := h.read(g, get("\x02c")); p.Err == nil {
+		if p := h.read(g, get("\x02d")); p.Err == nil {
 			t.Error("read a disk that cannot be read")
 		}
 		h.store.openView = func() view { return h.engine.NewView() }

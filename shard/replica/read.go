@@ -32,6 +32,7 @@ type read struct {
 	sequence     uint64 // of the replica's seqlock
 	lastRevision shard.Revision
 	parts        *[]*shard.Part // loaded after lastRevision; see publishParts
+	cached       rowLookup      // of a get; after the others, like a view
 }
 
 func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) {
@@ -141,7 +142,15 @@ func (r *Replica) lastRevisionAndParts() (last shard.Revision, parts *[]*shard.P
 	return r.published.LastRevision, parts
 }
 
-// serve answers the read from v, or repeats it with a newer view.
+// lookInCache follows begin. It reports whether the read needs no view.
+func (rd *read) lookInCache() bool {
+	if c := &rd.command; c.Kind == shard.KindGet && !c.System() {
+		rd.cached = rd.r.store.rows.get(&rd.r.recent, c.Key, c.Revision)
+	}
+	return rd.cached.row.Revision != 0
+}
+
+// serve answers the read from the cache or from v, or repeats it with a newer view.
 func (rd *read) serve(v view) {
 	r := rd.r
 	if planted.On(planted.PartsNotedAfterView) {
@@ -221,12 +230,21 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 		}
 		return scanPage(v, c, d.Span, at, rd.memory)
 	}
-	row, found, err := v.Row(c.Key, at)
-	if err != nil {
-		return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
-	}
-	if !found {
-		return shard.Result{}, nil
+	return rd.get(v, at)
+}
+
+func (rd *read) get(v view, at shard.Revision) (shard.Result, error) {
+	row := rd.cached.row
+	if row.Revision == 0 {
+		var found bool
+		var err error
+		if row, found, err = v.Row(rd.command.Key, at); err != nil {
+			return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}
+		}
+		if !found {
+			return shard.Result{}, nil
+		}
+		rd.r.store.rows.add(&rd.cached, row)
 	}
 	return shard.Result{Revision: row.Revision, Found: true, Value: row.Value, KeyMeta: row.KeyMeta}, nil
 }

@@ -118,21 +118,24 @@ func (q *readQueue) scanStep() {
 	q.serve(reads[:n])
 }
 
-// serve answers reads from one view. Each begins before the view is opened; see seqlock.
+// serve answers reads from the row cache, and the others from one view. Each begins before the view is opened; see seqlock.
 func (q *readQueue) serve(reads []*read) {
-	begun := reads[:0]
+	begun, now := reads[:0], q.store.slow.now()
 	for _, rd := range reads {
-		if rd.begin() {
+		if !rd.begin() {
+			continue
+		}
+		if rd.servedAt = now; rd.lookInCache() {
+			rd.serve(nil)
+		} else {
 			begun = append(begun, rd)
 		}
 	}
 	if len(begun) == 0 {
 		return
 	}
-	now := q.store.slow.now()
 	v := q.store.openView()
 	for _, rd := range begun {
-		rd.servedAt = now
 		rd.serve(v)
 	}
 	if err := v.Close(); err != nil {

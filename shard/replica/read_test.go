@@ -189,6 +189,7 @@ func TestGetsShareViews(t *testing.T) {
 		h.write(g, fmt.Sprintf("\x02%dk", i), fmt.Sprint("value ", i))
 		groups = append(groups, g)
 	}
+	h.store.rows.bytesMax = 0
 	views := 0
 	h.onOpenView(func(n int) { views = n })
 	answers := map[int][]*answer{}

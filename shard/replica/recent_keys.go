@@ -49,8 +49,10 @@ type keyCache struct {
 func (c *keyCache) Clear() { c.generation.Store(c.all.generations.Add(1)) }
 
 // Get implements machine.KeyCache.
-func (c *keyCache) Get(key []byte) (meta shard.KeyMeta, known bool) {
-	all, generation, d := c.all, c.generation.Load(), digestOf(key)
+func (c *keyCache) Get(key []byte) (meta shard.KeyMeta, known bool) { return c.lookUp(digestOf(key)) }
+
+func (c *keyCache) lookUp(d keyDigest) (meta shard.KeyMeta, known bool) {
+	all, generation := c.all, c.generation.Load()
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	e, ok := all.newer[d]

@@ -19,6 +19,7 @@ type Store struct {
 	newestApplied atomic.Uint64 // newest revision that a replica has applied
 	sessions      sessions
 	reads         readQueue
+	rows          rowCache
 	previous      previousReader
 	stats         counters
 	slow          slowRequests
@@ -49,6 +50,7 @@ func NewStore(cfg Config) *Store {
 	s.pagePool.New = func() any { return new(storage.PageMemory) }
 	s.writePool.New = newWrite
 	s.reads.init(s)
+	s.rows.init(int(cfg.RowCacheBytes))
 	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
