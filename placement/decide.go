@@ -46,7 +46,9 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 		}
 	}
 	if !p.paused {
-		steps = append(steps, p.rebalanceAll(healthy, meta, busy, mayRebalance)...)
+		if !p.waveUnderWay(shards) {
+			steps = append(steps, p.rebalanceAll(healthy, meta, busy, mayRebalance)...)
+		}
 		steps = append(steps, p.initialSplits(shards, steps)...)
 	}
 	return steps, deferred
@@ -75,7 +77,7 @@ func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bo
 	// Placement runs on the meta shard's leader, and a transfer interrupts it. So that leader
 	// moves only when nothing else is to be done and moving others has not balanced the load.
 	if meta != nil && p.stepsInFlight == 0 && !busy {
-		if st, ok := p.rebalanceLeader(meta, false); ok {
+		if st, ok := p.rebalanceLeader(meta, leaderTolerance); ok {
 			p.Begin(&st)
 			steps = append(steps, st)
 		}
@@ -119,7 +121,7 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 		}
 	}
 	if s.UpReplicated && !p.paused && d.ID != shard.MetaID {
-		return p.rebalanceLeader(s, true)
+		return p.rebalanceLeader(s, 0)
 	}
 	return Step{}, false
 }

@@ -25,8 +25,7 @@ const (
 // the places of its replicas and of its leader from the split. Before that it would need a snapshot for each
 // replica, and a transfer. begun are the steps of this decision: a shard has one step at a time.
 func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
-	wanted := slices.ContainsFunc(shards, func(s *Shard) bool { return len(s.InitialKeys) > 0 })
-	if !wanted || p.paused || p.awaitingNodes || p.awaitingInitialNodes && p.candidates < p.limits.ReplicationFactor {
+	if !slices.ContainsFunc(shards, hasInitialKeys) || p.paused || p.awaitingNodes || p.awaitingInitialNodes && p.candidates < p.limits.ReplicationFactor {
 		return nil
 	}
 	leadersMove := false
@@ -48,7 +47,7 @@ func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
 			return nil
 		case !p.isLive(s.Leader):
 			leaderless++
-		case len(s.InitialKeys) > 0 && !busy[s.Descriptor.ID] && p.eligible(s) && !s.Descriptor.IsJoint() && voterCount(&s.Descriptor) == len(s.Descriptor.Replicas):
+		case hasInitialKeys(s) && !busy[s.Descriptor.ID] && p.eligible(s) && !s.Descriptor.IsJoint() && voterCount(&s.Descriptor) == len(s.Descriptor.Replicas):
 			ready = append(ready, s)
 		}
 	}
@@ -66,6 +65,17 @@ func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
 		steps = append(steps, st)
 	}
 	return steps
+}
+
+func hasInitialKeys(s *Shard) bool { return len(s.InitialKeys) > 0 }
+
+// waveUnderWay reports whether initial splits are in flight, or their children are electing leaders. Nothing is rebalanced then. The nodes
+// only seem uneven, because some have finished their elections. A transfer could move a parent, and with it all its later
+// children, which would have to be moved back one by one.
+func (p *Plan) waveUnderWay(shards []*Shard) bool {
+	return slices.ContainsFunc(shards, hasInitialKeys) && slices.ContainsFunc(shards, func(s *Shard) bool {
+		return s.Leader == 0 || s.InFlight != nil && s.InFlight.SplitReason == SplitInitially
+	})
 }
 
 // leadersSpread reports whether the nodes with replicas have about the same load of leaders.

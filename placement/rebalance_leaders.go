@@ -3,9 +3,9 @@ package placement
 import "github.com/kiloraft/kiloraft/shard"
 
 // rebalanceLeader decides whether the shard's leader moves to its transfer target. Every such
-// transfer makes the load of two nodes more equal, so transfers end. After an up-replication any
-// gain is enough, otherwise the gain has to exceed a tolerance.
-func (p *Plan) rebalanceLeader(s *Shard, upReplicated bool) (Step, bool) {
+// transfer makes the load of two nodes more equal, so transfers end. The gain has to exceed a
+// tolerance, which is a part of the mean load. With 0 any gain is enough.
+func (p *Plan) rebalanceLeader(s *Shard, tolerance float64) (Step, bool) {
 	source := p.node(s.Leader)
 	if source == nil {
 		return Step{}, false
@@ -14,8 +14,7 @@ func (p *Plan) rebalanceLeader(s *Shard, upReplicated bool) (Step, bool) {
 	if target == nil || target.slow {
 		return Step{}, false
 	}
-	cost := s.leaderCost()
-	if !p.isTransferWorthwhile(source, target, cost) && !(upReplicated && source.leaderCost-target.leaderCost >= 2*cost) {
+	if !p.transferExceeds(source, target, s.leaderCost(), tolerance) {
 		return Step{}, false
 	}
 	return p.transferLeader(s, nil)
@@ -42,6 +41,9 @@ func (p *Plan) leadersUneven() bool {
 
 // rebalanceLeaders decides and begins transfers that balance the load of leaders. It considers
 // each healthy shard once, and always one on the node with the most load.
+//
+// It begins at the tolerance, and goes on to half of it. Otherwise every small change of the load would call for another
+// transfer, and thousands of idle shards would be polled again after each.
 func (p *Plan) rebalanceLeaders(healthy []*Shard, decided map[shard.ID]bool) (steps []Step) {
 	if len(healthy) == 0 || !p.leadersUneven() {
 		return nil
@@ -61,7 +63,7 @@ func (p *Plan) rebalanceLeaders(healthy []*Shard, decided map[shard.ID]bool) (st
 		s := rest[len(rest)-1]
 		byLeader[source] = rest[:len(rest)-1]
 		p.examined++
-		if st, ok := p.rebalanceLeader(s, false); ok {
+		if st, ok := p.rebalanceLeader(s, leaderTolerance/2); ok {
 			p.Begin(&st)
 			steps = append(steps, st)
 			decided[s.Descriptor.ID] = true

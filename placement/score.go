@@ -116,5 +116,11 @@ func (p *Plan) isMoveWorthwhile(source, target *nodeStats, replicaCost int64) bo
 
 // isTransferWorthwhile is isMoveWorthwhile for leadership.
 func (p *Plan) isTransferWorthwhile(source, target *nodeStats, leaderCost int64) bool {
-	return source.leaderCost-target.leaderCost-2*leaderCost >= max(leaderCost/2, int64(leaderTolerance*float64(p.meanLeaderCost)))
+	return p.transferExceeds(source, target, leaderCost, leaderTolerance)
+}
+
+// transferExceeds is isTransferWorthwhile with another tolerance. With 0 the target may reach the source's load.
+func (p *Plan) transferExceeds(source, target *nodeStats, leaderCost int64, tolerance float64) bool {
+	left := source.leaderCost - target.leaderCost - 2*leaderCost
+	return left >= 0 && (tolerance == 0 || left >= max(leaderCost/2, int64(tolerance*float64(p.meanLeaderCost))))
 }

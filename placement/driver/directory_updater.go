@@ -21,6 +21,8 @@ const (
 	// readDirectoryMin is the number of unknown records from which on the whole directory is
 	// read, instead of each record alone.
 	readDirectoryMin = 16
+	// rowsPerRead is about how many rows of the whole directory cost as much as to read one alone.
+	rowsPerRead = 32
 	// lastValuesMax bounds the remembered values of records.
 	lastValuesMax = 1 << 16
 	// After a failure nothing is sent to the meta shard for a time that doubles each time.
@@ -68,6 +70,7 @@ type DirectoryUpdater struct {
 	// lastValues has the values of records as they were last read or written, which saves a read.
 	lastValues map[shard.ID][]byte
 	inFlight   int  // updates
+	rows       int  // of the directory when it was last read
 	listing    bool // the whole directory is being read
 	failures   int  // in a row
 	inBackoff  bool
@@ -183,7 +186,7 @@ func (u *DirectoryUpdater) startUpdates() {
 	if u.isClosed() || u.listing || u.inBackoff {
 		return
 	}
-	if u.countUnknown() >= readDirectoryMin {
+	if u.countUnknown() >= readDirectoryMin && len(u.ready) >= u.rows/rowsPerRead {
 		u.readDirectory()
 		return
 	}
@@ -239,7 +242,7 @@ func (u *DirectoryUpdater) readDirectory() {
 					u.lastValues[rows[i].Descriptor.ID] = rows[i].Value
 				}
 			}
-			u.failures = 0
+			u.failures, u.rows = 0, len(rows)
 			u.startUpdates()
 		})
 	})

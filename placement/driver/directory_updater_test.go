@@ -161,6 +161,22 @@ func TestUpdaterReadsTheWholeDirectoryAfterARestart(t *testing.T) {
 	}
 }
 
+// A node that gets some leaders every second must not read a large directory each time.
+func TestUpdaterReadsFewRecordsOfALargeDirectoryAlone(t *testing.T) {
+	f := newUpdaterTest(t, 2*readDirectoryMin*rowsPerRead)
+	lead := func(first int) (reads int) {
+		before := f.kv.Reads
+		for i := range readDirectoryMin {
+			f.DescriptorChanged(f.changed(first+i, 2), true, 5)
+		}
+		f.finish()
+		return f.kv.Reads - before
+	}
+	if pages, records := lead(1), lead(100); pages >= readDirectoryMin || records != readDirectoryMin {
+		t.Errorf("%d reads at first, then %d", pages, records)
+	}
+}
+
 func TestUpdaterWaitsForTheMetaShard(t *testing.T) {
 	f := newUpdaterTest(t, 1000)
 	f.kv.Fault = func(*shard.Command) (error, bool) { return shard.ErrUnavailable, false }

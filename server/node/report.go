@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // ReportQuery selects what a report contains besides the node itself.
@@ -31,6 +32,9 @@ type ReportQuery struct {
 // countedReplicasMax bounds the replicas whose keys are counted for one report. The keys of others are
 // estimated. Otherwise a report on thousands of shards that are being written would read them all.
 const countedReplicasMax = 64
+
+// isPoll reports whether the placement driver asks. It needs neither metrics nor totals, which visit every replica.
+func (q *ReportQuery) isPoll() bool { return q.LeadingOnly && !q.Placement }
 
 // selection returns a function that reports whether the query asks for a replica.
 func (q *ReportQuery) selection() func(*replica.Replica, *raftgroup.Status) bool {
@@ -57,7 +61,7 @@ func (q *ReportQuery) selection() func(*replica.Replica, *raftgroup.Status) bool
 // considered returns the replicas that a report looks at: all, because it has totals. Placement needs no totals, and asks
 // for leaders of a few shards often.
 func (n *Node) considered(q *ReportQuery) (some []*replica.Replica) {
-	if !q.LeadingOnly || len(q.Shards) == 0 {
+	if !q.isPoll() || len(q.Shards) == 0 {
 		return n.store.Replicas()
 	}
 	for _, id := range q.Shards {
@@ -73,8 +77,11 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
 	}
-	id := n.cfg.Identity
-	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(), SlowPeers: n.prober.slowPeers(), Stopping: n.stopping.Load()}
+	id, engine := n.cfg.Identity, n.cfg.Engine.Stats()
+	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(), Stopping: n.stopping.Load()}
+	if !q.isPoll() {
+		n.addMetrics(report.Node, engine)
+	}
 	if !n.processors.limit() { // reads wake no replica, and shards may have to be split because of them
 		report.IdleSince = n.host.IdleSince()
 	}
@@ -153,9 +160,22 @@ func describePlacement(s *driver.Summary) *pb.PlacementReport {
 	return r
 }
 
-func (n *Node) nodeInfo() *pb.NodeInfo {
+func (n *Node) nodeInfo(engine storage.Stats) *pb.NodeInfo {
 	id := n.cfg.Identity
-	engine := n.cfg.Engine.Stats()
+	info := &pb.NodeInfo{
+		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
+		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
+		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(),
+	}
+	info.CapacityBytes, info.AvailableBytes = n.cfg.Engine.DiskSpace()
+	if p := n.processors.current(); p.Count > 0 {
+		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker}
+	}
+	return info
+}
+
+// addMetrics sets the counters and gauges of info.
+func (n *Node) addMetrics(info *pb.NodeInfo, engine storage.Stats) {
 	host := n.host.Stats()
 	peers := n.cfg.Transport.Stats()
 	replicas := n.store.Stats()
@@ -163,79 +183,70 @@ func (n *Node) nodeInfo() *pb.NodeInfo {
 	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
 	watches := n.store.WatchStats()
 	leases := n.lessor.Stats()
-	info := &pb.NodeInfo{
-		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
-		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
-		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), Gauges: map[string]float64{},
-		Counters: map[string]float64{
-			"wal_syncs_total":        float64(engine.WALSyncs),
-			"wal_sync_seconds_total": engine.WALSyncTime.Seconds(),
-			"commits_total":          float64(engine.Commits),
-			"ingests_total":          float64(engine.Ingests),
-			"rounds_total":           float64(host.Rounds),
-			"groups_in_rounds_total": float64(host.GroupsInRounds),
-			"entries_total":          float64(host.Entries),
-			"operations_total":       float64(host.Operations),
-			"read_indexes_total":     float64(host.ReadIndexes),
-			"reads_total":            float64(host.Reads),
-			"elections_total":        float64(host.Elections),
-			"sleeps_total":           float64(host.Sleeps),
+	info.Counters = map[string]float64{
+		"wal_syncs_total":        float64(engine.WALSyncs),
+		"wal_sync_seconds_total": engine.WALSyncTime.Seconds(),
+		"commits_total":          float64(engine.Commits),
+		"ingests_total":          float64(engine.Ingests),
+		"rounds_total":           float64(host.Rounds),
+		"groups_in_rounds_total": float64(host.GroupsInRounds),
+		"entries_total":          float64(host.Entries),
+		"operations_total":       float64(host.Operations),
+		"read_indexes_total":     float64(host.ReadIndexes),
+		"reads_total":            float64(host.Reads),
+		"elections_total":        float64(host.Elections),
+		"sleeps_total":           float64(host.Sleeps),
 
-			"revision_requests_total":      float64(requests),
-			"revisions_allocated_total":    float64(allocated),
-			"oracle_revisions_total":       float64(oracleRevisions),
-			"oracle_confirmations_total":   float64(oracleConfirmations),
-			"revision_reallocations_total": float64(replicas.Reallocations),
+		"revision_requests_total":      float64(requests),
+		"revisions_allocated_total":    float64(allocated),
+		"oracle_revisions_total":       float64(oracleRevisions),
+		"oracle_confirmations_total":   float64(oracleConfirmations),
+		"revision_reallocations_total": float64(replicas.Reallocations),
 
-			"transactions_total":          float64(replicas.Transactions),
-			"transaction_conflicts_total": float64(replicas.TransactionConflicts),
-			"parts_recovered_total":       float64(replicas.PartsRecovered),
-			"blocked_reads_total":         float64(replicas.BlockedReads),
-			"blocked_writes_total":        float64(replicas.BlockedWrites),
+		"transactions_total":          float64(replicas.Transactions),
+		"transaction_conflicts_total": float64(replicas.TransactionConflicts),
+		"parts_recovered_total":       float64(replicas.PartsRecovered),
+		"blocked_reads_total":         float64(replicas.BlockedReads),
+		"blocked_writes_total":        float64(replicas.BlockedWrites),
 
-			"watch_events_total":     float64(watches.Events),
-			"watch_disk_reads_total": float64(watches.DiskReads),
+		"watch_events_total":     float64(watches.Events),
+		"watch_disk_reads_total": float64(watches.DiskReads),
 
-			"leases_granted_total":    float64(leases.Granted),
-			"leases_revoked_total":    float64(leases.Revoked),
-			"leases_expired_total":    float64(leases.Expired),
-			"lease_keep_alives_total": float64(leases.KeepAlives),
+		"leases_granted_total":    float64(leases.Granted),
+		"leases_revoked_total":    float64(leases.Revoked),
+		"leases_expired_total":    float64(leases.Expired),
+		"lease_keep_alives_total": float64(leases.KeepAlives),
 
-			"gc_thresholds_proposed_total": float64(replicas.GCThresholdsProposed),
-			"gc_runs_total":                float64(replicas.GCRuns),
-			"versions_dropped_total":       float64(replicas.VersionsCollected),
+		"gc_thresholds_proposed_total": float64(replicas.GCThresholdsProposed),
+		"gc_runs_total":                float64(replicas.GCRuns),
+		"versions_dropped_total":       float64(replicas.VersionsCollected),
 
-			"digests_total":                 float64(replicas.Digests),
-			"checks_same_total":             float64(replicas.ChecksSame),
-			"checks_different_total":        float64(replicas.ChecksDiffer),
-			"snapshots_sent_total":          float64(host.SnapshotsSent),
-			"snapshots_failed_total":        float64(host.SnapshotsFailed),
-			"snapshots_postponed_total":     float64(peers.SnapshotsPostponed),
-			"snapshots_installed_total":     float64(host.SnapshotsInstalled),
-			"snapshots_discarded_total":     float64(host.SnapshotsDiscarded),
-			"snapshot_sent_bytes_total":     float64(peers.SnapshotBytesSent),
-			"snapshot_received_bytes_total": float64(peers.SnapshotBytesRead),
+		"digests_total":                 float64(replicas.Digests),
+		"checks_same_total":             float64(replicas.ChecksSame),
+		"checks_different_total":        float64(replicas.ChecksDiffer),
+		"snapshots_sent_total":          float64(host.SnapshotsSent),
+		"snapshots_failed_total":        float64(host.SnapshotsFailed),
+		"snapshots_postponed_total":     float64(peers.SnapshotsPostponed),
+		"snapshots_installed_total":     float64(host.SnapshotsInstalled),
+		"snapshots_discarded_total":     float64(host.SnapshotsDiscarded),
+		"snapshot_sent_bytes_total":     float64(peers.SnapshotBytesSent),
+		"snapshot_received_bytes_total": float64(peers.SnapshotBytesRead),
 
-			"peer_frames_sent_total":      float64(peers.FramesSent),
-			"peer_messages_sent_total":    float64(peers.MessagesSent),
-			"peer_messages_dropped_total": float64(peers.MessagesDropped),
+		"peer_frames_sent_total":      float64(peers.FramesSent),
+		"peer_messages_sent_total":    float64(peers.MessagesSent),
+		"peer_messages_dropped_total": float64(peers.MessagesDropped),
 
-			"replicas_removed_total":  float64(host.ReplicasRemoved),
-			"removal_notices_total":   float64(host.RemovalNotices),
-			"removal_inquiries_total": float64(host.RemovalInquiries),
-		},
+		"replicas_removed_total":  float64(host.ReplicasRemoved),
+		"removal_notices_total":   float64(host.RemovalNotices),
+		"removal_inquiries_total": float64(host.RemovalInquiries),
 	}
-	info.CapacityBytes, info.AvailableBytes = n.cfg.Engine.DiskSpace()
+	info.Gauges = map[string]float64{}
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
 	}
 	if n.cfg.ProcessorTime != nil {
 		info.Counters["process_cpu_seconds_total"] = n.cfg.ProcessorTime().Used
 	}
-	if p := n.processors.current(); p.Count > 0 {
-		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker}
-	}
-	return info
 }
 
 func describeReplica(r *replica.Replica, s *raftgroup.Status) *pb.ReplicaInfo {
