@@ -46,7 +46,8 @@
 //  4. rebalance load: move replicas of hot shards to where leadership can follow.
 //
 // A move begins only if its source still exceeds its target by more than a tolerance afterwards,
-// with everything that is under way counted as done. So moves end. Replicas move only while no
+// with everything that is under way counted as done. So moves end. Transfers that have begun go on to
+// half of the tolerance. Replicas move only while no
 // shard needs anything else that it can be given, and each node takes part in few moves at once.
 //
 // # A node's life

@@ -154,7 +154,7 @@ func (g *Group) startFirstElection() error {
 // Shard returns the ID of the shard that the group serves.
 func (g *Group) Shard() shard.ID { return g.shard }
 
-// Worker returns the index of the worker that runs the group, in HostStats.WorkersBusy.
+// Worker returns the index of the worker that runs the group, in Host.WorkersBusy.
 func (g *Group) Worker() int { return g.worker.lane }
 
 // Replica returns the ID of this node's replica of the shard.

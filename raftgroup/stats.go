@@ -30,8 +30,6 @@ type HostStats struct {
 	ChildrenCreated  uint64 // replicas that splits have created
 
 	ProposalBytes, IncomingBytes int64 // in use now
-
-	WorkersBusy []time.Duration // for which each worker has run rounds
 }
 
 type hostCounters struct {
@@ -47,10 +45,6 @@ type hostCounters struct {
 // entry, and GroupsInRounds/Rounds that of groups that share a round.
 func (h *Host) Stats() HostStats {
 	c := &h.stats
-	busy := make([]time.Duration, len(h.workers))
-	for i, w := range h.workers {
-		busy[i] = time.Duration(w.busy.Load())
-	}
 	return HostStats{
 		Rounds: c.rounds.Load(), GroupsInRounds: c.groupsInRounds.Load(), SyncedRounds: c.syncedRounds.Load(),
 		Entries: c.entries.Load(), Operations: c.operations.Load(),
@@ -61,6 +55,15 @@ func (h *Host) Stats() HostStats {
 		SnapshotsOut: h.snapshotsOut.Load(), SnapshotsIn: h.snapshotsIn.Load(),
 		ReplicasRemoved: c.replicasRemoved.Load(), RemovalNotices: c.removalNotices.Load(),
 		RemovalInquiries: c.removalInquiries.Load(), ChildrenCreated: c.childrenCreated.Load(),
-		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(), WorkersBusy: busy,
+		ProposalBytes: h.proposalBytes.Load(), IncomingBytes: h.incomingBytes.Load(),
 	}
+}
+
+// WorkersBusy returns for how long each worker has run rounds. Unlike Stats it visits no group.
+func (h *Host) WorkersBusy() []time.Duration {
+	busy := make([]time.Duration, len(h.workers))
+	for i, w := range h.workers {
+		busy[i] = time.Duration(w.busy.Load())
+	}
+	return busy
 }

@@ -153,7 +153,7 @@ func New(cfg Config) (*Node, error) {
 		return nil, err
 	}
 	n.host = host
-	n.processors = processors{now: cfg.Env.Now, time: cfg.ProcessorTime, busy: func() []time.Duration { return host.Stats().WorkersBusy }}
+	n.processors = processors{now: cfg.Env.Now, time: cfg.ProcessorTime, busy: host.WorkersBusy}
 	// All replicas are loaded before the first message arrives. A message for a replica
 	// that is not loaded would create it without its state.
 	if err := n.host.Load(); err != nil {

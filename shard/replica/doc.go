@@ -44,7 +44,7 @@
 //
 //	read.go:          Store.read                ask the raft group for a read index
 //	read.go:          stateMachine.Confirmed    the replica still led, and has applied enough
-//	read_queue.go:    readQueue.serve           open one view for all reads that wait
+//	read_queue.go:    readQueue.serve           look in the row cache; open one view for the others
 //	read.go:          read.serve                read, check that the view was valid, answer
 //
 // The last check is a seqlock (seqlock.go). If the descriptor changed or a snapshot was installed
