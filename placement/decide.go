@@ -45,10 +45,8 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 			}
 		}
 	}
-	if !p.paused {
-		if !p.waveUnderWay(shards) {
-			steps = append(steps, p.rebalanceAll(healthy, meta, busy, mayRebalance)...)
-		}
+	if !p.paused && !p.waveUnderWay(shards) {
+		steps = append(steps, p.rebalanceAll(healthy, meta, busy, mayRebalance)...)
 		steps = append(steps, p.initialSplits(shards, steps)...)
 	}
 	return steps, deferred

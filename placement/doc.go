@@ -47,7 +47,7 @@
 //
 // A move begins only if its source still exceeds its target by more than a tolerance afterwards,
 // with everything that is under way counted as done. So moves end. Transfers that have begun go on to
-// half of the tolerance. Replicas move only while no
+// half of the tolerance. Nothing is rebalanced during a wave of initial splits. Replicas move only while no
 // shard needs anything else that it can be given, and each node takes part in few moves at once.
 //
 // # A node's life

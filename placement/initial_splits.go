@@ -25,7 +25,7 @@ const (
 // the places of its replicas and of its leader from the split. Before that it would need a snapshot for each
 // replica, and a transfer. begun are the steps of this decision: a shard has one step at a time.
 func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
-	if !slices.ContainsFunc(shards, hasInitialKeys) || p.paused || p.awaitingNodes || p.awaitingInitialNodes && p.candidates < p.limits.ReplicationFactor {
+	if !slices.ContainsFunc(shards, hasInitialKeys) || p.awaitingNodes || p.awaitingInitialNodes && p.candidates < p.limits.ReplicationFactor {
 		return nil
 	}
 	leadersMove := false
@@ -38,21 +38,18 @@ func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
 		leadersMove = leadersMove || begun[i].Kind == TransferLeader
 	}
 	var ready []*Shard
-	leaderless := 0
 	for _, s := range shards {
 		leadersMove = leadersMove || s.InFlight != nil && s.InFlight.Kind == TransferLeader
 		need := p.voterNeed(&s.Descriptor)
 		switch {
-		case !need.none() || s.Relocation != nil || s.InFlight != nil && s.InFlight.Kind == Split:
+		case !need.none() || s.Relocation != nil:
 			return nil
-		case !p.isLive(s.Leader):
-			leaderless++
 		case hasInitialKeys(s) && !busy[s.Descriptor.ID] && p.eligible(s) && !s.Descriptor.IsJoint() && voterCount(&s.Descriptor) == len(s.Descriptor.Replicas):
 			ready = append(ready, s)
 		}
 	}
 	// With a load that cannot be balanced leaders are never spread evenly, but then they do not move either.
-	if float64(leaderless) > leaderlessMax*float64(len(shards)) || leadersMove && !p.leadersSpread() {
+	if leadersMove && !p.leadersSpread() {
 		return nil
 	}
 	for _, s := range ready {
@@ -69,13 +66,23 @@ func (p *Plan) initialSplits(shards []*Shard, begun []Step) (steps []Step) {
 
 func hasInitialKeys(s *Shard) bool { return len(s.InitialKeys) > 0 }
 
-// waveUnderWay reports whether initial splits are in flight, or their children are electing leaders. Nothing is rebalanced then. The nodes
-// only seem uneven, because some have finished their elections. A transfer could move a parent, and with it all its later
-// children, which would have to be moved back one by one.
+// waveUnderWay reports whether a new cluster waits for splits, or for their children to elect leaders. The next wave waits for that, and
+// so does rebalancing: the nodes only seem uneven, because some have finished their elections. A transfer could move a parent, and with
+// it all its later children, which would have to be moved back one by one.
 func (p *Plan) waveUnderWay(shards []*Shard) bool {
-	return slices.ContainsFunc(shards, hasInitialKeys) && slices.ContainsFunc(shards, func(s *Shard) bool {
-		return s.Leader == 0 || s.InFlight != nil && s.InFlight.SplitReason == SplitInitially
-	})
+	if !slices.ContainsFunc(shards, hasInitialKeys) {
+		return false
+	}
+	leaderless := 0
+	for _, s := range shards {
+		if s.InFlight != nil && s.InFlight.Kind == Split {
+			return true
+		}
+		if !p.isLive(s.Leader) {
+			leaderless++
+		}
+	}
+	return float64(leaderless) > leaderlessMax*float64(len(shards))
 }
 
 // leadersSpread reports whether the nodes with replicas have about the same load of leaders.

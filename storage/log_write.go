@@ -14,7 +14,8 @@ import (
 //
 // With a range tombstone the entries vanish from the flush that would have written them.
 // But each one makes the next iterator of the whole store sort the memtable's range
-// tombstones again. So truncations delete at least as many entries at once where they can.
+// tombstones again. So truncations wait for as many entries, unless these are large
+// (WorthTruncating).
 // Conflicts delete a handful, and a thousand such groups must not leave a thousand range
 // tombstones.
 const RangeDeleteEntries = 256

@@ -2,5 +2,5 @@
 
 package storage
 
-// yieldCore does nothing here, so compactions are not paced.
+// yieldCore does nothing here, so compactions never rest.
 func yieldCore() {}

@@ -78,6 +78,9 @@ func (d *Driver) endInitialShards() {
 				return
 			}
 			d.initial.wanted, d.initial.keys = 0, nil
+			for _, s := range d.shards.sorted { // a parent's last split may have ended since they were assigned
+				s.InitialKeys = nil
+			}
 		})
 	})
 }

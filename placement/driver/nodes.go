@@ -45,6 +45,7 @@ func (t *nodeTable) get(id shard.NodeID) *nodeState {
 type nodeState struct {
 	record    router.NodeRecord // without an ID until it was read
 	stateSeq  uint64            // eventSeq when the record's state last changed
+	fullSeq   uint64            // eventSeq of the last full poll that it answered
 	everSeen  bool              // by this driver
 	lastSeen  time.Duration     // when it last answered
 	silence   time.Duration

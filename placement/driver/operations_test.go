@@ -406,6 +406,8 @@ func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
 		w.shards[1].lead(node)
 		w.setNodeState(node, shard.Draining)
 		d.queue.Submit(d.readRecords)
+		w.silent[node] = true // its first answers are lost
+		w.after(2*offset, func() { w.silent[node] = false })
 		for drained, end := false, w.env.Now()+10*time.Second; !drained; w.env.RunFor(callTime / 2) {
 			n := d.Summary().Nodes[i]
 			if drained = n.State == shard.Draining && n.Leaders == 0; drained && w.leaders()[i] > 0 || w.env.Now() > end {

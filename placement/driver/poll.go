@@ -42,7 +42,6 @@ type poll struct {
 	nextSoon bool // the next poll follows this one after catchUpPollInterval
 
 	everFull  bool
-	fullSeq   uint64        // eventSeq of the last full poll that was answered
 	fullAt    time.Duration // when the last full poll started
 	askedAt   time.Duration // when the last poll of any kind started
 	recordsAt time.Duration // when the records were last read
@@ -199,6 +198,9 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 	for _, report := range reports {
 		answered[report.Node] = true
 		d.nodeAnswered(&report, now)
+		if only == nil {
+			d.nodes.get(report.Node).fullSeq = startedSeq
+		}
 		for i := range report.Replicas {
 			r := &report.Replicas[i]
 			if r.Descriptor.ID == 0 {
@@ -224,7 +226,6 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 		}
 	}
 	if only == nil && len(reports) > 0 {
-		d.poll.fullSeq = startedSeq
 		d.addListedNodes()
 		d.findGivenUp(now)
 	}

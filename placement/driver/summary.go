@@ -63,7 +63,7 @@ func (d *Driver) publishSummary(now time.Duration) {
 	for _, id := range d.nodes.ids() {
 		n := d.nodes.byID[id]
 		index[id] = len(summary.Nodes)
-		summary.Nodes = append(summary.Nodes, NodeSummary{ID: id, State: d.reportedState(n), Live: n.isLive(now), Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now)})
+		summary.Nodes = append(summary.Nodes, NodeSummary{ID: id, State: n.reportedState(now), Live: n.isLive(now), Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now)})
 	}
 	for _, s := range d.shards.sorted {
 		if i, ok := index[s.Leader]; ok {
@@ -110,9 +110,9 @@ func (d *Driver) publishSummary(now time.Duration) {
 }
 
 // reportedState returns a node's state for the summary. Operators stop a draining node when it has no leaders. An older
-// poll misses those that it has got since, so the drain shows only after a poll that began during it.
-func (d *Driver) reportedState(n *nodeState) shard.NodeState {
-	if n.record.State == shard.Draining && d.poll.fullSeq <= n.stateSeq {
+// poll misses those that it has got since, so the drain shows only when the node has answered a poll that began during it, or is not live.
+func (n *nodeState) reportedState(now time.Duration) shard.NodeState {
+	if n.record.State == shard.Draining && n.isLive(now) && n.fullSeq <= n.stateSeq {
 		return shard.Serving
 	}
 	return n.record.State

@@ -33,7 +33,7 @@ type ReportQuery struct {
 // estimated. Otherwise a report on thousands of shards that are being written would read them all.
 const countedReplicasMax = 64
 
-// isPoll reports whether the placement driver asks. It needs neither metrics nor totals, which visit every replica.
+// isPoll reports whether the placement driver asks. It needs no metrics, some of which visit every replica.
 func (q *ReportQuery) isPoll() bool { return q.LeadingOnly && !q.Placement }
 
 // selection returns a function that reports whether the query asks for a replica.

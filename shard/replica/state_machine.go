@@ -174,6 +174,7 @@ func (m stateMachine) Stopped(err error) {
 		m.store.cfg.Logger.Warn("replica stopped", "shard", uint64(m.shardID), "replica", uint64(m.replicaID), "error", err)
 	}
 	m.seq.beginWrite()
+	m.recent.Clear() // the group may have rolled back an entry
 	l := *m.leadership.Load()
 	l.Leading = false
 	if l.Leader == m.replicaID {
