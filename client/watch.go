@@ -67,6 +67,7 @@ type Watcher struct {
 	interval time.Duration
 	from     Revision
 	answers  chan watchAnswer
+	answer   func([]shard.Event, Revision, error) // sends to answers
 }
 
 type watchAnswer struct {
@@ -92,6 +93,7 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	if err != nil {
 		return nil, &OpError{Op: "watch", Key: o.Key, Err: err}
 	}
+	w.answer = func(events []shard.Event, closed Revision, err error) { w.answers <- watchAnswer{events, closed, err} }
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	context.AfterFunc(w.ctx, func() { w.watch.Cancel(context.Cause(w.ctx)) })
 	return w, nil
@@ -128,7 +130,7 @@ func (w *Watcher) From() Revision { return w.from }
 //   - the cause of the watch's context, or ErrClosed if the watcher or the client was closed;
 //   - an InvalidError if the client has more than about 120,000 watches on one node. A watch counts once for each shard.
 func (w *Watcher) Next() (WatchResponse, error) {
-	a := watchAnswer{err: context.Cause(w.ctx)}
+	a := watchAnswer{err: w.ctx.Err()}
 	if a.err == nil {
 		a = w.await()
 	}
@@ -157,7 +159,7 @@ func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 }
 
 func (w *Watcher) await() watchAnswer {
-	w.watch.Next(func(events []shard.Event, closed Revision, err error) { w.answers <- watchAnswer{events, closed, err} })
+	w.watch.Next(w.answer)
 	if w.interval <= 0 {
 		return <-w.answers
 	}

@@ -103,21 +103,17 @@ func (s *subscription) received(res *shard.Result) {
 	w.serveLater()
 }
 
-// take moves the events up to a closed revision to the end of events.
-func (s *subscription) take(events []shard.Event, upTo shard.Revision) []shard.Event {
+// take removes and returns the events up to a closed revision.
+func (s *subscription) take(upTo shard.Revision) []shard.Event {
 	n := sort.Search(s.complete, func(i int) bool { return s.events[i].Revision > upTo })
-	taken := s.events[:n]
+	taken := s.events[:n:n]
 	for i := range taken {
 		s.closedSize -= taken[i].Size(s.watch.options.Flags)
 	}
 	if s.events, s.complete = s.events[n:], s.complete-n; len(s.events) == 0 {
-		if s.events = nil; events == nil {
-			return taken
-		}
+		s.events = nil
 	}
-	events = append(events, taken...)
-	clear(taken)
-	return events
+	return taken
 }
 
 // control renews the credit when half of the share is free, and passes the watch's question on.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -34,17 +35,25 @@ type Watch struct {
 	router  *Router
 	options WatchOptions
 
+	// A reader that keeps up calls Next when there is nothing to deliver. That needs no turn: its callback is parked until the
+	// next one that serves the watch.
+	mu      sync.Mutex
+	drained bool // the last turn that served the watch has delivered all that is closed
+	parked  nextFunc
+
 	// Owned by the turn:
 	subscriptions []*subscription  // their spans divide that of the watch
 	started       int              // the first so many were dispatched
 	wanted        shard.Revision   // the newest event or request for progress
 	asked         shard.Revision   // what subscriptions are asked to close
 	progress      []shard.Revision // requests without an answer: the oldest and the newest
-	next          func([]shard.Event, shard.Revision, error)
+	next          nextFunc
 	err           error
 	metered       int  // the sum of what Meter was told
 	due           bool // in Router.watchesDue
 }
+
+type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
 
 const defaultWatchBufferBytes = 8 << 20
 
@@ -74,8 +83,26 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 // error of a replica whose disk fails, that of Meter, the cause of Cancel, or ErrClosed. The watch outlasts all other
 // failures.
 func (w *Watch) Next(done func(events []shard.Event, closed shard.Revision, err error)) {
-	if !w.post(func() { w.next = done }) {
+	if !w.park(done) && !w.post(func() { w.next = done }) {
 		done(nil, 0, ErrClosed)
+	}
+}
+
+func (w *Watch) park(done nextFunc) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.drained {
+		w.parked = done
+	}
+	return w.drained
+}
+
+// setDrained also takes over a parked callback.
+func (w *Watch) setDrained(drained bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.drained = drained; w.parked != nil {
+		w.next, w.parked = w.parked, nil
 	}
 }
 
@@ -121,6 +148,7 @@ func (r *Router) serveWatches() {
 }
 
 func (w *Watch) serve() {
+	w.setDrained(false)
 	for ; w.err == nil && w.started < len(w.subscriptions); w.started++ {
 		w.router.start(&w.subscriptions[w.started].request) // adds one for what lies beyond its shard
 	}
@@ -157,21 +185,59 @@ func (w *Watch) advance() {
 }
 
 func (w *Watch) deliver(frontier shard.Revision) {
-	var events []shard.Event
-	for _, s := range w.subscriptions {
-		events = s.take(events, frontier)
-	}
-	if len(w.subscriptions) > 1 {
-		slices.SortFunc(events, shard.CompareEvents)
-	}
+	events := w.take(frontier)
 	requests := len(w.progress)
 	w.progress = slices.DeleteFunc(w.progress, func(r shard.Revision) bool { return r <= frontier })
 	if frontier == w.options.After { // which may be in the future
 		frontier = min(frontier, w.wanted)
 	}
 	if w.meter(); w.err == nil && (len(events) > 0 || len(w.progress) < requests) {
+		w.setDrained(true)
 		w.answer(events, frontier)
 	}
+}
+
+// take removes the events up to a closed revision from all subscriptions, and returns them in order.
+func (w *Watch) take(upTo shard.Revision) []shard.Event {
+	var runs [][]shard.Event
+	for _, s := range w.subscriptions {
+		switch run := s.take(upTo); {
+		case len(w.subscriptions) == 1 && s.events == nil: // the subscription has let go of the array
+			return run
+		case len(run) > 0:
+			runs = append(runs, run)
+		}
+	}
+	return merge(runs)
+}
+
+// merge merges sorted runs, which it clears. It sorts references, because moving an event costs more than comparing it.
+func merge(runs [][]shard.Event) []shard.Event {
+	type reference struct {
+		revision   shard.Revision
+		run, index int32
+	}
+	count := 0
+	for _, run := range runs {
+		count += len(run)
+	}
+	order := make([]reference, 0, count)
+	for r, run := range runs {
+		for i := range run {
+			order = append(order, reference{run[i].Revision, int32(r), int32(i)})
+		}
+	}
+	slices.SortFunc(order, func(a, b reference) int {
+		if a.revision != b.revision {
+			return cmp.Compare(a.revision, b.revision)
+		}
+		return bytes.Compare(runs[a.run][a.index].Key, runs[b.run][b.index].Key)
+	})
+	events := make([]shard.Event, count)
+	for i, x := range order {
+		events[i], runs[x.run][x.index] = runs[x.run][x.index], shard.Event{}
+	}
+	return events
 }
 
 func (w *Watch) meter() {

@@ -1,8 +1,6 @@
 package storage
 
 import (
-	"bytes"
-	"cmp"
 	"errors"
 	"slices"
 
@@ -21,19 +19,6 @@ import (
 // Positions are small, so one pass serves many pages of events. Both steps skip the tables and blocks that have
 // no version in the wanted revisions, by Pebble's block properties.
 
-// History lists all versions of a span from some position on, up to End.
-type History struct {
-	Positions []shard.EventPosition // in order; those of one key share its memory
-	End       shard.EventPosition   // exclusive
-	Bytes     int                   // of memory
-	// Reach is the revision up to which the next list will fit, if its versions are as dense. A pass that goes no further
-	// skips the newer tables.
-	Reach shard.Revision
-}
-
-// positionBytes is the size of a shard.EventPosition.
-const positionBytes = 32
-
 // ListHistory lists the versions of a span in the user keyspace, from a position up to a revision. The list ends
 // earlier if it would take more than bytesMax, but never before its first version.
 func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard.Revision, bytesMax int) (h History, err error) {
@@ -42,7 +27,8 @@ func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard
 	if err := v.prepareSpan(span); err != nil {
 		return h, err
 	}
-	h.End = shard.EventPosition{Revision: upTo + 1}
+	bytesMax = min(bytesMax, historyBytesMax)
+	list := historyBuilder{History: History{End: shard.EventPosition{Revision: upTo + 1}}}
 	newer := 0 // successive versions after End
 	for ok := v.it.First(); ok; {
 		var p shard.EventPosition
@@ -52,19 +38,19 @@ func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard
 		switch {
 		case p.Compare(from) < 0:
 			ok, newer = v.it.NextPrefix(), 0
-		case p.Compare(h.End) < 0:
-			if h.add(p, bytes.Clone); h.Bytes > bytesMax && len(h.Positions) > 1 {
-				h.shorten()
+		case p.Compare(list.End) < 0:
+			for list.add(p); list.Bytes > bytesMax && list.Len() > 1; {
+				list.shorten()
 			}
 			ok, newer = v.it.Next(), 0
-		case newer < historyStepsMax || p.Revision == h.End.Revision:
+		case newer < historyStepsMax || p.Revision == list.End.Revision:
 			ok, newer = v.it.Next(), newer+1
 		default:
-			v.key = appendVersionKey(v.key[:0], p.Key, h.End.Revision)
+			v.key = appendVersionKey(v.key[:0], p.Key, list.End.Revision)
 			ok, newer = v.it.SeekGE(v.key), 0
 		}
 	}
-	slices.SortFunc(h.Positions, shard.EventPosition.Compare)
+	h = list.finish()
 	width := 0.9 * float64(h.End.Revision-from.Revision) * float64(bytesMax) / float64(max(h.Bytes, 1))
 	h.Reach = h.End.Revision + shard.Revision(min(width, 1<<62))
 	return h, v.it.Error()
@@ -73,59 +59,33 @@ func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard
 // historyStepsMax is the number of steps of an iterator that cost about as much as a seek.
 const historyStepsMax = 16
 
-// add adds a position, in order of key. keep returns a key that the list may keep.
-func (h *History) add(p shard.EventPosition, keep func([]byte) []byte) {
-	if n := len(h.Positions); n > 0 && bytes.Equal(h.Positions[n-1].Key, p.Key) {
-		p.Key = h.Positions[n-1].Key
-	} else {
-		p.Key = keep(p.Key)
-		h.Bytes += len(p.Key)
-	}
-	h.Positions = append(h.Positions, p)
-	h.Bytes += positionBytes
-}
-
-// shorten drops about the last quarter of at least two positions. A sample says where that begins.
-func (h *History) shorten() {
-	all := h.Positions
-	sample := make([]shard.EventPosition, min(len(all), 127))
-	for i := range sample {
-		sample[i] = all[i*len(all)/len(sample)]
-	}
-	slices.SortFunc(sample, shard.EventPosition.Compare)
-	*h = History{Positions: all[:0], End: sample[len(sample)*3/4]}
-	for _, p := range all {
-		if p.Compare(h.End) < 0 {
-			h.add(p, slices.Clip)
-		}
-	}
-	clear(all[len(h.Positions):])
-}
-
-// ReadEvents returns the events at the first n of some positions of a History, as far as flags select them. n is at least 1
-// if there are positions. Without the last event their size is below sizeMax, which is positive. The caller owns the events, and
-// makes sure that the GC threshold is below the positions.
-func (v *View) ReadEvents(positions []shard.EventPosition, flags shard.WatchFlags, sizeMax int) (events []shard.Event, n int, err error) {
-	if len(positions) == 0 {
+// ReadEvents returns the events at the first n positions of a History, as far as flags select them. n is at most countMax, and at
+// least 1 if there are positions. Without the last event their size is below sizeMax. Both bounds are positive. The caller owns the
+// events, and makes sure that the GC threshold is below the positions.
+func (v *View) ReadEvents(h History, flags shard.WatchFlags, countMax, sizeMax int) (events []shard.Event, n int, err error) {
+	if h.Len() == 0 {
 		return nil, 0, nil
 	}
-	lowest, highest := positions[0].Revision, positions[len(positions)-1].Revision
+	entries := h.entries[:min(h.Len(), countMax)]
+	lowest, highest := entries[0].revision, entries[len(entries)-1].revision
 	r := eventReader{view: v, flushed: v.between(lowest, highest, true), all: v.between(lowest, highest, false), unflushed: highest + 1, flags: flags}
 	defer func() { err = errors.Join(err, r.flushed.Close(), r.all.Close()) }()
 
 	// The first event shows about how many fit. The others are read in order of key, which is faster by a third.
-	first, size, err := r.read(positions[0])
+	p := h.First()
+	first, size, err := r.read(p)
 	if err != nil {
 		return nil, 0, err
 	}
-	n = min(len(positions), (sizeMax-1)/max(size, 1)+1)
+	n = min(len(entries), (sizeMax-1)/max(size, 1)+1)
 	events, sizes := make([]shard.Event, n), make([]int, n)
 	events[0], sizes[0] = first, size
-	for _, i := range inKeyOrder(positions[:n]) {
-		if i == 0 || i >= n {
+	for _, i := range inKeyOrder(entries[:n]) {
+		if i == 0 || i >= uint64(n) {
 			continue
 		}
-		if events[i], sizes[i], err = r.read(positions[i]); err != nil {
+		p = h.position(entries[i], p.Key)
+		if events[i], sizes[i], err = r.read(p); err != nil {
 			return nil, 0, err
 		}
 		for size += sizes[i]; size-sizes[n-1] >= sizeMax; n-- {
@@ -133,16 +93,6 @@ func (v *View) ReadEvents(positions []shard.EventPosition, flags shard.WatchFlag
 		}
 	}
 	return slices.DeleteFunc(events, func(e shard.Event) bool { return e.Key == nil }), n, nil
-}
-
-// inKeyOrder returns the indexes of positions in the order in which their versions are stored.
-func inKeyOrder(positions []shard.EventPosition) []int {
-	order := make([]int, len(positions))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortFunc(order, func(a, b int) int { return cmp.Or(bytes.Compare(positions[a].Key, positions[b].Key), b-a) })
-	return order
 }
 
 // eventReader looks up versions that are known to exist. Block properties cannot rule out a memtable, and a seek

@@ -26,16 +26,16 @@ func BenchmarkHistory(b *testing.B) {
 	}
 	var listing time.Duration
 	for b.Loop() {
-		for h := (History{End: shard.EventPosition{Revision: 1}, Reach: events}); len(h.Positions) > 0 || h.End.Revision <= events; {
+		for h := (History{End: shard.EventPosition{Revision: 1}, Reach: events}); h.Len() > 0 || h.End.Revision <= events; {
 			v := e.NewView()
-			if began := time.Now(); len(h.Positions) == 0 {
+			if began := time.Now(); h.Len() == 0 {
 				h, err = v.ListHistory(shard.UserSpan(), h.End, min(h.Reach, events), 8<<20)
 				must(err)
 				listing += time.Since(began)
 			}
-			_, n, err := v.ReadEvents(h.Positions[:min(len(h.Positions), 4096)], 0, 1<<20)
+			_, n, err := v.ReadEvents(h, 0, 4096, 1<<20)
 			must(err)
-			h.Positions = h.Positions[n:]
+			h = h.Skip(n)
 			must(v.Close())
 		}
 	}

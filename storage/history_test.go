@@ -69,11 +69,11 @@ func TestHistoryHasExactlyTheEvents(t *testing.T) {
 		}
 		for next := (shard.EventPosition{Revision: from}); next.Revision <= upTo; {
 			h, err := v.ListHistory(span, next, upTo, bytesMax)
-			if err != nil || h.End.Compare(next) <= 0 || h.Bytes > bytesMax+positionBytes && len(h.Positions) > 1 {
+			if err != nil || h.End.Compare(next) <= 0 || h.Bytes > bytesMax && h.Len() > 1 {
 				t.Fatalf("from %v with %d bytes: %+v, %v", next, bytesMax, h, err)
 			}
-			for next = h.End; len(h.Positions) > 0; {
-				events, n, err := v.ReadEvents(h.Positions, flags, sizeMax)
+			for next = h.End; h.Len() > 0; {
+				events, n, err := v.ReadEvents(h, flags, 1<<random.IntN(12), sizeMax)
 				if err != nil || n == 0 {
 					t.Fatal(n, err)
 				}
@@ -84,7 +84,7 @@ func TestHistoryHasExactlyTheEvents(t *testing.T) {
 					}
 					got, size = shard.AppendEvent(got, &x, shard.WatchPrevious), size+x.Size(flags)
 				}
-				h.Positions = h.Positions[n:]
+				h = h.Skip(n)
 			}
 		}
 		if !bytes.Equal(got, want) {

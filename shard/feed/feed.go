@@ -150,14 +150,20 @@ func (f *Feed) distribute(events []shard.Event) {
 	for i := range events {
 		matches = f.subscriptions.appendContaining(matches[:0], events[i].Key)
 		for _, s := range matches {
-			if s.state == live && s.wants(&events[i]) && s.offer(&events[i]) && !s.touched {
+			switch e := &events[i]; {
+			case s.state != live || !s.wants(e):
+			case !s.fits(e):
+				// A client holds the beginning of a revision until it is closed. So one subscription at a time has one.
+				s.next = e.EventPosition
+				s.catchUp()
+			case s.offer(e) && !s.touched:
 				s.touched = true
 				f.touched = append(f.touched, s)
 			}
 		}
 	}
 	for _, s := range f.touched {
-		if s.touched = false; s.state == live {
+		if s.touched = false; s.state == live && len(s.unsent) > 0 {
 			s.sendClosed()
 		}
 	}

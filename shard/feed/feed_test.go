@@ -58,6 +58,32 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 	}
 }
 
+// A client cannot deliver or drop the events of a revision that is not closed. A node's ledger would evict it.
+func TestLargeRevisionIsClosedForOneSubscriptionAfterTheOther(t *testing.T) {
+	h := newHarness(t, 0)
+	open, most, events := map[uint64]bool{}, 0, 0
+	for id := range uint64(10) {
+		c := shard.Command{Start: key(0), End: key(2), Bytes: shard.WatchCreditMax}
+		err := h.stream.Subscribe(id+1, &c, h, func(p shard.Response) {
+			if events += len(p.Result.Value) / unsentSizeMax; p.Result.Revision > 0 {
+				delete(open, p.ID)
+			} else if len(p.Result.Value) > 0 {
+				open[p.ID] = true
+				most = max(most, len(open))
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	h.run()
+	h.last, h.closed = 1, 1
+	h.publish([]shard.Event{{EventPosition: shard.EventPosition{Revision: 1, Key: key(0)}, KeyMeta: shard.KeyMeta{Version: 1}, Value: make([]byte, unsentSizeMax)}})
+	if h.run(); events != 10 || most > 1 || len(open) > 0 {
+		t.Errorf("%d events; the revision was open for %d subscriptions at once, and still is for %d", events, most, len(open))
+	}
+}
+
 func TestOnlyATickTellsOfOtherKeys(t *testing.T) {
 	h := newHarness(t, 0)
 	c := h.subscribe(shard.Span{Start: key(0), End: key(1)}, 0, 0, 1000)

@@ -118,6 +118,9 @@ func key(n int) []byte { return shard.UserKey([]byte{byte('a' + n)}) }
 
 func randomSpan(random *rand.Rand, keys int) shard.Span {
 	start := random.IntN(keys)
+	if random.IntN(3) == 0 {
+		return shard.Span{Start: key(start), End: append(key(start), 0)}
+	}
 	return shard.Span{Start: key(start), End: key(start + 1 + random.IntN(keys-start))}
 }
 

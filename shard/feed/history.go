@@ -78,7 +78,7 @@ func (r *historyReader) begin() {
 // divide makes one piece, or two if the page has the pool for itself. The events of the last page say where the second
 // one begins.
 func (p *page) divide(sizeMax int, alone bool) {
-	half := min(sizeMax/2/max(p.subscription.eventSize, 1)*9/10, pagePositionsMax, len(p.history.Positions)/2)
+	half := min(sizeMax/2/max(p.subscription.eventSize, 1)*9/10, pagePositionsMax, p.history.Len()/2)
 	if alone && half > 0 {
 		p.pieces = []piece{{count: half, sizeMax: sizeMax / 2}, {first: half, count: half, sizeMax: sizeMax / 2}}
 	} else {
@@ -102,13 +102,12 @@ func (r *historyReader) read(p *page, x *piece) {
 }
 
 func (p *page) read(v *storage.View, x *piece) (err error) {
-	if len(p.history.Positions) == 0 { // the only piece
+	if p.history.Len() == 0 { // the only piece
 		if p.history, err = v.ListHistory(p.subscription.span, p.from, p.upTo, p.listBytesMax); err != nil {
 			return err
 		}
 	}
-	positions := p.history.Positions[x.first:]
-	x.events, x.n, err = v.ReadEvents(positions[:min(len(positions), x.count)], p.subscription.flags, x.sizeMax)
+	x.events, x.n, err = v.ReadEvents(p.history.Skip(x.first), p.subscription.flags, x.count, x.sizeMax)
 	return err
 }
 
@@ -132,10 +131,9 @@ func (r *historyReader) deliver(p *page) {
 		sent += x.n
 	}
 	s.eventSize, s.listReach = (credit-s.credit)/max(sent, 1), p.history.Reach
-	p.history.Positions = p.history.Positions[sent:]
-	if s.next = p.history.End; len(p.history.Positions) > 0 {
-		s.next = p.history.Positions[0]
-		r.keep(s, p.history)
+	rest := p.history.Skip(sent)
+	if s.next = rest.First(); rest.Len() > 0 {
+		r.keep(s, rest)
 	}
 	s.send()
 	s.catchUp()

@@ -3,13 +3,20 @@ package feed
 import (
 	"bytes"
 	"cmp"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // spanIndex finds the subscriptions whose spans contain a key, in logarithmic time for each. It is an interval tree: a
 // treap in order of start keys, in which each node knows the largest end key below it.
-type spanIndex struct{ root *subscription }
+//
+// Most watches are of one key, and a search in a large tree misses the processor's cache at each level. So each such key has a
+// tree of its own, in a map.
+type spanIndex struct {
+	ranges *subscription
+	keys   map[string]*subscription
+}
 
 type indexNode struct {
 	left, right *subscription
@@ -18,24 +25,63 @@ type indexNode struct {
 	maxEnd      []byte
 }
 
-func (x *spanIndex) empty() bool { return x.root == nil }
+func (x *spanIndex) empty() bool { return x.ranges == nil && len(x.keys) == 0 }
 
 // add adds a subscription with a number that no other one has.
 func (x *spanIndex) add(s *subscription, serial uint64) {
 	mixed := serial * 0x9e3779b97f4a7c15
 	s.indexNode = indexNode{priority: (mixed ^ mixed>>32) * 0xbf58476d1ce4e5b9, serial: serial, maxEnd: s.span.End}
-	before, behind := split(x.root, s)
-	x.root = join(join(before, s), behind)
+	before, behind := split(x.treeOf(s.span), s)
+	x.setTree(s.span, join(join(before, s), behind))
 }
 
 func (x *spanIndex) remove(s *subscription) {
-	x.root = join(split(x.root, s))
+	x.setTree(s.span, join(split(x.treeOf(s.span), s)))
 	s.indexNode = indexNode{}
 }
 
+func (x *spanIndex) treeOf(span shard.Span) *subscription {
+	if isOneKey(span) {
+		return x.keys[string(span.Start)]
+	}
+	return x.ranges
+}
+
+func (x *spanIndex) setTree(span shard.Span, root *subscription) {
+	switch {
+	case !isOneKey(span):
+		x.ranges = root
+	case root == nil:
+		delete(x.keys, string(span.Start))
+	case x.keys == nil:
+		x.keys = map[string]*subscription{string(span.Start): root}
+	default:
+		x.keys[string(span.Start)] = root
+	}
+}
+
+func isOneKey(span shard.Span) bool {
+	rest, ok := bytes.CutPrefix(span.End, span.Start)
+	return ok && string(rest) == "\x00"
+}
+
 func (x *spanIndex) appendContaining(found []*subscription, key []byte) []*subscription {
-	for n := x.root; n != nil && bytes.Compare(key, n.maxEnd) < 0; n = n.right {
-		found = (&spanIndex{n.left}).appendContaining(found, key)
+	return appendContaining(appendTree(found, x.keys[string(key)]), x.ranges, key)
+}
+
+// all returns a new list of all subscriptions, the oldest first.
+func (x *spanIndex) all() []*subscription {
+	all := appendTree(nil, x.ranges)
+	for _, root := range x.keys { //order-free: sorted right after
+		all = appendTree(all, root)
+	}
+	slices.SortFunc(all, func(a, b *subscription) int { return cmp.Compare(a.serial, b.serial) })
+	return all
+}
+
+func appendContaining(found []*subscription, n *subscription, key []byte) []*subscription {
+	for ; n != nil && bytes.Compare(key, n.maxEnd) < 0; n = n.right {
+		found = appendContaining(found, n.left, key)
 		if bytes.Compare(key, n.span.Start) < 0 {
 			break
 		}
@@ -45,9 +91,6 @@ func (x *spanIndex) appendContaining(found []*subscription, key []byte) []*subsc
 	}
 	return found
 }
-
-// all returns a new list of all subscriptions.
-func (x *spanIndex) all() []*subscription { return appendTree(nil, x.root) }
 
 func appendTree(all []*subscription, n *subscription) []*subscription {
 	for ; n != nil; n = n.right {

@@ -169,6 +169,12 @@ func (s *subscription) offer(e *shard.Event) bool {
 // maySend reports whether the client has room for an event. If not, the subscription gets mail when that changes.
 func (s *subscription) maySend() bool { return s.credit > 0 && !s.stream.holds(s) }
 
+// fits reports whether add would not have to send a response.
+func (s *subscription) fits(e *shard.Event) bool {
+	size := e.Size(s.flags)
+	return s.unsentSize+size <= responseSizeMax && s.stream.unsentSize+size <= unsentSizeMax
+}
+
 // add adds the next event to the response. The caller advances the position past it, and sends the response.
 func (s *subscription) add(e *shard.Event) {
 	s.next = e.EventPosition
