@@ -22,6 +22,7 @@ type historyReader struct {
 
 	kept      list.List // of subscriptions with a list, the least recently used first
 	keptBytes int
+	bytesMax  int // of keptBytes
 }
 
 type keptHistory struct {
@@ -33,8 +34,9 @@ const (
 	historyReadsMax  = 2
 	pagePositionsMax = 4096 // bounds a page whose events are not selected
 	pageSizeMax      = shard.WatchCreditMax / 2
-	// listSharesMax: a list gets at least this part of the memory, however many subscriptions are behind.
-	listSharesMax = 64
+	// The subscriptions that are behind divide the memory of lists into so many shares. One never gets all of it, because a list
+	// takes up to twice its size while it is built.
+	listSharesMin, listSharesMax = 2, 64
 )
 
 // page is one read of history. It belongs to the pool while it is read.
@@ -65,7 +67,7 @@ func (r *historyReader) begin() {
 		if s.listReach >= s.next.Revision {
 			p.upTo = min(p.upTo, s.listReach)
 		}
-		p.listBytesMax = r.hub.cfg.MemoryBytes / min(r.waiting.Len()+r.running+r.kept.Len(), listSharesMax)
+		p.listBytesMax = r.bytesMax / min(max(r.waiting.Len()+r.running+r.kept.Len(), listSharesMin), listSharesMax)
 		s.waitIn(nil)
 		p.divide(min(s.credit, pageSizeMax), r.running+r.waiting.Len() == 0)
 		r.hub.diskReads.Add(1)
@@ -140,7 +142,7 @@ func (r *historyReader) deliver(p *page) {
 }
 
 func (r *historyReader) keep(s *subscription, h storage.History) {
-	for r.kept.Len() > 0 && r.keptBytes+h.Bytes > r.hub.cfg.MemoryBytes {
+	for r.kept.Len() > 0 && r.keptBytes+h.Bytes > r.bytesMax {
 		r.forget(first(&r.kept))
 	}
 	s.history = &keptHistory{h, r.kept.PushBack(s)}

@@ -18,6 +18,11 @@ const (
 	keyWatches   = 1000
 	commonRate   = 3000   // puts per second; about half of what etcd serves on two cores
 	keepUpRate   = 20_000 // puts per second
+	// keepUpClients can have a fifth of a second's puts on their way. With fewer, the clients set the rate and not the store.
+	keepUpClients = 4096
+
+	restingCoreShare = 0.1 // of all nodes together
+	restWaitMax      = time.Minute
 )
 
 // watchStep is a step of the part watch.
@@ -123,8 +128,35 @@ func (w *watchTurn) run(ctx context.Context, t load.Task) (*load.Result, error) 
 	return r, err
 }
 
-// follow measures one watch over everything.
+// awaitRest waits until the nodes have done the compactions that an earlier load has left, or for restWaitMax.
+func (w *watchTurn) awaitRest(ctx context.Context) error {
+	const interval = time.Second
+	for range restWaitMax / interval {
+		if share, err := w.coreShare(ctx, interval); err != nil || share < restingCoreShare {
+			return err
+		}
+	}
+	return nil
+}
+
+// coreShare waits, and returns how much of a core all nodes have used in that time.
+func (w *watchTurn) coreShare(ctx context.Context, d time.Duration) (float64, error) {
+	before, err := load.ReadUsage(w.cluster.processes())
+	if err != nil {
+		return 0, err
+	}
+	if !bench.Sleep(ctx, d) {
+		return 0, ctx.Err()
+	}
+	after, err := load.ReadUsage(w.cluster.processes())
+	return after.Since(before).CPU.Seconds() / d.Seconds(), err
+}
+
+// follow measures one watch over everything, in a cluster that was at rest.
 func (w *watchTurn) follow(ctx context.Context, name string, clients int, rate float64, d time.Duration) error {
+	if err := w.awaitRest(ctx); err != nil {
+		return err
+	}
 	t := w.putTask(clients, 1, d)
 	t.Rate = rate
 	r, err := w.run(ctx, t)
@@ -155,7 +187,7 @@ func (w *watchTurn) latency(ctx context.Context) error {
 }
 
 func (w *watchTurn) rate(ctx context.Context) error {
-	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", peakClients, keepUpRate, w.duration)
+	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", keepUpClients, keepUpRate, w.duration)
 }
 
 // cost compares puts with and without watches of single keys, in pairs of short runs whose order alternates.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
 const idleWatches = 10_000
@@ -47,16 +47,14 @@ func (w *watchTurn) idle(ctx context.Context) error {
 type idleCosts struct{ corePercent, nodesHeap, clientHeap float64 }
 
 func (w *watchTurn) readIdleCosts(ctx context.Context) (c idleCosts, err error) {
-	var used [2]load.Usage
-	for i, pause := range []time.Duration{w.duration / 2, w.duration} { // the first one lets the nodes become quiet
-		if !bench.Sleep(ctx, pause) {
-			return c, ctx.Err()
-		}
-		if used[i], err = load.ReadUsage(w.cluster.processes()); err != nil {
-			return c, err
-		}
+	if !bench.Sleep(ctx, w.duration/2) { // lets the nodes become quiet
+		return c, ctx.Err()
 	}
-	c.corePercent = 100 * used[1].Since(used[0]).CPU.Seconds() / w.duration.Seconds()
+	share, err := w.coreShare(ctx, w.duration)
+	if err != nil {
+		return c, err
+	}
+	c.corePercent = 100 * share
 	var own runtime.MemStats
 	runtime.GC()
 	runtime.GC()
@@ -69,8 +67,8 @@ func (w *watchTurn) readIdleCosts(ctx context.Context) (c idleCosts, err error) 
 	return c, err
 }
 
-// catchUp puts a different key for each event, and replays the events twice. The first replay is timed. During the
-// second one the nodes collect garbage all the time. What they allocate during a collection counts as live.
+// catchUp puts a different key for each event, and replays the events: at once, while the nodes compact them, and then in rounds
+// at rest. During a last replay the nodes collect garbage all the time. What they allocate during a collection counts as live.
 func (w *watchTurn) catchUp(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*loadTimeout)
 	defer cancel()
@@ -88,11 +86,18 @@ func (w *watchTurn) catchUp(ctx context.Context) error {
 	if _, err := w.run(ctx, fill); err != nil {
 		return err
 	}
-	name, began := "from "+bench.Count(w.watchEvents)+" events ago", time.Now()
-	if err := w.replay(ctx, store, newest+1); err != nil {
-		return err
+	name := "from " + bench.Count(w.watchEvents) + " events ago"
+	for round := range 1 + w.rounds {
+		figure := name + ", right after they were written: events/s"
+		if round > 0 {
+			figure, err = name+": events/s", w.awaitRest(ctx)
+		}
+		began := time.Now()
+		if err = cmp.Or(err, w.replay(ctx, store, newest+1)); err != nil {
+			return err
+		}
+		w.note(figure, float64(w.watchEvents)/time.Since(began).Seconds())
 	}
-	w.note(name+": events/s", float64(w.watchEvents)/time.Since(began).Seconds())
 	added, err := w.cluster.heapAddedBy(ctx, func() error { return w.replay(ctx, store, newest+1) })
 	if err == nil {
 		w.note(name+": most heap added on a node, MiB", added/(1<<20))
