@@ -3,6 +3,9 @@
 .DEFAULT_GOAL := help
 .PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
+# One setting for all commands, so that they share the build cache.
+export GOFLAGS += -trimpath
+
 GO        ?= go
 VERSION   ?= 0.1.0
 # Absent outside a git checkout; the binary then reports its version alone.
@@ -23,12 +26,12 @@ help: ## list the targets (the default)
 	@sed -n 's/^\([a-z0-9-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | while IFS="$$(printf '\t')" read -r target text; do printf '  make %-13s %s\n' "$$target" "$$text"; done
 
 build: ## build bin/kiloraft
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/kiloraft ./cmd/kiloraft
+	$(GO) build -ldflags '$(LDFLAGS)' -o bin/kiloraft ./cmd/kiloraft
 
 release: ## build bin/release: the binary for PLATFORMS, named with VERSION, and their checksums
 	rm -rf bin/release
 	for platform in $(PLATFORMS); do \
-	  CGO_ENABLED=0 GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build -trimpath -ldflags '-s -w $(LDFLAGS)' \
+	  CGO_ENABLED=0 GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build -ldflags '-s -w $(LDFLAGS)' \
 	    -o bin/release/kiloraft-$(VERSION)-$${platform%/*}-$${platform#*/} ./cmd/kiloraft || exit 1; \
 	done
 	cd bin/release && sha256sum kiloraft-* > SHA256SUMS
@@ -36,8 +39,9 @@ release: ## build bin/release: the binary for PLATFORMS, named with VERSION, and
 demo: build ## build, then run a three-node cluster in a temporary folder until Ctrl-C
 	@bin/kiloraft demo $(ARGS)
 
+# The longest package begins first, and the others run beside it.
 test: ## run every test
-	$(GO) test $(ARGS) ./...
+	$(GO) test $(ARGS) ./test/e2e ./...
 
 e2e: ## run the tests with real processes alone
 	$(GO) test -count=1 $(ARGS) ./test/e2e/...
@@ -55,11 +59,11 @@ sim-planted: ## plant known bugs, one at a time, and show which seed and which c
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)'
 
 chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes
-	$(GO) build -trimpath -o bin/chaos ./test/chaos
+	$(GO) build -o bin/chaos ./test/chaos
 	@bin/chaos --duration $(or $(DURATION),60s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
 
 etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (25 minutes; SUITES=contract,recipes: one)
-	$(GO) build -C test/etcd -trimpath -o $(CURDIR)/bin/etcd-suites .
+	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
 
 lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
@@ -78,13 +82,13 @@ bench: build ## puts and gets on a three-node cluster with 48 shards
 	bin/kiloraft demo --nodes 3 --shards 1 --exec 'kiloraft bench get --load --shards 48 --keep --clients 256 --duration $(BENCHTIME)'
 
 bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spread,join,death,leases), DURATION (60s) of the churn, SIZE (2) GiB to join
-	$(GO) build -trimpath -o bin/elastic ./test/elastic
+	$(GO) build -o bin/elastic ./test/elastic
 	@bin/elastic $(if $(PART),-part $(PART)) $(if $(DURATION),-duration $(DURATION)) $(if $(SIZE),-size $(SIZE)) $(ARGS)
 
 # etcd's server is in a module of its own, whose go.mod follows this one's.
 compare: build ## compare Kiloraft with etcd on this machine (40 minutes; ARGS='-parts put -rounds 1': a minute)
-	cd test/compare/etcd && $(GO) vet -mod=mod . && $(GO) build -mod=mod -trimpath -o $(CURDIR)/bin/compare-etcd .
-	$(GO) build -trimpath -o bin/compare ./test/compare
+	cd test/compare/etcd && $(GO) vet -mod=mod . && $(GO) build -mod=mod -o $(CURDIR)/bin/compare-etcd .
+	$(GO) build -o bin/compare ./test/compare
 	@bin/compare $(ARGS)
 
 fuzz: ## run every fuzz test: DURATION together, or FUZZTIME (10s) each
