@@ -116,7 +116,7 @@ func (s *subscription) take(upTo shard.Revision) []shard.Event {
 	return taken
 }
 
-// control renews the credit when half of the share is free, and passes the watch's question on.
+// control renews the credit when half of the share is free, and asks the next question when the last one is answered.
 func (s *subscription) control() {
 	if !s.answered || s.request.node == nil {
 		return
@@ -126,8 +126,8 @@ func (s *subscription) control() {
 		c.credit = free
 		s.credit += free
 	}
-	if asked := s.watch.asked; asked > max(s.asked, s.closed) {
-		s.asked, c.closeUpTo = asked, asked
+	if wanted := s.watch.wanted; s.asked <= s.closed && s.closed < wanted {
+		s.asked, c.closeUpTo = wanted, wanted
 	}
 	if c.credit != 0 || c.closeUpTo != 0 {
 		s.request.conn.sendControl(c)

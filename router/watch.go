@@ -29,8 +29,8 @@ type WatchOptions struct {
 // arrived, and are delivered.
 //
 // Within one shard every event arrives closed. Otherwise an event at X waits for the other shards, which may have nothing
-// to say. So the watch asks them to close up to X. It has one such question at a time, which is for its newest event. A
-// watch without events sends nothing.
+// to say. So the watch asks them to close up to X. Each has one such question at a time, which is for the newest event of the
+// watch. A slow shard does not delay the questions to the others. A watch without events sends nothing.
 type Watch struct {
 	router  *Router
 	options WatchOptions
@@ -45,7 +45,6 @@ type Watch struct {
 	subscriptions []*subscription  // their spans divide that of the watch
 	started       int              // the first so many were dispatched
 	wanted        shard.Revision   // the newest event or request for progress
-	asked         shard.Revision   // what subscriptions are asked to close
 	progress      []shard.Revision // requests without an answer: the oldest and the newest
 	next          nextFunc
 	err           error
@@ -175,9 +174,6 @@ func (w *Watch) advance() {
 		w.deliver(frontier)
 	} else {
 		w.meter()
-	}
-	if frontier >= w.asked {
-		w.asked = w.wanted
 	}
 	for _, s := range w.subscriptions {
 		s.control()

@@ -203,13 +203,38 @@ func TestWatchEnds(t *testing.T) {
 		shard.ErrCompacted: func(w *watchHarness) { w.attemptFor("ü").fail(&shard.CompactedError{Threshold: 3}) },
 		router.ErrClosed:   func(w *watchHarness) { w.router.Close() },
 	} {
-		w := newWatchHarness(t, 2, 0)
-		w.expect("")
-		end(w)
-		w.env.Advance(time.Second)
-		if a := w.attemptFor("a"); !errors.Is(w.err, want) || !a.cancelled && w.net.Streams() > 0 {
-			t.Errorf("error %v, want %v; %+v", w.err, want, a)
+		for _, parked := range []bool{false, true} {
+			w := newWatchHarness(t, 2, 0)
+			if parked { // Next after a delivery does not go through a turn
+				w.attemptFor("a").send(5, 5, "a")
+				w.attemptFor("ü").send(5, 0)
+				w.expect("a@5 closed 5")
+			}
+			w.expect("")
+			end(w)
+			w.env.Advance(time.Second)
+			if a := w.attemptFor("a"); !errors.Is(w.err, want) || !a.cancelled && w.net.Streams() > 0 {
+				t.Errorf("error %v, want %v; %+v", w.err, want, a)
+			}
 		}
+	}
+}
+
+func TestWatchDeliversWhatArrivedWhileItsReaderWasBusy(t *testing.T) {
+	w := newWatchHarness(t, 1, 0)
+	for revision := shard.Revision(5); revision < 8; revision++ {
+		w.attemptFor("a").send(revision, revision, "a")
+		w.expect(fmt.Sprintf("a@%d closed %[1]d", revision))
+	}
+}
+
+func TestSlowShardDelaysNoQuestionToAnother(t *testing.T) {
+	w := newWatchHarness(t, 3, 0)
+	busy, quick, slow := w.attempts[0], w.attempts[1], w.attempts[2]
+	busy.send(5, 5, "a")
+	busy.send(7, 7, "a")
+	if quick.send(5, 0); quick.wanted != 7 || slow.wanted != 5 {
+		t.Errorf("the quick shard is asked for %d, the slow one for %d", quick.wanted, slow.wanted)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // memory and are safe for concurrent use. The zero value is empty.
 //
 // The more positions fit into a list, the fewer passes a long history needs. So keys are prefix-compressed, as in a table's
-// block, and a position takes about 22 bytes.
+// block, and a position takes 20 to 30 bytes.
 type History struct {
 	End shard.EventPosition // exclusive
 	// Reach is the revision up to which the next list will fit, if its versions are as dense. A pass that goes no further
@@ -78,15 +78,15 @@ func compareEntries(a, b historyEntry) int {
 	return cmp.Compare(a.key, b.key)
 }
 
-// inKeyOrder returns the indexes of entries in order of key.
+// inKeyOrder returns the indexes of entries in the order in which their versions are stored: by key, and the newest first.
 func inKeyOrder(entries []historyEntry) []uint64 {
 	order := make([]uint64, len(entries))
 	for i, e := range entries {
-		order[i] = uint64(e.key)<<32 | uint64(i)
+		order[i] = uint64(e.key)<<32 | uint64(^uint32(i))
 	}
 	slices.Sort(order)
 	for i := range order {
-		order[i] &= 1<<32 - 1
+		order[i] = uint64(^uint32(order[i]))
 	}
 	return order
 }

@@ -93,6 +93,29 @@ func TestHistoryHasExactlyTheEvents(t *testing.T) {
 	}
 }
 
+func TestHistoryListKeepsKeysWithAndWithoutCommonPrefixes(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 0))
+	var want []shard.EventPosition
+	for i := range 1000 {
+		key := fmt.Appendf(bytes.Repeat([]byte("p"), 100*random.IntN(3)), "%b", random.IntN(200))
+		want = append(want, shard.EventPosition{Revision: shard.Revision(1 + i), Key: key})
+	}
+	var list historyBuilder
+	for _, p := range slices.SortedFunc(slices.Values(want), func(a, b shard.EventPosition) int { return bytes.Compare(a.Key, b.Key) }) {
+		list.add(p)
+	}
+	list.shorten()
+	h := list.finish()
+	if h.Len() < 600 || h.Len() > 900 || h.Bytes > 40*h.Len() {
+		t.Fatalf("%d positions of 1,000 are left, in %d bytes", h.Len(), h.Bytes)
+	}
+	for i, p := range want[:h.Len()+1] { // the last one is End
+		if got := h.Skip(i).First(); got.Compare(p) != 0 {
+			t.Fatalf("position %d is %q at %d, want %q at %d", i, got.Key, got.Revision, p.Key, p.Revision)
+		}
+	}
+}
+
 func TestHistorySkipsTablesOfOtherRevisions(t *testing.T) {
 	e := open(t, Config{})
 	commit(t, e, func(b *Batch) { stageLeased(b, "k", 5, 0) })

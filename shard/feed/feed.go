@@ -150,20 +150,14 @@ func (f *Feed) distribute(events []shard.Event) {
 	for i := range events {
 		matches = f.subscriptions.appendContaining(matches[:0], events[i].Key)
 		for _, s := range matches {
-			switch e := &events[i]; {
-			case s.state != live || !s.wants(e):
-			case !s.fits(e):
-				// A client holds the beginning of a revision until it is closed. So one subscription at a time has one.
-				s.next = e.EventPosition
-				s.catchUp()
-			case s.offer(e) && !s.touched:
+			if s.state == live && s.wants(&events[i]) && s.offerRevision(events[i:]) && !s.touched {
 				s.touched = true
 				f.touched = append(f.touched, s)
 			}
 		}
 	}
 	for _, s := range f.touched {
-		if s.touched = false; s.state == live && len(s.unsent) > 0 {
+		if s.touched = false; s.state == live {
 			s.sendClosed()
 		}
 	}

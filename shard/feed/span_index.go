@@ -3,6 +3,7 @@ package feed
 import (
 	"bytes"
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -14,8 +15,9 @@ import (
 // Most watches are of one key, and a search in a large tree misses the processor's cache at each level. So each such key has a
 // tree of its own, in a map.
 type spanIndex struct {
-	ranges *subscription
-	keys   map[string]*subscription
+	ranges   *subscription
+	keys     map[string]*subscription
+	keysMost int // the most keys that the map has had
 }
 
 type indexNode struct {
@@ -52,7 +54,10 @@ func (x *spanIndex) setTree(span shard.Span, root *subscription) {
 	case !isOneKey(span):
 		x.ranges = root
 	case root == nil:
-		delete(x.keys, string(span.Start))
+		x.keysMost = max(x.keysMost, len(x.keys))
+		if delete(x.keys, string(span.Start)); len(x.keys) < x.keysMost/4 { // a map never shrinks
+			x.keys, x.keysMost = maps.Collect(maps.All(x.keys)), 0 //order-free: copies
+		}
 	case x.keys == nil:
 		x.keys = map[string]*subscription{string(span.Start): root}
 	default:

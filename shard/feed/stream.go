@@ -41,6 +41,9 @@ func (h *Hub) NewStream() *Stream { return &Stream{hub: h, subscriptions: map[ui
 func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply func(shard.Response)) error {
 	s := &subscription{stream: st, id: id, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
 		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}}
+	if isOneKey(s.span) {
+		s.span.Start = s.span.End[:len(c.Start)] // the second copy is the one in spanIndex
+	}
 	h := st.hub
 	h.mu.Lock()
 	defer h.unlockAndWake()

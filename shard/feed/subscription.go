@@ -30,6 +30,7 @@ type subscription struct {
 	wanted     shard.Revision // the client waits to hear that this is closed
 	unsent     []*shard.Event // of the next response; empty between steps
 	unsentSize int
+	lastSent   shard.Revision // of the last event that was sent
 	touched    bool           // in Feed.touched
 	history    *keptHistory   // from next on; nil if there is none
 	listReach  shard.Revision // of its last list of history
@@ -148,6 +149,24 @@ func (s *subscription) wants(e *shard.Event) bool {
 	return e.Revision >= s.next.Revision && s.flags.Selects(e)
 }
 
+// offerRevision offers the wanted ones of the events that have the revision of the first, which is wanted. It returns false
+// like offer.
+//
+// A client can neither deliver nor drop the beginning of a revision. So if some events had to be sent, the rest follow at once,
+// before any other subscription begins.
+func (s *subscription) offerRevision(events []shard.Event) bool {
+	revision := events[0].Revision
+	for i := 0; i < len(events) && events[i].Revision == revision && s.span.Contains(events[i].Key); i++ {
+		if s.wants(&events[i]) && !s.offer(&events[i]) {
+			return false
+		}
+	}
+	if s.next = after(revision); s.lastSent == revision {
+		s.send()
+	}
+	return true
+}
+
 // offer adds the next wanted event to the response. It returns false if the subscription
 // has stalled or ended instead.
 func (s *subscription) offer(e *shard.Event) bool {
@@ -168,12 +187,6 @@ func (s *subscription) offer(e *shard.Event) bool {
 
 // maySend reports whether the client has room for an event. If not, the subscription gets mail when that changes.
 func (s *subscription) maySend() bool { return s.credit > 0 && !s.stream.holds(s) }
-
-// fits reports whether add would not have to send a response.
-func (s *subscription) fits(e *shard.Event) bool {
-	size := e.Size(s.flags)
-	return s.unsentSize+size <= responseSizeMax && s.stream.unsentSize+size <= unsentSizeMax
-}
 
 // add adds the next event to the response. The caller advances the position past it, and sends the response.
 func (s *subscription) add(e *shard.Event) {
@@ -214,7 +227,7 @@ func (s *subscription) send() {
 	h := s.feed.hub
 	b := h.response[:0]
 	for _, e := range s.unsent {
-		b = shard.AppendEvent(b, e, s.flags)
+		b, s.lastSent = shard.AppendEvent(b, e, s.flags), e.Revision
 	}
 	if len(b) <= responseSizeMax {
 		h.response = b
