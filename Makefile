@@ -3,9 +3,6 @@
 .DEFAULT_GOAL := help
 .PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
-# One setting for all commands, so that they share the build cache.
-export GOFLAGS += -trimpath
-
 GO        ?= go
 VERSION   ?= 0.1.0
 # Absent outside a git checkout; the binary then reports its version alone.
@@ -19,6 +16,8 @@ FUZZTIME  ?= 10s
 BENCHTIME ?= 20s
 SEEDS     ?= 500
 START     ?= 1
+# One setting for all commands, so that they share the build cache.
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 
 help: ## list the targets (the default)
 	@echo 'Kiloraft: a sharded, strongly consistent, ordered key-value store.'

@@ -187,7 +187,11 @@ func (w *watchTurn) latency(ctx context.Context) error {
 }
 
 func (w *watchTurn) rate(ctx context.Context) error {
-	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", keepUpClients, keepUpRate, w.duration)
+	clients := keepUpClients
+	if w.system.name == etcdSystem {
+		clients = peakClients // it refuses puts of more: "too many requests"
+	}
+	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", clients, keepUpRate, w.duration)
 }
 
 // cost compares puts with and without watches of single keys, in pairs of short runs whose order alternates.
