@@ -144,5 +144,6 @@ func (b *historyBuilder) shorten() {
 
 func (b *historyBuilder) finish() History {
 	slices.SortFunc(b.entries, compareEntries)
+	b.entries, b.keys = slices.Clone(b.entries), slices.Clone(b.keys) // without the spare room, which Bytes does not count
 	return b.History
 }

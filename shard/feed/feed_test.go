@@ -42,7 +42,7 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 				default:
 					[]*steps{&h.queue, &h.queue, &h.pool, &h.leader, &h.oracle}[n%5].runOne()
 				}
-				if used := max(int(h.hub.Stats().RingBytes), h.hub.mailBytes, h.hub.history.keptBytes/2); used > memory {
+				if used := max(int(h.hub.Stats().RingBytes), h.hub.mailBytes, h.hub.history.keptBytes*2/3); used > memory {
 					t.Fatalf("%d bytes are used of %d", used, memory)
 				}
 			}

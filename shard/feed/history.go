@@ -34,9 +34,8 @@ const (
 	historyReadsMax  = 2
 	pagePositionsMax = 4096 // bounds a page whose events are not selected
 	pageSizeMax      = shard.WatchCreditMax / 2
-	// The subscriptions that are behind divide the memory of lists into so many shares. One never gets all of it, because a list
-	// takes up to twice its size while it is built.
-	listSharesMin, listSharesMax = 2, 64
+	// listSharesMax: a list gets at least this part of the memory, however many subscriptions are behind.
+	listSharesMax = 64
 )
 
 // page is one read of history. It belongs to the pool while it is read.
@@ -67,7 +66,7 @@ func (r *historyReader) begin() {
 		if s.listReach >= s.next.Revision {
 			p.upTo = min(p.upTo, s.listReach)
 		}
-		p.listBytesMax = r.bytesMax / min(max(r.waiting.Len()+r.running+r.kept.Len(), listSharesMin), listSharesMax)
+		p.listBytesMax = min(r.bytesMax/min(r.waiting.Len()+r.running+r.kept.Len(), listSharesMax), r.hub.cfg.MemoryBytes)
 		s.waitIn(nil)
 		p.divide(min(s.credit, pageSizeMax), r.running+r.waiting.Len() == 0)
 		r.hub.diskReads.Add(1)

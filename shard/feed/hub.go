@@ -19,8 +19,8 @@ type Config struct {
 	Newest func() shard.Revision
 	// AskNewest calls done once, with a revision that none was above when it was called.
 	AskNewest func(done func(shard.Revision, error))
-	// MemoryBytes bounds all rings of the node, and also the events on their way there. The lists of history get twice as
-	// much. Default 8 MiB. Less makes subscriptions read more from the disk.
+	// MemoryBytes bounds each of these: all rings of the node, the events on their way there, and one list of history. All
+	// lists together get half as much again. Default 8 MiB. Less makes subscriptions read more from the disk.
 	MemoryBytes int
 }
 
@@ -59,7 +59,7 @@ func NewHub(cfg Config) *Hub {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
 	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
 	h.turnStep = h.turn
-	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", historyReadsMax), bytesMax: 2 * cfg.MemoryBytes}
+	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", historyReadsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
 	return h
 }
 
