@@ -19,11 +19,11 @@
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //
-// The part `watch` takes about four minutes, with one turn for each store. -watch selects its steps:
+// The part `watch` takes about twelve minutes, with one turn for each store. -watch selects its steps:
 //
 //	idle      processor time and memory of 10,000 watches without events (only Kiloraft)
 //	latency   from a put to its event in a watch over everything, with one client and at half load
 //	cost      puts with and without 1,000 watches of one key each, -rounds times
 //	rate      a watch over everything while 20,000 puts/s are due
-//	catch-up  speed and memory of a watch that begins a million events ago (only Kiloraft)
+//	catch-up  speed and memory of a watch that begins a million events ago, at once and at rest (only Kiloraft)
 package main

@@ -52,7 +52,7 @@ func (c *config) expectedTime() time.Duration {
 			total += time.Duration(c.rounds) * turn
 		}
 	}
-	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 4 * c.duration
+	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
 	}
