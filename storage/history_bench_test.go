@@ -35,7 +35,7 @@ func BenchmarkHistory(b *testing.B) {
 			}
 			_, n, err := v.ReadEvents(h, 0, 4096, 1<<20)
 			must(err)
-			h = h.Skip(n)
+			h = h.From(n)
 			must(v.Close())
 		}
 	}

@@ -50,8 +50,8 @@ func (h History) First() shard.EventPosition {
 	return h.position(h.entries[0], nil)
 }
 
-// Skip returns the list without its first n positions; n is at most Len.
-func (h History) Skip(n int) History {
+// From returns the list without its first n positions; n is at most Len.
+func (h History) From(n int) History {
 	h.entries = h.entries[n:]
 	return h
 }

@@ -84,7 +84,7 @@ func TestHistoryHasExactlyTheEvents(t *testing.T) {
 					}
 					got, size = shard.AppendEvent(got, &x, shard.WatchPrevious), size+x.Size(flags)
 				}
-				h = h.Skip(n)
+				h = h.From(n)
 			}
 		}
 		if !bytes.Equal(got, want) {
@@ -110,7 +110,7 @@ func TestHistoryListKeepsKeysWithAndWithoutCommonPrefixes(t *testing.T) {
 		t.Fatalf("%d positions of 1,000 are left, in %d bytes", h.Len(), h.Bytes)
 	}
 	for i, p := range want[:h.Len()+1] { // the last one is End
-		if got := h.Skip(i).First(); got.Compare(p) != 0 {
+		if got := h.From(i).First(); got.Compare(p) != 0 {
 			t.Fatalf("position %d is %q at %d, want %q at %d", i, got.Key, got.Revision, p.Key, p.Revision)
 		}
 	}

@@ -108,7 +108,7 @@ func (p *page) read(v *storage.View, x *piece) (err error) {
 			return err
 		}
 	}
-	x.events, x.n, err = v.ReadEvents(p.history.Skip(x.first), p.subscription.flags, x.count, x.sizeMax)
+	x.events, x.n, err = v.ReadEvents(p.history.From(x.first), p.subscription.flags, x.count, x.sizeMax)
 	return err
 }
 
@@ -132,7 +132,7 @@ func (r *historyReader) deliver(p *page) {
 		sent += x.n
 	}
 	s.eventSize, s.listReach = (credit-s.credit)/max(sent, 1), p.history.Reach
-	rest := p.history.Skip(sent)
+	rest := p.history.From(sent)
 	if s.next = rest.First(); rest.Len() > 0 {
 		r.keep(s, rest)
 	}
