@@ -3,7 +3,6 @@ package storage
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
@@ -64,10 +63,8 @@ func (h *History) position(e historyEntry, buffer []byte) shard.EventPosition {
 }
 
 func (h *History) record(offset uint32) (shared uint64, rest []byte) {
-	b := h.keys[offset:]
-	shared, n := binary.Uvarint(b)
-	length, m := binary.Uvarint(b[n:])
-	return shared, b[n+m:][:length]
+	r := codec.NewReader(h.keys[offset:])
+	return r.Uvarint(), r.Bytes()
 }
 
 // compareEntries orders entries like their positions.
