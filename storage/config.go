@@ -40,9 +40,9 @@ type Config struct {
 	// Logger is optional.
 	Logger *slog.Logger
 	// Fatal is called once, at the first failed write, sync or background work, from any
-	// goroutine. It should end the process; default: panic. If it returns, every later
-	// commit is refused with the same error, and no done callback of a CommitSync is called
-	// any more.
+	// goroutine. It should end the process; default: panic. Commits wait while it runs, so it
+	// must not use the engine. If it returns, they and all later ones are refused with the
+	// same error, and no done callback of a CommitSync is called any more.
 	Fatal func(error)
 }
 

@@ -25,7 +25,9 @@ type Engine struct {
 	sstOptions    *pebble.Options
 	memtableBytes uint64 // set with sstOptions
 
-	failed  atomic.Pointer[error] // the first failure; set once
+	failed   atomic.Pointer[error] // the first failure; set once
+	reported chan struct{}         // closed when Config.Fatal has returned
+
 	commits atomic.Uint64
 	records atomic.Uint64 // in these commits
 	imports atomic.Uint64 // counts imports, to name their files
@@ -42,7 +44,7 @@ type Engine struct {
 }
 
 func newEngine(cfg Config) *Engine {
-	e := &Engine{cfg: cfg}
+	e := &Engine{cfg: cfg, reported: make(chan struct{})}
 	if !cfg.Simulated {
 		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: cfg.FS, log: cfg.Logger}, cfg.Dir, cfg.Logger)
 	}
@@ -118,15 +120,18 @@ func (e *Engine) Close() error {
 func (e *Engine) fail(err error) {
 	err = fmt.Errorf("storage of %s failed: %w", e.cfg.Dir, err)
 	if e.failed.CompareAndSwap(nil, &err) {
+		defer close(e.reported)
 		e.cfg.Logger.Error("storage: failed", slog.Any("error", err))
 		e.cfg.Fatal(err)
 		e.sim.signal()
 	}
 }
 
-// failure returns the first failure, or nil.
+// failure returns the first failure, or nil. If another goroutine is reporting the failure, it
+// waits: no caller learns of it before Config.Fatal does.
 func (e *Engine) failure() error {
 	if err := e.failed.Load(); err != nil {
+		<-e.reported
 		return *err
 	}
 	return nil

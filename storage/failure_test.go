@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -185,6 +186,30 @@ func TestFatalIsCalledOnce(t *testing.T) {
 	if e.failure() == nil {
 		t.Error("the failure is forgotten")
 	}
+}
+
+// Pebble reports a failed flush from its own goroutine. A commit must not return that failure
+// before Fatal has it, or a simulated node would crash some steps later, depending on timing.
+func TestFatalComesBeforeTheError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fatalMayReturn := make(chan struct{})
+		cfg := quietConfig()
+		cfg.Fatal = func(error) { <-fatalMayReturn }
+		e := newEngine(cfg)
+		go e.backgroundError(errDisk)
+		synctest.Wait()
+
+		returned := make(chan error, 1)
+		go func() { returned <- e.apply(nil, false) }()
+		synctest.Wait()
+		if len(returned) > 0 {
+			t.Error("a commit returned before Fatal did")
+		}
+		close(fatalMayReturn)
+		if err := <-returned; !errors.Is(err, errDisk) {
+			t.Errorf("the commit returned %v", err)
+		}
+	})
 }
 
 // Corrupt data stops the replica that reads it, not the process. The other replicas of the

@@ -57,36 +57,26 @@ func TestSameSeedSameRun(t *testing.T) {
 		last = 101
 	}
 	for seed := uint64(101); seed <= last; seed++ {
-		first := config(t, seed)
-		a, err := Run(first)
-		if err != nil {
-			t.Fatal(err)
+		var reports [2]Report
+		var traces [2]bytes.Buffer
+		for i := range reports {
+			cfg := config(t, seed)
+			cfg.TraceTo = &traces[i]
+			reports[i] = runSeed(t, cfg)
 		}
-		b, err := Run(first)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if a != b {
-			t.Fatalf("seed %d differs between two runs:\n%v\n%v\n%s", seed, &a, &b, firstDifference(t, seed))
+		if reports[0] != reports[1] {
+			t.Fatalf("seed %d differs between two runs: %s", seed, firstDifference(traces[0].Bytes(), traces[1].Bytes()))
 		}
 	}
 }
 
-// firstDifference runs a seed twice more and compares the whole traces.
-func firstDifference(t *testing.T, seed uint64) string {
-	var traces [2]bytes.Buffer
-	for i := range traces {
-		cfg := config(t, seed)
-		cfg.TraceTo = &traces[i]
-		if _, err := Run(cfg); err != nil {
-			return err.Error()
-		}
-	}
-	a, b := bytes.Split(traces[0].Bytes(), []byte("\n")), bytes.Split(traces[1].Bytes(), []byte("\n"))
+// firstDifference returns the first line in which two traces differ, and some lines before it.
+func firstDifference(one, other []byte) string {
+	a, b := bytes.Split(one, []byte("\n")), bytes.Split(other, []byte("\n"))
 	for i := range min(len(a), len(b)) {
 		if !bytes.Equal(a[i], b[i]) {
 			return "line " + strconv.Itoa(i) + "\n< " + string(bytes.Join(a[max(0, i-10):i+1], []byte("\n< "))) + "\n> " + string(b[i])
 		}
 	}
-	return "two more runs did not differ"
+	return "the traces are equal, but not the reports"
 }
