@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -177,6 +178,25 @@ func TestFloodOfControlsIsBounded(t *testing.T) {
 	h.run()
 	if credit := h.stream.subscriptions[c.id].credit; mail != 1 || turns != 1 || credit != shard.WatchCreditMax {
 		t.Errorf("%d in the inbox, %d turns, credit %d", mail, turns, credit)
+	}
+}
+
+func TestSpanIndexGivesBackItsMap(t *testing.T) {
+	var index spanIndex
+	var all []*subscription
+	for i := range 150 {
+		all = append(all, &subscription{span: shard.Span{Start: key(i), End: append(key(i), 0)}})
+		index.add(all[i], uint64(i))
+	}
+	large := reflect.ValueOf(index.keys).UnsafePointer()
+	for _, s := range all[10:] {
+		index.remove(s)
+	}
+	if reflect.ValueOf(index.keys).UnsafePointer() == large {
+		t.Error("10 keys are in the map that grew for 150")
+	}
+	if !slices.Equal(index.all(), all[:10]) {
+		t.Error("the remaining subscriptions have changed")
 	}
 }
 
