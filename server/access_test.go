@@ -32,6 +32,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -61,12 +62,7 @@ func startSecureServer(t *testing.T) *secureServer {
 	must(certs.CreateClient(r, "admin", true))
 	served := make(chan *grpc.Server, 1)
 	startServerWith(t, 1, func(c *Config) {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = l.Close()
-		c.Insecure, c.CertsDir, c.HTTP = false, n.dir, l.Addr().String()
+		c.Insecure, c.CertsDir, c.HTTP = false, n.dir, porttest.Reserve(t)
 		c.observe = func(s *grpc.Server) { served <- s }
 		n.address, n.http = c.Listen, c.HTTP
 	})

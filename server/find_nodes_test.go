@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -46,16 +47,10 @@ func serveInfo(t *testing.T, info *pb.InfoResponse) string {
 	return l.Addr().String()
 }
 
-func closedAddress(t *testing.T) string {
-	l := listenAnywhere(t)
-	_ = l.Close()
-	return l.Addr().String()
-}
-
 // TestFindNodes searches for nodes 2 and 3, which were declared lost, from the store of node 1.
 func TestFindNodes(t *testing.T) {
 	own, other := shard.ClusterID{7}, shard.ClusterID{8}
-	gone, hangs := closedAddress(t), listenAnywhere(t).Addr().String()
+	gone, hangs := porttest.Reserve(t), listenAnywhere(t).Addr().String()
 	moved := serveNode(t, own, 2)
 	knows := serveNode(t, own, 4, &pb.NodeAddress{NodeId: 2, Address: moved}, &pb.NodeAddress{NodeId: 3, Address: gone})
 	ignorant := serveNode(t, own, 4)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -15,43 +14,35 @@ import (
 	"google.golang.org/grpc/codes"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // TestANodeThatWaitsIsLiveAndNotReady starts a node that finds no cluster to join. A supervisor
 // must not restart it, and clients must not be sent to it.
 func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
-	var ports [3]string
-	for i := range ports {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports[i] = l.Addr().String()
-		if i < 2 {
-			_ = l.Close() // the last one stays: it accepts connections and never answers
-		}
-	}
+	listen, web := porttest.Reserve(t), porttest.Reserve(t)
+	silent := listenAnywhere(t).Addr().String() // it accepts connections and never answers
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
-		ended <- Run(ctx, Config{Store: t.TempDir(), Listen: ports[0], HTTP: ports[1], Join: []string{ports[2]}, Insecure: true, MemoryBytes: 32 << 20,
+		ended <- Run(ctx, Config{Store: t.TempDir(), Listen: listen, HTTP: web, Join: []string{silent}, Insecure: true, MemoryBytes: 32 << 20,
 			Logger: slog.New(slog.DiscardHandler)})
 	}()
 	deadline := time.Now().Add(20 * time.Second)
 	for {
-		code, body := getHTTP(t, ports[1], "/readyz")
-		if code == 503 && strings.Contains(body, "waits for an answer from "+ports[2]) {
+		code, body := getHTTP(t, web, "/readyz")
+		if code == 503 && strings.Contains(body, "waits for an answer from "+silent) {
 			break
 		}
 		if code == 200 || time.Now().After(deadline) {
 			t.Fatalf("/readyz: %d %q", code, body)
 		}
 	}
-	if code, body := getHTTP(t, ports[1], "/livez"); code != 200 {
+	if code, body := getHTTP(t, web, "/livez"); code != 200 {
 		t.Errorf("/livez: %d %q", code, body)
 	}
-	kv := etcdpb.NewKVClient(etcdClient(t, ports[0]).ActiveConnection())
+	kv := etcdpb.NewKVClient(etcdClient(t, listen).ActiveConnection())
 	if _, err := kv.Put(ctx, &etcdpb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no cluster yet") {
 		t.Errorf("a put of etcd's client: %v", err)
 	}

@@ -6,13 +6,14 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // TestSameCluster starts a node whose store belongs to cluster 7, with several --join lists.
 func TestSameCluster(t *testing.T) {
 	own := shard.ClusterID{7}
-	member, foreign, gone := serveNode(t, own, 2), serveNode(t, shard.ClusterID{8}, 1), closedAddress(t)
+	member, foreign, gone := serveNode(t, own, 2), serveNode(t, shard.ClusterID{8}, 1), porttest.Reserve(t)
 	empty := serveInfo(t, &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: 1}})
 	peers := newPeerClient(certs.Plaintext())
 	defer peers.close()

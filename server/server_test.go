@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"testing"
 
@@ -15,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,12 +25,7 @@ func startServer(t *testing.T) *grpc.ClientConn { return startServerWith(t, 1, f
 
 // startServerWith is startServer with a number of shards and a changed configuration.
 func startServerWith(t *testing.T, shards int, change func(*Config)) *grpc.ClientConn {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := l.Addr().String()
-	_ = l.Close()
+	address := porttest.Reserve(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	ready, ended := make(chan struct{}), make(chan error, 1)
 	config := Config{Store: t.TempDir(), Listen: address, Insecure: true, MemoryBytes: 32 << 20,

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -48,7 +49,7 @@ func TestBench(t *testing.T) {
 func TestBenchFailsOnAnyError(t *testing.T) {
 	c := command{client: newFakeClient()}
 	c.client.err = errors.New("no leader")
-	r := c.run(t, "bench", "put", "--clients", "2", "--duration", "1s", "--warmup", "0s", "-o", "json", "--endpoints", deadAddress(t))
+	r := c.run(t, "bench", "put", "--clients", "2", "--duration", "1s", "--warmup", "0s", "-o", "json", "--endpoints", porttest.Reserve(t))
 	if r.code != exitFailed || !strings.Contains(r.stderr, "operations failed; the first error: no leader\n") {
 		t.Errorf("bench: %+v", r)
 	}
@@ -59,7 +60,7 @@ func TestBenchFailsOnAnyError(t *testing.T) {
 		t.Errorf("report: %v", got)
 	}
 	c.client.err = nil
-	if r := c.run(t, "bench", "get", "--keys", "10", "--duration", "1s", "--warmup", "0s", "--endpoints", deadAddress(t)); r.code != exitDone || !strings.Contains(r.stdout, "found no value") {
+	if r := c.run(t, "bench", "get", "--keys", "10", "--duration", "1s", "--warmup", "0s", "--endpoints", porttest.Reserve(t)); r.code != exitDone || !strings.Contains(r.stdout, "found no value") {
 		t.Errorf("misses without --load: %+v", r)
 	}
 }
@@ -69,7 +70,7 @@ func TestBenchInterrupted(t *testing.T) {
 	c := command{client: newFakeClient()}
 	timer := time.AfterFunc(50*time.Millisecond, cancel)
 	defer timer.Stop()
-	r := c.runContext(t, ctx, "bench", "put", "--clients", "1", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", deadAddress(t))
+	r := c.runContext(t, ctx, "bench", "put", "--clients", "1", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t))
 	if r.code != exitFailed || !strings.Contains(r.stderr, "interrupted") || !strings.Contains(r.stdout, "the run was interrupted") {
 		t.Errorf("bench: %+v", r)
 	}
@@ -77,7 +78,7 @@ func TestBenchInterrupted(t *testing.T) {
 
 // Whatever ends a run, only the keys of others are left.
 func TestBenchRemovesItsKeys(t *testing.T) {
-	line := []string{"--clients", "2", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", deadAddress(t)}
+	line := []string{"--clients", "2", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t)}
 	user := []string{"a", "kiloraft-bench", "kiloraft-bench0", "z"}
 	c := command{client: newFakeClient()}
 	for _, key := range user {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,7 +73,7 @@ func TestStatusWait(t *testing.T) {
 		return s, nil
 	}}
 	// The first endpoint does not answer.
-	endpoints := deadAddress(t) + "," + serveFake(t, f)
+	endpoints := porttest.Reserve(t) + "," + serveFake(t, f)
 	var got map[string]any
 	decode(t, command{}.run(t, "status", "--wait", "-o", "json", "--endpoints", endpoints), &got)
 	if asked.Load() != 4 || got["healthy"] != true {
@@ -93,7 +94,7 @@ func TestStatusWaitGivesUp(t *testing.T) {
 	if r := (command{}).run(t, "status", "--endpoints", never); r.code != exitFailed || r.stderr != "" {
 		t.Errorf("shards that cannot serve: %+v", r)
 	}
-	dead := deadAddress(t)
+	dead := porttest.Reserve(t)
 	r = command{}.run(t, "status", "--wait", "--timeout", "300ms", "--endpoints", dead)
 	if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "timed out after 300ms (--timeout): "+dead+" does not serve: connection refused") {
 		t.Errorf("a cluster that is not there: %+v", r)
@@ -101,7 +102,7 @@ func TestStatusWaitGivesUp(t *testing.T) {
 }
 
 func TestEndpointsAreTriedInTurn(t *testing.T) {
-	dead, refusing := deadAddress(t), serveFake(t, &fakeCluster{listNodes: func() (*kiloraftpb.ListNodesResponse, error) {
+	dead, refusing := porttest.Reserve(t), serveFake(t, &fakeCluster{listNodes: func() (*kiloraftpb.ListNodesResponse, error) {
 		return nil, shard.ErrUnavailable
 	}})
 	answering := serveFake(t, &fakeCluster{listNodes: func() (*kiloraftpb.ListNodesResponse, error) {
@@ -142,7 +143,7 @@ func TestNoMajority(t *testing.T) {
 	address := serveFake(t, &fakeCluster{settings: func() (*kiloraftpb.ListSettingsResponse, error) {
 		return nil, &shard.NotLeaderError{Shard: shard.MetaID}
 	}})
-	r := command{}.run(t, "settings", "list", "--endpoints", deadAddress(t)+","+address+","+deadAddress(t))
+	r := command{}.run(t, "settings", "list", "--endpoints", porttest.Reserve(t)+","+address+","+porttest.Reserve(t))
 	if r.code != exitFailed || r.stderr != "kiloraft: settings list: the meta shard has no known leader: a majority of its replicas must be up; see `kiloraft doctor`\n" {
 		t.Errorf("%+v", r)
 	}
@@ -150,7 +151,7 @@ func TestNoMajority(t *testing.T) {
 
 func TestErrorsAreAnswers(t *testing.T) {
 	address := serveFake(t, &fakeCluster{listNodes: func() (*kiloraftpb.ListNodesResponse, error) { return nil, errors.New("a bug") }})
-	r := command{}.run(t, "node", "list", "--endpoints", address+","+deadAddress(t))
+	r := command{}.run(t, "node", "list", "--endpoints", address+","+porttest.Reserve(t))
 	if r.code != exitFailed || strings.Contains(r.stderr, "code =") || !strings.Contains(r.stderr, "a bug") {
 		t.Errorf("an internal error: %+v", r)
 	}
@@ -269,7 +270,7 @@ func TestTransferLeader(t *testing.T) {
 
 // TestInitOfANodeThatIsDown: init waits for a node that starts, and says in the end why it got no answer.
 func TestInitOfANodeThatIsDown(t *testing.T) {
-	dead := deadAddress(t)
+	dead := porttest.Reserve(t)
 	r := command{}.run(t, "init", "--timeout", "1s", "--endpoints", dead)
 	if r.code != exitFailed || r.stdout != "" || !strings.Contains(r.stderr, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused") {
 		t.Errorf("%+v", r)

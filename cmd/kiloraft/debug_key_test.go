@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -47,7 +48,7 @@ func TestDebugKey(t *testing.T) {
 	}
 	leader.Parts, follower.Parts = part(130), part(0)[:1]
 	leader.Decisions = []*kiloraftpb.KeyDecision{{Attempt: "1150.1.1", Revision: 1200, Held: true, Parts: [][]byte{[]byte("\x02p"), []byte("\x02q")}}}
-	dead := deadAddress(t)
+	dead := porttest.Reserve(t)
 	address := serveDirectory(t, serveInspectKey(t, leader, nil), serveInspectKey(t, follower, nil), serveInspectKey(t, lagging, nil), dead, "10.1.2.3:7400", serveInspectKey(t, leader, nil))
 
 	var got keyRecord
@@ -87,7 +88,7 @@ func TestDebugKey(t *testing.T) {
 }
 
 func TestDebugKeyWithoutAnswers(t *testing.T) {
-	address := serveDirectory(t, serveInspectKey(t, nil, &shard.WrongShardError{Shard: 2}), deadAddress(t))
+	address := serveDirectory(t, serveInspectKey(t, nil, &shard.WrongShardError{Shard: 2}), porttest.Reserve(t))
 	r := command{}.run(t, "debug", "key", `hello\x00`, "--endpoints", address)
 	if r.code != exitFailed || r.stdout != "" || !strings.HasPrefix(r.stderr, "kiloraft: debug key: no replica of shard 2 answers: node 1: shard 2 does not serve") || !strings.Contains(r.stderr, "node 2: ") {
 		t.Errorf("debug key: %+v", r)

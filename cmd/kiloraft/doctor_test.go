@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -266,7 +267,7 @@ func TestDoctor(t *testing.T) {
 	if got.Healthy == nil || *got.Healthy || len(got.Findings) != 3 || got.Findings[0].About != "node 2" || got.Findings[0].Todo == "" {
 		t.Errorf("%+v", got)
 	}
-	if r := (command{}).run(t, "doctor", "--timeout", "300ms", "--endpoints", deadAddress(t)); r.code != exitFailed || !strings.Contains(r.stderr, "does not serve") {
+	if r := (command{}).run(t, "doctor", "--timeout", "300ms", "--endpoints", porttest.Reserve(t)); r.code != exitFailed || !strings.Contains(r.stderr, "does not serve") {
 		t.Errorf("%+v", r)
 	}
 }

@@ -235,30 +235,6 @@ func serveFakeWith(t *testing.T, c server.Config, f *fakeCluster) (address strin
 	return l.Addr().String()
 }
 
-// deadAddress returns a loopback address where no server listens. A connection holds its port until the test ends, or a
-// later server could get it.
-func deadAddress(t *testing.T) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = l.Close() })
-	holder, err := net.DialTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}, l.Addr().(*net.TCPAddr))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = holder.Close() })
-	return holder.LocalAddr().String()
-}
-
-func TestDeadAddressStaysDead(t *testing.T) {
-	if l, err := net.Listen("tcp", deadAddress(t)); err == nil {
-		_ = l.Close()
-		t.Error("a server can listen on it")
-	}
-}
-
 // fakeClient is a cluster in memory. It keeps the state at every revision.
 type fakeClient struct {
 	leaseClient // nil: package e2e tests the commands about leases

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -313,7 +314,7 @@ func TestBlanksInListsDoNotMatter(t *testing.T) {
 		t.Errorf("%+v: --join is %q, --locality %q", r, got.Join, got.Locality)
 	}
 	f := &fakeCluster{status: func() (*kiloraftpb.StatusResponse, error) { return healthyStatus(), nil }}
-	if r := c.run(t, "status", "--endpoints", deadAddress(t)+", "+serveFake(t, f)+" "); r.code != exitDone {
+	if r := c.run(t, "status", "--endpoints", porttest.Reserve(t)+", "+serveFake(t, f)+" "); r.code != exitDone {
 		t.Errorf("--endpoints: %+v", r)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -61,7 +62,7 @@ func TestOnlyTheCommandLineLimitsAWait(t *testing.T) {
 
 // Whoever waits for a cluster that does not answer is told so.
 func TestWaitingSaysWhyThereIsNoStatus(t *testing.T) {
-	address := deadAddress(t)
+	address := porttest.Reserve(t)
 	c, err := dial(target{endpoints: []string{address}, creds: certs.Plaintext()})
 	if err != nil {
 		t.Fatal(err)

@@ -35,6 +35,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},
 	"internal/lint":         {},
+	"internal/porttest":     {},
 	// Programs that start nodes as their children.
 	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare"}},
 	// Programs and tests that use a cluster of real processes.

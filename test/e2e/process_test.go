@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -13,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // process is a node that runs as a process. It can be stopped and started again.
@@ -38,24 +39,14 @@ func newProcess(t *testing.T, name, store string, ports []string, flags ...strin
 	return p
 }
 
-// portsGiven are the addresses that freePorts has returned. Their processes may not listen yet.
-var portsGiven sync.Map
-
-// freePorts returns n different loopback addresses that nothing listens on, and that no test has got before.
+// freePorts reserves n loopback addresses that nothing listens on.
 func freePorts(t *testing.T, n int) []string {
 	t.Helper()
-	var out []string
-	for len(out) < n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		if _, given := portsGiven.LoadOrStore(l.Addr().String(), true); !given {
-			out = append(out, l.Addr().String())
-		}
+	addresses := make([]string, n)
+	for i := range addresses {
+		addresses[i] = porttest.Reserve(t)
 	}
-	return out
+	return addresses
 }
 
 func (p *process) start() {
