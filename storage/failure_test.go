@@ -145,6 +145,22 @@ func TestFailedSimulatedSyncStopsTheEngine(t *testing.T) {
 	checkStopped(t, e, failed)
 }
 
+// A flush rotates the WAL, and Pebble panics if that is broken.
+func TestFailedSimulatedEngineDoesNotFlush(t *testing.T) {
+	e, fs, failed := fatalProbe(t, Config{Simulated: true, Env: newFakeEnv(1)})
+	commit(t, e, func(b *Batch) { b.PutIdentity(Identity{Node: 1}) })
+	fs.breakFiles(".log")
+	if err := e.syncWAL(); err == nil {
+		t.Fatal("the sync succeeded")
+	}
+	b := e.NewBatch()
+	b.PutAddress(1, NodeAddress{Address: strings.Repeat("a", simulatedFlushBytes)})
+	if err := e.Commit(b); err == nil {
+		t.Error("a commit after the failure was accepted")
+	}
+	checkStopped(t, e, failed)
+}
+
 func TestFailedInstallStopsTheEngine(t *testing.T) {
 	source := open(t, Config{})
 	commit(t, source, func(b *Batch) { b.PutInitialReplica(1, testState(5, shard.UserSpan())) })

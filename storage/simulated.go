@@ -118,6 +118,9 @@ func (e *Engine) Abandon() error {
 // applySimulated commits p. Before and after it does what Pebble would do by itself in
 // production, so no batch is split by a flush.
 func (e *Engine) applySimulated(b *Batch, p *pebble.Batch) error {
+	if err := e.failure(); err != nil {
+		return err // a flush would panic on a broken WAL
+	}
 	size := p.Len() + int(p.Count())*simulatedNodeBytes
 	if e.sim.memtableBytes > 0 && e.sim.memtableBytes+size > simulatedFlushBytes {
 		e.flushSimulated()

@@ -53,17 +53,28 @@ func (d *Disk) KeepUnsynced() {
 
 // diskFault is an injected disk failure.
 //
-// The seed must decide when a disk fails, but Pebble writes its log from a goroutine of its own
-// whenever a block is full. So log files fail only while a step waits for a sync. Table files are
-// written only while a step waits for a flush, an ingest or a compaction, so they may fail at any
-// time. After the first failure every write fails until the node is restarted, as on a broken or
-// full disk. So Pebble's own retries change nothing.
+// The seed must decide when a disk fails, but Pebble writes its log from a goroutine of its own, at
+// any time. So writes of the log never fail. Its syncs do, as when a page cache reports a failed
+// write late, and only in the steps that sync the store. Table files are written only while a step
+// waits for a flush, an ingest or a compaction, so they may fail at any time.
+//
+// After the first failure all of these fail until the node is restarted, as on a broken or full
+// disk. So Pebble's own retries change nothing.
 type diskFault struct {
-	tables  bool // table files and the MANIFEST fail; otherwise log files
-	sync    bool // syncs fail; otherwise writes
+	tables  bool // table files and the MANIFEST fail first; otherwise the log
+	sync    bool // syncs fail first; otherwise writes. Always set for the log.
 	err     error
 	syncing atomic.Bool // a step is waiting for a sync
 	failed  atomic.Bool
+}
+
+// hits reports whether a write or a sync of a file fails now.
+func (f *diskFault) hits(name string, sync bool) bool {
+	if strings.HasSuffix(name, ".log") {
+		return sync && f.syncing.Load() && (!f.tables || f.failed.Load())
+	}
+	table := strings.HasSuffix(name, ".sst") || strings.HasPrefix(name, "MANIFEST")
+	return f.failed.Load() || f.tables && table && sync == f.sync
 }
 
 func (f *diskFault) String() string {
@@ -107,18 +118,10 @@ func (d *diskFS) Unwrap() vfs.FS { return d.FS }
 // check returns the error of a write or a sync of a file, or nil.
 func (d *diskFS) check(name string, sync bool) error {
 	f := d.fault.Load()
-	if f == nil {
+	if f == nil || !f.hits(d.FS.PathBase(name), sync) {
 		return nil
 	}
-	if !f.failed.Load() {
-		base := d.FS.PathBase(name)
-		log := strings.HasSuffix(base, ".log")
-		tables := strings.HasSuffix(base, ".sst") || strings.HasPrefix(base, "MANIFEST")
-		if sync != f.sync || f.tables && !tables || !f.tables && (!log || !f.syncing.Load()) {
-			return nil
-		}
-		f.failed.Store(true)
-	}
+	f.failed.Store(true)
 	what := "write"
 	if sync {
 		what = "sync"
@@ -177,7 +180,8 @@ func (f *diskFile) SyncData() error {
 
 // randomDiskFault returns a random failure.
 func randomDiskFault(l *Loop) *diskFault {
-	f := &diskFault{tables: l.rand.IntN(4) == 0, sync: l.rand.IntN(2) == 0, err: syscall.EIO}
+	tables := l.rand.IntN(4) == 0
+	f := &diskFault{tables: tables, sync: l.rand.IntN(2) == 0 || !tables, err: syscall.EIO}
 	if l.rand.IntN(2) == 0 {
 		f.err = syscall.ENOSPC
 	}

@@ -15,36 +15,44 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// An injected failure starts where it was injected. From then on every write fails, until a
-// crash.
+// An injected failure starts where it was injected. From then on every write of a table fails, until
+// a crash. Nothing that Pebble does with its log in the background ever fails.
 func TestDiskFails(t *testing.T) {
-	d := NewDisk()
-	file := func(name string) vfs.File {
-		f, err := d.FS().Create(name, vfs.WriteCategoryUnspecified)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return f
-	}
-	write := func(f vfs.File) error { _, err := f.Write([]byte("x")); return err }
-	log, table := file("1.log"), file("2.sst")
-	fault := &diskFault{err: syscall.ENOSPC}
-	d.fs.fault.Store(fault)
-	if err := errors.Join(write(log), log.Sync(), write(table), table.Sync()); err != nil {
-		t.Fatal("it fails although no step waits for a sync: ", err)
-	}
-	fault.syncing.Store(true)
-	if err := errors.Join(write(table), log.Sync()); err != nil {
-		t.Fatal("something else fails: ", err)
-	}
-	for what, err := range map[string]error{"the log": write(log), "what follows": write(table), "syncs that follow": table.Sync()} {
-		if !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("%s: %v", what, err)
-		}
-	}
-	d.DropUnsynced()
-	if err := write(file("3.log")); err != nil {
-		t.Error("after a crash: ", err)
+	for _, fault := range []*diskFault{{sync: true}, {tables: true}, {tables: true, sync: true}} {
+		fault.err = syscall.ENOSPC
+		t.Run(fault.String(), func(t *testing.T) {
+			d := NewDisk()
+			file := func(name string) vfs.File {
+				f, err := d.FS().Create(name, vfs.WriteCategoryUnspecified)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return f
+			}
+			write := func(f vfs.File) error { _, err := f.Write([]byte("x")); return err }
+			expect := func(what string, err error, fails bool) {
+				t.Helper()
+				if errors.Is(err, fault.err) != fails {
+					t.Errorf("%s: %v", what, err)
+				}
+			}
+			log, table := file("1.log"), file("2.sst")
+			d.fs.fault.Store(fault)
+			expect("a sync of the log in another step", log.Sync(), false)
+			expect("the first write of a table", write(table), fault.tables && !fault.sync)
+			expect("the first sync of a table", table.Sync(), fault.tables)
+
+			fault.syncing.Store(true)
+			expect("a write of the log", write(log), false)
+			expect("a sync of the log", log.Sync(), true)
+			fault.syncing.Store(false)
+			expect("a later write of a table", write(table), true)
+			expect("a later sync of a table", table.Sync(), true)
+			expect("the log in a later step", errors.Join(write(log), log.Sync()), false)
+
+			d.DropUnsynced()
+			expect("a write after a crash", write(file("3.sst")), false)
+		})
 	}
 }
 

@@ -24,7 +24,7 @@ const (
 	CrashAfterSend               // a node crashes right after it has sent something
 	SlowDisk                     // syncs and reads are slow
 	SlowRounds                   // a node's rounds are slow, and find full mailboxes
-	FailDisk                     // a write or a sync fails, and so does every later one until the node restarts
+	FailDisk                     // a write or a sync fails, and so do later ones until the node restarts
 	CorruptDisk                  // flips a bit in a file of a node that is down
 	LoseDisk                     // the node joins again under a new ID
 	ChangeAddresses              // some nodes or all restart at new addresses
