@@ -32,7 +32,7 @@ func TestDiskFails(t *testing.T) {
 			write := func(f vfs.File) error { _, err := f.Write([]byte("x")); return err }
 			expect := func(what string, err error, fails bool) {
 				t.Helper()
-				if errors.Is(err, fault.err) != fails {
+				if fails && !errors.Is(err, fault.err) || !fails && err != nil {
 					t.Errorf("%s: %v", what, err)
 				}
 			}
