@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= 0.1.0
@@ -65,12 +65,15 @@ etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and th
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
 
+releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
+	$(GO) test -tags releases -count=1 ./test/releases/... $(ARGS)
+
 lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
 	@unformatted="$$(gofmt -l .)" && \
 	  if [ -n "$$unformatted" ]; then echo "gofmt is needed on:"; echo "$$unformatted"; exit 1; fi
-	$(GO) vet ./...
+	$(GO) vet -tags releases ./...
 	cd internal/tools && $(GO) vet ./...
-	$(GOTOOL) staticcheck ./...
+	$(GOTOOL) staticcheck -tags releases ./...
 	$(GO) test -count=1 ./internal/lint/...
 
 generate: ## reproduce the generated code with pinned tools

@@ -37,12 +37,14 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/lint":         {},
 	"internal/porttest":     {},
 	// Programs that start nodes as their children.
-	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare"}},
+	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/e2e":     {},
 	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "internal/certs", "internal/child"}},
 	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard"}},
 	"test/compare": {imports: []string{"internal/bench", "internal/child", "client"}},
+	// Tests against earlier releases, which they build from the git history.
+	"test/releases": {imports: []string{"api", "shard", "storage", "client", "internal/child"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages

@@ -1,0 +1,114 @@
+package history
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// The releases, by their commits.
+const (
+	ReleaseF564b88 = "f564b88" // store format 1
+	Release6e50a5b = "6e50a5b" // store format 4
+)
+
+// Releases lists all releases, the oldest first.
+var Releases = []string{ReleaseF564b88, Release6e50a5b}
+
+// Root returns the folder of the module that the working directory is in.
+func Root() (string, error) {
+	out, err := run("", "go", "list", "-m", "-f", "{{.Dir}}")
+	return strings.TrimSpace(string(out)), err
+}
+
+// Source returns the folder with the files of a commit. The caller must not change them.
+func Source(commit string) (string, error) {
+	c, err := cacheOf(commit)
+	if err != nil {
+		return "", err
+	}
+	return c.source()
+}
+
+// Binary returns the path of a commit's kiloraft, built as its `make build` does.
+func Binary(commit string) (string, error) {
+	c, err := cacheOf(commit)
+	if err != nil {
+		return "", err
+	}
+	source, err := c.source()
+	if err != nil {
+		return "", err
+	}
+	return c.entry("kiloraft", func(path string) error {
+		return build(source, path, "-ldflags=-X main.version=0.1.0 -X main.commit="+c.commit[:7], "./cmd/kiloraft")
+	})
+}
+
+// Program builds the Go files in dir, a main package, as a part of a commit's module, and returns the
+// path of the program. The files may import that commit's packages, also internal ones, and its
+// dependencies. dir is usually below testdata, because the files need not compile with today's packages.
+func Program(commit, dir string) (string, error) {
+	c, err := cacheOf(commit)
+	if err != nil {
+		return "", err
+	}
+	source, err := c.source()
+	if err != nil {
+		return "", err
+	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return "", err
+	}
+	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
+	if err != nil || len(files) == 0 {
+		return "", fmt.Errorf("there are no Go files in %s", dir)
+	}
+	// An overlay adds the package, so that the shared source stays as it was released.
+	const pkg = "./addedprogram"
+	overlay, content := map[string]string{}, sha256.New()
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			return "", err
+		}
+		fmt.Fprintf(content, "%s %d\n%s", filepath.Base(file), len(text), text)
+		overlay[filepath.Join(source, pkg, filepath.Base(file))] = file
+	}
+	return c.entry(fmt.Sprintf("%s-%x", filepath.Base(dir), content.Sum(nil)[:8]), func(path string) error {
+		text, err := json.Marshal(map[string]any{"Replace": overlay})
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(path+".json", text, 0o644); err != nil {
+			return err
+		}
+		return build(source, path, "-overlay="+path+".json", pkg)
+	})
+}
+
+// build runs go build in a commit's source. The source lies within today's checkout, whose state must
+// not be stamped into the program.
+func build(source, output string, args ...string) error {
+	_, err := run(source, "go", append([]string{"build", "-trimpath", "-buildvcs=false", "-o", output}, args...)...)
+	return err
+}
+
+// run returns what a command prints. Its error has the command's own words.
+func run(dir, name string, args ...string) ([]byte, error) {
+	cmd := exec.Command(name, args...)
+	cmd.Dir = dir
+	cmd.Env = append(cmd.Environ(), "GOWORK=off")
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%s %s: %w\n%s", name, strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
+	}
+	return out, nil
+}
