@@ -4,7 +4,7 @@
 .PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
-VERSION   ?= 0.1.0
+VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
 # Absent outside a git checkout; the binary then reports its version alone.
 COMMIT    ?= $(shell git rev-parse --short HEAD 2>/dev/null)
 LDFLAGS   := -X main.version=$(VERSION) -X main.commit=$(COMMIT)

@@ -39,7 +39,7 @@ func (a *app) demoCommand() *cobra.Command {
 		Long: "Run a cluster of real processes on this machine, with its data in a temporary folder, until Ctrl-C. The folder is " +
 			"removed at the end.\n\n" +
 			"With --exec, run a command on the cluster once all nodes are live and all shards are replicated. The command runs by " +
-			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH. The cluster stops when the command ends, and the exit " +
+			"`sh -c`, with KILORAFT_ENDPOINTS set and this program in PATH as `kiloraft`. The cluster stops when the command ends, and the exit " +
 			"code is the command's. With --secure, also KILORAFT_CERTS_DIR is set.",
 		Example: `  kiloraft demo
   kiloraft demo --shards 48 --exec 'kiloraft bench put --duration 10s'`,
@@ -293,10 +293,13 @@ func (d *demo) waitForInterrupt(ctx context.Context) {
 // runCommand runs the command of --exec, and returns its exit code as an exitError. When ctx
 // ends, the command is stopped.
 func (d *demo) runCommand(ctx context.Context) error {
+	path, err := d.commandPath()
+	if err != nil {
+		return fmt.Errorf("--exec: %w", err)
+	}
 	cmd := exec.Command("sh", "-c", d.command)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = d.stdin, d.stdout, d.stderr
-	cmd.Env = append(withoutCertVariables(os.Environ()), "KILORAFT_ENDPOINTS="+d.endpoints(),
-		"PATH="+filepath.Dir(d.binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	cmd.Env = append(withoutCertVariables(os.Environ()), "KILORAFT_ENDPOINTS="+d.endpoints(), "PATH="+path)
 	if d.secure {
 		cmd.Env = append(cmd.Env, "KILORAFT_CERTS_DIR="+d.certsDir())
 	}
@@ -310,7 +313,6 @@ func (d *demo) runCommand(ctx context.Context) error {
 	}
 	exited := make(chan error, 1)
 	go func() { exited <- cmd.Wait() }()
-	var err error
 	select {
 	case err = <-exited:
 	case <-ctx.Done():
@@ -324,6 +326,23 @@ func (d *demo) runCommand(ctx context.Context) error {
 		return &exitError{code: shellExitCode(exit.ProcessState)}
 	}
 	return fmt.Errorf("--exec: %w", err)
+}
+
+// commandPath returns the PATH of the command of --exec. In it `kiloraft` is this program, even if
+// its file has another name, like kiloraft-0.2.0-linux-amd64.
+func (d *demo) commandPath() (string, error) {
+	path := filepath.Dir(d.binary) + string(os.PathListSeparator) + os.Getenv("PATH")
+	if filepath.Base(d.binary) == "kiloraft" {
+		return path, nil
+	}
+	links, err := filepath.Abs(filepath.Join(d.dir, "bin"))
+	if err != nil {
+		return "", err
+	}
+	if err := os.Mkdir(links, 0o700); err != nil {
+		return "", err
+	}
+	return links + string(os.PathListSeparator) + path, os.Symlink(d.binary, filepath.Join(links, "kiloraft"))
 }
 
 // stopCommand sends SIGTERM to a command, then SIGKILL. A command on a terminal already has the

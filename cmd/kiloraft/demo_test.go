@@ -50,7 +50,7 @@ func TestDemoExec(t *testing.T) {
 	useFakeNodes(t, "fine")
 	t.Setenv("KILORAFT_MEMORY", "nonsense") // for nodes that the user starts, not for those of a demo
 	c := command{}
-	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "${PATH%%:*}"; exit 5`)
+	r := c.run(t, "demo", "--nodes", "2", "--shards", "4", "--exec", `printf '%s|%s' "$KILORAFT_ENDPOINTS" "$(readlink "$(command -v kiloraft)")"; exit 5`)
 	if r.code != 5 || r.stderr != "" {
 		t.Fatalf("demo: %+v", r)
 	}
@@ -59,8 +59,8 @@ func TestDemoExec(t *testing.T) {
 		t.Fatal(err)
 	}
 	endpoints, path, _ := strings.Cut(r.stdout, "|")
-	if len(strings.Split(endpoints, ",")) != 2 || !strings.HasPrefix(endpoints, "127.0.0.1:") || path != filepath.Dir(self) {
-		t.Errorf("the command saw endpoints %q and a path that begins with %q", endpoints, path)
+	if len(strings.Split(endpoints, ",")) != 2 || !strings.HasPrefix(endpoints, "127.0.0.1:") || path != self { // which is kiloraft.test
+		t.Errorf("the command saw endpoints %q, and kiloraft was %q", endpoints, path)
 	}
 	if r := c.run(t, "demo", "--nodes", "1", "--exec", "kill -KILL $$"); r.code != 128+9 {
 		t.Errorf("a command that was killed: %+v", r)
