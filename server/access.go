@@ -137,6 +137,16 @@ var accessTable = map[string]access{
 	etcdpb.Auth_RoleGrantPermission_FullMethodName:  clients,
 	etcdpb.Auth_RoleRevokePermission_FullMethodName: clients,
 
+	pb.KV_Get_FullMethodName:         clients,
+	pb.KV_Put_FullMethodName:         clients,
+	pb.KV_Delete_FullMethodName:      clients,
+	pb.KV_Scan_FullMethodName:        clients,
+	pb.KV_Cas_FullMethodName:         clients,
+	pb.KV_Batch_FullMethodName:       clients,
+	pb.KV_DeleteRange_FullMethodName: clients,
+	pb.KV_MultiGet_FullMethodName:    clients,
+	pb.KV_MultiPut_FullMethodName:    clients,
+
 	pb.Peer_Join_FullMethodName:             nodes,
 	pb.Peer_NodeReport_FullMethodName:       nodes,
 	pb.Peer_ChangeMembership_FullMethodName: nodes,

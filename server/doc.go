@@ -24,7 +24,8 @@
 //	access.go        checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
-// Calls of etcd's API go from access.go to package server/etcdapi (etcd.go).
+// Calls of etcd's API go from access.go to package server/etcdapi (etcd.go). So do those of the service
+// kiloraft.v1.KV. The files deprecated_*.go have that service, and all else that is kept for programs of earlier releases.
 //
 // # Stopping
 //

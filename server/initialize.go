@@ -34,6 +34,9 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})}
 	defer waiting.Close()
+	if s.cfg.foundsAtStart() {
+		return s.foundAtStart(ctx, waiting)
+	}
 	port := &lentListener{boundedListener: s.listener}
 	defer port.takeBack()
 	s.health.initializer.Store(waiting.Initializer)

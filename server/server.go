@@ -47,6 +47,10 @@ type Config struct {
 	HTTPOptional bool
 	// Raft configures the raft groups. Zero fields take the defaults.
 	Raft node.RaftConfig
+	// InitialShards, if it is not 0, founds a cluster with that many user shards on an empty store without Join.
+	//
+	// Deprecated: a restart after a lost disk founds a second cluster. Call Admin.Init once instead.
+	InitialShards int
 	// Ready, if it is not nil, is called once, when the node serves.
 	Ready func(storage.Identity)
 	// OnCallMemory is etcdapi.Config.OnMemory.
@@ -325,6 +329,7 @@ func (s *server) newRPC() *grpc.Server {
 	pb.RegisterPeerServer(rpc, &peerService{node: s.node})
 	s.etcd = s.newEtcdAPI(cluster)
 	s.etcd.Register(rpc)
+	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.signals)

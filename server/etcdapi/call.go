@@ -34,13 +34,15 @@ type method struct {
 	name                 string // "/etcdserverpb.KV/Put"
 	unary, clientStreams bool
 	waits                bool                                     // its calls may be open while no request to the cluster is
+	guest                bool                                     // not of etcd; see guest.go
 	ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
 }
 
 // registrar wraps the handlers of the services that it registers.
 type registrar struct {
 	*Server
-	rpc grpc.ServiceRegistrar
+	rpc   grpc.ServiceRegistrar
+	guest bool
 }
 
 // RegisterService implements grpc.ServiceRegistrar. Unary methods become streams of one message each way, which is the same on the
@@ -49,10 +51,13 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 	d := *generated
 	d.Methods, d.Streams = nil, nil
 	add := func(desc grpc.StreamDesc, handle func(*call, grpc.ServerStream) error) {
-		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams}
+		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams, guest: r.guest}
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
+			if m.guest {
+				err = guestStatus(err)
+			}
 			m.ended[status.Code(err)].Add(1)
 			return err
 		}
@@ -103,7 +108,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	c := &call{
 		Context: ctx, method: m, memory: claim{share: s.budget.shareOf(connectionOf(ctx))},
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
-		needsLeader: slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
+		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
 	}
 	bytes := streamCallBytes
 	if m.unary {
@@ -122,8 +127,8 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		defer s.monitor.remove(c)
 	}
 	switch err := handle(c, stream); {
-	case err == nil:
-		return nil
+	case err == nil || m.guest:
+		return err
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
 	case c.Err() != nil:

@@ -60,8 +60,8 @@ func startCallRig(t *testing.T) *callRig {
 	r := &callRig{Server: New(Config{Admit: func(context.Context, string) error { return nil }}), t: t, ctx: ctx}
 	r.budget.bytesMax = 8 << 20
 	rpc := grpc.NewServer(api.ServerOptions()...)
-	pb.RegisterKVServer(registrar{r.Server, rpc}, r)
-	pb.RegisterWatchServer(registrar{r.Server, rpc}, r)
+	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)
+	pb.RegisterWatchServer(registrar{Server: r.Server, rpc: rpc}, r)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,8 @@
 //	errors.go       gives an error etcd's code and text
 //	metrics.go      reports the calls by method and code
 //
+// guest.go lets a service that is not etcd's take the same path.
+//
 // # Duties of a handler
 //
 //  1. Reserve memory for what grows with the data (Server.reserve). Watches have a budget of their own (ledger.go).

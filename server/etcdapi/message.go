@@ -64,7 +64,9 @@ func (c *call) readRequest() (mem.Buffer, error) {
 	switch {
 	case c.prefix[0] != 0:
 		return nil, errCompressed
-	case size > requestBytesMax:
+	case c.method.guest && size > guestRequestBytesMax:
+		return nil, errGuestRequestTooLarge
+	case !c.method.guest && size > requestBytesMax:
 		return nil, rpctypes.ErrGRPCRequestTooLarge
 	}
 	if err := c.memory.grow(int(size) + queuedBytes); err != nil {

@@ -59,7 +59,7 @@ func New(cfg Config) *Server {
 
 // Register adds all services to a gRPC server.
 func (s *Server) Register(rpc grpc.ServiceRegistrar) {
-	rpc = registrar{s, rpc}
+	rpc = registrar{Server: s, rpc: rpc}
 	kv := newKVService(s)
 	pb.RegisterKVServer(rpc, kv)
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})

@@ -240,6 +240,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine storage.Stats) {
 		"removal_notices_total":   float64(host.RemovalNotices),
 		"removal_inquiries_total": float64(host.RemovalInquiries),
 	}
+	addDeprecatedCounters(info.Counters)
 	info.Gauges = map[string]float64{}
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
