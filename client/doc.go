@@ -63,4 +63,8 @@
 // With Options.CertsDir connections are mutual TLS. The folder holds a client certificate, as
 // `kiloraft cert create-client` makes it; nodes must show a node certificate for the host that was
 // dialled. Without it connections are in plaintext, and only to loopback addresses.
+//
+// # Deprecated names
+//
+// Core, Dialer and the other names in deprecated.go are for programs of earlier releases. Package router has what they stand for.
 package client

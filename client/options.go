@@ -83,7 +83,8 @@ func (c *Client) NewOperation(ctx context.Context) (Operation, error) {
 	if err != nil {
 		return Operation{}, err
 	}
-	return Operation{ID: c.router.NewOperationID(), StartRevision: start}, nil
+	//lint:ignore SA1019 Programs of release f564b88 store Birth.
+	return Operation{ID: c.router.NewOperationID(), StartRevision: start, Birth: start}, nil
 }
 
 // Sets of options that a call takes.
@@ -119,7 +120,8 @@ func applyOptions(taken int, opts []CallOption) (o callOptions, err error) {
 		}
 	}
 	switch {
-	case o.operation != nil && (o.operation.ID.Session == 0 || o.operation.StartRevision > shard.MaxRevision):
+	//lint:ignore SA1019 Programs of release f564b88 set Birth.
+	case o.operation != nil && (o.operation.ID.Session == 0 || max(o.operation.StartRevision, o.operation.Birth) > shard.MaxRevision):
 		return o, &shard.InvalidError{Field: "operation", Reason: "was not made by NewOperation"}
 	case o.revision != nil:
 		if err := checkRevision(*o.revision); err != nil {

@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"server/node", "client"},
 	{"server/etcdapi", "internal/etcdimport"},
 	{"server", "test/sim", "internal/bench"},
-	{"cmd"},
+	{"cmd", "bench", "node"}, // the last two are former import paths
 }
 
 // exceptions are packages outside the layers: what each may import, and who may import it.
