@@ -34,6 +34,7 @@ type keyReplicaRecord struct {
 	Role         string           `json:"role"`
 	Leading      bool             `json:"leading"`
 	GCThreshold  uint64           `json:"gc_threshold"`
+	Floor        uint64           `json:"floor"` // deprecated: the former name of gc_threshold
 	LastRevision uint64           `json:"last_revision"`
 	Applied      uint64           `json:"applied_index"`
 	Versions     []versionRecord  `json:"versions"`  // newest first
@@ -177,6 +178,7 @@ func (r *keyReplicaRecord) read(ctx context.Context, t target, key []byte) error
 		return fmt.Errorf("at its address %s there is node %d", address, response.GetNode())
 	}
 	r.Replica, r.Leading, r.GCThreshold = response.GetReplica(), response.GetLeading(), response.GetGcThreshold()
+	r.Floor = r.GCThreshold
 	r.LastRevision, r.Applied, r.More = response.GetLastRevision(), response.GetApplied(), response.GetMore()
 	r.Versions = convertAll(response.GetVersions(), newVersionRecord)
 	r.Parts = convertAll(response.GetParts(), func(p *kiloraftpb.HeldPart) partRecord {

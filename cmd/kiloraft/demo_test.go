@@ -166,10 +166,10 @@ func TestLastLines(t *testing.T) {
 func TestVersion(t *testing.T) {
 	var got map[string]any
 	decode(t, command{}.run(t, "version", "-o", "json"), &got)
-	if got["version"] != version || got["go"] == "" {
+	if got["version"] != sourceVersion || got["go"] == "" {
 		t.Errorf("version: %v", got)
 	}
-	if r := (command{}).run(t, "version"); !strings.HasPrefix(r.stdout, "kiloraft "+version) {
+	if r := (command{}).run(t, "version"); !strings.HasPrefix(r.stdout, "kiloraft "+sourceVersion) {
 		t.Errorf("version: %+v", r)
 	}
 }

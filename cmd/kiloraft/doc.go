@@ -14,6 +14,7 @@
 //   - progress.go: what is shown while a command waits
 //   - errors.go: the last line of a failed command, and the exit code
 //   - help.go: --help
+//   - deprecated.go: flags and variables that are kept for scripts of earlier releases
 //
 // Scripts depend on commands, flags, exit codes and the fields of JSON documents. They are
 // added to, and not changed. With -o json a command writes exactly one document to standard

@@ -28,14 +28,19 @@ func (a *app) setFlagsFromEnv(cmd *cobra.Command) (err error) {
 			}
 		}
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	a.reportDeprecatedVariables(cmd)
+	return nil
 }
 
 // hasVariable reports whether a flag of a command has an environment variable: the flags of all
 // commands, which name the cluster and the output, and those of start. No variable selects what
 // a command reads, writes or deletes: one that was left behind in a shell would do harm.
+// --dry-run has its variable for the opposite reason; see deprecated.go.
 func hasVariable(cmd *cobra.Command, flag string) bool {
-	return flag != "help" && (cmd.Name() == "start" || cmd.InheritedFlags().Lookup(flag) != nil)
+	return flag != "help" && (cmd.Name() == "start" || flag == dryRunFlag || cmd.InheritedFlags().Lookup(flag) != nil)
 }
 
 // nameVariables adds to an error the variables that have set the flags in it.

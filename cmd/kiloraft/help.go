@@ -72,6 +72,9 @@ func (a *app) help(cmd *cobra.Command, _ []string) {
 		which = "Every flag has an environment variable"
 	}
 	fmt.Fprintf(&b, "\n%s\n", wrap(which+": --some-flag is KILORAFT_SOME_FLAG.", width))
+	if cmd.Flags().Lookup(dryRunFlag) != nil {
+		fmt.Fprintf(&b, "%s\n", wrap(dryRunVariableHelp, width))
+	}
 	fmt.Fprint(cmd.OutOrStdout(), b.String())
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -249,33 +251,31 @@ func TestStartIsConfiguredByTheEnvironment(t *testing.T) {
 }
 
 // A variable that was left behind in a shell changes where a command connects to, and how it
-// prints. It never changes what the command reads, writes or deletes.
+// prints. It never changes what the command reads, writes or deletes, but it may make a dry run.
 func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
-	global := []string{"KILORAFT_CERTS_DIR", "KILORAFT_CLIENT", "KILORAFT_ENDPOINTS", "KILORAFT_OUTPUT", "KILORAFT_TIMEOUT"}
-	var asked []string
-	a := newApp(nil, nil, nil, func(name string) (string, bool) { asked = append(asked, name); return "", false })
+	global := []string{"certs-dir", "client", "endpoints", "output", "timeout"}
+	a := newApp(nil, nil, io.Discard, nil)
 	var check func(*cobra.Command)
 	check = func(cmd *cobra.Command) {
 		for _, c := range cmd.Commands() {
 			check(c)
 		}
-		asked = nil
 		if err := cmd.ParseFlags(nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := a.setFlagsFromEnv(cmd); err != nil {
-			t.Fatal(err)
-		}
-		for _, name := range asked {
-			if cmd.Name() != "start" && !slices.Contains(global, name) {
-				t.Errorf("%s reads %s", cmd.CommandPath(), name)
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			a.flagsFromEnv, f.Changed = nil, false
+			a.lookupEnv = func(name string) (string, bool) { return "1", name == envName(f.Name) }
+			_ = a.setFlagsFromEnv(cmd) // not every flag takes the value
+			want := cmd.Name() == "start" || f.Name == "dry-run" || slices.Contains(global, f.Name) && cmd.LocalFlags().Lookup(f.Name) == nil
+			if got := slices.Contains(a.flagsFromEnv, f.Name); got != want {
+				t.Errorf("%s obeys %s: %v", cmd.CommandPath(), envName(f.Name), got)
 			}
-		}
-		if cmd.Name() == "get" && len(asked) != len(global) {
-			t.Errorf("%s reads only %v", cmd.CommandPath(), asked)
-		}
+		})
 	}
-	check(a.rootCommand())
+	for _, cmd := range a.rootCommand().Commands() {
+		check(cmd)
+	}
 	c := command{client: newFakeClient(), env: map[string]string{"KILORAFT_REVISION": "1", "KILORAFT_PREFIX": "b", "KILORAFT_ALL": "true"}}
 	c.run(t, "kv", "put", "a", "first")
 	c.run(t, "kv", "put", "a", "second")

@@ -21,7 +21,7 @@ func (a *app) startCommand() *cobra.Command {
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
 		Short: "Run a node",
 		Long: "Run a node until SIGINT or SIGTERM. It hands its leaders over before it ends; a second signal ends it at once.\n\n" +
-			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. A start alone never creates a " +
+			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. Without --initial-shards a start never creates a " +
 			"second cluster, so a supervisor may repeat it after a disk was lost.\n\n" +
 			"A cluster is created by `kiloraft init`, once, against a node that was started without --join. Or give all nodes the same " +
 			"--join list of at least three addresses, their own included: they create a cluster when all of them are up and empty.\n\n" +
@@ -33,6 +33,9 @@ func (a *app) startCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.MemoryBytes, c.CertsDir = int64(memory), a.global.certsDir
 			if err := checkStartConfig(&c); err != nil {
+				return err
+			}
+			if err := a.checkInitialShards(cmd, &c); err != nil {
 				return err
 			}
 			var err error
@@ -67,6 +70,7 @@ func (a *app) startCommand() *cobra.Command {
 	groupFlags(cmd, "Addresses", "listen", "advertise", "http")
 	groupFlags(cmd, "Cluster", "join", "locality")
 	groupFlags(cmd, "Security and logs", "insecure", "log-level")
+	addInitialShardsFlag(cmd, &c)
 	return cmd
 }
 
