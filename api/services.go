@@ -17,6 +17,9 @@ const (
 const (
 	OperationsStreamMethod = "/" + operationsService + "/Stream"
 	PeerSnapshotMethod     = "/" + peerStreamService + "/Snapshot"
+	// RefusedPeerMethod is the stream on which nodes of commit f564b88 send raft messages. It only tells them
+	// that they are too old.
+	RefusedPeerMethod = "/" + peerStreamService + "/Messages"
 )
 
 // OperationsServer serves client streams, whose frames package shard defines. Each has at most
@@ -38,7 +41,7 @@ func RegisterOperations(r grpc.ServiceRegistrar, server OperationsServer) {
 // OpenOperations opens a client stream. It ends with ctx, with the connection, or when the
 // server ends it.
 func OpenOperations(ctx context.Context, conn grpc.ClientConnInterface, opts ...grpc.CallOption) (*RawStream, error) {
-	return openRaw(ctx, conn, OperationsStreamMethod, opts)
+	return openRaw(withVersion(ctx), conn, OperationsStreamMethod, opts)
 }
 
 // PeerStreamServer serves the streams of other nodes, whose frames package raftgroup/transport
@@ -53,7 +56,10 @@ func RegisterPeerStream(r grpc.ServiceRegistrar, server PeerStreamServer) {
 	r.RegisterService(&grpc.ServiceDesc{
 		ServiceName: peerStreamService,
 		HandlerType: (*PeerStreamServer)(nil),
-		Streams:     []grpc.StreamDesc{rawMethod("Snapshot", PeerStreamServer.Snapshot)},
+		Streams: []grpc.StreamDesc{
+			rawMethod("Snapshot", PeerStreamServer.Snapshot),
+			rawMethod("Messages", func(PeerStreamServer, *RawStream) error { return ErrFormat1Node }),
+		},
 	}, server)
 }
 

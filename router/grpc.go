@@ -91,6 +91,9 @@ func (d *GRPCDialer) info(address string, timeout time.Duration) (Info, error) {
 	if err != nil {
 		return Info{}, watched.Reason(api.Error(err))
 	}
+	if err := api.CheckNodeVersion(m); err != nil {
+		return Info{}, err
+	}
 	if u := m.Uninitialized; u != nil {
 		return Info{}, &shard.NoClusterError{WaitsFor: u.WaitsFor}
 	}

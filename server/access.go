@@ -81,6 +81,7 @@ var accessTable = map[string]access{
 	pb.Admin_SplitShard_FullMethodName:       admins,
 	pb.Admin_AdvanceRevision_FullMethodName:  admins,
 	pb.Admin_ScatterShards_FullMethodName:    admins,
+	pb.Admin_FinalizeUpgrade_FullMethodName:  admins,
 
 	etcdpb.KV_Range_FullMethodName:       clients,
 	etcdpb.KV_RangeStream_FullMethodName: clients,
@@ -152,6 +153,7 @@ var accessTable = map[string]access{
 	pb.Peer_ChangeMembership_FullMethodName: nodes,
 	pb.Peer_SplitShard_FullMethodName:       nodes,
 	pb.Peer_TransferShard_FullMethodName:    nodes,
+	api.RefusedPeerMethod:                   nodes,
 	api.PeerSnapshotMethod:                  nodes,
 }
 

@@ -53,6 +53,8 @@ type nodeInfo struct {
 	// addressesVersion grows with every change of addresses.
 	addressesVersion func() uint64
 	open             func(session shard.Session, stream uint64) (executor, error)
+	// refused ends the stream of a node whose binary has become too old. It may be nil.
+	refused chan error
 }
 
 func (info *nodeInfo) handshake() shard.ServerHandshake {
@@ -77,7 +79,22 @@ func nodeInfoOf(n *node.Node, trusted bool) *nodeInfo {
 }
 
 func (o *clientStreams) Stream(s *api.RawStream) error {
-	err := serveOperations(s, nodeInfoOf(o.node, fromNode(s.Context())), o.stop)
+	trusted := fromNode(s.Context())
+	info := nodeInfoOf(o.node, trusted)
+	if trusted {
+		info.refused = make(chan error, 1)
+		release, err := o.node.AdmitNodeStream(api.ClientVersion(s.Context()), func(err error) {
+			select {
+			case info.refused <- err:
+			default:
+			}
+		})
+		if err != nil {
+			return err
+		}
+		defer release()
+	}
+	err := serveOperations(s, info, o.stop)
 	if err != nil && s.Context().Err() == nil {
 		o.log.Info("a client stream was cut off", "err", err)
 	}
@@ -130,6 +147,8 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 		select {
 		case err := <-ended:
 			return endOfStream(err)
+		case err := <-info.refused:
+			return err
 		case <-out.overflowed:
 			return &shard.InvalidError{Field: "stream", Reason: "has too many unread responses; the client must read while it sends"}
 		case <-leave:
@@ -153,6 +172,9 @@ func acceptHandshake(s frameStream, info *nodeInfo) (executor, error) {
 	first, err := s.Receive(shard.FrameBytesMax)
 	if err != nil {
 		return nil, err
+	}
+	if isFormat1Handshake(first) {
+		return nil, refuseFormat1Client(s, info)
 	}
 	handshake, err := shard.DecodeClientHandshake(first)
 	if err != nil {

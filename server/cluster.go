@@ -41,17 +41,21 @@ func (s *clusterService) Info(context.Context, *pb.InfoRequest) (*pb.InfoRespons
 
 func fromIntroduction(said node.Introduction) *pb.InfoResponse {
 	if said.Cluster.IsZero() {
-		return &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor}}
+		return &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor}, NewestClusterVersion: uint32(said.Newest)}
 	}
-	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes)}
+	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes), NewestClusterVersion: uint32(said.Newest)}
 }
 
 func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
+	if err := api.CheckNodeVersion(r); err != nil {
+		return node.Introduction{}, err
+	}
+	newest := api.ToClusterVersion(r.NewestClusterVersion)
 	if u := r.Uninitialized; u != nil {
-		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor}, nil
+		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest}, nil
 	}
 	cluster, err := api.ToClusterID(r.ClusterId)
-	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes)}, err
+	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err
 }
 
 func fromNodeAddresses(m map[shard.NodeID]storage.NodeAddress) []*pb.NodeAddress {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -29,7 +30,7 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 		err error
 	}
 	done := make(chan outcome, 1)
-	waiting := &uninitializedNode{Initializer: node.NewInitializer(node.InitializerConfig{
+	waiting := &uninitializedNode{gate: s.engine.Gate(), Initializer: node.NewInitializer(node.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
 		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})}
@@ -65,6 +66,7 @@ type uninitializedNode struct {
 	pb.UnimplementedClusterServer
 	pb.UnimplementedAdminServer
 	*node.Initializer
+	gate *clusterversion.Gate // of the store
 }
 
 func (u *uninitializedNode) newRPC(s *security) *grpc.Server {
@@ -89,11 +91,13 @@ func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResp
 }
 
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {
-	id, err := await(ctx, func(done func(storage.Identity, error)) { u.Initializer.Init(int(q.Shards), done) })
+	id, err := await(ctx, func(done func(storage.Identity, error)) {
+		u.InitAt(int(q.Shards), clusterversion.Version(q.ClusterVersion), done)
+	})
 	if err != nil {
 		return nil, api.Status(err)
 	}
-	return &pb.InitResponse{ClusterId: id.Cluster[:], NodeId: uint64(id.Node)}, nil
+	return &pb.InitResponse{ClusterId: id.Cluster[:], NodeId: uint64(id.Node), ClusterVersion: uint32(u.gate.State().Active)}, nil
 }
 
 // Init refuses: the node has a cluster.

@@ -69,12 +69,15 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if err := coversAddress(ctx, q.Address); err != nil {
 		return nil, api.Status(err)
 	}
-	id, err := awaitMeta(ctx, func(done func(shard.NodeID, error)) { s.node.Admit(q.Address, q.Token, done) })
+	if q.Token == 0 && len(q.ProtoReflect().GetUnknown()) > 0 { // in commit f564b88 the field has bytes
+		return nil, api.Status(api.ErrFormat1Node)
+	}
+	m, err := awaitMeta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
 	if err != nil {
 		return nil, api.Status(err)
 	}
-	self := s.node.Introduce()
-	return &pb.JoinResponse{ClusterId: self.Cluster[:], NodeId: uint64(id), Nodes: fromNodeAddresses(self.Nodes)}, nil
+	return &pb.JoinResponse{ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
+		MinimumClusterVersion: uint32(m.Minimum), ActiveClusterVersion: uint32(m.Active)}, nil
 }
 
 // coversAddress returns an error if the caller's certificate is not valid for the address at

@@ -87,6 +87,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality)
+	s.logRefusingNodes()
 	if cfg.Ready != nil {
 		cfg.Ready(s.identity)
 	}
@@ -267,7 +268,7 @@ func (s *server) startNode(ctx context.Context) error {
 func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, error) {
 	return transport.NewTCP(transport.Config{
 		Cluster: s.identity.Cluster, Node: s.identity.Node, Incarnation: s.identity.Incarnation, Address: s.advertise,
-		Addresses: addresses.Lookup,
+		Addresses: addresses.Lookup, Gate: s.engine.Gate(),
 		OnPeer: func(p transport.Peer) {
 			if _, err := addresses.Learn(map[shard.NodeID]storage.NodeAddress{p.Node: {Address: p.Address, Incarnation: p.Incarnation}}); err != nil {
 				s.log.Error("address book not written", "err", err)
@@ -282,10 +283,13 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 }
 
 // refused ends the process if another node has seen a process with a copy of this store: two of
-// them would vote twice.
+// them would vote twice. It also ends it if the cluster's version is too new for this binary.
 func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 	if why.Reason == transport.CopiedStore || why.Reason == transport.StaleIncarnation {
 		s.stop(fmt.Errorf("node %d refuses this node, because another process runs with a copy of this node's store: %w", by, why))
+	}
+	if why.Reason == transport.TooOld {
+		s.stop(fmt.Errorf("node %d refuses this node: %w", by, why))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
@@ -65,6 +66,11 @@ func (k Kind) IsWrite() bool {
 	}
 	return false
 }
+
+// ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
+// field that it uses. A leader refuses the command until that version is active. All commands that
+// DecodeCommand accepts are of version 1; a golden file has their kinds and flags.
+func (c *Command) ClusterVersion() clusterversion.Version { return clusterversion.V1 }
 
 // StoresValue reports whether the command may store a value. Others only delete or read.
 func (c *Command) StoresValue() bool {

@@ -124,6 +124,8 @@ func (d *Descriptor) Clone() Descriptor {
 }
 
 const (
+	// descriptorFormat stays 1 for good in the directory and in errors: clients of every release decode
+	// descriptors there.
 	descriptorFormat = 1
 	// maxReplicas bounds the replicas of a descriptor. A shard usually has three.
 	maxReplicas = 64

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // The closed set of errors. Each tells the caller what to do next. Errors without data are
@@ -156,8 +157,8 @@ func (e *WrongShardError) Error() string {
 }
 
 // DeniedError: the caller lacks the role for the call, or one side of a connection does not
-// accept the other's certificate. Nothing was done. Trying again does not help until the
-// certificates change.
+// accept the other's certificate or version. Nothing was done. Trying again does not help until the
+// certificates or the binary change.
 type DeniedError struct{ Reason string }
 
 func (e *DeniedError) Error() string { return "denied: " + e.Reason }
@@ -286,7 +287,11 @@ func AppendError(b []byte, err error) []byte {
 		known := wrongShard.Descriptors[:min(len(wrongShard.Descriptors), descriptorsPerErrorMax)]
 		b = codec.AppendUvarints(b, uint64(wrongShard.Shard), uint64(len(known)))
 		for i := range known {
-			b = codec.AppendBytes(b, AppendDescriptor(nil, &known[i]))
+			descriptor := AppendDescriptor(nil, &known[i])
+			if planted.On(planted.NewDescriptorToClient) {
+				descriptor[0]++
+			}
+			b = codec.AppendBytes(b, descriptor)
 			b = appendLeader(b, wrongShard.Leader(i))
 		}
 		return b

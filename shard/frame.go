@@ -1,6 +1,9 @@
 package shard
 
-import "github.com/kiloraft/kiloraft/internal/codec"
+import (
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/codec"
+)
 
 // A client stream consists of frames, whose first byte is their kind:
 //
@@ -14,7 +17,7 @@ import "github.com/kiloraft/kiloraft/internal/codec"
 // arrives on it. When a session opens a newer stream, the server drops the operations that are
 // queued from its older streams, and those that still arrive on them.
 const (
-	// The handshakes get new numbers when commands or results change. 1, 2, 6, 7, 16 and 17 were those of earlier versions.
+	// The handshakes keep their kinds, because clients of every release are served. 1, 2, 6, 7, 16 and 17 were those of earlier versions.
 	frameServerHandshake byte = 18
 	frameClientHandshake byte = 19
 	frameRequests        byte = 3
@@ -100,7 +103,9 @@ func AppendClientHandshake(b []byte, h ClientHandshake) []byte {
 func DecodeClientHandshake(b []byte) (ClientHandshake, error) {
 	r := newReader(b)
 	var h ClientHandshake
-	r.Format(frameClientHandshake)
+	if kind := r.Byte(); kind != frameClientHandshake {
+		r.Fail("a client handshake of kind %d; this node serves clients of cluster versions 1 to %s, whose kind is %d", kind, clusterversion.Newest.Describe(), frameClientHandshake)
+	}
 	h.Cluster = r.clusterID()
 	h.Session = Session(r.Uvarint())
 	h.Stream = r.Uvarint()

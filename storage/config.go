@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 )
 
@@ -27,6 +28,9 @@ type Config struct {
 	MemoryBytes int64
 	// SetAside: Dir is a copy that Engine.SetAside has made. No node may run on it.
 	SetAside bool
+	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
+	// tests; default: clusterversion.Newest.
+	NewestVersion clusterversion.Version
 	// TablesOpenMax is the number of tables that stay open; default: 2,000. Each takes a file
 	// descriptor. Compactions and the WAL need some more.
 	TablesOpenMax int
@@ -54,6 +58,9 @@ func (c *Config) setDefaults() {
 		c.MemoryBytes = DefaultMemoryBytes
 	}
 	c.MemoryBytes = max(c.MemoryBytes, memoryBytesMin)
+	if c.NewestVersion == 0 {
+		c.NewestVersion = clusterversion.Newest
+	}
 	if c.TablesOpenMax == 0 {
 		c.TablesOpenMax = 2000
 	}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	dto "github.com/prometheus/client_model/go"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
@@ -20,6 +22,7 @@ type Engine struct {
 	compactions compactionScheduler
 	db          *pebble.DB
 	lock        *pebble.Lock
+	gate        *clusterversion.Gate
 	entryCache  entryCache
 	// sstOptions are db's options with defaults filled in, for the SST files of imports.
 	sstOptions    *pebble.Options
@@ -44,7 +47,7 @@ type Engine struct {
 }
 
 func newEngine(cfg Config) *Engine {
-	e := &Engine{cfg: cfg, reported: make(chan struct{})}
+	e := &Engine{cfg: cfg, reported: make(chan struct{}), gate: clusterversion.NewGate(clusterversion.State{Newest: cfg.NewestVersion})}
 	if !cfg.Simulated {
 		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: cfg.FS, log: cfg.Logger}, cfg.Dir, cfg.Logger)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -116,7 +117,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}, ErrForeign},
 		{"a newer marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 5, ready, with a twist\n")
+			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 2003, ready, with a twist\n")
 		}, ErrNewer},
 		{"an older marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
@@ -137,7 +138,7 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}, ErrDamaged},
 		{"a marker without a database", func(t *testing.T, fs vfs.FS) {
 			fs.MkdirAll("store", 0o755)
-			writeFile(t, fs, "store/"+formatFileName, formatFileText(storeReady))
+			writeFile(t, fs, "store/"+formatFileName, formatFile{storeReady, clusterversion.V1}.text())
 		}, ErrDamaged},
 		{"a file in its place", func(t *testing.T, fs vfs.FS) { writeFile(t, fs, "store", "") }, ErrUnusable},
 		{"a file in a parent's place", func(t *testing.T, fs vfs.FS) { writeFile(t, fs, "parent", "") }, ErrUnusable},

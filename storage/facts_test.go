@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // These tests pin properties of Pebble on which this package relies. If one fails after an
@@ -270,13 +272,14 @@ func TestFactIngestOvertakesTheWAL(t *testing.T) {
 }
 
 func TestFactFormats(t *testing.T) {
-	if pebble.FormatNewest != 24 {
-		t.Errorf("the newest format is %d: read what it changes", pebble.FormatNewest)
+	first := pebbleFormat(clusterversion.V1)
+	if first != pebble.FormatValueSeparation {
+		t.Errorf("cluster version 1 has format %d, and FormatValueSeparation is %d", first, pebble.FormatValueSeparation)
 	}
-	if pebbleFormat < pebble.FormatWALSyncChunks || pebbleFormat < pebble.FormatColumnarBlocks {
-		t.Error("the format lacks columnar blocks or WAL sync chunks")
+	if o := baseOptions(); o.Comparer.Name != "cockroach_comparator" || o.KeySchema != "crdb1" {
+		t.Errorf("stores have the comparer cockroach_comparator and the key schema crdb1, not %s and %s", o.Comparer.Name, o.KeySchema)
 	}
-	if db := openFacts(t, vfs.NewMem()); db.FormatMajorVersion() != pebbleFormat {
+	if db := openFacts(t, vfs.NewMem()); db.FormatMajorVersion() != first {
 		t.Errorf("a new store has format %d", db.FormatMajorVersion())
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // The format file is a small text file in the store's folder. It says that this is a
@@ -18,10 +20,24 @@ const (
 	formatFileName   = "KILORAFT"
 	formatFileTemp   = "KILORAFT.tmp"
 	formatFilePrefix = "kiloraft store, format "
-	storeFormat      = 4
 	// formatFileBytesMax bounds what is read of a file by this name.
 	formatFileBytesMax = 256
 )
+
+// storeFormat returns the number in the format file of a store whose minimum cluster version is v.
+func storeFormat(v clusterversion.Version) int64 { return formatsBeforeVersions + int64(v) }
+
+// formatsBeforeVersions is the number of store formats that are older than cluster version 1.
+const formatsBeforeVersions = 3
+
+// formatFile is the content of a format file.
+type formatFile struct {
+	status  storeStatus
+	minimum clusterversion.Version
+}
+
+// noFormatFile stands for a store that does not exist yet. It begins at version 1.
+var noFormatFile = formatFile{storeMissing, clusterversion.V1}
 
 type storeStatus int
 
@@ -34,24 +50,25 @@ const (
 
 var storeStatusWords = [...]string{storeCreating: "creating", storeReady: "ready", storeSetAside: "set aside"}
 
-func formatFileText(status storeStatus) string {
-	return fmt.Sprintf("%s%d, %s\n", formatFilePrefix, storeFormat, storeStatusWords[status])
+func (f formatFile) text() string {
+	return fmt.Sprintf("%s%d, %s\n", formatFilePrefix, storeFormat(f.minimum), storeStatusWords[f.status])
 }
 
-// inspectDirectory returns the status of the store in dir. It changes nothing there.
-func inspectDirectory(fs vfs.FS, dir string) (storeStatus, error) {
+// inspectDirectory returns the format file of the store in dir, for a binary whose newest cluster version
+// is newest. It changes nothing there.
+func inspectDirectory(fs vfs.FS, dir string, newest clusterversion.Version) (formatFile, error) {
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
-		return storeMissing, nil
+		return noFormatFile, nil
 	}
 	if err != nil {
-		return storeMissing, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+		return noFormatFile, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
 	foreign := ""
 	for _, name := range names {
 		switch name {
 		case formatFileName:
-			return readFormatFile(fs, dir)
+			return readFormatFile(fs, dir, newest)
 		case formatFileTemp, "LOCK", "lost+found":
 			// A crash between locking the directory and writing the format file leaves the
 			// first two. The third belongs to a mounted file system.
@@ -60,57 +77,62 @@ func inspectDirectory(fs vfs.FS, dir string) (storeStatus, error) {
 		}
 	}
 	if foreign != "" {
-		return storeMissing, fmt.Errorf("%w: %s has no file %s but others, among them %s; use an empty directory",
+		return noFormatFile, fmt.Errorf("%w: %s has no file %s but others, among them %s; use an empty directory",
 			ErrForeign, dir, formatFileName, foreign)
 	}
-	return storeMissing, nil
+	return noFormatFile, nil
 }
 
-func readFormatFile(fs vfs.FS, dir string) (storeStatus, error) {
+func readFormatFile(fs vfs.FS, dir string, newest clusterversion.Version) (formatFile, error) {
 	f, err := fs.Open(fs.PathJoin(dir, formatFileName))
 	if err != nil {
-		return storeMissing, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+		return noFormatFile, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, formatFileBytesMax))
 	if err != nil {
-		return storeMissing, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+		return noFormatFile, fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
-	status, err := parseFormatFile(string(b))
+	content, err := parseFormatFile(string(b), newest)
 	if err != nil {
-		return storeMissing, fmt.Errorf("%w (%s)", err, dir)
+		return noFormatFile, fmt.Errorf("%w (%s)", err, dir)
 	}
-	return status, nil
+	return content, nil
 }
 
-func parseFormatFile(text string) (storeStatus, error) {
+func parseFormatFile(text string, newest clusterversion.Version) (formatFile, error) {
 	rest, ok := strings.CutPrefix(text, formatFilePrefix)
 	if !ok {
-		return storeMissing, fmt.Errorf("%w: its file %s is something else", ErrForeign, formatFileName)
+		return noFormatFile, fmt.Errorf("%w: its file %s is something else", ErrForeign, formatFileName)
 	}
-	var format int
-	var word string
-	if n, _ := fmt.Sscanf(rest, "%d, %s", &format, &word); n >= 1 && format > storeFormat {
-		return storeMissing, fmt.Errorf("%w: format %d, this version reads up to %d", ErrNewer, format, storeFormat)
-	} else if n >= 1 && 0 < format && format < storeFormat {
-		return storeMissing, fmt.Errorf("%w: format %d, this version reads %d", ErrOlder, format, storeFormat)
+	var format int64
+	_, _ = fmt.Sscanf(rest, "%d", &format) // without a number it stays 0
+	switch {
+	case format > storeFormat(newest):
+		return noFormatFile, fmt.Errorf("%w: format %d is of cluster version %d, and this binary supports cluster versions up to %s; start the newer binary: a finalized upgrade has no way back",
+			ErrNewer, format, format-formatsBeforeVersions, newest.Describe())
+	case 0 < format && format <= formatsBeforeVersions:
+		return noFormatFile, fmt.Errorf("%w: format %d, this version reads %d to %d", ErrOlder, format, storeFormat(clusterversion.V1), storeFormat(newest))
 	}
-	for status := storeCreating; status <= storeSetAside; status++ {
-		if text == formatFileText(status) {
-			return status, nil
+	minimum := clusterversion.Version(format - formatsBeforeVersions)
+	if _, known := clusterversion.Lookup(minimum); known {
+		for status := storeCreating; status <= storeSetAside; status++ {
+			if f := (formatFile{status, minimum}); text == f.text() {
+				return f, nil
+			}
 		}
 	}
-	return storeMissing, fmt.Errorf("%w: its file %s is malformed", ErrDamaged, formatFileName)
+	return noFormatFile, fmt.Errorf("%w: its file %s is malformed", ErrDamaged, formatFileName)
 }
 
 // writeFormatFile replaces the format file atomically and durably.
-func writeFormatFile(fs vfs.FS, dir string, status storeStatus) error {
+func writeFormatFile(fs vfs.FS, dir string, content formatFile) error {
 	temp := fs.PathJoin(dir, formatFileTemp)
 	f, err := fs.Create(temp, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write([]byte(formatFileText(status)))
+	_, err = f.Write([]byte(content.text()))
 	if err == nil {
 		err = f.Sync()
 	}

@@ -23,10 +23,11 @@ const (
 	dataPrefix  byte = 0x02
 	sentinel    byte = 0x00
 
-	storeRecords   byte = 's'
-	identityRecord byte = 'i'
-	addressRecord  byte = 'a'
-	supportRecord  byte = 'u'
+	storeRecords        byte = 's'
+	identityRecord      byte = 'i'
+	addressRecord       byte = 'a'
+	supportRecord       byte = 'u'
+	activeVersionRecord byte = 'v'
 
 	replicaRecords byte = 'r'
 
@@ -55,6 +56,10 @@ const (
 func identityKey() []byte { return []byte{localPrefix, storeRecords, identityRecord, sentinel} }
 
 func supportKey() []byte { return []byte{localPrefix, storeRecords, supportRecord, sentinel} }
+
+func activeVersionKey() []byte {
+	return []byte{localPrefix, storeRecords, activeVersionRecord, sentinel}
+}
 
 const addressKeyLen = 3 + 8 + 1
 

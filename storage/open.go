@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // Reasons for which Open refuses a directory. In each case it has changed nothing there.
@@ -37,7 +39,7 @@ func Open(cfg Config) (*Engine, error) {
 	e := newEngine(cfg)
 
 	// Before anything is created: a foreign directory stays as it is.
-	if _, err := inspectDirectory(cfg.FS, cfg.Dir); err != nil {
+	if _, err := inspectDirectory(cfg.FS, cfg.Dir, cfg.NewestVersion); err != nil {
 		return nil, err
 	}
 	if err := makeDirectory(cfg.FS, cfg.Dir); err != nil {
@@ -52,9 +54,9 @@ func Open(cfg Config) (*Engine, error) {
 		return nil, err
 	}
 	e.lock = lock
-	status, err := inspectDirectory(cfg.FS, cfg.Dir)
+	format, err := inspectDirectory(cfg.FS, cfg.Dir, cfg.NewestVersion)
 	if err == nil { // checked again under the lock: another process may have created the store meanwhile
-		err = e.openLocked(status)
+		err = e.openLocked(format)
 	}
 	if err != nil {
 		lock.Close()
@@ -66,8 +68,9 @@ func Open(cfg Config) (*Engine, error) {
 // openLocked opens Pebble. It writes the format file before and after Pebble creates its
 // first files. A store that is ready must have its Pebble files: opening it must never
 // create an empty database in place of a lost one.
-func (e *Engine) openLocked(status storeStatus) error {
-	fs, dir := e.cfg.FS, e.cfg.Dir
+func (e *Engine) openLocked(format formatFile) error {
+	fs, dir, status := e.cfg.FS, e.cfg.Dir, format.status
+	e.gate.Raise(format.minimum, clusterversion.V1)
 	switch isCopy := status == storeSetAside; {
 	case isCopy && !e.cfg.SetAside:
 		return fmt.Errorf("%s: %w", dir, ErrSetAside)
@@ -77,7 +80,7 @@ func (e *Engine) openLocked(status storeStatus) error {
 		status = storeReady
 	}
 	if status == storeMissing {
-		if err := writeFormatFile(fs, dir, storeCreating); err != nil {
+		if err := writeFormatFile(fs, dir, formatFile{storeCreating, format.minimum}); err != nil {
 			return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 		}
 	}
@@ -90,6 +93,7 @@ func (e *Engine) openLocked(status storeStatus) error {
 		}
 	}
 	opts := e.pebbleOptions()
+	opts.FormatMajorVersion = pebbleFormat(format.minimum)
 	opts.ErrorIfNotExists = status == storeReady
 	opts.Lock = e.lock
 	db, err := pebble.Open(dir, opts)
@@ -103,7 +107,7 @@ func (e *Engine) openLocked(status storeStatus) error {
 	opts.EnsureDefaults()
 	e.sstOptions = opts
 	if status != storeReady {
-		if err := writeFormatFile(fs, dir, storeReady); err != nil {
+		if err := writeFormatFile(fs, dir, formatFile{storeReady, format.minimum}); err != nil {
 			db.Close()
 			return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 		}
@@ -111,6 +115,10 @@ func (e *Engine) openLocked(status storeStatus) error {
 	if err := errors.Join(e.removeIncoming(), e.removeIncompleteCopies()); err != nil {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+	}
+	if err := e.loadActiveVersion(); err != nil {
+		db.Close()
+		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	}
 	e.startWaiters()
 	return nil

@@ -9,12 +9,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/cockroachkvs"
 	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/sstable/block"
-)
 
-// pebbleFormat is Pebble's newest on-disk format. Pebble's default is its oldest one. That
-// has no columnar blocks, and no WAL sync chunks, which distinguish corruption from a torn
-// tail.
-const pebbleFormat = pebble.FormatNewest
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+)
 
 // entryCacheDivisor: the entry cache gets this fraction of the memory budget. It lies on
 // the Go heap, where the collector's slack multiplies it.
@@ -39,7 +36,9 @@ const simulatedMemtableBytes = 256 << 10
 
 func baseOptions() *pebble.Options {
 	o := &pebble.Options{
-		FormatMajorVersion: pebbleFormat,
+		// Pebble's default is its oldest format. That has no columnar blocks, and no WAL sync chunks,
+		// which distinguish corruption from a torn tail. Open sets the format of the store's version.
+		FormatMajorVersion: pebbleFormat(clusterversion.V1),
 		// These belong together: blocks that were written with one key schema cannot be
 		// read with another, and the collectors parse the keys.
 		Comparer:                &cockroachkvs.Comparer,

@@ -14,6 +14,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -49,8 +50,10 @@ func goldenRecords() []struct {
 		name       string
 		key, value []byte
 	}{
-		{"format_file_creating", nil, []byte(formatFileText(storeCreating))},
-		{"format_file_ready", nil, []byte(formatFileText(storeReady))},
+		{"format_file_creating", nil, []byte(formatFile{storeCreating, clusterversion.V1}.text())},
+		{"format_file_ready", nil, []byte(formatFile{storeReady, clusterversion.V1}.text())},
+		{"v2_format_file", nil, []byte(formatFile{storeReady, clusterversion.V2}.text())},
+		{"v2_active_version", activeVersionKey(), appendActiveVersion(nil, clusterversion.V2)},
 		{"identity", identityKey(), appendIdentity(nil, Identity{Cluster: goldenCluster, Node: 300, Incarnation: 2})},
 		{"address", addressKey(300), appendAddress(nil, NodeAddress{Address: "node.example:7400", Incarnation: 300})},
 		{"support", supportKey(), appendSupportDuration(nil, 2*time.Second)},
@@ -326,16 +329,20 @@ func FuzzTotals(f *testing.F) {
 	fuzzDecoder(f, decodeTotals, appendTotals, appendTotals(nil, totals{300, 1 << 40, 7}))
 }
 
+func FuzzActiveVersion(f *testing.F) {
+	fuzzDecoder(f, decodeActiveVersion, appendActiveVersion, appendActiveVersion(nil, clusterversion.V2))
+}
+
 func FuzzFormatFile(f *testing.F) {
-	f.Add(formatFileText(storeReady))
-	f.Add(formatFileText(storeCreating))
+	f.Add(formatFile{storeReady, clusterversion.V1}.text())
+	f.Add(formatFile{storeCreating, clusterversion.V1}.text())
 	f.Add("kiloraft store, format 99, x")
 	f.Fuzz(func(t *testing.T, text string) {
-		status, err := parseFormatFile(text)
-		if err == nil && text != formatFileText(status) {
-			t.Fatalf("%q is read as %d", text, status)
+		content, err := parseFormatFile(text, clusterversion.Newest)
+		if err == nil && text != content.text() {
+			t.Fatalf("%q is read as %v", text, content)
 		}
-		if err != nil && !errors.Is(err, ErrForeign) && !errors.Is(err, ErrNewer) && !errors.Is(err, ErrDamaged) {
+		if err != nil && !errors.Is(err, ErrForeign) && !errors.Is(err, ErrNewer) && !errors.Is(err, ErrOlder) && !errors.Is(err, ErrDamaged) {
 			t.Fatal(err)
 		}
 	})

@@ -64,7 +64,8 @@ func (e *Engine) SetAside() (dir string, err error) {
 	if err := e.db.Checkpoint(dir+setAsideTemp, pebble.WithFlushedWAL()); err != nil {
 		return "", fmt.Errorf("set the store aside: %w", err)
 	}
-	if err := writeFormatFile(e.fs, dir+setAsideTemp, storeSetAside); err != nil {
+	// The minimum is read after the checkpoint, so nothing in the copy is newer.
+	if err := writeFormatFile(e.fs, dir+setAsideTemp, formatFile{storeSetAside, e.gate.State().Minimum}); err != nil {
 		return "", err
 	}
 	if err := e.fs.Rename(dir+setAsideTemp, dir); err != nil {

@@ -420,6 +420,7 @@ const (
 	Admin_CheckShard_FullMethodName       = "/kiloraft.v1.Admin/CheckShard"
 	Admin_SplitShard_FullMethodName       = "/kiloraft.v1.Admin/SplitShard"
 	Admin_AdvanceRevision_FullMethodName  = "/kiloraft.v1.Admin/AdvanceRevision"
+	Admin_FinalizeUpgrade_FullMethodName  = "/kiloraft.v1.Admin/FinalizeUpgrade"
 )
 
 // AdminClient is the client API for Admin service.
@@ -459,6 +460,10 @@ type AdminClient interface {
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
 	// cannot be undone.
 	AdvanceRevision(ctx context.Context, in *AdvanceRevisionRequest, opts ...grpc.CallOption) (*AdvanceRevisionResponse, error)
+	// FinalizeUpgrade raises the cluster's minimum version to the newest one that all nodes support, and
+	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
+	// active by itself; NodeInfo.cluster_versions shows the progress.
+	FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRequest, opts ...grpc.CallOption) (*FinalizeUpgradeResponse, error)
 }
 
 type adminClient struct {
@@ -579,6 +584,16 @@ func (c *adminClient) AdvanceRevision(ctx context.Context, in *AdvanceRevisionRe
 	return out, nil
 }
 
+func (c *adminClient) FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRequest, opts ...grpc.CallOption) (*FinalizeUpgradeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(FinalizeUpgradeResponse)
+	err := c.cc.Invoke(ctx, Admin_FinalizeUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -616,6 +631,10 @@ type AdminServer interface {
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
 	// cannot be undone.
 	AdvanceRevision(context.Context, *AdvanceRevisionRequest) (*AdvanceRevisionResponse, error)
+	// FinalizeUpgrade raises the cluster's minimum version to the newest one that all nodes support, and
+	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
+	// active by itself; NodeInfo.cluster_versions shows the progress.
+	FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -658,6 +677,9 @@ func (UnimplementedAdminServer) SplitShard(context.Context, *SplitShardRequest) 
 }
 func (UnimplementedAdminServer) AdvanceRevision(context.Context, *AdvanceRevisionRequest) (*AdvanceRevisionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdvanceRevision not implemented")
+}
+func (UnimplementedAdminServer) FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinalizeUpgrade not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -878,6 +900,24 @@ func _Admin_AdvanceRevision_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_FinalizeUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinalizeUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).FinalizeUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_FinalizeUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).FinalizeUpgrade(ctx, req.(*FinalizeUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -928,6 +968,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AdvanceRevision",
 			Handler:    _Admin_AdvanceRevision_Handler,
+		},
+		{
+			MethodName: "FinalizeUpgrade",
+			Handler:    _Admin_FinalizeUpgrade_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

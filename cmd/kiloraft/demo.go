@@ -181,7 +181,7 @@ func (d *demo) createCluster(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	_, err = createCluster(ctx, c, d.shards)
+	_, err = createCluster(ctx, c, &kiloraftpb.InitRequest{Shards: uint32(d.shards)})
 	return d.startError(ctx, err)
 }
 

@@ -76,6 +76,7 @@ var checks = []func(*clusterState) []finding{
 	checkSnapshotQueue,
 	checkRestarts,
 	checkVersions,
+	checkUpgrade,
 	checkNodesLeaving,
 	checkEvenVoters,
 	checkRefusedSplits,
@@ -531,7 +532,7 @@ func checkVersions(s *clusterState) []finding {
 			nodes[n.GetVersion()] = append(nodes[n.GetVersion()], decimal(n.GetId()))
 		}
 	}
-	if len(nodes) < 2 {
+	if len(nodes) < 2 || newUpgradeState(s.now.status.GetNodeInfos()).phase == phaseMixed { // checkUpgrade says more
 		return nil
 	}
 	var texts []string
@@ -539,7 +540,7 @@ func checkVersions(s *clusterState) []finding {
 		texts = append(texts, fmt.Sprintf("%s on %s", cmp.Or(version, "unknown"), strings.Join(ids, ", ")))
 	}
 	slices.Sort(texts)
-	return []finding{{Severity: severityWarning, About: "cluster", What: "nodes run different versions: " + strings.Join(texts, "; "), Todo: "finish the upgrade, one node after the other"}}
+	return []finding{{Severity: severityWarning, About: "cluster", What: "nodes run different versions: " + strings.Join(texts, "; "), Todo: "restart the nodes with the same binary, one at a time; `kiloraft upgrade status` lists them"}}
 }
 
 func checkNodesLeaving(s *clusterState) (found []finding) {

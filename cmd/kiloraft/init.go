@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
@@ -16,6 +17,7 @@ const maxInitialShards = catalog.InitialShardsMax
 
 func (a *app) initCommand() *cobra.Command {
 	shards := 1
+	var version uint32
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster",
@@ -33,7 +35,10 @@ func (a *app) initCommand() *cobra.Command {
 			case shards < 1 || shards > maxInitialShards:
 				return usagef("--shards: it is %d and must be between 1 and %d", shards, maxInitialShards)
 			}
-			r, err := createCluster(ctx, c, shards)
+			if err := checkFoundingVersion(ctx, c, version); err != nil {
+				return err
+			}
+			r, err := createCluster(ctx, c, &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version})
 			if err != nil {
 				return err
 			}
@@ -47,12 +52,32 @@ func (a *app) initCommand() *cobra.Command {
 					return err
 				}
 			}
-			return a.printLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards},
+			return a.printLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards, ClusterVersion: api.ToClusterVersion(r.GetClusterVersion())},
 				"created cluster %v with %s; other nodes join it with --join %s", cluster, plural(uint64(shards), "shard"), c.endpoints[0])
 		}),
 	}
 	cmd.Flags().IntVar(&shards, "shards", 1, "divide the keys into `N` shards at first")
+	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
 	return cmd
+}
+
+// checkFoundingVersion refuses a cluster version that this program or the node does not support. A node
+// that knows no versions would ignore it.
+func checkFoundingVersion(ctx context.Context, c *clusterConn, number uint32) error {
+	version := api.ToClusterVersion(number)
+	if version == clusterversion.V1 {
+		return nil
+	}
+	if _, known := clusterversion.Lookup(version); !known || version > clusterversion.Newest {
+		return usagef("--cluster-version: it is %d, and this program supports 1 to %s", version, clusterversion.Newest.Describe())
+	}
+	info, err := callAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InfoResponse, error) {
+		return kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{}, grpc.WaitForReady(true))
+	})
+	if newest := api.ToClusterVersion(info.GetNewestClusterVersion()); err == nil && newest < version {
+		return fmt.Errorf("--cluster-version: it is %d, and the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
+	}
+	return err
 }
 
 // hasShards reports whether a new cluster has the user shards that it was asked for, and all are
@@ -63,9 +88,9 @@ func hasShards(s *kiloraftpb.StatusResponse, users int) bool {
 
 // createCluster creates a cluster on the node at the first endpoint, as soon as that accepts
 // connections.
-func createCluster(ctx context.Context, c *clusterConn, shards int) (*kiloraftpb.InitResponse, error) {
+func createCluster(ctx context.Context, c *clusterConn, request *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {
 	return callAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InitResponse, error) {
-		return kiloraftpb.NewAdminClient(conn).Init(ctx, &kiloraftpb.InitRequest{Shards: uint32(shards)}, grpc.WaitForReady(true))
+		return kiloraftpb.NewAdminClient(conn).Init(ctx, request, grpc.WaitForReady(true))
 	})
 }
 
@@ -74,4 +99,6 @@ type initRecord struct {
 	Cluster string `json:"cluster"`
 	Node    uint64 `json:"node"`
 	Shards  int    `json:"shards"`
+
+	ClusterVersion clusterversion.Version `json:"cluster_version"`
 }

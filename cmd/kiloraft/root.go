@@ -48,6 +48,7 @@ func (a *app) commands() []*cobra.Command {
 			a.placementPauseCommand(), a.placementResumeCommand(), a.placementExplainCommand()),
 		commandGroup("settings", "List and change the cluster's settings",
 			a.settingsListCommand(), a.settingsGetCommand(), a.settingsSetCommand()),
+		commandGroup("upgrade", "Show and finalize an upgrade of the cluster", a.upgradeStatusCommand(), a.upgradeFinalizeCommand()),
 		commandGroup("import", "Copy the data of another store", a.importEtcdCommand()),
 		a.benchCommand(),
 		commandGroup("cert", "Create certificates for mutual TLS",

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // statusRecord is the cluster's health as JSON.
@@ -24,19 +25,22 @@ type statusRecord struct {
 	UnderReplicated uint64 `json:"under_replicated"` // shards with too few caught-up voters
 	Leaderless      uint64 `json:"leaderless"`       // shards without a leader
 	// ShardsWithOldParts are shards with keys that a transaction has blocked for 10 seconds or longer.
-	ShardsWithOldParts uint64       `json:"shards_with_old_parts"`
-	Revision           uint64       `json:"revision"`
-	CompactedRevision  *uint64      `json:"compacted_revision"` // null if the meta shard does not answer
-	Keys               uint64       `json:"keys"`
-	Bytes              uint64       `json:"bytes"`
-	Problems           []string     `json:"problems"`
-	NodeDetails        []nodeRecord `json:"node_details"`
+	ShardsWithOldParts uint64                 `json:"shards_with_old_parts"`
+	Revision           uint64                 `json:"revision"`
+	CompactedRevision  *uint64                `json:"compacted_revision"` // null if the meta shard does not answer
+	Keys               uint64                 `json:"keys"`
+	Bytes              uint64                 `json:"bytes"`
+	ClusterVersion     clusterversion.Version `json:"cluster_version"` // the active one
+	Problems           []string               `json:"problems"`
+	NodeDetails        []nodeRecord           `json:"node_details"`
 }
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
 		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
 		Problems: append([]string{}, s.GetProblems()...), NodeDetails: convertAll(s.GetNodeInfos(), newNodeRecord)}
+	upgrade := newUpgradeState(s.GetNodeInfos())
+	r.ClusterVersion, r.Problems = upgrade.cluster.Active, append(r.Problems, upgrade.problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
 		r.Cluster = id.String()
 	}

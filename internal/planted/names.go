@@ -102,6 +102,18 @@ const (
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"
 	DigestPassesParts           Bug = "digest covers what a part may still write"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
+	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
+	ClientPassesGate            Bug = "client-passes-gate: commands are not gated"
+	ApplyReadsGate              Bug = "apply-reads-gate: the node's version is applied"
+	NewestEncoding              Bug = "newest-encoding: not the oldest format that fits"
+	NewDescriptorToClient       Bug = "new-descriptor-to-client: not in format 1"
+	ReportBeforeSync            Bug = "report-before-sync: minimum reported first"
+	ActivateAfterCheck          Bug = "activate-after-check: nobody is waited for"
+	MembersNotReread            Bug = "members-not-reread: the first list counts"
+	OldPeerKept                 Bug = "old-peer-kept: open connections stay"
+	RecoveryLowersVersion       Bug = "recovery-lowers-version: older record stays"
+	JoinerAtNewest              Bug = "joiner-at-newest: not the cluster's version"
+	OldStoreAccepted            Bug = "old-store-accepted: an image is raised"
 )
 
 // Bugs lists all names.
@@ -117,5 +129,6 @@ func Bugs() []Bug {
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
-		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay}
+		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
+		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted}
 }

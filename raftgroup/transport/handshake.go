@@ -3,6 +3,7 @@ package transport
 import (
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,7 +25,11 @@ const (
 )
 
 const (
+	// handshakeFormat is that of cluster version 1. Refusals always have it.
 	handshakeFormat = 4
+	// versionedHandshakeFormat adds the sender's cluster versions. Bytes after them are ignored, so that
+	// later versions can add fields, and still be told by every node why they are refused.
+	versionedHandshakeFormat = 5
 	// handshakeBytesMax bounds a handshake request, its reply, and a refusal.
 	handshakeBytesMax = 4 << 10
 	// addressBytesMax bounds an advertised address.
@@ -41,6 +46,7 @@ type handshakeRequest struct {
 	Process     uint64       // a random number per process
 	Target      shard.NodeID // the node that the client wants to reach
 	Address     string       // where other nodes reach the client; "" if unknown
+	Versions    handshakeVersions
 }
 
 // handshakeReply identifies the node that accepted a stream.
@@ -49,29 +55,77 @@ type handshakeReply struct {
 	Node        shard.NodeID
 	Incarnation uint64
 	Process     uint64
+	Versions    handshakeVersions // zero if those of the request are
+}
+
+// handshakeVersions are the sender's cluster versions. They are zero in format 4.
+type handshakeVersions clusterversion.State
+
+// state returns the sender's versions. A node that names none counts as one of version 1.
+func (v handshakeVersions) state() clusterversion.State {
+	if !v.named() {
+		return clusterversion.Initial
+	}
+	return clusterversion.State(v)
+}
+
+func (v handshakeVersions) named() bool { return v != handshakeVersions{} }
+
+func (v handshakeVersions) format() byte {
+	if v.named() {
+		return versionedHandshakeFormat
+	}
+	return handshakeFormat
+}
+
+func (v handshakeVersions) appendTo(b []byte) []byte {
+	if !v.named() {
+		return b
+	}
+	return codec.AppendUvarints(b, uint64(v.Newest), uint64(v.Minimum), uint64(v.Active))
+}
+
+// versions reads the end of a handshake of the given format.
+func (r *reader) versions(format byte) (v handshakeVersions) {
+	if format == versionedHandshakeFormat {
+		v.Newest, v.Minimum, v.Active = clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint())
+		r.Rest()
+	}
+	return v
+}
+
+// handshakeFormat reads the format of a handshake.
+func (r *reader) handshakeFormat() byte {
+	format := r.Byte()
+	if format != handshakeFormat && format != versionedHandshakeFormat {
+		r.Fail("a handshake of format %d; this node, whose newest cluster version is %s, reads formats %d and %d",
+			format, clusterversion.Newest.Describe(), handshakeFormat, versionedHandshakeFormat)
+	}
+	return format
 }
 
 func appendHandshakeRequest(b []byte, h *handshakeRequest) []byte {
-	b = append(b, frameHandshakeRequest, handshakeFormat)
+	b = append(b, frameHandshakeRequest, h.Versions.format())
 	b = append(b, h.Cluster[:]...)
 	b = codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process, uint64(h.Target))
-	return codec.AppendBytes(b, h.Address)
+	return h.Versions.appendTo(codec.AppendBytes(b, h.Address))
 }
 
 func decodeHandshakeRequest(b []byte) (handshakeRequest, error) {
 	r := newReader(b, frameHandshakeRequest)
-	r.Format(handshakeFormat)
+	format := r.handshakeFormat()
 	var h handshakeRequest
 	copy(h.Cluster[:], r.Take(uint64(len(h.Cluster))))
 	h.Node, h.Incarnation, h.Process = shard.NodeID(r.Uvarint()), r.Uvarint(), r.Uvarint()
 	h.Target, h.Address = shard.NodeID(r.Uvarint()), r.text(addressBytesMax)
+	h.Versions = r.versions(format)
 	return h, r.Done()
 }
 
 func appendHandshakeReply(b []byte, h *handshakeReply) []byte {
-	b = append(b, frameHandshakeReply, handshakeFormat)
+	b = append(b, frameHandshakeReply, h.Versions.format())
 	b = append(b, h.Cluster[:]...)
-	return codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process)
+	return h.Versions.appendTo(codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process))
 }
 
 // decodeHandshakeReply decodes the server's first frame. A refusal is returned as a
@@ -85,10 +139,11 @@ func decodeHandshakeReply(b []byte) (handshakeReply, error) {
 		return handshakeReply{}, refused
 	}
 	r := newReader(b, frameHandshakeReply)
-	r.Format(handshakeFormat)
+	format := r.handshakeFormat()
 	var h handshakeReply
 	copy(h.Cluster[:], r.Take(uint64(len(h.Cluster))))
 	h.Node, h.Incarnation, h.Process = shard.NodeID(r.Uvarint()), r.Uvarint(), r.Uvarint()
+	h.Versions = r.versions(format)
 	return h, r.Done()
 }
 

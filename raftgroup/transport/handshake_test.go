@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -144,7 +145,7 @@ func TestIdentities(t *testing.T) {
 	for _, step := range steps {
 		h := testHandshake()
 		step.spoil(&h)
-		refused := s.checkClient(&h)
+		refused := s.checkClient(&h, clusterversion.Initial)
 		if got := reasonOrZero(refused); got != step.want {
 			t.Errorf("%s: %v, want %v", step.what, refused, step.want)
 		}
@@ -180,16 +181,16 @@ func TestIdentitiesBound(t *testing.T) {
 	h := testHandshake()
 	for i := range identitiesMax {
 		h.Node = shard.NodeID(i + 2)
-		if refused := s.checkClient(&h); refused != nil {
+		if refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
 			t.Fatal(refused)
 		}
 	}
 	h.Node = identitiesMax + 2
-	if got := reasonOrZero(s.checkClient(&h)); got != TooManyNodes {
+	if got := reasonOrZero(s.checkClient(&h, clusterversion.Initial)); got != TooManyNodes {
 		t.Errorf("%v", got)
 	}
 	h.Node = 2
-	if refused := s.checkClient(&h); refused != nil {
+	if refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
 		t.Errorf("a known node: %v", refused)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,6 +31,11 @@ const (
 	TooManyNodes Reason = 7
 	// Malformed: the client has sent something that is not of the protocol.
 	Malformed Reason = 8
+	// TooOld: the client's binary does not support the cluster's minimum version, or the client has not said
+	// that it does.
+	TooOld Reason = 9
+	// OldStore: the client's store was not raised to the active cluster version.
+	OldStore Reason = 10
 )
 
 func (r Reason) String() string {
@@ -50,6 +56,10 @@ func (r Reason) String() string {
 		return "too many nodes"
 	case Malformed:
 		return "malformed"
+	case TooOld:
+		return "too old"
+	case OldStore:
+		return "old store"
 	}
 	return fmt.Sprintf("reason %d", byte(r))
 }
@@ -89,7 +99,7 @@ type identity struct {
 
 // checkClient remembers a client that may send to this node, and returns nil. Otherwise it
 // returns the reason to refuse the client.
-func (s *peerIdentities) checkClient(h *handshakeRequest) *RefusedError {
+func (s *peerIdentities) checkClient(h *handshakeRequest, versions clusterversion.State) *RefusedError {
 	switch {
 	case h.Cluster != s.self.Cluster:
 		return refuse(WrongCluster, "node %d belongs to cluster %v, node %d to cluster %v; check the addresses given to --join, or the store", h.Node, h.Cluster, s.self.Node, s.self.Cluster)
@@ -97,6 +107,10 @@ func (s *peerIdentities) checkClient(h *handshakeRequest) *RefusedError {
 		return refuse(WrongNode, "node %d looks for node %d, but this is node %d", h.Node, h.Target, s.self.Node)
 	case h.Node == 0 || h.Node == s.self.Node:
 		return refuse(OwnNode, "the sender says that it is node %d, and so is this; a store was copied, or an address leads back to its own node", h.Node)
+	}
+	// A client that is too old is not remembered: its incarnation would end the node's rightful process.
+	if refused := checkVersions(versions, h.Node, h.Versions.state()); refused != nil {
+		return refused
 	}
 	return s.admit(h.Node, h.Incarnation, h.Process)
 }

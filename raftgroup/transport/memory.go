@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -96,6 +97,7 @@ type Memory struct {
 	counters    counters
 
 	// Guarded by network.mu.
+	gate     *clusterversion.Gate
 	receiver raftgroup.Receiver
 	ended    bool // closed, crashed or replaced by a newer incarnation: it neither sends nor receives
 	crashed  bool // ended, and none of its callbacks is called any more
@@ -140,7 +142,7 @@ func (n *Network) Join(node shard.NodeID, incarnation uint64) (*Memory, error) {
 		q = n.env.NewQueue(fmt.Sprintf("transport-%d", node))
 		n.queues[node] = q
 	}
-	m := &Memory{network: n, node: node, incarnation: incarnation, queue: q, peers: make(map[shard.NodeID]*memoryPeer),
+	m := &Memory{network: n, node: node, incarnation: incarnation, queue: q, gate: gateOrInitial(nil), peers: make(map[shard.NodeID]*memoryPeer),
 		largeSnapshots: largeQueue[*transfer]{activeMax: n.cfg.LargeSnapshotsMax}}
 	m.SetSnapshotRate(n.cfg.SnapshotRate)
 	n.newest[node] = incarnation
@@ -164,6 +166,37 @@ func (n *Network) Partition(from, to shard.NodeID, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[direction{from, to}] = cut
+}
+
+// SetGate gives the process its cluster versions. Without it they are those of version 1. Call it before Start.
+func (m *Memory) SetGate(gate *clusterversion.Gate) {
+	m.network.mu.Lock()
+	defer m.network.mu.Unlock()
+	m.gate = gate
+}
+
+// admits reports whether the versions of two processes let them connect. Called under mu.
+func (m *Memory) admits(other *Memory) bool {
+	return checkVersions(m.gate.State(), other.node, other.gate.State()) == nil
+}
+
+// RefuseOlder is TCP.RefuseOlder.
+func (m *Memory) RefuseOlder() {
+	n := m.network
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, other := range n.processes() {
+		if m.ended || m.admits(other) {
+			continue
+		}
+		n.breakTransfers(m)
+		if p := m.peers[other.node]; p != nil && p.process == other {
+			n.setUnreachable(m, p, other.node)
+		}
+		if p := other.peers[m.node]; p != nil && p.process == m {
+			n.setUnreachable(other, p, m.node)
+		}
+	}
 }
 
 // Start begins to send and receive; r is the receiver.
@@ -253,6 +286,10 @@ func (n *Network) connect(m *Memory, to shard.NodeID) (*memoryPeer, *Memory) {
 		return nil, nil
 	}
 	if p.process != target {
+		if !m.admits(target) {
+			n.setUnreachable(m, p, to)
+			return nil, nil
+		}
 		p.process = target
 		m.counters.connects.Add(1)
 	}
@@ -364,7 +401,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 		p.bytesInFlight -= len(frame)
 		// As over TCP, a newer incarnation of the sender's node cuts the older one off.
 		stale := n.newest[m.node] > m.incarnation
-		away := target.ended || n.isolated[m.node] || n.isolated[target.node]
+		away := target.ended || n.isolated[m.node] || n.isolated[target.node] || p.process != target && !m.admits(target)
 		receiver := target.receiver
 		n.mu.Unlock()
 		if away || stale {

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -26,6 +27,8 @@ type Config struct {
 	Cluster     shard.ClusterID
 	Node        shard.NodeID
 	Incarnation uint64
+	// Gate has the node's cluster versions; nil: version 1.
+	Gate *clusterversion.Gate
 	// Address is where other nodes reach this one. It is advertised to them.
 	Address string
 	// Addresses returns the address of a node, or "" if it is unknown. It is called before
@@ -87,6 +90,7 @@ func (c *Config) setDefaults() {
 	setDefault(&c.UnreachableInterval, 5*time.Second)
 	setDefault(&c.SnapshotStallTimeout, time.Minute)
 	setDefault(&c.SnapshotRetryDelay, 500*time.Millisecond)
+	c.Gate = gateOrInitial(c.Gate)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}

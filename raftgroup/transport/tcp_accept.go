@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,6 +32,7 @@ type inbound struct {
 
 	node        shard.NodeID // set by the handshake
 	incarnation uint64
+	versions    clusterversion.State
 }
 
 var errStreamReplaced = errors.New("a newer stream of the same node replaces this one")
@@ -176,7 +178,10 @@ func (t *TCP) handshake(in *inbound) error {
 	older, refused := t.register(in, &h)
 	if refused != nil {
 		t.counters.refused.Add(1)
-		if refused.Reason != NotReady {
+		switch {
+		case refused.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
+			t.log.once(slog.LevelWarn, h.Node, "refused a node that names no cluster version; unless its binary is too old it connects again at once", refused)
+		case refused.Reason != NotReady:
 			t.log.once(slog.LevelError, h.Node, "refused a stream of a node", refused)
 		}
 		if err := in.stream.Send(appendRefusal(nil, refused), nil); err != nil {
@@ -190,7 +195,11 @@ func (t *TCP) handshake(in *inbound) error {
 			<-o.received // its messages are delivered before those of this connection, or never
 		}
 	}
-	if err := in.stream.Send(appendHandshakeReply(nil, &t.identities.self), nil); err != nil {
+	reply := t.identities.self
+	if h.Versions.named() {
+		reply.Versions = handshakeVersions(t.cfg.Gate.State())
+	}
+	if err := in.stream.Send(appendHandshakeReply(nil, &reply), nil); err != nil {
 		t.unregister(in)
 		return err
 	}
@@ -215,10 +224,10 @@ func (t *TCP) register(in *inbound, h *handshakeRequest) (older []*inbound, refu
 	if t.receiver.Load() == nil || t.closed {
 		return nil, refuse(NotReady, "node %d starts or stops", t.cfg.Node)
 	}
-	if refused := t.identities.checkClient(h); refused != nil {
+	if refused := t.identities.checkClient(h, t.cfg.Gate.State()); refused != nil {
 		return nil, refused
 	}
-	in.node, in.incarnation = h.Node, h.Incarnation
+	in.node, in.incarnation, in.versions = h.Node, h.Incarnation, h.Versions.state()
 	streams := t.inbound[h.Node]
 	for o := range streams { //order-free: all of them end
 		if o.incarnation < in.incarnation || o.conn != nil && in.conn != nil {

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,6 +33,7 @@ type peer struct {
 	cancel     context.CancelCauseFunc
 	wake       chan struct{} // wakes run: there may be something to send
 	endBackoff chan struct{} // ends a backoff early
+	raised     atomic.Bool   // the node has refused a handshake without versions
 
 	mu    sync.Mutex
 	queue frameQueue
@@ -52,7 +54,8 @@ type link struct {
 	snapshots   *grpc.ClientConn // connects when a snapshot is sent
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
-	incarnation uint64 // of the node at the other end
+	incarnation uint64               // of the node at the other end
+	versions    clusterversion.State // of that node, at the handshake
 }
 
 func newPeer(t *TCP, node shard.NodeID) *peer {
@@ -186,6 +189,9 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
 	conn, server, err := p.connect(ctx, address)
+	if errors.Is(err, errNameVersions) {
+		conn, server, err = p.connect(ctx, address)
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -210,7 +216,7 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 		cancel(err)
 		ended <- err
 	}()
-	p.setConnected(&link{snapshots: snapshots, ctx: ctx, cancel: cancel, incarnation: server.Incarnation})
+	p.setConnected(&link{snapshots: snapshots, ctx: ctx, cancel: cancel, incarnation: server.Incarnation, versions: server.Versions.state()})
 	err = p.sendFrames(ctx, conn)
 	// After a failed write the other side's reason may still arrive.
 	late := time.AfterFunc(reasonTimeout, func() { cancel(err) })
@@ -253,7 +259,8 @@ func causeOf(ctx context.Context, err error) error {
 
 // handshake sends a handshake request and checks the reply.
 func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
-	if err := conn.Send(p.handshakeRequest(), nil); err != nil {
+	versions := p.ownVersions()
+	if err := conn.Send(p.handshakeRequest(versions), nil); err != nil {
 		return handshakeReply{}, err
 	}
 	answer, err := conn.Receive(handshakeBytesMax)
@@ -264,12 +271,15 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 		return handshakeReply{}, err
 	}
 	server, err := decodeHandshakeReply(answer)
+	var refused *RefusedError
+	if errors.As(err, &refused) {
+		err = p.refused(refused, versions)
+	}
 	if err != nil {
-		var refused *RefusedError
-		if errors.As(err, &refused) && refused.Reason != NotReady && p.transport.cfg.OnRefused != nil {
-			p.transport.cfg.OnRefused(p.node, refused)
-		}
 		return handshakeReply{}, err
+	}
+	if refused := checkVersions(p.transport.cfg.Gate.State(), p.node, server.Versions.state()); refused != nil {
+		return handshakeReply{}, refused
 	}
 	if refused := p.transport.identities.checkServer(p.node, &server); refused != nil {
 		return handshakeReply{}, refused
@@ -277,10 +287,10 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 	return server, nil
 }
 
-func (p *peer) handshakeRequest() []byte {
+func (p *peer) handshakeRequest(versions handshakeVersions) []byte {
 	self := &p.transport.identities.self
 	return appendHandshakeRequest(nil, &handshakeRequest{Cluster: self.Cluster, Node: self.Node, Incarnation: self.Incarnation,
-		Process: self.Process, Target: p.node, Address: p.transport.cfg.Address})
+		Process: self.Process, Target: p.node, Address: p.transport.cfg.Address, Versions: versions})
 }
 
 // awaitEnd reads until the connection ends and returns the reason. After its handshake reply a
@@ -364,6 +374,7 @@ func (p *peer) setConnected(l *link) {
 	if !p.transport.identities.isNewest(p.node, l.incarnation) {
 		l.cancel(errSuperseded)
 	}
+	p.endIfOlder() // or the gate may have changed
 	p.startSnapshots()
 	p.transport.startLarge()
 }

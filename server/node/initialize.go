@@ -9,7 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -72,6 +74,7 @@ type Introduction struct {
 	Cluster shard.ClusterID // zero: the node has an empty store
 	Node    shard.NodeID
 	Nodes   map[shard.NodeID]storage.NodeAddress // those that it knows, with its own
+	Newest  clusterversion.Version               // that its binary supports
 
 	// These are of a node with an empty store.
 	Token     uint64   // random; it proves that an address leads to this process
@@ -79,12 +82,14 @@ type Introduction struct {
 	WaitsFor  string   // text for people
 }
 
-// Membership is the identity that a cluster gives to a joining node, and the addresses of its
-// nodes.
+// Membership is the identity that a cluster gives to a joining node, the addresses of its
+// nodes, and its versions.
 type Membership struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Nodes   map[shard.NodeID]storage.NodeAddress
+
+	Minimum, Active clusterversion.Version
 }
 
 const (
@@ -103,8 +108,9 @@ type introduced struct {
 }
 
 type initRequest struct {
-	shards int
-	done   func(storage.Identity, error)
+	shards  int
+	version clusterversion.Version // 0: the newest that all founders support
+	done    func(storage.Identity, error)
 }
 
 // NewInitializer returns an Initializer that waits since now. Its methods are safe for concurrent
@@ -126,14 +132,17 @@ func (i *Initializer) Close() { i.queue.Submit(func() { i.ended = true }) }
 func (i *Initializer) Introduce() Introduction {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return Introduction{Token: i.token, Addresses: i.addresses, WaitsFor: i.waitsFor}
+	return Introduction{Token: i.token, Addresses: i.addresses, WaitsFor: i.waitsFor, Newest: i.cfg.Engine.Gate().State().Newest}
 }
 
 // Init founds a cluster whose keys are divided into shards. It returns a NotReadyError if the
 // addresses of --join have or may have a cluster.
-func (i *Initializer) Init(shards int, done func(storage.Identity, error)) {
+func (i *Initializer) Init(shards int, done func(storage.Identity, error)) { i.InitAt(shards, 0, done) }
+
+// InitAt is Init at a cluster version. 0 is the newest one that all nodes of --join support.
+func (i *Initializer) InitAt(shards int, version clusterversion.Version, done func(storage.Identity, error)) {
 	i.queue.Submit(func() {
-		i.requests = append(i.requests, initRequest{shards, done})
+		i.requests = append(i.requests, initRequest{shards, version, done})
 		if i.ended {
 			i.refuseRequests(hasCluster)
 		}
@@ -178,11 +187,11 @@ func (i *Initializer) decide() {
 	case i.asked > 0 && len(i.requests) > 0:
 		r := i.requests[0]
 		i.requests = i.requests[1:]
-		i.bootstrap(r.shards, r.done)
+		i.bootstrap(r)
 	case d.err != nil:
 		i.end(storage.Identity{}, d.err)
 	case d.found:
-		i.bootstrap(1, func(storage.Identity, error) {})
+		i.bootstrap(initRequest{shards: 1, done: func(storage.Identity, error) {}})
 	case len(d.members) > 0:
 		i.join(d.members)
 	default:
@@ -217,19 +226,55 @@ func (i *Initializer) wait(reason string, err error) {
 	i.next = i.cfg.Env.AfterFunc(initializeInterval, i.queue, i.ask)
 }
 
-func (i *Initializer) bootstrap(shards int, done func(storage.Identity, error)) {
-	err := Bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, shards, func(id storage.Identity) {
-		i.queue.Submit(func() {
-			i.cfg.Logger.Info("founded a cluster", "cluster", id.Cluster, "shards", shards)
-			done(id, nil)
-			i.end(id, nil)
+func (i *Initializer) bootstrap(r initRequest) {
+	version, err := i.foundingVersion(r.version)
+	if err == nil {
+		err = Bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.shards, func(id storage.Identity) {
+			i.raise(version, version, func(err error) {
+				if err == nil {
+					i.cfg.Logger.Info("founded a cluster", "cluster", id.Cluster, "shards", r.shards, "version", version)
+				}
+				r.done(id, err)
+				i.end(id, err)
+			})
 		})
-	})
-	if err != nil { // nothing was written: the number of shards is out of bounds
-		done(storage.Identity{}, err)
+	}
+	if err != nil { // nothing was written: the number of shards or the version is out of bounds
+		r.done(storage.Identity{}, err)
 		i.busy = false
 		i.ask()
 	}
+}
+
+// foundingVersion returns the version of a new cluster: the requested one, or else the newest one that this
+// node and all that have answered support.
+func (i *Initializer) foundingVersion(requested clusterversion.Version) (clusterversion.Version, error) {
+	supported, oldest := i.cfg.Engine.Gate().State().Newest, i.cfg.Advertise
+	for _, address := range i.others {
+		if a := i.answers[address]; a.err == nil && a.Newest < supported {
+			supported, oldest = a.Newest, address
+		}
+	}
+	if requested == 0 {
+		return supported, nil
+	}
+	if _, known := clusterversion.Lookup(requested); !known || requested > supported {
+		return 0, &shard.InvalidError{Field: "cluster version", Reason: fmt.Sprintf("%d is not supported by the node at %s, whose newest is %s", requested, oldest, supported.Describe())}
+	}
+	return requested, nil
+}
+
+// raise gives a store that has just got its identity the versions of its cluster. Then done runs on the queue.
+//
+// The identity goes first. An empty store must stay at version 1, because it may still join any cluster. After
+// a crash in between, a node that has joined raises its store when it reads the cluster's record, and one that
+// has founded runs a cluster of version 1.
+func (i *Initializer) raise(minimum, active clusterversion.Version, done func(error)) {
+	i.queue.Submit(func() {
+		if err := raiseStore(i.cfg.Engine, minimum, active, func() { i.queue.Submit(func() { done(nil) }) }); err != nil {
+			done(err)
+		}
+	})
 }
 
 // join asks the members, one after the other, for an identity. If an answer is lost its node ID
@@ -254,10 +299,13 @@ func (i *Initializer) join(members []string) {
 }
 
 func (i *Initializer) adopt(member string, m *Membership) {
+	if planted.On(planted.JoinerAtNewest) {
+		m.Minimum = i.cfg.Engine.Gate().State().Newest
+	}
 	err := Adopt(i.cfg.Engine, m.Cluster, m.Node, m.Nodes, func(id storage.Identity) {
-		i.queue.Submit(func() {
+		i.raise(m.Minimum, m.Active, func(err error) {
 			i.cfg.Logger.Info("joined a cluster", "cluster", id.Cluster, "node", id.Node, "through", member)
-			i.end(id, nil)
+			i.end(id, err)
 		})
 	})
 	if err != nil {

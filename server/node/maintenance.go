@@ -23,7 +23,7 @@ const (
 )
 
 // maintenance is what a node does by itself, periodically, on its own queue: it registers
-// with the cluster, keeps its address book up to date, follows the settings, starts or stops
+// with the cluster, keeps its address book up to date, follows the settings and the cluster version, starts or stops
 // placement, and measures how fast other nodes answer.
 type maintenance struct {
 	catalog  *catalog.Catalog
@@ -44,7 +44,7 @@ func (n *Node) startMaintenance() {
 		Incarnation: n.cfg.Identity.Incarnation, StartNonce: n.cfg.Env.Uint64(), Version: n.cfg.Version,
 		Locality: n.cfg.Locality,
 	}
-	n.queue.Submit(n.register)
+	n.queue.Submit(n.startFollowingVersion)
 	for _, address := range n.cfg.Join {
 		n.queue.Submit(func() { n.findNodes(address) })
 	}
@@ -158,31 +158,6 @@ func (n *Node) announceAddresses() {
 		n.maintenance.announced = version
 		n.store.NotifyStreams()
 	}
-}
-
-// newNodeStartTime is about how long a node takes from its admission to its first report. A slower one waits for placement's
-// next regular poll.
-const newNodeStartTime = 100 * time.Millisecond
-
-// Admit gives an ID to a node that joins the cluster. It first checks that the address leads to
-// that node, which token proves. Otherwise the cluster would have a node that none can reach. It
-// returns a NotReadyError if the address does not lead there, or not yet.
-func (n *Node) Admit(address string, token uint64, done func(shard.NodeID, error)) {
-	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
-		switch {
-		case err != nil:
-			done(0, &shard.NotReadyError{Reason: fmt.Sprintf("node %d does not reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
-		case !said.Cluster.IsZero() || said.Token != token:
-			done(0, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
-		default:
-			n.maintenance.catalog.AllocateNode(func(id shard.NodeID, err error) {
-				if err == nil { // a young cluster has single replicas until placement has seen its nodes
-					n.after(newNodeStartTime, n.driver.PollNow)
-				}
-				done(id, err)
-			})
-		}
-	})
 }
 
 // Catalog returns the access to the meta shard's records.

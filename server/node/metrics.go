@@ -26,7 +26,11 @@ func (n *Node) gauges(engine storage.Stats, host raftgroup.HostStats, peers tran
 	capacity, available := n.cfg.Engine.DiskSpace()
 	copies, copyBytes := n.cfg.Engine.SetAsideCopies()
 	leases := n.lessor.Stats()
+	versions := n.ClusterVersions()
 	all := []Gauge{
+		{"cluster_version_newest", "Newest cluster version that the node's binary supports.", float64(versions.Newest)},
+		{"cluster_version_minimum", "Cluster version that the node's store is raised to. Binaries that do not support it refuse the store.", float64(versions.Minimum)},
+		{"cluster_version_active", "Cluster version whose formats the node writes. Below the newest one, an upgrade is not finalized.", float64(versions.Active)},
 		{"capacity_bytes", "Size of the disk that holds the store. 0: unknown.", float64(capacity)},
 		{"available_bytes", "Free bytes on the disk that holds the store.", float64(available)},
 		{"set_aside_copies", "Copies of the store from before a recovery removed replicas.", float64(copies)},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -28,7 +29,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes and WrapMachine are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, CommandVersion and WrapMachine are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -57,6 +58,8 @@ type Config struct {
 	FeedBytes int
 	// RowCacheBytes is replica.Config.RowCacheBytes.
 	RowCacheBytes int64
+	// CommandVersion is replica.Config.CommandVersion.
+	CommandVersion func(shard.Command) clusterversion.Version
 	// WrapMachine, if it is not nil, wraps each replica's state machine. A simulation observes the
 	// replicas that way.
 	WrapMachine func(*raftgroup.Group, raftgroup.Machine) raftgroup.Machine
@@ -78,6 +81,8 @@ type Transport interface {
 	raftgroup.Transport
 	Start(r raftgroup.Receiver)
 	SetSnapshotRate(bytesPerSecond int64)
+	// RefuseOlder ends the connections of nodes that the engine's gate does not admit any more.
+	RefuseOlder()
 	Stats() transport.Stats
 }
 
@@ -109,6 +114,7 @@ type Node struct {
 	prober           prober
 	maintenance      maintenance
 	standing         standing
+	versions         versionFollower
 	disks            disks
 	processors       processors
 	stopping         atomic.Bool // HandOver was called
@@ -122,6 +128,8 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
+	versions := cfg.Engine.Gate().State()
+	n.versions.reported.Store(&versions)
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout,
@@ -137,7 +145,7 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.oracle,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered,
+		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
 	n.disks = newDisks(n)
@@ -230,7 +238,7 @@ func (n *Node) Addresses() map[shard.NodeID]string { return n.addresses.Addresse
 
 // Introduce returns what the node says about itself.
 func (n *Node) Introduce() Introduction {
-	return Introduction{Cluster: n.cfg.Identity.Cluster, Node: n.cfg.Identity.Node, Nodes: n.addresses.All()}
+	return Introduction{Cluster: n.cfg.Identity.Cluster, Node: n.cfg.Identity.Node, Nodes: n.addresses.All(), Newest: n.gate().State().Newest}
 }
 
 // AddressesVersion returns a number that grows with every change of Addresses.

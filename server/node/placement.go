@@ -81,12 +81,20 @@ func (c *driverCluster) Reports(only []shard.ID, done func([]driver.Report)) {
 	}
 	for _, id := range sortedNodes(known) {
 		n.cfg.Peers.Report(known[id].Address, query, reportTimeout, func(r *pb.NodeReportResponse, err error) {
-			if err == nil && (r.GetNode().GetId() != uint64(id) || string(r.ClusterId) != string(n.cfg.Identity.Cluster[:])) {
-				err = shard.ErrUnavailable // the address belongs to another node or cluster by now
+			if err == nil && !n.isReportOf(id, r) {
+				err = shard.ErrUnavailable
+			}
+			if err == nil { // a node that the others refuse is as good as silent
+				err = n.gate().State().CheckPeer(api.ToClusterVersions(r.Node.ClusterVersions))
 			}
 			g.add(r, err)
 		})
 	}
+}
+
+// isReportOf reports whether r is from the given node. Its address may belong to another node or cluster by now.
+func (n *Node) isReportOf(id shard.NodeID, r *pb.NodeReportResponse) bool {
+	return r.GetNode().GetId() == uint64(id) && string(r.ClusterId) == string(n.cfg.Identity.Cluster[:])
 }
 
 // reportCollector collects reports until every node has answered or failed.

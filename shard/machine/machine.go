@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -283,6 +284,9 @@ func (m *Machine) executeSingle(b *storage.Batch, h *Header, c *shard.Command) (
 		previous = meta
 	}
 	m.write(b, h.Revision, c.Op, &shard.BatchOp{Kind: c.Kind, Key: c.Key, Value: c.Value, Lease: c.Lease}, previous)
+	if h.ClusterVersion == clusterversion.ForTests && c.Kind == shard.KindPut {
+		m.state.Bytes++ // the only change of that version
+	}
 	m.state.LastRevision = h.Revision
 	return raftgroup.Result{Revision: h.Revision}, nil
 }

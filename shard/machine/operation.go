@@ -4,15 +4,20 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// operationFormat is the first byte of every logged operation.
-const operationFormat = 4
+// The first byte of a logged operation is its format.
+const (
+	operationFormat          = 4 // of cluster version 1
+	versionedOperationFormat = 5 // the cluster version, then as format 4
+)
 
 // HeaderBytesMax is the largest size of an encoded Header.
-const HeaderBytesMax = 2 + 4*binary.MaxVarintLen64
+const HeaderBytesMax = 2 + binary.MaxVarintLen32 + 4*binary.MaxVarintLen64
 
 // ErrStaleRevision refuses a write whose revision is not larger than the last one applied.
 // Otherwise a write could appear below a revision at which a client has read already. The
@@ -21,6 +26,11 @@ var ErrStaleRevision = errors.New("the revision is not larger than the last one 
 
 // Header precedes the command in a logged operation. The leader writes it.
 type Header struct {
+	// ClusterVersion is the version that was active on the leader; 0 stands for version 1. Whatever is
+	// applied differently in a later version depends on this, and never on the node's gate: replicas learn
+	// of a new version at different positions of the log. It may fall along a log.
+	ClusterVersion clusterversion.Version
+
 	Revision     shard.Revision // 0 for unversioned keys
 	EpochVersion uint64         // of the epoch in which the leader accepted the command
 
@@ -49,7 +59,12 @@ func (h *Header) deadLease(held bool) bool {
 // AppendHeader appends the encoding of h to b. The bytes of the command follow it, as the
 // client encoded them.
 func AppendHeader(b []byte, h Header) []byte {
-	b = codec.AppendUvarints(append(b, operationFormat), uint64(h.Revision), h.EpochVersion)
+	if h.ClusterVersion >= clusterversion.V2 || planted.On(planted.NewestEncoding) {
+		b = codec.AppendUvarints(append(b, versionedOperationFormat), uint64(h.ClusterVersion))
+	} else {
+		b = append(b, operationFormat)
+	}
+	b = codec.AppendUvarints(b, uint64(h.Revision), h.EpochVersion)
 	var flags byte
 	if h.DeadLeaseInThen {
 		flags |= headerDeadLeaseInThen
@@ -65,10 +80,19 @@ func AppendHeader(b []byte, h Header) []byte {
 
 // readHeader reads what AppendHeader appended.
 func readHeader(r *codec.Reader) Header {
-	if r.Byte() != operationFormat {
-		r.Fail("an operation that does not begin with format %d", operationFormat)
+	var h Header
+	switch format := r.Byte(); format {
+	case operationFormat:
+	case versionedOperationFormat:
+		// An operation of an unknown version would be applied differently than on other replicas.
+		h.ClusterVersion = clusterversion.FromNumber(r.Uvarint())
+		if _, known := clusterversion.Lookup(h.ClusterVersion); !known || h.ClusterVersion < clusterversion.V2 && !planted.On(planted.NewestEncoding) {
+			r.Fail("an operation of format %d with cluster version %d", format, h.ClusterVersion)
+		}
+	default:
+		r.Fail("an operation of format %d", format)
 	}
-	h := Header{Revision: shard.Revision(r.Uvarint()), EpochVersion: r.Uvarint()}
+	h.Revision, h.EpochVersion = shard.Revision(r.Uvarint()), r.Uvarint()
 	flags := r.Byte()
 	h.DeadLeaseInThen, h.DeadLeaseInElse = flags&headerDeadLeaseInThen != 0, flags&headerDeadLeaseInElse != 0
 	if h.HasPrevious = flags&headerPrevious != 0; h.HasPrevious {

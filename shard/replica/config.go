@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -61,6 +62,9 @@ type Config struct {
 	// or is ready to lead. It must not block.
 	MetaLeaderChanged func(raftgroup.Leadership)
 	Logger            *slog.Logger
+	// CommandVersion returns the cluster version that a command belongs to, for tests; default:
+	// shard.Command.ClusterVersion.
+	CommandVersion func(shard.Command) clusterversion.Version
 
 	// ReadConcurrency is the number of steps that serve gets at the same time; default 2.
 	// More than DiskPool has workers gain nothing.

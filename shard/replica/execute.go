@@ -114,6 +114,9 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	if !l.Leading || t.Replica != r.replicaID || (c.Kind.IsWrite() || c.Kind.ChangesLease()) && t.Term != l.Term {
 		return nil, r.notLeader()
 	}
+	if err := s.checkGate(c); err != nil {
+		return nil, err
+	}
 	if !c.Within(d.Span) {
 		if err := s.checkSpan(r, d, c); err != nil {
 			return nil, err

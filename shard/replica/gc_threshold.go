@@ -132,7 +132,7 @@ func (h *revisionHistory) proposeThreshold(until time.Duration, compacted shard.
 		return
 	}
 	p := &h.proposal
-	p.Header = machine.AppendHeader(nil, machine.Header{EpochVersion: d.Epoch.Version})
+	p.Header = r.store.appendHeader(nil, machine.Header{EpochVersion: d.Epoch.Version})
 	p.Body = shard.AppendCommand(nil, &shard.Command{Kind: shard.KindSetGCThreshold, Revision: threshold})
 	p.Term = l.Term
 	// The replicated state shows the outcome. If the proposal is lost, the next tick repeats it.

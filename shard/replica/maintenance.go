@@ -126,7 +126,11 @@ func (r *Replica) proposeInternal(term, version uint64, c *shard.Command, done f
 		done(raftgroup.Result{}, r.notLeader())
 		return
 	}
-	p := &raftgroup.Proposal{Header: machine.AppendHeader(make([]byte, 0, machine.HeaderBytesMax), machine.Header{EpochVersion: version}),
+	if err := r.store.checkGate(c); err != nil {
+		done(raftgroup.Result{}, err)
+		return
+	}
+	p := &raftgroup.Proposal{Header: r.store.appendHeader(make([]byte, 0, machine.HeaderBytesMax), machine.Header{EpochVersion: version}),
 		Body: shard.AppendCommand(nil, c), Term: term, Done: done}
 	if err := r.group.Propose(p); err != nil {
 		done(raftgroup.Result{}, err)

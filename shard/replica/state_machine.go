@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -31,6 +32,9 @@ func (m stateMachine) Applied() raftgroup.Position { return m.machine.Applied() 
 func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []byte) (raftgroup.Result, error) {
 	if m.batch == nil {
 		m.batch, m.batchStart, m.applyBegan = b, b.Savepoint(), m.store.slow.now()
+	}
+	if planted.On(planted.ApplyReadsGate) {
+		op = m.store.plantedOperation(op)
 	}
 	res, err := m.machine.Apply(b, position, op)
 	if detail, ok := res.Detail.(*shard.Result); ok {

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
@@ -14,6 +15,7 @@ import (
 // concurrent use.
 type Store struct {
 	cfg           Config
+	gate          *clusterversion.Gate
 	replicas      registry
 	reservations  spanReservations
 	newestApplied atomic.Uint64 // newest revision that a replica has applied
@@ -43,7 +45,7 @@ type Store struct {
 // closes the store.
 func NewStore(cfg Config) *Store {
 	cfg.setDefaults()
-	s := &Store{cfg: cfg}
+	s := &Store{cfg: cfg, gate: cfg.Engine.Gate()}
 	s.readBudget = budget{countMax: cfg.ReadsMax, bytesMax: cfg.ReadBytesMax}
 	s.writeBudget = budget{countMax: cfg.WritesMax, bytesMax: cfg.WriteBytesMax}
 	s.readPool.New = func() any { return new(read) }

@@ -180,7 +180,7 @@ func (w *write) propose(rev shard.Revision) {
 	}
 	w.revision = rev
 	w.header.Revision, w.header.EpochVersion = rev, w.epochVersion
-	w.proposal.Header = machine.AppendHeader(w.headerBytes[:0], w.header)
+	w.proposal.Header = w.r.store.appendHeader(w.headerBytes[:0], w.header)
 	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Body = w.command
 	w.proposal.Term = w.term

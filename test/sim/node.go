@@ -197,6 +197,7 @@ func (n *Node) serve(id storage.Identity) {
 		n.fail("joining the peers' network", err)
 		return
 	}
+	n.peers.SetGate(n.engine.Gate())
 	started, err := node.New(node.Config{
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n},
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",

@@ -79,13 +79,7 @@ func (p *peerCalls) Introduce(address string, timeout time.Duration, done func(n
 // Join implements node.Introducer.
 func (p *peerCalls) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
 	(*Node)(p).rpc(member, timeout, func(callee *Node, answer func(func())) {
-		callee.node.Admit(advertise, token, func(id shard.NodeID, err error) {
-			if !callee.Serving() {
-				return
-			}
-			said := callee.node.Introduce()
-			answer(func() { done(node.Membership{Cluster: said.Cluster, Node: id, Nodes: said.Nodes}, err) })
-		})
+		callee.node.Admit(advertise, token, func(m node.Membership, err error) { answer(func() { done(m, err) }) })
 	}, func(err error) { done(node.Membership{}, err) })
 }
 

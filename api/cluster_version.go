@@ -1,0 +1,72 @@
+package api
+
+import (
+	"context"
+	"strconv"
+
+	"google.golang.org/grpc/metadata"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// versionKey is the gRPC metadata of a client stream that has the client's newest cluster version.
+const versionKey = "kiloraft-cluster-version"
+
+func withVersion(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, versionKey, strconv.Itoa(int(clusterversion.Newest)))
+}
+
+// ClientVersion returns the newest cluster version of the client that has opened a stream of operations.
+// A client that names none is of version 1. Results, errors and notices on the stream must be encoded
+// for that version, also after the cluster is finalized at a later one.
+func ClientVersion(ctx context.Context) clusterversion.Version {
+	var number uint64
+	if values := metadata.ValueFromIncomingContext(ctx, versionKey); len(values) == 1 {
+		number, _ = strconv.ParseUint(values[0], 10, 32) // what is no number names no version
+	}
+	return clusterversion.FromNumber(number)
+}
+
+// FromClusterVersions returns the message for a node's cluster versions.
+func FromClusterVersions(s clusterversion.State) *kiloraftpb.ClusterVersions {
+	return &kiloraftpb.ClusterVersions{Newest: uint32(s.Newest), Minimum: uint32(s.Minimum), Active: uint32(s.Active)}
+}
+
+// ToClusterVersions returns the versions in m. If m is nil they are all 1.
+func ToClusterVersions(m *kiloraftpb.ClusterVersions) clusterversion.State {
+	return clusterversion.State{Newest: ToClusterVersion(m.GetNewest()), Minimum: ToClusterVersion(m.GetMinimum()), Active: ToClusterVersion(m.GetActive())}
+}
+
+// ToClusterVersion returns the version in a field of a message. A field that is not set means version 1.
+func ToClusterVersion(field uint32) clusterversion.Version {
+	return clusterversion.FromNumber(uint64(field))
+}
+
+// ErrFormat1Node and ErrFormat1Client refuse a node and a compiled Go client of commit f564b88, whose
+// protocols are older than cluster version 1.
+var (
+	ErrFormat1Node   = format1Refusal("node", "start it with the new binary, which converts its store")
+	ErrFormat1Client = format1Refusal("client", "build the program with the current package client, or use the current command line")
+)
+
+func format1Refusal(caller, next string) error {
+	return &shard.InvalidError{Field: "this " + caller, Reason: "is of Kiloraft 0.1.0, commit f564b88, and the cluster serves cluster versions 1 (commit 6e50a5b) to " +
+		clusterversion.Newest.Describe() + "; " + next}
+}
+
+// CheckNodeVersion returns a shard.DeniedError if the answer is from a node of commit f564b88.
+// Such a node tells its incarnation, but not with its address.
+func CheckNodeVersion(r *kiloraftpb.InfoResponse) error {
+	if r.GetNewestClusterVersion() != 0 || r.GetIncarnation() == 0 {
+		return nil
+	}
+	for _, n := range r.GetNodes() {
+		if n.GetNodeId() == r.GetNodeId() && n.GetIncarnation() == 0 {
+			return &shard.DeniedError{Reason: "the node runs Kiloraft 0.1.0 of commit f564b88, and this program supports cluster versions 1 to " + clusterversion.Newest.Describe() +
+				"; stop all nodes of that cluster, and start them with the new binary, which converts their stores"}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+package clusterversion
+
+// Version is a cluster version. Numbers may be skipped.
+type Version uint32
+
+const (
+	V1 Version = 1
+	V2 Version = 2
+
+	// Newest is the newest version that this binary supports.
+	Newest = V2
+
+	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
+	// applied, so that the simulation has a version on whose effect replicas could disagree.
+	ForTests Version = 1000
+)
+
+// Entry describes a version.
+type Entry struct {
+	Version Version
+	// Release is the first release of Kiloraft that supports the version.
+	Release string
+	// PebbleFormat is the pebble.FormatMajorVersion of a store whose minimum is this version. It is a
+	// number, so that no update of Pebble changes it.
+	PebbleFormat uint64
+	// Changes are the differences to the version before.
+	Changes []string
+}
+
+// All lists all versions in ascending order. An entry never changes once it is on the main branch:
+// somebody runs that commit.
+var All = []Entry{
+	{
+		Version: V1, Release: "0.1.0", PebbleFormat: 24,
+		Changes: []string{"the formats of commit 6e50a5b: store format 4, operation format 4, peer handshake 4"},
+	},
+	{
+		Version: V2, Release: "0.2.0", PebbleFormat: 24,
+		Changes: []string{
+			"store format 5: the store has a record with the active version",
+			"the meta shard has a record with the minimum and the active version",
+			"operation format 5: a logged operation carries its leader's active version",
+			"peer handshake 5: nodes name their versions, and refuse older nodes",
+		},
+	},
+}
+
+// Lookup returns the entry of a version. It returns false if this binary does not know the version.
+func Lookup(v Version) (Entry, bool) {
+	if v == ForTests {
+		return Entry{Version: v, PebbleFormat: All[len(All)-1].PebbleFormat}, true
+	}
+	for _, e := range All {
+		if e.Version == v {
+			return e, true
+		}
+	}
+	return Entry{}, false
+}

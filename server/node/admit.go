@@ -1,0 +1,55 @@
+package node
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// newNodeStartTime is about how long a node takes from its admission to its first report. A slower one waits for placement's
+// next regular poll.
+const newNodeStartTime = 100 * time.Millisecond
+
+// Admit gives an identity to a node that joins the cluster. It first checks that the address leads to
+// that node, which token proves. Otherwise the cluster would have a node that none can reach. It
+// returns a NotReadyError if the address does not lead there, or not yet, and a DeniedError if the node's
+// binary is too old for the cluster.
+func (n *Node) Admit(address string, token uint64, done func(Membership, error)) {
+	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
+		switch {
+		case err != nil:
+			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("node %d does not reach the new node at %s, which is its --advertise: %v", n.cfg.Identity.Node, address, err)})
+		case !said.Cluster.IsZero() || said.Token != token:
+			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
+		default:
+			n.admitBinary(said.Newest, done)
+		}
+	})
+}
+
+// admitBinary allocates an ID for a node whose binary has the given newest version.
+func (n *Node) admitBinary(newest clusterversion.Version, done func(Membership, error)) {
+	n.maintenance.catalog.ClusterVersion(func(record catalog.VersionRecord, err error) {
+		if err != nil {
+			done(Membership{}, err)
+			return
+		}
+		own := n.gate().State() // it may be ahead of the record; see cluster_version.go
+		cluster := clusterversion.State{Minimum: max(record.Minimum, own.Minimum), Active: max(record.Active, own.Active)}
+		if err := cluster.CheckBinary(newest); err != nil {
+			done(Membership{}, denied(err))
+			return
+		}
+		n.maintenance.catalog.AllocateNode(func(id shard.NodeID, err error) {
+			if err != nil {
+				done(Membership{}, err)
+				return
+			}
+			n.after(newNodeStartTime, n.driver.PollNow) // a young cluster has single replicas until placement has seen its nodes
+			done(Membership{Cluster: n.cfg.Identity.Cluster, Node: id, Nodes: n.addresses.All(), Minimum: cluster.Minimum, Active: cluster.Active}, nil)
+		})
+	})
+}
