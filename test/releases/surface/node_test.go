@@ -1,0 +1,105 @@
+package surface
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+)
+
+// addNode adds the settings, metrics and routes of a running node. It has certificates, because some metrics are about these.
+func (t *tree) addNode(s sources) {
+	certs, address, web := filepath.Join(t.TempDir(), "certs"), porttest.Reserve(t), porttest.Reserve(t)
+	for _, create := range []string{"create-ca", "create-node 127.0.0.1", "create-client ops --admin"} {
+		t.run(t.binary, append(strings.Fields("cert "+create), "--certs-dir", certs)...)
+	}
+	defer t.startNode("--certs-dir", certs, "--listen", address, "--http", web)()
+	ask := func(line string) string {
+		return t.run(t.binary, append(strings.Fields(line), "--certs-dir", certs, "--endpoints", address, "--timeout", "1m")...)
+	}
+	if slices.Contains(t.lines, "command init") { // without it a start founds the cluster
+		ask("init")
+	}
+	ask("status --wait")
+	ask("kv put k v")
+	var settings []struct{ Name, Kind string }
+	if err := json.Unmarshal([]byte(ask("settings list -o json")), &settings); err != nil {
+		t.Fatal(err)
+	}
+	for _, setting := range settings {
+		t.add("setting", setting.Name, setting.Kind)
+	}
+
+	get := t.httpGetter(certs, web)
+	_, metrics := get("/metrics")
+	for _, m := range regexp.MustCompile(`(?m)^# TYPE (kiloraft_\S+)`).FindAllStringSubmatch(metrics, -1) {
+		t.add("metric", m[1])
+	}
+	for _, m := range s.find(`^server/`, `NewDesc\("(kiloraft_[a-z_]+)"`) { // some appear only after a call
+		t.add("metric", m[1])
+	}
+	for _, m := range s.find(`^server/`, `\.Handle(?:Func)?\("((?:[A-Z]+ )?(/[a-z][^"]*))"`) {
+		// The query keeps profiles short.
+		if code, _ := get(m[2] + "?seconds=1"); code != http.StatusNotFound {
+			t.add("http", m[1])
+		}
+	}
+}
+
+// startNode starts a node with an empty store. The result ends it, and shows its log if the test has failed.
+func (t *tree) startNode(args ...string) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var log strings.Builder
+	node := t.command(ctx, t.binary, append([]string{"start", "--store", filepath.Join(t.TempDir(), "store"), "--memory", "32MiB"}, args...)...)
+	node.Stderr, node.SysProcAttr = &log, &syscall.SysProcAttr{}
+	child.DieWithParent(node.SysProcAttr)
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	return func() {
+		cancel()
+		_ = node.Wait() // it was killed
+		if t.Failed() {
+			t.Logf("the node's log:\n%s", &log)
+		}
+	}
+}
+
+// httpGetter returns a function that gets a path from the HTTP port, as the client ops.
+func (t *tree) httpGetter(certs, address string) func(path string) (code int, body string) {
+	ca, err := os.ReadFile(filepath.Join(certs, "ca.crt"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	own, err := tls.LoadX509KeyPair(filepath.Join(certs, "client.ops.crt"), filepath.Join(certs, "client.ops.key"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := &tls.Config{RootCAs: x509.NewCertPool(), Certificates: []tls.Certificate{own}}
+	config.RootCAs.AppendCertsFromPEM(ca)
+	web := &http.Client{Timeout: time.Minute, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}
+	return func(path string) (int, string) {
+		response, err := web.Get("https://" + address + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer response.Body.Close()
+		body, err := io.ReadAll(response.Body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return response.StatusCode, string(body)
+	}
+}

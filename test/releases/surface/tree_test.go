@@ -1,0 +1,149 @@
+package surface
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+const module = "github.com/kiloraft/kiloraft"
+
+// tree collects the surface of one source tree. It links nothing of that tree, so it works for every release.
+type tree struct {
+	*testing.T
+	dir, binary string
+	lines       []string
+}
+
+// surfaceOf returns the sorted lines of the tree in dir.
+func surfaceOf(t *testing.T, dir string) []string {
+	dir, err := filepath.Abs(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tr := &tree{T: t, dir: dir, binary: filepath.Join(t.TempDir(), "kiloraft")}
+	sources := tr.readSources()
+	tr.run("go", "build", "-trimpath", "-buildvcs=false", "-o", tr.binary, "./cmd/kiloraft")
+	tr.addPackages()
+	tr.addGoAPI()
+	tr.addProtos()
+	tr.addMethods(sources)
+	tr.addJSON(sources)
+	tr.addCommands()
+	tr.addNode(sources)
+	slices.Sort(tr.lines)
+	return slices.Compact(tr.lines)
+}
+
+func (t *tree) add(words ...any) {
+	t.lines = append(t.lines, strings.TrimSpace(fmt.Sprintln(words...)))
+}
+
+// command returns a command that runs in the tree, without the variables of Kiloraft.
+func (t *tree) command(ctx context.Context, name string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Dir = t.dir
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool { return strings.HasPrefix(v, "KILORAFT_") })
+	return cmd
+}
+
+// run returns the output of a command that must succeed.
+func (t *tree) run(name string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute) // a build with empty caches
+	defer cancel()
+	var stderr bytes.Buffer
+	cmd := t.command(ctx, name, args...)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, &stderr)
+	}
+	return string(out)
+}
+
+// sources has the text of Go files without tests, by their paths in the tree.
+type sources map[string]string
+
+// readSources reads all of them. So `go test` knows that its cached result is stale when any has changed.
+func (t *tree) readSources() sources {
+	all, root := sources{}, os.DirFS(t.dir)
+	err := fs.WalkDir(root, ".", func(path string, d fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case path == "bin" || path == "test" || path == ".git" && d.IsDir():
+			return fs.SkipDir
+		case !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go"):
+			return nil
+		}
+		text, err := fs.ReadFile(root, path)
+		all[path] = string(text)
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return all
+}
+
+// find returns the matches of pattern, with their groups, in the files whose paths match files.
+func (s sources) find(files, pattern string) (matches [][]string) {
+	wanted, re := regexp.MustCompile(files), regexp.MustCompile(pattern)
+	for path, text := range s {
+		if wanted.MatchString(path) {
+			matches = append(matches, re.FindAllStringSubmatch(text, -1)...)
+		}
+	}
+	return matches
+}
+
+func (t *tree) addPackages() {
+	private := regexp.MustCompile(`/(internal|test)(/|$)`)
+	for path := range strings.FieldsSeq(t.run("go", "list", "-f", `{{if and (ne .Name "main") .GoFiles}}{{.ImportPath}}{{end}}`, "./...")) {
+		if !private.MatchString(path) {
+			t.add("package", path)
+		}
+	}
+}
+
+func (t *tree) addProtos() {
+	program, err := filepath.Abs("testdata/protos/main.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(t.run("go", "run", "-trimpath", program)) {
+		t.add(strings.TrimSpace(line))
+	}
+}
+
+// addMethods reads the table of access. A node does not start unless that lists exactly the methods that it serves.
+func (t *tree) addMethods(s sources) {
+	protoPackages := strings.NewReplacer("concurrencypb.Lock", "v3lockpb.Lock", "concurrencypb.", "v3electionpb.",
+		"etcdpb.", "etcdserverpb.", "healthpb.", "grpc.health.v1.", "pb.", "kiloraft.v1.")
+	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +(\w+),`) {
+		t.add("grpc", protoPackages.Replace(m[1])+"/"+m[2], m[3])
+	}
+	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +(\w+),`) {
+		t.add("grpc", "raw:"+m[1], m[2])
+	}
+}
+
+func (t *tree) addJSON(s sources) {
+	const tag = `json:"([a-z0-9_]+)`
+	for _, m := range s.find(`^cmd/kiloraft/`, tag) {
+		t.add("json", m[1])
+	}
+	for _, m := range s.find(`^(internal/)?bench/[^/]+$`, tag) {
+		t.add("json", m[1], "of bench")
+	}
+}
