@@ -1,0 +1,77 @@
+//go:build releases
+
+package programs
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/releases/history"
+)
+
+func TestProgramOfF564b88(t *testing.T) {
+	const source = "./testdata/f564b88"
+	oldNode, err := history.Binary(history.ReleaseF564b88)
+	if err != nil {
+		t.Fatal(err)
+	}
+	oldProgram, err := history.Program(history.ReleaseF564b88, source)
+	if err != nil {
+		t.Fatal(err)
+	}
+	newNode, newProgram := build(t, "../../../cmd/kiloraft"), build(t, source)
+	references := map[string][]string{"kv": runOn(t, oldNode, oldProgram, "kv"), "client": runOn(t, oldNode, oldProgram, "client")}
+	for _, test := range []struct{ name, part, program string }{
+		{"the service KV, without compiling again", "kv", oldProgram},
+		{"the service KV", "kv", newProgram},
+		{"the Go client", "client", newProgram},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			want, got := references[test.part], runOn(t, newNode, test.program, test.part)
+			if len(got) != len(want) || len(want) < 10 {
+				t.Fatalf("f564b88:\n%s\ntoday:\n%s", strings.Join(want, "\n"), strings.Join(got, "\n"))
+			}
+			for i := range want {
+				if got[i] != want[i] {
+					t.Errorf("\nf564b88: %s\ntoday:   %s", want[i], got[i])
+				}
+			}
+		})
+	}
+}
+
+func build(t *testing.T, pkg string) string {
+	path := filepath.Join(t.TempDir(), filepath.Base(pkg))
+	if out, err := exec.Command("go", "build", "-trimpath", "-o", path, pkg).CombinedOutput(); err != nil {
+		t.Fatalf("build %s: %v\n%s", pkg, err, out)
+	}
+	return path
+}
+
+// runOn starts a node as f564b88's manual did, and returns the lines that a part of the program prints.
+func runOn(t *testing.T, binary, program, part string) []string {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	address := porttest.Reserve(t)
+	var log strings.Builder
+	node := exec.CommandContext(ctx, binary, "start", "--insecure", "--store", filepath.Join(t.TempDir(), "store"), "--listen", address, "--http", "", "--initial-shards", "2")
+	node.Env, node.Stderr, node.SysProcAttr = []string{}, &log, &syscall.SysProcAttr{}
+	child.DieWithParent(node.SysProcAttr)
+	if err := node.Start(); err != nil {
+		t.Fatal(err)
+	}
+	out, err := exec.CommandContext(ctx, program, part, address).CombinedOutput()
+	cancel()
+	_ = node.Wait() // it was killed
+	if err != nil {
+		t.Fatalf("%s %s: %v\n%s\nthe node's log:\n%s", program, part, err, out, &log)
+	}
+	return strings.Split(strings.TrimSpace(string(out)), "\n")
+}
