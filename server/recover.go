@@ -45,7 +45,7 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 		if errors.Is(err, storage.ErrLocked) {
 			err = fmt.Errorf("%w; stop the node first", err)
 		}
-		return nil, fmt.Errorf("store %s: %w", dir, err)
+		return nil, fmt.Errorf("store %s: %w", dir, explainUnconverted(dir, err))
 	}
 	return o, nil
 }

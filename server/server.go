@@ -76,7 +76,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if s.httpListener != nil {
 		s.http = startHTTP(s.security.httpPort(s.httpListener), httpHandler(s.metrics, &s.health, s.security.gate()), stop)
 	}
-	if err := s.openStore(); err != nil {
+	if err := s.openStore(ctx); err != nil {
 		return err
 	}
 	s.peers = newPeerClient(s.security.credentials())
@@ -195,7 +195,10 @@ func (s *server) bindTo(flag, address string) (*boundedListener, error) {
 	return &boundedListener{l.(*net.TCPListener), s.connections}, nil
 }
 
-func (s *server) openStore() error {
+func (s *server) openStore(ctx context.Context) error {
+	if err := s.convertStore(ctx); err != nil {
+		return err
+	}
 	s.env = prod.New()
 	var once sync.Once
 	engine, err := storage.Open(storage.Config{

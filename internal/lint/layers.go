@@ -18,7 +18,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "client"},
-	{"server/etcdapi", "internal/etcdimport"},
+	{"server/etcdapi", "internal/etcdimport", "internal/format1"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }

@@ -1,0 +1,44 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime/debug"
+
+	"github.com/kiloraft/kiloraft/internal/format1"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// conversionGCPercent applies while a store is converted. Pebble holds what the old WAL has in memory then, on
+// the Go heap if it is built without cgo, and a node's usual slack would multiply that.
+const conversionGCPercent = 20
+
+// convertStore converts a store of release f564b88, and leaves others alone.
+func (s *server) convertStore(ctx context.Context) error {
+	if cfg := (format1.Config{Dir: s.cfg.Store, Logger: s.log}); format1.Pending(cfg) {
+		defer debug.SetGCPercent(debug.SetGCPercent(conversionGCPercent))
+		if err := format1.Convert(ctx, cfg); errors.Is(err, context.Canceled) {
+			s.log.Info("the conversion was interrupted; the store is unchanged, and the next start converts it", "store", s.cfg.Store)
+			return ctx.Err()
+		} else if err != nil {
+			return fmt.Errorf("store %s: %w", s.cfg.Store, err)
+		}
+		debug.FreeOSMemory()
+	}
+	kept := filepath.Join(s.cfg.Store, format1.KeptDir)
+	if _, err := os.Stat(kept); err == nil {
+		s.log.Info("the store of format 1 is kept; remove its folder once you will not go back to it", "folder", kept)
+	}
+	return nil
+}
+
+// explainUnconverted replaces the error of a command that has found a store of f564b88, and does not convert it.
+func explainUnconverted(dir string, err error) error {
+	if !errors.Is(err, storage.ErrOlder) || !format1.Pending(format1.Config{Dir: dir}) {
+		return err
+	}
+	return fmt.Errorf("%w before it is converted; stop all nodes, run `kiloraft start` on this store until it logs \"the store is converted\", stop it, and repeat this command", storage.ErrOlder)
+}
