@@ -65,8 +65,9 @@ etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and th
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
 
+# These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
-	$(GO) test -tags releases -count=1 ./test/releases/... $(ARGS)
+	$(GO) test -tags releases -count=1 -parallel 8 ./test/releases/... $(ARGS)
 
 lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
 	@unformatted="$$(gofmt -l .)" && \

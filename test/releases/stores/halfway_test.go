@@ -1,0 +1,37 @@
+//go:build releases
+
+package stores
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/kiloraft/kiloraft/internal/format1"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/releases/history"
+)
+
+func TestNoReleaseStartsOnAHalfConvertedStore(t *testing.T) {
+	t.Parallel()
+	store := filepath.Join(writeReplicas(t, 1, "20"), "20")
+	// The manifest is moved out of the store's folder first, and then into it.
+	for _, source := range []string{store, filepath.Join(store, "converting")} {
+		fs := errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpRename && strings.HasPrefix(op.Path, filepath.Join(source, "MANIFEST")) {
+				return errorfs.ErrInjected
+			}
+			return nil
+		}))
+		if err := format1.Convert(t.Context(), format1.Config{Dir: store, FS: fs}); !errors.Is(err, errorfs.ErrInjected) {
+			t.Fatalf("got %v", err)
+		}
+		startNode(t, binaryOf(t, history.ReleaseF564b88), store, porttest.Reserve(t)).expectRefusal("a newer version")
+		startNode(t, binaryOf(t, history.Release6e50a5b), store, porttest.Reserve(t)).expectRefusal("an earlier version")
+	}
+	startNode(t, today, store, porttest.Reserve(t)).awaitLog("the store is open")
+}

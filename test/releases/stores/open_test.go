@@ -1,0 +1,194 @@
+//go:build releases
+
+package stores
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/format1"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/releases/history"
+)
+
+func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
+	t.Parallel()
+	for _, release := range history.Releases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			test(t, release)
+		})
+	}
+}
+
+func TestOpensClusterWithANodeBehind(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release string) {
+		writer, c, m := programOf(t, release, "writer"), found(t, release), &model{}
+		c.run(nil, "settings", "set", "kv.retention", "30d")
+		var revisions []shard.Revision
+		for _, then := range []func(){
+			func() { c.run(nil, "shard", "split", "--at", "w04/") },
+			func() { c.stop(syscall.SIGTERM); c.start(c.binary) }, // what was written so far is in tables then
+			func() { c.nodes[2].signal(syscall.SIGKILL) },
+			func() { c.run(nil, "shard", "split", "--at", "w08/") },
+			func() {},
+		} {
+			if err := <-m.write(t.Context(), c, writer, 40); err != nil {
+				t.Fatal(err)
+			}
+			revisions = append(revisions, m.newest)
+			then()
+		}
+		var lease struct{ ID string }
+		leased := []string{"a-leased", "z-leased"}
+		if release != history.ReleaseF564b88 {
+			c.run(&lease, "lease", "grant", "24h")
+			for _, key := range leased {
+				c.run(nil, "kv", "put", key, "value", "--lease", lease.ID)
+			}
+		}
+		layout := c.layout()
+		c.stop(syscall.SIGTERM)
+
+		c.start(today)
+		if got := c.layout(); got != layout {
+			t.Errorf("the cluster is\n%s\nand was\n%s", got, layout)
+		}
+		c.run(nil, "debug", "check", "--all")
+		c.leadFrom(3)
+		for _, at := range append(revisions, 0) {
+			m.compare(c, at)
+		}
+		expectWritable(c, m)
+		if lease.ID != "" {
+			expectLease(c, lease.ID, leased)
+		}
+		if release == history.ReleaseF564b88 {
+			expectWaysBack(c, m)
+		}
+	})
+}
+
+func expectWritable(c *cluster, m *model) {
+	var put struct{ Revision shard.Revision }
+	if c.run(&put, "kv", "put", "opened", "yes"); put.Revision <= m.newest {
+		c.t.Errorf("a new write has revision %d, which is not above %d", put.Revision, m.newest)
+	}
+}
+
+func expectLease(c *cluster, id string, keys []string) {
+	var lease struct {
+		State string
+		Keys  []string
+	}
+	if c.run(&lease, "lease", "show", id); lease.State != "alive" || !slices.Equal(lease.Keys, keys) {
+		c.t.Errorf("the lease is %+v", lease)
+	}
+	c.run(nil, "lease", "revoke", id)
+	for _, key := range keys {
+		var rows []struct{ Key string }
+		if c.run(&rows, "kv", "scan", "--prefix", key); len(rows) > 0 {
+			c.t.Errorf("%v outlives its lease", rows)
+		}
+	}
+}
+
+// expectWaysBack expects that 6e50a5b runs on the converted stores, and f564b88 on the kept ones.
+func expectWaysBack(c *cluster, m *model) {
+	c.stop(syscall.SIGTERM)
+	c.start(binaryOf(c.t, history.Release6e50a5b))
+	m.compare(c, 0)
+	c.stop(syscall.SIGTERM)
+
+	for i := range c.stores {
+		c.stores[i] = filepath.Join(c.stores[i], format1.KeptDir)
+	}
+	c.start(binaryOf(c.t, history.ReleaseF564b88))
+	c.run(nil, "debug", "check", "--all")
+	// Today's client does not speak with f564b88, so the keys are read after a second conversion.
+	c.stop(syscall.SIGKILL)
+	c.start(today)
+	m.compare(c, 0)
+}
+
+// The replicas have unapplied tails that differ, and with the shortest retention they differ in GC thresholds
+// and garbage. Splits and a move to a new node are under way.
+func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
+	forEachRelease(t, func(t *testing.T, release string) {
+		writer, c, m := programOf(t, release, "writer"), found(t, release), &model{}
+		c.run(nil, "settings", "set", "kv.retention", "1s")
+		c.run(nil, "shard", "split", "--at", "w06/")
+		load, stopLoad := context.WithCancel(t.Context())
+		defer stopLoad()
+		ended := m.write(load, c, writer, 1<<30)
+		awaitAcks := func(more int64) {
+			target := m.acks.Load() + more
+			eventually(t, func() error {
+				select {
+				case err := <-ended:
+					t.Fatal(err)
+				default:
+				}
+				if n := m.acks.Load(); n < target {
+					return fmt.Errorf("%d of %d operations are acknowledged", n, target)
+				}
+				return nil
+			})
+		}
+		awaitAcks(4000)
+		c.join()
+		changes := make(chan struct{})
+		go func() {
+			defer close(changes)
+			// The kill interrupts these, at whatever point.
+			for _, args := range [][]string{{"split", "--at", "w02/"}, {"move", "--key", "w07", "--from", "3", "--to", "4"}, {"split", "--at", "w04/"}} {
+				_ = command(load, c.binary, slices.Concat([]string{"shard"}, args, []string{"--endpoints", c.endpoints()})...).Run()
+			}
+		}()
+		awaitAcks(300)
+		c.stop(syscall.SIGKILL)
+		stopLoad()
+		<-ended
+		<-changes
+
+		c.start(today)
+		m.compare(c, 0)
+		expectWritable(c, m)
+		expectEqualReplicas(c)
+	})
+}
+
+// expectEqualReplicas waits for a check in which all replicas take part. The interrupted changes go on, and a replica
+// that gets a snapshot meanwhile is not compared. A difference fails at once.
+func expectEqualReplicas(c *cluster) {
+	eventually(c.t, func() error {
+		err := c.try(nil, "debug", "check", "--all")
+		if err != nil && strings.Contains(err.Error(), "have replicas that differ") {
+			c.t.Fatal(err)
+		}
+		return err
+	})
+}
+
+func TestStoreOfARunningNodeIsNotConverted(t *testing.T) {
+	t.Parallel()
+	store, address := filepath.Join(t.TempDir(), "store"), porttest.Reserve(t)
+	c := &cluster{t: t, binary: binaryOf(t, history.ReleaseF564b88), addresses: []string{address}}
+	old := startNode(t, c.binary, store, address)
+	c.awaitLive(1)
+	startNode(t, today, store, porttest.Reserve(t)).expectRefusal("stop all nodes of the cluster first")
+	c.run(nil, "kv", "put", "still", "serving")
+	old.signal(syscall.SIGKILL)
+	old.wait()
+
+	out, err := command(t.Context(), today, "debug", "recover", "--store", store, "--lost", "2").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "run `kiloraft start` on this store") {
+		t.Errorf("debug recover: %v: %s", err, out)
+	}
+}
