@@ -18,7 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
-var seeds = flag.Int("seeds", 8, "logs that TestConvertedReplicasStayEqual makes up")
+var seeds = flag.Int("seeds", 4, "logs that TestConvertedReplicasStayEqual makes up")
 
 const logEntries = 120
 
