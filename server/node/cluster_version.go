@@ -73,7 +73,7 @@ func (n *Node) registerOnce() {
 // followVersion reads the record and acts on it, again and again. One round runs at a time.
 func (n *Node) followVersion() {
 	own := n.gate().State()
-	if planted.On(planted.RecoveryLowersVersion) && n.metaRecovered() {
+	if planted.On(planted.RecoveryLowersVersion) {
 		own = clusterversion.Initial
 	}
 	n.maintenance.catalog.RaiseClusterVersion(catalog.VersionRecord{Minimum: own.Minimum, Active: own.Active}, func(record catalog.VersionRecord, err error) {

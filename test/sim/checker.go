@@ -34,6 +34,7 @@ type Checker struct {
 	gcThresholdMax   shard.Revision // highest one of any shard
 	compaction       compactionLog
 	coverage         coverage
+	versions         versionLog
 	splits           map[shard.ID]logIndex // children, and where the split is logged
 	corruptNode      string                // the node with a flipped bit on its disk
 	corruptionsFound int                   // times that the corruption was detected
@@ -82,7 +83,7 @@ type shardOnNode struct {
 func NewChecker(loop *Loop, trace *Trace) *Checker {
 	return &Checker{loop: loop, trace: trace, leaders: make(map[shardTerm]shard.ReplicaID), logs: make(map[shard.ID]map[uint64]*appliedEntry),
 		states: make(map[logIndex]firstReport), contents: make(map[logIndex]firstReport), durableIndex: make(map[replicaOnNode]uint64),
-		writes: newWriteLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
+		writes: newWriteLog(), versions: newVersionLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
 		promises: promises{votes: make(map[voteKey]shard.ReplicaID), last: make(map[replicaKey]promised)}}
 }
 
@@ -216,7 +217,7 @@ func (ck *Checker) eachState(e *storage.Engine, each func(storage.ReplicaRecord,
 
 // Observe wraps the state machine of a replica, so the checker sees every call of its group.
 func (ck *Checker) Observe(node *Node, g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
-	o := &observedMachine{Machine: m, checker: ck, engine: node.engine, node: node.Name, id: node.ID, shard: g.Shard(), replica: g.Replica()}
+	o := &observedMachine{Machine: m, checker: ck, host: node, engine: node.engine, node: node.Name, id: node.ID, shard: g.Shard(), replica: g.Replica()}
 	o.applied = m.Applied()
 	if on, gone := ck.removed[replicaKey{o.shard, o.replica}]; gone {
 		ck.Fail("%s makes replica %d of shard %d, which was removed from %s", node.Name, o.replica, o.shard, on)

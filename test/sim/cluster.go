@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -29,13 +30,14 @@ type Cluster struct {
 	syncsEarlyPerMille int    // see storage.Config
 	feedBytes          int    // see node.Config
 	gc                 GCConfig
-	bootstrap          bool                  // see ClusterConfig
-	foundedByList      bool                  // see ClusterConfig
-	drainRequested     map[shard.NodeID]bool // nodes for which a drain was requested
-	manualMoves        bool                  // the nemesis changes memberships besides placement
-	descriptors        []shard.Descriptor    // initial ones, in order of ID and of span
-	initialShards      int                   // see Config
-	onDiskFailure      func(*Node)           // called when a node has ended because its disk failed
+	bootstrap          bool                   // see ClusterConfig
+	foundedByList      bool                   // see ClusterConfig
+	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested
+	manualMoves        bool                   // the nemesis changes memberships besides placement
+	descriptors        []shard.Descriptor     // initial ones, in order of ID and of span
+	initialShards      int                    // see Config
+	firstVersion       clusterversion.Version // of a cluster that is not bootstrapped
+	onDiskFailure      func(*Node)            // called when a node has ended because its disk failed
 }
 
 // ClusterConfig describes a cluster.
@@ -51,8 +53,10 @@ type ClusterConfig struct {
 	// the same --join list. It begins with one user shard. Otherwise an operator creates it on the
 	// first node.
 	FoundedByList bool
-	DriftPPM      int // clock rates differ from the true one by up to this many millionths
-	Raft          node.RaftConfig
+	// Binaries: see Config.
+	Binaries []clusterversion.Version
+	DriftPPM int // clock rates differ from the true one by up to this many millionths
+	Raft     node.RaftConfig
 	// AdvanceBoundBy is passed to node.Config, SyncsEarlyPerMille to storage.Config.
 	AdvanceBoundBy     uint64
 	SyncsEarlyPerMille int
@@ -75,13 +79,16 @@ func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (
 	checker.cluster = c
 	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts)}
 	c.peers = transport.NewNetwork(loop.NewEnv("peers", exactClockRate), transport.NetworkConfig{Hook: c.net.fate})
+	if len(cfg.Binaries) == 0 {
+		cfg.Binaries = []clusterversion.Version{clusterversion.Newest}
+	}
 	for i := range cfg.Nodes {
 		rate := int64(exactClockRate)
 		if d := cfg.DriftPPM; d > 0 {
 			rate += int64(loop.rand.IntN(2*d+1) - d)
 		}
 		name := fmt.Sprint("n", i+1)
-		c.nodes = append(c.nodes, &Node{Name: name, Address: fmt.Sprintf("%s:%d", name, firstPort), cluster: c, disk: NewDisk(), clockRate: rate})
+		c.nodes = append(c.nodes, &Node{Name: name, Address: fmt.Sprintf("%s:%d", name, firstPort), cluster: c, disk: NewDisk(), clockRate: rate, binary: cfg.Binaries[i%len(cfg.Binaries)]})
 	}
 	ds, err := catalog.InitialDescriptors(1, cfg.UserShards)
 	if err != nil || cfg.Bootstrap {
@@ -89,6 +96,8 @@ func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (
 		checker.setInitialShards(ds)
 		return c, err
 	}
+	c.firstVersion = slices.Min(cfg.Binaries)
+	checker.versions.found(c.firstVersion)
 	for i := range c.ID {
 		c.ID[i] = byte(loop.rand.Uint32())
 	}

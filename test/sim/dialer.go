@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -22,6 +23,7 @@ type Dialer struct {
 	env  *Env   // runs the handlers
 	// trusted: the client is a node, which may write system keys.
 	trusted bool
+	binary  clusterversion.Version // of that node
 }
 
 var (
@@ -249,6 +251,7 @@ type serverStream struct {
 	sentAddresses uint64          // version of the addresses in the last notice
 	sendScheduled bool
 	closed        bool
+	release       func() // see Node.AdmitNodeStream; nil: the client is no node
 }
 
 func (n *Node) openStream(c *clientStream) *serverStream {
@@ -265,6 +268,9 @@ func (s *serverStream) receive(frame []byte) {
 	if s.replicaStream == nil {
 		s.receiveHandshake(frame)
 		return
+	}
+	if d := s.client.dialer; d.trusted && d.binary < s.node.node.ClusterVersions().Minimum {
+		s.node.cluster.checker.Fail("%s and %s exchange a frame of requests, though one has reported a version that excludes the other", d.name, s.node.Name)
 	}
 	err := shard.DecodeRequests(frame, func(q shard.Request) {
 		answered := false
@@ -292,6 +298,7 @@ func (s *serverStream) respond(p *shard.Response) {
 	if len(s.responses) == 0 {
 		s.beginFrame(s.node.store().NewestRevision())
 	}
+	s.node.cluster.checker.checkClientError(p.Err)
 	s.responses = shard.AppendResponse(s.responses, p)
 	s.send()
 }
@@ -349,10 +356,14 @@ func (s *serverStream) receiveHandshake(frame []byte) {
 		s.close()
 		return
 	}
-	s.replicaStream, err = s.node.store().OpenStream(h.Session, h.Stream, s.client.trusted)
+	if s.client.trusted {
+		s.release, err = s.node.node.AdmitNodeStream(s.client.dialer.binary, s.cutOff)
+	}
+	if err == nil {
+		s.replicaStream, err = s.node.store().OpenStream(h.Session, h.Stream, s.client.trusted)
+	}
 	if err != nil {
-		s.close()
-		s.client.env.after(s.client.net.latency(), "cut off", func() { s.client.disconnect(err) })
+		s.cutOff(err)
 		return
 	}
 	s.replicaStream.OnNewestRevision(s.sendRevision)
@@ -362,9 +373,18 @@ func (s *serverStream) receiveHandshake(frame []byte) {
 	s.sendNotice(false)
 }
 
+// cutOff ends the stream with an error for the client.
+func (s *serverStream) cutOff(err error) {
+	s.close()
+	s.client.env.after(s.client.net.latency(), "cut off", func() { s.client.disconnect(err) })
+}
+
 // close closes the server's end.
 func (s *serverStream) close() {
 	s.closed = true
+	if s.release != nil {
+		s.release()
+	}
 	if s.replicaStream != nil {
 		s.replicaStream.Close()
 	}

@@ -40,6 +40,7 @@ const (
 	LeaveNodeDown // a node stays down when everything else is healed
 	StutterNode   // the process stops for most of each second
 	FillDisks     // the disks of all nodes or of some are nearly full, and have space again later
+	UpgradeNodes  // nodes restart with newer or older binaries, and the upgrade is finalized
 	faultKinds
 )
 
@@ -86,6 +87,7 @@ var faultTable = [faultKinds]struct {
 	LeaveNodeDown:    {"leave-node-down", 150, false, 0, nil},
 	StutterNode:      {"stutter", 250, false, 8 * time.Second, (*Nemesis).stutterNode},
 	FillDisks:        {"fill-disks", 250, false, 8 * time.Second, (*Nemesis).fillDisks},
+	UpgradeNodes:     {"upgrade", 250, false, 700 * time.Millisecond, (*Nemesis).upgradeNodes},
 }
 
 func (k Fault) String() string { return faultTable[k].name }

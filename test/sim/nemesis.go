@@ -65,6 +65,9 @@ func (n *Nemesis) Start() {
 			})
 		}
 	}
+	if n.faults.Has(UpgradeNodes) {
+		NewRawClient(n.workload, 100*time.Millisecond).putFutureValues()
+	}
 	n.every(2*time.Second, "check content", n.checkContent)
 }
 
@@ -92,6 +95,9 @@ func (n *Nemesis) Stop() {
 	n.repairCorruptDisk()
 	if n.faults.Has(LeaveNodeDown) {
 		n.leaveNodeDown()
+	}
+	if n.faults.Has(UpgradeNodes) {
+		n.endUpgrade()
 	}
 	n.cluster.net.faults = NetworkFaults{}
 	n.cluster.net.Heal()

@@ -61,6 +61,7 @@ func (n *Network) fate(d transport.Delivery) transport.Outcome {
 	if sourceName == "" || targetName == "" {
 		return transport.Outcome{Drop: true} // one of them has lost its disk, and has another ID now
 	}
+	n.checker.checkExchange(n.cluster.nodeNamed(sourceName), n.cluster.nodeNamed(targetName))
 	blocked := n.blocked(sourceName, targetName)
 	if blocked || n.loop.chance(n.faults.DropPerMille) {
 		if !blocked {

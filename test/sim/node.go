@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -31,6 +32,11 @@ type Node struct {
 	clockRate int64 // in millionths; see exactClockRate
 	lostDisk  bool  // it joins again, under a new ID
 	staysDown bool  // until the end of the run
+
+	binary      clusterversion.Version // its newest version; see binaries.go
+	seenMinimum clusterversion.Version // of its store, after its last step
+	fromImage   bool                   // its disk is an earlier image
+	refusal     error                  // why the cluster has refused its last incarnation; nil: it has not
 
 	incarnation    uint64 // the last durable one
 	addressChanges int
@@ -91,7 +97,8 @@ func (n *Node) Start() {
 	n.env = n.cluster.loop.NewEnv(n.Name, n.clockRate)
 	n.env.runStep = n.runStep
 	n.failure.Store(nil)
-	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
+	n.refusal = nil
+	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, NewestVersion: n.binary, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
 		Logger: n.storeLogger(), Fatal: func(err error) { n.failure.CompareAndSwap(nil, &err) }})
 	if err != nil {
 		n.fail("opening the store", err)
@@ -100,8 +107,10 @@ func (n *Node) Start() {
 		return
 	}
 	n.engine = e
-	n.cluster.checker.checkRecovered(n.ID, e)
-	n.cluster.checker.checkPromises(n.Name, e)
+	if !n.fromImage {
+		n.cluster.checker.checkRecovered(n.ID, e)
+		n.cluster.checker.checkPromises(n.Name, e)
+	}
 	n.cluster.checker.checkDisjoint(n.Name, e)
 	n.event("starts after incarnation %d", n.incarnation)
 	switch err := node.Resume(e, n.serve); {
@@ -132,6 +141,11 @@ func (n *Node) initIdentity() {
 	n.initializer = node.NewInitializer(node.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: join,
 		Logger: c.logger(n.Name), Done: func(id storage.Identity, err error) {
 			n.initializer = nil
+			var denied *shard.DeniedError
+			if errors.As(err, &denied) && n.binary < c.checker.versions.minimum {
+				n.endRefused(err)
+				return
+			}
 			if err != nil {
 				n.fail("waiting for a cluster", err)
 				return
@@ -152,6 +166,9 @@ func (n *Node) initIdentity() {
 func (n *Node) writeInitialState() error {
 	c := n.cluster
 	id := storage.Identity{Cluster: c.ID, Node: c.initialNodeID(n), Incarnation: 1}
+	if err := errors.Join(n.engine.RaiseMinimum(c.firstVersion), n.engine.RaiseActive(c.firstVersion, func() {})); err != nil {
+		return err
+	}
 	b := n.engine.NewBatch()
 	b.PutIdentity(id)
 	for i := range c.descriptors {
@@ -181,9 +198,13 @@ func (n *Node) writeInitialState() error {
 // serve starts the node once its identity is durable.
 func (n *Node) serve(id storage.Identity) {
 	c := n.cluster
+	if c.ID.IsZero() {
+		c.checker.versions.found(n.engine.Gate().State().Minimum)
+	}
 	if n.ID == 0 {
 		c.recordIdentity(n, id)
 	}
+	c.checker.checkStoreVersions(n)
 	if id.Cluster != c.ID || id.Node != n.ID || id.Incarnation <= n.incarnation {
 		c.checker.Fail("%s has identity %+v after incarnation %d of node %d", n.Name, id, n.incarnation, n.ID)
 	}
@@ -200,8 +221,8 @@ func (n *Node) serve(id storage.Identity) {
 	n.peers.SetGate(n.engine.Gate())
 	started, err := node.New(node.Config{
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n},
-		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
-		Logger: c.logger(n.Name), Stop: func(err error) { n.fail("the cluster refuses the store", err) },
+		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
+		Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion,
 		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine { return c.checker.Observe(n, g, m) },
 	})
@@ -233,6 +254,7 @@ func (n *Node) runStep(queue string, step func()) {
 		defer f.syncing.Store(false)
 	}
 	step()
+	n.cluster.checker.noteRaise(n)
 	n.crashIfStoreFailed()
 }
 

@@ -13,6 +13,7 @@ import (
 type observedMachine struct {
 	raftgroup.Machine
 	checker *Checker
+	host    *Node
 	engine  *storage.Engine
 	node    string
 	id      shard.NodeID
@@ -70,6 +71,7 @@ func (m *observedMachine) finishEntry() {
 
 func (m *observedMachine) Apply(b *storage.Batch, position raftgroup.Position, op []byte) (raftgroup.Result, error) {
 	m.checkEntry(position, op)
+	m.checker.checkOperationVersion(m.host, m.shard, op)
 	before := *m.Machine.Descriptor()
 	res, err := m.Machine.Apply(b, position, op)
 	if err != nil {

@@ -14,6 +14,8 @@ import (
 // wrongResult has what the checks say of an operation that saw or did the wrong thing.
 const wrongResult = "a result is none of|not linearizable|do not follow real time|contradicts the logs|has an unexpected result|another result than|no interval is left|took effect"
 
+const tooNew = "an operation of cluster version"
+
 const wrongEvents = "a watch contradicts the logs"
 
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
@@ -77,6 +79,18 @@ var plantedBugs = []struct {
 	{planted.UnclosedEventsKept, 10, "a watch gets nothing twice", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.EarlierAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.FailedAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.SentBeforeGate, 1, "nothing new before it is active", tooNew, "", "RollForwardAndBack"},
+	{planted.NewestEncoding, 1, "nothing new before it is active", tooNew, "", "SnapshotBothWays"},
+	{planted.ClientPassesGate, 1, "nothing new before it is active", tooNew, "", "OldLeaderNewFollowers"},
+	{planted.ApplyReadsGate, 3, "replicas are equal", "differs at index", "", "LeaderLostBetweenPhases"},
+	{planted.NewDescriptorToClient, 1, "old clients keep working", "cannot decode|does not decode", "", "OldClientAfterFinalize"},
+	{planted.ReportBeforeSync, 1, "all stores are raised first", "before the store of|opens the store", "", "CrashBeforeRatchet"},
+	{planted.ActivateAfterCheck, 1, "all stores are raised first", "without a report of", "", "GoesBackDuringFinalize"},
+	{planted.MembersNotReread, 1, "all stores are raised first", "without a report of", "", "OldNodeJoinsDuringFinalize"},
+	{planted.OldPeerKept, 3, "older nodes are refused", "excludes the other", "", "GoesBackDuringFinalize"},
+	{planted.OldStoreAccepted, 1, "older nodes are refused", "the image is raised", "", "OldDiskImageReturns"},
+	{planted.RecoveryLowersVersion, 1, "no version falls", "until the record is back", "", "RecoverOlderRecord"},
+	{planted.JoinerAtNewest, 1, "every node can go back", "is raised to", "", "MixedFounders"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")

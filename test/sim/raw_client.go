@@ -77,7 +77,28 @@ func (rc *RawClient) put(key []byte) {
 
 // putAt sends a write to one node.
 func (rc *RawClient) putAt(n *Node, key []byte) *Op {
-	o := rc.begin(shard.KindPut, key, rc.workload.value(0))
+	return rc.putValueAt(n, key, rc.workload.value(0), func(error) {})
+}
+
+// putFutureValues sends commands of clusterversion.ForTests until the workload stops, as a client that is newer
+// than the cluster does.
+func (rc *RawClient) putFutureValues() {
+	w := rc.workload
+	rc.env.after(w.cluster.loop.between(0, 2*rc.interval), "future", func() {
+		if w.stopped {
+			return
+		}
+		key := w.keys[w.cluster.loop.rand.IntN(len(w.keys))]
+		for _, n := range rc.believedLeaders(key) {
+			rc.putValueAt(n, key, futureValue+w.value(0), func(error) {})
+		}
+		rc.putFutureValues()
+	})
+}
+
+// putValueAt is putAt with a unique value. answered gets the node's error.
+func (rc *RawClient) putValueAt(n *Node, key []byte, value string, answered func(error)) *Op {
+	o := rc.begin(shard.KindPut, key, value)
 	rc.send(n, shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(o.Value)}, func(p shard.Response) {
 		outcome := classify(p.Err)
 		if outcome == done {
@@ -86,6 +107,7 @@ func (rc *RawClient) putAt(n *Node, key []byte) *Op {
 			rc.workload.observed.recordRevision(o.Revision)
 		}
 		rc.end(n, o, outcome, p.Err)
+		answered(p.Err)
 	})
 	return o
 }

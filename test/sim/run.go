@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 )
@@ -30,6 +31,10 @@ type Config struct {
 	Workload      *WorkloadConfig // nil: random
 	Faults        *Faults         // nil: random
 	Bootstrap     *bool           // see ClusterConfig; nil: random
+	FoundedByList bool            // see ClusterConfig; false: random, without a scenario
+	// Binaries are the newest cluster versions of the nodes at first, repeated for further nodes. nil:
+	// clusterversion.Newest, or older ones with the fault UpgradeNodes.
+	Binaries []clusterversion.Version
 
 	// Scenario replaces the random faults. It is called once, when the clients start, and
 	// schedules what is to happen.
@@ -82,17 +87,18 @@ type Report struct {
 	LeasesEnded, LeasedKeysDeleted      int
 	Watches, Events                     int
 	Injected                            FaultCounts
-	DiskFailures                        int    // nodes that ended because of one
-	CorruptionsFound                    int    // times that a flipped bit was detected
-	Snapshots                           int    // installed
-	Removals                            int    // of replicas
-	Splits, Moves                       int    // completed ones
-	ReplicasCompared                    uint64 // comparisons with a leader that found no difference
+	DiskFailures                        int                    // nodes that ended because of one
+	CorruptionsFound                    int                    // times that a flipped bit was detected
+	Snapshots                           int                    // installed
+	Removals                            int                    // of replicas
+	Splits, Moves                       int                    // completed ones
+	ClusterVersion                      clusterversion.Version // active at the end
+	ReplicasCompared                    uint64                 // comparisons with a leader that found no difference
 }
 
 func (r *Report) String() string {
-	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d watches with %d events; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v; %v; the bound advances by %d; faults %v; injected: %v",
-		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Watches, r.Events, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
+	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d watches with %d events; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v, cluster version %d; %v; the bound advances by %d; faults %v; injected: %v",
+		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Watches, r.Events, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.ClusterVersion, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
 }
 
 // Failure is the error of a run that violated an invariant.
@@ -166,6 +172,7 @@ type run struct {
 	cluster  *Cluster
 	workload *Workload
 	nemesis  *Nemesis
+	script   *Script // of the scenario; may be nil
 }
 
 func newRun(cfg Config) (*run, error) {
@@ -193,8 +200,11 @@ func newRun(cfg Config) (*run, error) {
 	}
 	c := ClusterConfig{Nodes: nodes, UserShards: cfg.UserShards, InitialShards: cfg.InitialShards, Bootstrap: bootstrap,
 		Raft: randomRaftConfig(r.loop), AdvanceBoundBy: randomAdvanceBoundBy(r.loop)}
-	if bootstrap && nodes >= replicationFactor && cfg.Scenario == nil && r.loop.rand.IntN(2) == 0 {
+	if cfg.FoundedByList || bootstrap && nodes >= replicationFactor && cfg.Scenario == nil && r.loop.rand.IntN(2) == 0 {
 		c.FoundedByList, c.UserShards = true, 1
+	}
+	if c.Binaries = cfg.Binaries; c.Binaries == nil && faults.Has(UpgradeNodes) {
+		c.Binaries = initialBinaries(r.loop)
 	}
 	if faults.Has(DriftClock) {
 		c.DriftPPM = []int{20_000, 50_000, clockDriftMaxPPM}[r.loop.rand.IntN(3)]
@@ -292,6 +302,9 @@ func (r *run) work() error {
 	} else {
 		r.nemesis.Start()
 	}
+	if r.script != nil {
+		return r.script.play()
+	}
 	if _, err := r.runFor(r.cfg.Duration, nil); err != nil || r.cfg.Scenario != nil || !r.nemesis.faults.Has(SplitShard) {
 		return err
 	}
@@ -321,7 +334,7 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
-	err = r.await(r.cluster.WhyNotConverged, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag)
+	err = r.await(r.cluster.WhyNotConverged, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err
 	}
@@ -395,7 +408,8 @@ func (r *run) report() Report {
 		MultiOps: r.workload.MultiOps, RevisionReads: r.workload.RevisionReads, Compacted: r.workload.Compacted,
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
 		Watches: len(r.workload.watchers), Events: r.workload.Events, LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
-		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared()}
+		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
+		ClusterVersion: r.checker.versions.active}
 }
 
 func (r *run) close() error {

@@ -47,6 +47,9 @@ var bootstrapNodes = map[string]int{"ReplicasMoveUnderLoad": 4, "PlacementLeader
 
 // scenarioConfig returns the configuration of a scenario.
 func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
+	if u, ok := upgradeScenarios[scenario]; ok {
+		return u.config(t, seed)
+	}
 	cfg := config(t, seed)
 	cfg.Nodes = bootstrapNodes[scenario]
 	cfg.Bootstrap = new(cfg.Nodes > 0)

@@ -105,6 +105,9 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	if res.Found && bytes.Equal(c.Key, revision.RecordKey()) {
 		ck.checkRevisionRecord(position.Index, c.Value)
 	}
+	if o.shard == shard.MetaID && len(c.Key) > 0 {
+		ck.checkVersionWrite(opPosition{position.Index, o.currentOps}, &c, &res)
+	}
 	if !inUserKeyspace(&c) && leaseOfRecord(c.Key) == 0 {
 		return
 	}
