@@ -5,6 +5,7 @@
 //     (raw.go, services.go)
 //   - frames on connections without gRPC, which carry raft messages (frame.go)
 //   - errors as gRPC statuses, and back, in one place (status.go)
+//   - cluster versions in calls and messages (cluster_version.go)
 //   - conversions between the types of package shard and protobuf messages (convert.go)
 //
 // A client gets back the error that the server returned:

@@ -9,8 +9,8 @@ import (
 )
 
 // PeerProtocol is the protocol of raft messages between nodes, which has connections of its own
-// beside gRPC's on the same port. Its name has the version: nodes of different versions refuse each
-// other by it. After the peer handshake (package raftgroup/transport) it consists of frames.
+// beside gRPC's on the same port. Its name stays as it is: nodes tell each other their cluster versions
+// in the peer handshake (package raftgroup/transport). After that it consists of frames.
 const PeerProtocol = "kiloraft-peer/3"
 
 // FrameHeaderBytes is the space at the beginning of a frame's buffer for the frame's length. With

@@ -33,6 +33,7 @@
 //	0x01 's' 'i' 0x00                          identity: cluster, node, incarnation
 //	0x01 's' 'a' node(8) 0x00                  address of a node, and its incarnation
 //	0x01 's' 'u' 0x00                          the longest support for another node (package raftgroup)
+//	0x01 's' 'v' 0x00                          the active cluster version, from version 2 on
 //
 //	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)
 //
@@ -54,17 +55,18 @@
 // key is a full key: the byte of its keyspace, then the user's key. A version consists of
 // flags, the ID of the operation that wrote it, and the value; a tombstone has no value,
 // and a marker names the version that holds the value (version.go). The system keyspace
-// holds the meta shard's records: nodes, directory, ID counters, settings, and the last
-// placement operation of each shard. They are unversioned because revisions are allocated
+// holds the meta shard's records: nodes, directory, ID counters, settings, the cluster version, and the
+// last placement operation of each shard. They are unversioned because revisions are allocated
 // by that very shard.
 //
 // Data is ordered by key and not by shard, so a split moves no data.
 //
 // Every value begins with a format byte. Decoders refuse formats, flags and kinds that
-// they do not know. Golden files under testdata pin the bytes of each record.
+// they do not know. Golden files under testdata pin the bytes of each record. New ones
+// belong to a new cluster version (cluster_version.go).
 //
-// Besides Pebble's own files the store's folder contains the format file KILORAFT
-// (format_file.go), a file BALLAST that is deleted when the disk is full (ballast.go), a folder
+// Besides Pebble's own files the store's folder contains the format file KILORAFT, which has the
+// minimum cluster version (format_file.go), a file BALLAST that is deleted when the disk is full (ballast.go), a folder
 // "incoming" for snapshots that are being received, and a folder "set-aside" for copies of the
 // store from before a recovery removed replicas (set_aside.go).
 //

@@ -174,6 +174,18 @@ func TestChecks(t *testing.T) {
 		{"restarts", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 9, 30 }, []string{"warning node 2|another node started 2 times, and this one started 9 times|(30s ago)"}},
 		{"restarts of long ago", func(f *clusterState) { node(f, 2).Incarnation = 9 }, nil},
 		{"versions", func(f *clusterState) { node(f, 2).Version = "0.2.0" }, []string{"warning cluster|0.1.0 on 1, 3; 0.2.0 on 2"}},
+		{"an upgrade that is half done", func(f *clusterState) {
+			node(f, 2).Version, node(f, 2).ClusterVersions = "0.2.0", &kiloraftpb.ClusterVersions{Newest: 2}
+		}, []string{"warning cluster|half done|restart nodes 1, 3"}},
+		{"an upgrade that is not finalized", func(f *clusterState) {
+			for _, n := range f.now.status.NodeInfos {
+				n.ClusterVersions = &kiloraftpb.ClusterVersions{Newest: 2}
+			}
+		}, []string{"note cluster|not finalized|upgrade finalize"}},
+		{"a finalization that waits for an old node", func(f *clusterState) {
+			node(f, 1).ClusterVersions = &kiloraftpb.ClusterVersions{Newest: 2, Minimum: 2}
+			node(f, 2).ClusterVersions = node(f, 1).ClusterVersions
+		}, []string{"warning node 3|refused|up to 1|start the node with a binary that supports version 2", "warning cluster|waits for node 3|decommission"}},
 		{"a bad setting", func(f *clusterState) { f.settings[2].Problem = "is of no known format" }, []string{"warning setting placement.dead_after|no known format|settings set placement.dead_after"}},
 		{"nodes on their way out", func(f *clusterState) { node(f, 1).State, node(f, 2).State = "draining", "decommissioning" }, []string{"note node 1|draining: it still leads 1 shard|--undo", "note node 2|decommissioned|2 are left"}},
 		{"an even number of voters", func(f *clusterState) { f.now.shards[1] = healthyShard(2, 1, 2, 3, 4) }, []string{"note shard 2|even number of voters"}},

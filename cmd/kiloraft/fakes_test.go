@@ -116,6 +116,7 @@ type fakeCluster struct {
 	operations   func(*kiloraftpb.ListOperationsRequest) (*kiloraftpb.ListOperationsResponse, error)
 	explain      func(*kiloraftpb.ExplainPlacementRequest) (*kiloraftpb.ExplainPlacementResponse, error)
 	checkShard   func(*kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error)
+	finalize     func(*kiloraftpb.FinalizeUpgradeRequest) (*kiloraftpb.FinalizeUpgradeResponse, error)
 }
 
 func (f *fakeCluster) Init(_ context.Context, q *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {

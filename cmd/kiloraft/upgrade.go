@@ -50,7 +50,7 @@ func newNodeVersionsRecord(n *kiloraftpb.NodeInfo) nodeVersionsRecord {
 
 func (r nodeVersionsRecord) row() []string {
 	if !r.Live {
-		return []string{decimal(r.ID), r.Address, yesNo(false), "-", "-", "-", "-"}
+		return []string{decimal(r.ID), r.Address, yesNo(false), "–", "–", "–", "–"}
 	}
 	return []string{decimal(r.ID), r.Address, yesNo(true), truncate(r.Version, 40), fmt.Sprint(r.Newest), fmt.Sprint(r.Minimum), fmt.Sprint(r.Active)}
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -92,6 +93,7 @@ func (u *upgradeState) describe() (what, todo string) {
 func (u *upgradeState) describeFinalization() (what, todo string) {
 	what = fmt.Sprintf("an upgrade is being finalized at version %d, and no node can go back", u.cluster.Minimum)
 	absent := append(convertAll(u.refused, func(n refusedNode) uint64 { return n.id }), u.silent...)
+	slices.Sort(absent)
 	switch {
 	case len(absent) > 0:
 		return what + "; it waits for " + nodesText(absent), fmt.Sprintf("start %s with the new binary, or run `kiloraft node decommission`", nodesText(absent))

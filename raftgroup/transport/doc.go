@@ -64,7 +64,9 @@
 //   - from another cluster, from its own node ID, or for another node;
 //   - from an incarnation below the newest one that it knows of that node;
 //   - from a second process with the same incarnation: one of the two runs on a copy of the
-//     other's store.
+//     other's store;
+//   - from a node whose binary or store is older than the cluster version allows (versions.go,
+//     tcp_versions.go).
 //
 // A newer incarnation replaces the connections and streams of the older ones. A newer connection for
 // messages of the same process replaces the older one.

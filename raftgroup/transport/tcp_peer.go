@@ -328,8 +328,12 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 		signal(p.wake)
 	})
 	defer alive.Stop()
-	for ctx.Err() == nil {
+	for {
 		p.mu.Lock()
+		if ctx.Err() != nil { // under the lock: nothing that is sent after endIfOlder leaves on this connection
+			p.mu.Unlock()
+			return context.Cause(ctx)
+		}
 		f := p.queue.take()
 		p.mu.Unlock()
 		switch {
@@ -346,7 +350,6 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 			<-p.wake
 		}
 	}
-	return context.Cause(ctx)
 }
 
 // sendFrame writes a frame and recycles it.

@@ -21,11 +21,12 @@
 // # What a node does by itself
 //
 // It registers with the cluster and keeps its address book up to date (maintenance.go).
-// It follows the cluster's settings (settings.go). While it leads the meta shard it runs
-// the placement driver (placement.go).
+// It follows the cluster's settings (settings.go) and the cluster version (cluster_version.go). While
+// it leads the meta shard it runs the placement driver (placement.go), and completes the finalization
+// of an upgrade (finalize.go).
 //
 // A start is refused, and the process ends, if another process runs on a copy of the
-// store or if the node was decommissioned.
+// store, if the node was decommissioned, or if its binary or its store is from before a finalization.
 //
 // # Recovery
 //

@@ -36,6 +36,7 @@
 // Each version records its key's create revision and version number (shard.KeyMeta), which follow from
 // the value before. The machine reads that value, unless the leader has done so. The leader also finds out
 // which leases are alive. Both are in the Header, and so in the log: all replicas use the same facts.
+// The Header also has the leader's active cluster version, by which all replicas apply the operation.
 //
 // # Exactly once
 //

@@ -26,7 +26,8 @@
 // everything is healed, except perhaps one node that stays down, and the cluster must converge;
 // all keys are read once more; and the history is checked. faults.go lists the faults.
 //
-// A Scenario replaces the random faults where an interleaving is too rare (scenario_test.go).
+// A Scenario replaces the random faults where an interleaving is too rare (scenario_test.go). A Script
+// is one that is written from top to bottom (upgrade_test.go).
 //
 // # What is checked
 //
@@ -47,6 +48,8 @@
 //     keys with it (check_leases.go).
 //   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go),
 //     and the directory finally agrees (check_directory.go).
+//   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,
+//     check_versions.go).
 //
 // The checks are tested twice: with histories that violate them, and with planted bugs (build tag
 // planted, planted_test.go).
