@@ -36,6 +36,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},
 	"internal/lint":         {},
 	"internal/porttest":     {},
+	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
 	// Programs that start nodes as their children.
 	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Programs and tests that use a cluster of real processes.
