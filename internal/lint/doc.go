@@ -8,6 +8,7 @@
 //	FuzzTests     every decoder has a fuzz test
 //	SkippedTests  no test skips itself without a reason
 //	Layout        every package has a doc.go, and no file is too long
+//	Versions      nothing names Pebble's FormatNewest, and the state machine never asks the gate
 //
 // A rule is a function from the parsed module to findings. TestModule runs all rules on the
 // whole module. Other tests run each rule on the small module in testdata, whose comments

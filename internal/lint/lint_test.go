@@ -14,7 +14,7 @@ func TestModule(t *testing.T) {
 	}
 	for name, found := range map[string][]Finding{
 		"Imports": Imports(m), "Steps": Steps(m), "StaleAdapters": StaleAdapters(m), "MapOrder": MapOrder(m),
-		"Layout": Layout(m, LinesMax), "SkippedTests": SkippedTests(m), "FuzzTests": FuzzTests(m),
+		"Layout": Layout(m, LinesMax), "SkippedTests": SkippedTests(m), "FuzzTests": FuzzTests(m), "Versions": Versions(m),
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, f := range found {

@@ -21,7 +21,7 @@ func loadTestModule(t *testing.T) *Module {
 	return m
 }
 
-var wantPattern = regexp.MustCompile(`want (imports|steps|order|tests) "([^"]+)"`)
+var wantPattern = regexp.MustCompile(`want (imports|steps|order|tests|versions) "([^"]+)"`)
 
 func TestRulesFindWhatIsMarkedAndNothingElse(t *testing.T) {
 	saved := Adapters
@@ -30,7 +30,7 @@ func TestRulesFindWhatIsMarkedAndNothingElse(t *testing.T) {
 
 	m := loadTestModule(t)
 	got := map[string][]string{}
-	for _, f := range slices.Concat(Imports(m), Steps(m), MapOrder(m), SkippedTests(m)) {
+	for _, f := range slices.Concat(Imports(m), Steps(m), MapOrder(m), SkippedTests(m), Versions(m)) {
 		if f.Line == 0 {
 			continue // of a whole package; see the other tests
 		}

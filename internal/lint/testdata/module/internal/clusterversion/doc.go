@@ -1,0 +1,6 @@
+// Package clusterversion has a gate.
+package clusterversion
+
+type Gate struct{}
+
+func (*Gate) IsActive(int) bool { return true }

@@ -1,0 +1,3 @@
+package machine
+
+var _ = gate.IsActive(2)

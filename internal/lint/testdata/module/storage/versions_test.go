@@ -1,0 +1,3 @@
+package storage
+
+var _ = pebble.FormatNewest // want versions "changes with Pebble"
