@@ -130,8 +130,12 @@ func (d *disks) isNews(pressure, before int32, now time.Duration) bool {
 	return pressure != before || pressed && now-d.sentAt >= diskInterval
 }
 
+func diskDatagram(pressure int32) []byte {
+	return codec.AppendUvarints([]byte{datagramDisk}, uint64(pressure))
+}
+
 func (d *disks) send(pressure int32) {
-	datagram := codec.AppendUvarints([]byte{datagramDisk}, uint64(pressure))
+	datagram := diskDatagram(pressure)
 	for _, id := range sortedNodes(d.node.addresses.All()) {
 		if id != d.node.cfg.Identity.Node {
 			d.node.host.SendDatagram(id, datagram)

@@ -1,0 +1,113 @@
+package raftgroup
+
+import (
+	"flag"
+	"reflect"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var update = flag.Bool("update", false, "write the golden files")
+
+func TestFormatOfEntries(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_entries", *update)
+	data := appendOperation([]byte{entryFormat}, &Proposal{Header: []byte("header"), Body: []byte("body")})
+	s.Bytes("two operations", appendOperation(data, &Proposal{Body: make([]byte, 130)}))
+	for _, sample := range []struct {
+		name    string
+		changes []shard.Change
+	}{
+		{"a learner is added", []shard.Change{{Kind: shard.AddLearner, Replica: 300, Node: 15}}},
+		{"a learner is removed", []shard.Change{{Kind: shard.RemoveLearner, Replica: 300}}},
+		{"a joint configuration begins", []shard.Change{{Kind: shard.Promote, Replica: 300}, {Kind: shard.Demote, Replica: 1}}},
+		{"a joint configuration ends", []shard.Change{{Kind: shard.LeaveJoint}}},
+	} {
+		m := &shard.MembershipChange{Shard: 42, Epoch: shard.Epoch{Version: 3, ConfVersion: 500}, Changes: sample.changes}
+		cc := confChange(m)
+		cc.Context = shard.AppendMembershipChange(nil, m)
+		data, err := cc.Marshal()
+		if err != nil {
+			t.Fatal(err)
+		}
+		s.Bytes(sample.name, data)
+	}
+	s.Check()
+}
+
+// goldenMessage returns the encoding of m as a message from replica 4 to replica 300 in term 77.
+func goldenMessage(startKey string, m *raftpb.Message, promised uint64) []byte {
+	m.From, m.To, m.Term = 4, 300, 77
+	return appendMessage(nil, 42, []byte(startKey), m, promised, messageBytes(42, []byte(startKey), m, promised))
+}
+
+func goldenSnapshot() *raftpb.Snapshot {
+	return &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 1000, Term: 76,
+		ConfState: raftpb.ConfState{Voters: []uint64{4, 5}, VotersOutgoing: []uint64{4, 6}, Learners: []uint64{300}, LearnersNext: []uint64{6}}}}
+}
+
+func TestFormatOfMessages(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_messages", *update)
+	add := func(name, startKey string, m raftpb.Message, promised uint64) {
+		e, _, err := nextMessage(s.Bytes(name, goldenMessage(startKey, &m, promised)))
+		if err != nil || !reflect.DeepEqual(e.msg, m) || string(e.startKey) != startKey || e.promised != promised {
+			t.Errorf("%s: decoded %+v, %v", name, e, err)
+		}
+	}
+	add("append", "", raftpb.Message{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 900, Entries: []raftpb.Entry{
+		{Term: 76, Index: 1001, Data: []byte("data")}, {Term: 77, Index: 1002}, {Term: 77, Index: 1003, Type: raftpb.EntryConfChangeV2, Data: []byte("change")}}}, 0)
+	add("append that probes", "\x02start", raftpb.Message{Type: raftpb.MsgApp, LogTerm: 76, Index: 1000}, 0)
+	add("append accepted, with a promise", "", raftpb.Message{Type: raftpb.MsgAppResp, Index: 1003}, 500)
+	add("append rejected", "", raftpb.Message{Type: raftpb.MsgAppResp, Reject: true, LogTerm: 70, Index: 1000, RejectHint: 800}, 0)
+	add("heartbeat", "", raftpb.Message{Type: raftpb.MsgHeartbeat, Commit: 999, Context: []byte("context")}, 0)
+	add("heartbeat answered, with a promise", "", raftpb.Message{Type: raftpb.MsgHeartbeatResp, Context: []byte("context")}, 500)
+	add("pre-vote", "", raftpb.Message{Type: raftpb.MsgPreVote, LogTerm: 76, Index: 1000, Commit: 999, RejectHint: 75}, 0)
+	add("pre-vote granted", "", raftpb.Message{Type: raftpb.MsgPreVoteResp}, 0)
+	add("vote after a transfer", "", raftpb.Message{Type: raftpb.MsgVote, LogTerm: 76, Index: 1000, Context: []byte(transferContext)}, 0)
+	add("vote rejected", "", raftpb.Message{Type: raftpb.MsgVoteResp, Reject: true}, 0)
+	add("timeout now", "", raftpb.Message{Type: raftpb.MsgTimeoutNow}, 0)
+	add("header of a snapshot", "\x02start", raftpb.Message{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}, 0)
+
+	s.Bytes("datagram", appendDatagram(nil, []byte("datagram")))
+	s.Bytes("removal notice", appendRemovalNotice(nil, 42, 4, 300))
+	s.Bytes("removal inquiry", appendRemovalInquiry(nil, 42, 300))
+	s.Bytes("release", appendRelease(nil, 42, 300, 77))
+	s.Bytes("request for support", appendSupport(nil, supportMessage{incarnation: 300, sentAt: 1 << 40}))
+	s.Bytes("support", appendSupport(nil, supportMessage{incarnation: 300, sentAt: 1 << 40, epoch: 500, duration: 2e9}))
+	s.Check()
+}
+
+func TestAcceptedEntriesAndMessages(t *testing.T) {
+	l := goldentest.NewList(t, "raft", *update)
+	l.Values("entry of format", []byte{entryFormat}, 0, goldentest.ErrorOf(openEntry))
+
+	// The samples are without their length, which decode adds.
+	withoutLength := func(b []byte) []byte { return b[1:] }
+	decode := func(b []byte) error {
+		_, _, err := nextMessage(codec.AppendBytes(nil, b))
+		return err
+	}
+	heartbeat := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgHeartbeat}, 0))
+	probe := withoutLength(goldenMessage("\x02start", &raftpb.Message{Type: raftpb.MsgApp}, 0))
+	entries := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgApp, Entries: []raftpb.Entry{{Term: 77}}}, 0))
+	snapshot := withoutLength(goldenMessage("", &raftpb.Message{Type: raftpb.MsgSnap, Snapshot: goldenSnapshot()}, 0))
+	for _, sample := range [][]byte{heartbeat, probe, withoutLength(appendRemovalNotice(nil, 42, 4, 300))} {
+		for _, flags := range l.Values("message with flags", sample, 0, decode) {
+			l.Extension(flags.Line, flags.Input, decode)
+		}
+	}
+	const typeOffset = 5 // after the flags, the shard and both replicas
+	for _, sample := range [][]byte{heartbeat, entries, snapshot} {
+		l.Values("raft message of type", sample, typeOffset, decode)
+		l.Flags("raft message with field", sample, typeOffset+1, decode)
+	}
+	l.Values("raft message with an entry of type", entries, len(entries)-3, decode)
+	l.Add("%d bytes of a context", contextBytesMax)
+	l.Add("%d bytes of a datagram", datagramBytesMax)
+	l.Add("%d members in a list of a snapshot", membersMax)
+	l.Check()
+}

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"flag"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var update = flag.Bool("update", false, "write the golden files")
+
+func TestFormatOfDatagrams(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_node_datagrams", *update)
+	var sent []byte
+	p := &prober{number: 299, now: func() time.Duration { return 0 }, send: func(_ shard.NodeID, datagram []byte) bool {
+		sent = datagram
+		return true
+	}}
+	p.synced(2, 3*time.Millisecond)
+	p.probe([]shard.NodeID{4})
+	p.receive(4, s.Bytes("probe", sent))
+	s.Bytes("answer to a probe", sent)
+	s.Bytes("a disk without pressure", diskDatagram(0))
+	s.Bytes("a full disk", diskDatagram(diskFull))
+	s.Check()
+}
+
+func TestKindsOfDatagrams(t *testing.T) {
+	l := goldentest.NewList(t, "node_datagrams", *update)
+	l.Constants("declared kind", "datagramProbe")
+	l.Check()
+}

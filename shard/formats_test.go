@@ -1,0 +1,257 @@
+package shard
+
+import (
+	"bytes"
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/goldentest"
+)
+
+// The samples here are those that golden_test.go lacks.
+
+func TestFormatOfCommands(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_commands", *update)
+	add := func(name string, c Command) {
+		c.Op = OpID{Session: 0x0123456789abcdef, Sequence: 300}
+		var got Command
+		if err := DecodeCommand(s.Bytes(name, AppendCommand(nil, &c)), &got); err != nil || !sameCommand(&got, &c) {
+			t.Errorf("%s: decoded %+v, %v", name, got, err)
+		}
+	}
+	start, end := []byte("\x02a"), []byte("\x02b")
+	add("watch with previous values", Command{Kind: KindWatch, Watch: WatchPrevious, Bytes: 1000, Revision: 300, Start: start, End: end})
+	add("watch without puts", Command{Kind: KindWatch, Watch: WatchNoPuts, Start: start, End: end})
+	add("watch without deletes", Command{Kind: KindWatch, Watch: WatchNoDeletes, Start: start, End: end})
+	add("credit for a watch", Command{Kind: KindWatchControl, Bytes: 1000, Revision: 300})
+	add("end of a watch", Command{Kind: KindWatchControl, Remove: true})
+	add("grant", Command{Kind: KindGrant, Leases: &LeaseRequest{ID: 300, TTL: time.Minute}})
+	add("revoke", Command{Kind: KindRevoke, Leases: &LeaseRequest{ID: MaxLeaseID}})
+	add("keep alive", Command{Kind: KindKeepAlive, Leases: &LeaseRequest{IDs: []LeaseID{300, 301}}})
+	add("time to live", Command{Kind: KindTimeToLive, Leases: &LeaseRequest{ID: 300}})
+	add("keys of a lease", Command{Kind: KindLeaseKeys, Leases: &LeaseRequest{From: LeasedKey{Lease: 300, Key: start}}})
+	add("list leases", Command{Kind: KindListLeases, Leases: &LeaseRequest{From: LeasedKey{Lease: 300}}})
+	add("dead leases", Command{Kind: KindDeadLeases, Leases: &LeaseRequest{IDs: []LeaseID{300}}})
+	add("end orphans", Command{Kind: KindEndOrphans, Leases: &LeaseRequest{IDs: []LeaseID{300}}})
+	add("find leased keys", Command{Kind: KindFindLeased, Leases: &LeaseRequest{IDs: []LeaseID{300}, From: LeasedKey{Lease: 301, Key: start}, Start: end, Closed: 302}})
+	add("scan, reverse", Command{Kind: KindScan, Start: start, End: end, Reverse: true})
+	add("batch with a reverse scan", Command{Kind: KindBatch, Then: []BatchOp{{Kind: KindScan, Key: start, End: end, Reverse: true}}})
+	add("prepare of an only part", Command{Kind: KindPrepare, Transaction: &Transaction{Attempt: AttemptID{1, 2, 3}, Age: AttemptID{4, 5, 6}, Anchor: end, Alone: true}})
+	predicate := func(name string, p Predicate) {
+		add("predicate: "+name, Command{Kind: KindBatch, Compares: []Compare{{Kind: ComparePredicate, Key: start, Predicate: &p}}})
+	}
+	predicate("value is equal", Predicate{Field: FieldValue, Accepts: Equal, Value: []byte("v")})
+	predicate("revision is greater", Predicate{Field: FieldRevision, Accepts: Greater, Number: -1})
+	predicate("create revision is less", Predicate{Field: FieldCreateRevision, Accepts: Less, Number: 300})
+	predicate("lease is missing", Predicate{Field: FieldLease, Accepts: Missing})
+	s.Check()
+}
+
+func TestFormatOfAnswers(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_answers", *update)
+	check := func(got, want any, err error) {
+		t.Helper()
+		if err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("decoded %+v, %v, want %+v", got, err, want)
+		}
+	}
+	a, b := []byte("\x02a"), []byte("\x02b")
+
+	notice := Notice{Nodes: map[NodeID]string{1: "a:7400", 300: "b:7400"}, Leaving: true}
+	gotNotice, err := DecodeNotice(s.Bytes("notice of a node that leaves", AppendNotice(nil, &notice)))
+	check(gotNotice, notice, err)
+	s.Bytes("empty notice", AppendNotice(nil, &Notice{}))
+
+	put := Event{EventPosition: EventPosition{300, a}, KeyMeta: KeyMeta{CreateRevision: 200, Version: 7, Lease: 301}, Value: []byte("old")}
+	remove := Event{EventPosition: EventPosition{302, a}, Value: []byte{}, Previous: &put}
+	events, err := DecodeEvents(nil, s.Bytes("put, and delete with the previous value", AppendEvent(AppendEvent(nil, &put, WatchPrevious), &remove, WatchPrevious)))
+	check(events, []Event{put, remove}, err)
+	s.Bytes("delete without the previous value", AppendEvent(nil, &remove, 0))
+	// Both ends count a subscription's credit in this unit.
+	s.Text("credit that these events take", "%d %d %d", put.Size(WatchPrevious), remove.Size(WatchPrevious), remove.Size(0))
+
+	leases := LeaseResult{Leases: []Lease{{ID: 300, TTL: time.Minute, Remaining: time.Second}, {ID: MaxLeaseID, TTL: time.Hour, Ending: true}},
+		Keys: []LeasedKey{{300, a}}, Spans: []Span{{Start: a, End: b}}, Next: LeasedKey{301, b}}
+	gotLeases, err := DecodeLeaseResult(s.Bytes("result about leases", AppendLeaseResult(nil, &leases)))
+	check(gotLeases, leases, err)
+
+	revisions := Revisions{Newest: 1000, Compacted: 300}.Result(7)
+	s.Bytes("result about revisions", appendResult(nil, &revisions))
+	s.Bytes("result that only has found", appendResult(nil, &Result{Found: true}))
+	s.Bytes("result at the batch's own revision", appendResult(nil, &Result{Results: []Result{{Revision: OwnRevision}}}))
+
+	s.Bytes("error: compacted up to", AppendError(nil, &CompactedError{Threshold: 300}))
+	s.Bytes("error: lease exists", AppendError(nil, ErrLeaseExists))
+	s.Bytes("error: too many leases", AppendError(nil, ErrTooManyLeases))
+	s.Check()
+}
+
+// The kinds that the samples of descriptors.golden lack.
+func TestFormatOfMembershipChanges(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_membership_changes", *update)
+	s.Bytes("a learner is removed", AppendMembershipChange(nil, &MembershipChange{Shard: 42, Epoch: Epoch{3, 500}, Changes: []Change{{Kind: RemoveLearner, Replica: 300}}}))
+	s.Bytes("a joint configuration ends", AppendMembershipChange(nil, &MembershipChange{Shard: 42, Epoch: Epoch{3, 500}, Changes: []Change{{Kind: LeaveJoint}}}))
+	s.Check()
+}
+
+// A leader admits a command by its ClusterVersion. If that were lower than the version which introduced
+// something in the command, the command would stop older followers.
+func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
+	l := goldentest.NewList(t, "commands", *update)
+	l.Constants("declared kind", "Kind")
+	l.Constants("declared kind of compare", "CompareKind")
+
+	accepted := probeKinds(l)
+	for _, kind := range []Kind{KindBatch, KindEvaluate, KindPrepare, KindDecide} {
+		accepted = append(accepted, probeBatch(l, kind)...)
+	}
+	watch := AppendCommand(nil, &Command{Kind: KindWatch, Start: []byte("\x02a"), End: []byte("\x02b")})
+	accepted = append(accepted, l.Flags("flag of a watch", watch, commandHeadBytes, func(b []byte) error {
+		var c Command
+		if err := DecodeCommand(b, &c); err != nil {
+			return err
+		}
+		return c.Check()
+	})...)
+
+	versions := l.Check()
+	for _, a := range accepted {
+		var c Command
+		if err := DecodeCommand(a.Input, &c); err != nil {
+			t.Fatal(err)
+		}
+		if want, listed := versions[a.Line]; listed && c.ClusterVersion() != want {
+			t.Errorf("%q is of cluster version %d, and Command.ClusterVersion returns %d for %x", a.Line, want, c.ClusterVersion(), a.Input)
+		}
+	}
+}
+
+// commandHeadBytes is the size of the fields that all commands have, if they are zero.
+const commandHeadBytes = 12
+
+func acceptsCommand(b []byte) error { return DecodeCommand(b, new(Command)) }
+
+// probeKinds lists the kinds of commands, each with its flags.
+func probeKinds(l *goldentest.List) []goldentest.Accepted {
+	kinds := l.Values("kind", AppendCommand(nil, &Command{Kind: KindComputeDigest}), 0, acceptsCommand)
+	accepted := kinds
+	for _, k := range kinds {
+		if Kind(k.Input[0]).IsWrite() {
+			l.Add("%s enters the log", k.Line)
+		}
+		accepted = append(accepted, l.Flags(k.Line+" with flag", k.Input, 1, acceptsCommand)...)
+		accepted = append(accepted, l.Extension(k.Line, k.Input, acceptsCommand)...)
+	}
+	return accepted
+}
+
+// probeBatch lists what a batch may contain in a command of the given kind.
+func probeBatch(l *goldentest.List, kind Kind) (accepted []goldentest.Accepted) {
+	key := []byte("\x02key")
+	// encode returns a command with one element, and the offsets of the bytes before and after that element's key.
+	encode := func(c Command) (b []byte, before, after int) {
+		c.Kind, c.Transaction = kind, &Transaction{}
+		b = AppendCommand(nil, &c)
+		at := bytes.Index(b, key)
+		return b, at - 2, at + len(key)
+	}
+	name := func(what string) string { return fmt.Sprintf("kind %d with %s", kind, what) }
+
+	b, before, after := encode(Command{Compares: []Compare{{Kind: ComparePredicate, Key: key, Predicate: &Predicate{}}}})
+	accepted = append(accepted, l.Values(name("compare"), b, before, acceptsCommand)...)
+	accepted = append(accepted, l.Values(name("predicate on field"), b, after, acceptsCommand)...)
+	accepted = append(accepted, l.Flags(name("predicate that accepts"), b, after+1, acceptsCommand)...)
+
+	scan := []BatchOp{{Kind: KindScan, Key: key}}
+	b, before, after = encode(Command{Then: scan})
+	accepted = append(accepted, l.Values(name("operation"), b, before, acceptsCommand)...)
+	accepted = append(accepted, l.Flags(name("scan with flag"), b, after+1, acceptsCommand)...)
+	b, before, after = encode(Command{Else: scan})
+	accepted = append(accepted, l.Values(name("operation"), b, before, acceptsCommand)...)
+	return append(accepted, l.Flags(name("scan with flag"), b, after+1, acceptsCommand)...)
+}
+
+func TestAcceptedFrames(t *testing.T) {
+	l := goldentest.NewList(t, "frames", *update)
+	l.Constants("declared kind of frame", "frameRequests")
+	l.Constants("declared error code", "errorCode")
+	frame := func(name string, sample []byte, decode func([]byte) error) {
+		l.Values(name+" of kind", sample, 0, decode)
+		l.Extension(name, sample, decode)
+	}
+	responses := func(b []byte) error {
+		_, err := DecodeResponses(b, func(Response) {})
+		return err
+	}
+	frame("server handshake", AppendServerHandshake(nil, ServerHandshake{}), goldentest.ErrorOf(DecodeServerHandshake))
+	frame("client handshake", AppendClientHandshake(nil, ClientHandshake{}), goldentest.ErrorOf(DecodeClientHandshake))
+	frame("requests", BeginRequests(nil), func(b []byte) error { return DecodeRequests(b, func(Request) {}) })
+	frame("responses", BeginResponses(nil, 0), responses)
+	frame("notice", AppendNotice(nil, &Notice{}), goldentest.ErrorOf(DecodeNotice))
+	l.Flags("notice with flag", AppendNotice(nil, &Notice{}), 1, goldentest.ErrorOf(DecodeNotice))
+
+	for _, code := range l.Values("error code", AppendError(nil, nil), 0, goldentest.ErrorOf(DecodeError)) {
+		l.Extension(code.Line, code.Input, goldentest.ErrorOf(DecodeError))
+	}
+	// An empty result is its flags and its revision.
+	result := AppendResponse(BeginResponses(nil, 0), &Response{})
+	l.Flags("result with flag", result, len(result)-2, responses)
+	result = AppendResponse(BeginResponses(nil, 0), &Response{Result: Result{Results: []Result{{}}}})
+	l.Flags("result in a list with flag", result, len(result)-2, responses)
+
+	event := AppendEvent(nil, &Event{EventPosition: EventPosition{1, []byte("\x02a")}}, 0)
+	l.Flags("event with flag", event, len(event)-1, func(b []byte) error {
+		_, err := DecodeEvents(nil, b)
+		return err
+	})
+	l.Extension("result about leases", AppendLeaseResult(nil, &LeaseResult{}), goldentest.ErrorOf(DecodeLeaseResult))
+	l.Check()
+}
+
+func TestAcceptedDescriptors(t *testing.T) {
+	l := goldentest.NewList(t, "descriptors", *update)
+	d := sampleDescriptor()
+	b, decode := AppendDescriptor(nil, &d), goldentest.ErrorOf(DecodeDescriptor)
+	l.Values("descriptor of format", b, 0, decode)
+	l.Values("replica with role", b, len(b)-1, decode)
+	l.Extension("descriptor", b, decode)
+
+	// A change ends with its kind, replica and node.
+	b, decode = AppendMembershipChange(nil, &MembershipChange{Changes: []Change{{Kind: LeaveJoint}}}), goldentest.ErrorOf(DecodeMembershipChange)
+	l.Values("membership change of format", b, 0, decode)
+	l.Values("membership change of kind", b, len(b)-3, decode)
+	l.Extension("membership change", b, decode)
+
+	b, decode = AppendPart(nil, &Part{Prepare: Command{Kind: KindPrepare, Transaction: &Transaction{}}}), goldentest.ErrorOf(DecodePart)
+	l.Flags("part with flag", b, 0, decode)
+	l.Extension("decision", AppendDecision(nil, &Decision{}), goldentest.ErrorOf(DecodeDecision))
+	l.Check()
+}
+
+// Decoders and state machines enforce these limits, so all binaries of a cluster must agree on them. A
+// version that raises one keeps the old limit for what is older, and adds a line here.
+func TestLimitsOfFormats(t *testing.T) {
+	l := goldentest.NewList(t, "limits", *update)
+	l.Add("%d bytes of a key", KeyBytesMax)
+	l.Add("%d bytes of a shard's start key", StartKeyBytesMax)
+	l.Add("%d bytes of a value", ValueBytesMax)
+	l.Add("%d bytes of a command", RequestBytesMax)
+	l.Add("%d bytes of a frame", FrameBytesMax)
+	l.Add("%d bytes of a page", PageBytesMax)
+	l.Add("%d rows of a page", PageRowsMax)
+	l.Add("%d compares and operations of a batch", BatchOpsMax)
+	l.Add("%d shards of a transaction", TransactionShardsMax)
+	l.Add("%d keys of a deleted range", DeleteRangeMax)
+	l.Add("%d versions of a deleted range", DeleteRangeVersionsMax)
+	l.Add("%d revisions of an allocation", AllocateMax)
+	l.Add("%d replicas of a shard", maxReplicas)
+	l.Add("%d descriptors of an error", descriptorsPerErrorMax)
+	l.Add("%d leases of a command", LeaseIDsMax)
+	l.Add("%d ns of a time to live", LeaseTTLMax)
+	l.Add("%d bytes of credit of a watch", WatchCreditMax)
+	l.Add("revision %d", MaxRevision)
+	l.Add("lease %d", MaxLeaseID)
+	l.Check()
+}

@@ -1,0 +1,37 @@
+package revision
+
+import (
+	"flag"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var update = flag.Bool("update", false, "write the golden files")
+
+func TestFormatOfRevisions(t *testing.T) {
+	s := goldentest.NewSamples(t, "v1_revisions", *update)
+	s.Bytes("key of the record", RecordKey())
+	s.Bytes("record of a new cluster", InitialRecord().Encode())
+	record := Record{Bound: 1 << 40, Compacted: 300}
+	if got, err := DecodeRecord(s.Bytes("record", record.Encode())); got != record || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Bytes("datagram: allocate", encodeDatagram(datagramAllocate, 300, 7))
+	s.Bytes("datagram: allocated", encodeDatagram(datagramAllocated, 300, 1<<40))
+	s.Check()
+}
+
+func TestAcceptedRevisions(t *testing.T) {
+	l := goldentest.NewList(t, "revisions", *update)
+	l.Constants("declared kind of datagram", "datagramAllocate")
+	l.Extension("datagram", encodeDatagram(datagramAllocate, 300, 7), func(b []byte) error {
+		if _, _, _, ok := decodeDatagram(b); !ok {
+			return shard.ErrMalformed
+		}
+		return nil
+	})
+	l.Extension("record", InitialRecord().Encode(), goldentest.ErrorOf(DecodeRecord))
+	l.Check()
+}
