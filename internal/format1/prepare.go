@@ -77,12 +77,7 @@ func (c *conversion) checkSpace() (bytes uint64, err error) {
 
 // rewriteStore passes all converted records to out.
 func (c *conversion) rewriteStore(ctx context.Context, lock *pebble.Lock, out *output) (err error) {
-	// Pebble and its key schema panic on some damage that checksums do not show.
-	defer func() {
-		if r := recover(); r != nil {
-			err = fmt.Errorf("%w: %v", storage.ErrDamaged, r)
-		}
-	}()
+	defer recoverDamage(&err)
 	if err := storage.CheckManifest(c.FS, c.Dir); err != nil {
 		return damagedUnlessUnreadable(err)
 	}
@@ -94,15 +89,17 @@ func (c *conversion) rewriteStore(ctx context.Context, lock *pebble.Lock, out *o
 	}
 	defer db.Close()
 	p := c.newProgress(db)
-	return rewrite(db, func(key, value []byte) error {
-		if p.add(key, value) {
-			if err := ctx.Err(); err != nil {
-				return err
+	return pipeline(func(emit emitter) error {
+		return rewrite(db, func(key, value []byte) error {
+			if p.add(key, value) {
+				if err := ctx.Err(); err != nil {
+					return err
+				}
+				p.report(key)
 			}
-			p.report(key)
-		}
-		return out.add(key, value)
-	})
+			return emit(key, value)
+		})
+	}, out.add)
 }
 
 // damagedUnlessUnreadable tells a store that cannot be opened from a disk that fails or refuses.

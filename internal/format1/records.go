@@ -42,7 +42,7 @@ const (
 
 // rewriter converts the records of a store, in one pass and in the order of their keys.
 type rewriter struct {
-	emit func(key, value []byte) error // keeps neither slice
+	emit emitter
 
 	bound      uint64 // of revisions, as far as the meta shard's replica has applied
 	needRecord bool   // there is such a replica, and its record of revisions is still to be emitted
@@ -54,7 +54,7 @@ type rewriter struct {
 
 // rewrite passes the records of format 4 to emit, in the order of their keys. Errors about the
 // content of db wrap shard.ErrMalformed.
-func rewrite(db pebble.Reader, emit func(key, value []byte) error) error {
+func rewrite(db pebble.Reader, emit emitter) error {
 	bound, err := readBound(db)
 	if err != nil {
 		return err
