@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -15,11 +16,15 @@ func (s *adminService) FinalizeUpgrade(ctx context.Context, q *pb.FinalizeUpgrad
 	if q.DryRun {
 		wait = awaitMeta[node.Finalization]
 	}
-	f, err := wait(ctx, func(done func(node.Finalization, error)) { s.cluster.node.Finalize(q.DryRun, done) })
+	options := node.FinalizeOptions{DryRun: q.DryRun}
+	if deadline, ok := ctx.Deadline(); ok { // the caller learns in time which node hangs
+		options.AnswerTimeout = time.Until(deadline) / 2
+	}
+	f, err := wait(ctx, func(done func(node.Finalization, error)) { s.cluster.node.Finalize(options, done) })
 	if err != nil {
 		return nil, api.Status(err)
 	}
-	return &pb.FinalizeUpgradeResponse{Before: uint32(f.Before), Target: uint32(f.Target)}, nil
+	return &pb.FinalizeUpgradeResponse{Before: uint32(f.Before), Target: uint32(f.Target), UnderWay: f.UnderWay}, nil
 }
 
 // logRefusingNodes asks each known node once who it is, and logs those that this one cannot work with. The

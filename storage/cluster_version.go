@@ -26,7 +26,7 @@ func pebbleFormat(minimum clusterversion.Version) pebble.FormatMajorVersion {
 }
 
 // RaiseMinimum makes the store's minimum at least v, for good: binaries that do not support v refuse
-// the store from then on. It blocks on the disk, and must not be called concurrently. After an error
+// the store from then on. It blocks on the disk, and calls must not overlap. After an error
 // the store may or may not be raised, and the gate is not; call it again.
 func (e *Engine) RaiseMinimum(v clusterversion.Version) error {
 	state := e.gate.State()
@@ -36,6 +36,8 @@ func (e *Engine) RaiseMinimum(v clusterversion.Version) error {
 	if _, known := clusterversion.Lookup(v); !known || v > state.Newest {
 		return &clusterversion.TooOldError{Newest: state.Newest, Minimum: v}
 	}
+	e.raising.Lock()
+	defer e.raising.Unlock()
 	// The format file goes first. After a crash Open ratchets Pebble to what the file says.
 	if err := writeFormatFile(e.cfg.FS, e.cfg.Dir, formatFile{storeReady, v}); err != nil {
 		return fmt.Errorf("raising the store to cluster version %d: %w", v, err)

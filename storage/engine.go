@@ -23,6 +23,7 @@ type Engine struct {
 	db          *pebble.DB
 	lock        *pebble.Lock
 	gate        *clusterversion.Gate
+	raising     sync.Mutex // held while the minimum rises, and while a copy with the minimum is made
 	entryCache  entryCache
 	// sstOptions are db's options with defaults filled in, for the SST files of imports.
 	sstOptions    *pebble.Options

@@ -61,10 +61,11 @@ func (e *Engine) SetAside() (dir string, err error) {
 	if err := e.fs.RemoveAll(dir + setAsideTemp); err != nil { // of an attempt that has failed
 		return "", err
 	}
+	e.raising.Lock()
+	defer e.raising.Unlock()
 	if err := e.db.Checkpoint(dir+setAsideTemp, pebble.WithFlushedWAL()); err != nil {
 		return "", fmt.Errorf("set the store aside: %w", err)
 	}
-	// The minimum is read after the checkpoint, so nothing in the copy is newer.
 	if err := writeFormatFile(e.fs, dir+setAsideTemp, formatFile{storeSetAside, e.gate.State().Minimum}); err != nil {
 		return "", err
 	}

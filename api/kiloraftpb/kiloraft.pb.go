@@ -517,8 +517,9 @@ func (x *FinalizeUpgradeRequest) GetDryRun() bool {
 
 type FinalizeUpgradeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Before        uint32                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"` // the active version
-	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"` // equal to before: there is nothing to finalize
+	Before        uint32                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`                     // the active version
+	Target        uint32                 `protobuf:"varint,2,opt,name=target,proto3" json:"target,omitempty"`                     // equal to before: there is nothing to finalize
+	UnderWay      bool                   `protobuf:"varint,3,opt,name=under_way,json=underWay,proto3" json:"under_way,omitempty"` // an earlier call has begun the finalization, and this one has checked nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -565,6 +566,13 @@ func (x *FinalizeUpgradeResponse) GetTarget() uint32 {
 		return x.Target
 	}
 	return 0
+}
+
+func (x *FinalizeUpgradeResponse) GetUnderWay() bool {
+	if x != nil {
+		return x.UnderWay
+	}
+	return false
 }
 
 type Epoch struct {
@@ -5339,10 +5347,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12'\n" +
 	"\x0fcluster_version\x18\x03 \x01(\rR\x0eclusterVersion\"1\n" +
 	"\x16FinalizeUpgradeRequest\x12\x17\n" +
-	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"I\n" +
+	"\adry_run\x18\x01 \x01(\bR\x06dryRun\"f\n" +
 	"\x17FinalizeUpgradeResponse\x12\x16\n" +
 	"\x06before\x18\x01 \x01(\rR\x06before\x12\x16\n" +
-	"\x06target\x18\x02 \x01(\rR\x06target\"D\n" +
+	"\x06target\x18\x02 \x01(\rR\x06target\x12\x1b\n" +
+	"\tunder_way\x18\x03 \x01(\bR\bunderWay\"D\n" +
 	"\x05Epoch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12!\n" +
 	"\fconf_version\x18\x02 \x01(\x04R\vconfVersion\"\xc3\x01\n" +

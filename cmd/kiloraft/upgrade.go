@@ -89,6 +89,8 @@ type finalizeRecord struct {
 	DryRun bool                   `json:"dry_run"`
 	From   clusterversion.Version `json:"from"`
 	To     clusterversion.Version `json:"to"` // equal to From: there was nothing to finalize
+	// UnderWay: an earlier command had begun the finalization.
+	UnderWay bool `json:"under_way"`
 }
 
 func (a *app) upgradeFinalizeCommand() *cobra.Command {
@@ -112,10 +114,12 @@ func (a *app) upgradeFinalizeCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		r := finalizeRecord{DryRun: *dryRun, From: api.ToClusterVersion(response.GetBefore()), To: api.ToClusterVersion(response.GetTarget())}
+		r := finalizeRecord{DryRun: *dryRun, From: api.ToClusterVersion(response.GetBefore()), To: api.ToClusterVersion(response.GetTarget()), UnderWay: response.GetUnderWay()}
 		switch {
 		case r.From == r.To:
 			return a.printLine(r, "there is nothing to finalize: the cluster is at version %s, the newest that its nodes support", r.To.Describe())
+		case r.DryRun && r.UnderWay:
+			return a.printLine(r, "the finalization at cluster version %s has already begun, and no node can go back; `kiloraft upgrade status` says what it waits for", r.To.Describe())
 		case r.DryRun:
 			return a.printLine(r, "would finalize the upgrade from cluster version %s to %s; no node could go back afterwards", r.From.Describe(), r.To.Describe())
 		}

@@ -70,18 +70,20 @@ func TestUpgradeStatus(t *testing.T) {
 
 func TestUpgradeFinalize(t *testing.T) {
 	for _, c := range []struct {
-		args   string
-		before uint32
-		err    error
-		stages []string // that the nodes report, one after the other; the command must ask for all
-		code   int
-		text   string
+		args     string
+		before   uint32
+		underWay bool
+		err      error
+		stages   []string // that the nodes report, one after the other; the command must ask for all
+		code     int
+		text     string
 	}{
-		{"", 1, nil, []string{"211 211", "221 221", "222 221", "222 222"}, exitDone, "finalized the upgrade: the cluster is at version 2"},
-		{"--dry-run", 1, nil, nil, exitDone, "would finalize the upgrade from cluster version 1"},
-		{"", 2, nil, nil, exitDone, "nothing to finalize"},
-		{"--timeout 1s", 1, nil, []string{"221 -"}, exitFailed, "the finalization continues"},
-		{"", 1, status.Error(codes.Unimplemented, "unknown method"), nil, exitFailed, "the node that was asked supports cluster versions up to 1"},
+		{"", 1, false, nil, []string{"211 211", "221 221", "222 221", "222 222"}, exitDone, "finalized the upgrade: the cluster is at version 2"},
+		{"--dry-run", 1, true, nil, nil, exitDone, "has already begun"},
+		{"--dry-run", 1, false, nil, nil, exitDone, "would finalize the upgrade from cluster version 1"},
+		{"", 2, false, nil, nil, exitDone, "nothing to finalize"},
+		{"--timeout 1s", 1, true, nil, []string{"221 -"}, exitFailed, "the finalization continues"},
+		{"", 1, false, status.Error(codes.Unimplemented, "unknown method"), nil, exitFailed, "the node that was asked supports cluster versions up to 1"},
 	} {
 		var asked atomic.Int32
 		address := serveFake(t, &fakeCluster{
@@ -89,7 +91,7 @@ func TestUpgradeFinalize(t *testing.T) {
 				if q.DryRun != (c.args == "--dry-run") {
 					t.Errorf("%q sends %v", c.args, q)
 				}
-				return &kiloraftpb.FinalizeUpgradeResponse{Before: c.before, Target: 2}, c.err
+				return &kiloraftpb.FinalizeUpgradeResponse{Before: c.before, Target: 2, UnderWay: c.underWay}, c.err
 			},
 			listNodes: func() (*kiloraftpb.ListNodesResponse, error) {
 				return &kiloraftpb.ListNodesResponse{Nodes: nodesAt(c.stages[min(int(asked.Add(1)), len(c.stages))-1])}, nil

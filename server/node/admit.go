@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,13 +31,11 @@ func (n *Node) Admit(address string, token uint64, done func(Membership, error))
 
 // admitBinary allocates an ID for a node whose binary has the given newest version.
 func (n *Node) admitBinary(newest clusterversion.Version, done func(Membership, error)) {
-	n.maintenance.catalog.ClusterVersion(func(record catalog.VersionRecord, err error) {
+	n.clusterVersion(func(cluster clusterversion.State, err error) {
 		if err != nil {
 			done(Membership{}, err)
 			return
 		}
-		own := n.gate().State() // it may be ahead of the record; see cluster_version.go
-		cluster := clusterversion.State{Minimum: max(record.Minimum, own.Minimum), Active: max(record.Active, own.Active)}
 		if err := cluster.CheckBinary(newest); err != nil {
 			done(Membership{}, denied(err))
 			return

@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // Every node follows the meta shard's record of the cluster version; finalize.go says who writes it.
@@ -24,11 +23,12 @@ import (
 // When the active version is above its own, it stores that, and opens its gate.
 //
 // A node ends if its binary is too old for the record, or if the record lists it as raised and its store is
-// not. A node whose versions are above the record's raises the record. It has them from an earlier record,
-// which a recovery of the meta shard has lost, or it has founded the cluster.
+// not. A registered node whose versions are above the record's raises the record. It has them from an earlier
+// record, which a recovery of the meta shard has lost, or it has founded the cluster. Such a record lists no
+// nodes, so it exposes no old store.
 
-// upgradeInterval is the time between two reads of the record while the binary supports more than the
-// active version. Otherwise it is addressesInterval.
+// upgradeInterval is the time between two reads of the record while its active version is not the
+// binary's newest. Otherwise it is addressesInterval.
 const upgradeInterval = time.Second
 
 // versionFollower is the state of a node that follows the cluster version.
@@ -73,12 +73,14 @@ func (n *Node) registerOnce() {
 // followVersion reads the record and acts on it, again and again. One round runs at a time.
 func (n *Node) followVersion() {
 	own := n.gate().State()
-	if planted.On(planted.RecoveryLowersVersion) {
-		own = clusterversion.Initial
+	if !n.maintenance.registered || planted.On(planted.RecoveryLowersVersion) {
+		own = clusterversion.Initial // a store that the cluster refuses must not finalize it
 	}
 	n.maintenance.catalog.RaiseClusterVersion(catalog.VersionRecord{Minimum: own.Minimum, Active: own.Active}, func(record catalog.VersionRecord, err error) {
 		if err != nil {
-			n.log.Debug("cluster version not read", "err", err)
+			if !n.versions.registering {
+				n.log.Warn(notRegistered, "err", err)
+			}
 			n.after(upgradeInterval, n.followVersion)
 			return
 		}
@@ -87,16 +89,26 @@ func (n *Node) followVersion() {
 			return
 		}
 		n.registerOnce()
-		n.raiseTo(&record, func() { n.activate(&record, n.followVersionLater) })
+		n.raiseTo(&record, func() { n.activate(&record, func() { n.followVersionLater(record.Active) }) })
 	})
 }
 
-func (n *Node) followVersionLater() {
-	if s := n.gate().State(); s.Active < s.Newest {
+func (n *Node) followVersionLater(active clusterversion.Version) {
+	if active < n.gate().State().Newest {
 		n.periodically(upgradeInterval, n.followVersion)
 		return
 	}
 	n.periodically(addressesInterval, n.followVersion)
+}
+
+// clusterVersion reads the cluster's minimum and active version: those of the record, or this node's if the
+// record lags behind them.
+func (n *Node) clusterVersion(done func(clusterversion.State, error)) {
+	n.maintenance.catalog.ClusterVersion(func(record catalog.VersionRecord, err error) {
+		s := n.gate().State()
+		s.Minimum, s.Active = max(s.Minimum, record.Minimum), max(s.Active, record.Active)
+		done(s, err)
+	})
 }
 
 // checkVersionRecord returns why this node cannot be part of a cluster with the given record.
@@ -124,27 +136,22 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		n.after(upgradeInterval, func() { n.raiseTo(record, next) })
 		return
 	}
-	err := raiseStore(n.cfg.Engine, record.Minimum, record.Active, func() {
-		n.queue.Submit(func() {
-			n.refuseOlder()
-			raised := n.gate().State()
-			n.versions.reported.Store(&raised)
-			n.log.Info("the cluster version is raised", "minimum", raised.Minimum, "active", raised.Active)
-			next()
-		})
-	})
+	report := func() {
+		n.refuseOlder() // those with old stores
+		raised := n.gate().State()
+		n.versions.reported.Store(&raised)
+		n.log.Info("the cluster version is raised", "minimum", raised.Minimum, "active", raised.Active)
+		next()
+	}
+	err := n.cfg.Engine.RaiseMinimum(record.Minimum)
+	if err == nil {
+		n.refuseOlder() // before the gate opens: after a recovery both versions rise at once
+		err = n.cfg.Engine.RaiseActive(record.Active, func() { n.queue.Submit(report) })
+	}
 	if err != nil {
 		n.log.Error("the finalization of the upgrade waits for this node, which tries again", "err", err)
 		n.after(upgradeInterval, n.followVersion)
 	}
-}
-
-// raiseStore makes the versions of a store at least the given ones. done is called once they are durable.
-func raiseStore(e *storage.Engine, minimum, active clusterversion.Version, done func()) error {
-	if err := e.RaiseMinimum(minimum); err != nil {
-		return err
-	}
-	return e.RaiseActive(active, done)
 }
 
 // refuseOlder ends all that nodes have open which the gate does not admit any more.

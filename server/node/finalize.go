@@ -1,10 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -36,26 +38,35 @@ type Finalization struct {
 	// Before is the active version. Target is the one that becomes active; it equals Before if there is
 	// nothing to finalize.
 	Before, Target clusterversion.Version
+	// UnderWay: an earlier call has begun the finalization, and this one has checked nothing.
+	UnderWay bool
 }
 
-// Finalize begins the finalization of an upgrade, and calls done when it cannot be undone any more. With
-// dryRun it only checks. It returns a NotReadyError, and changes nothing, if a member does not answer or has
+// FinalizeOptions are the options of Finalize.
+type FinalizeOptions struct {
+	DryRun bool // only check
+	// AnswerTimeout is the time after which a member counts as silent; 0 or above 2 s: 2 s.
+	AnswerTimeout time.Duration
+}
+
+// Finalize begins the finalization of an upgrade, and calls done when it cannot be undone any more.
+// It returns a NotReadyError, and changes nothing, if a member does not answer or has
 // not been upgraded.
-func (n *Node) Finalize(dryRun bool, done func(Finalization, error)) {
+func (n *Node) Finalize(o FinalizeOptions, done func(Finalization, error)) {
 	fail := func(err error) { done(Finalization{}, err) }
-	n.maintenance.catalog.ClusterVersion(func(record catalog.VersionRecord, err error) {
+	n.clusterVersion(func(cluster clusterversion.State, err error) {
 		if err != nil {
 			fail(err)
 			return
 		}
-		if record.Active < record.Minimum { // under way
-			done(Finalization{record.Active, record.Minimum}, nil)
+		if cluster.Active < cluster.Minimum {
+			done(Finalization{Before: cluster.Active, Target: cluster.Minimum, UnderWay: true}, nil)
 			return
 		}
 		n.listMembers(fail, func(members []member) {
-			n.askMembers(members, func() {
-				f := Finalization{Before: record.Active}
-				if f.Target, err = finalizationTarget(record.Minimum, members); err != nil || dryRun || f.Target == f.Before {
+			n.askMembers(members, min(cmp.Or(o.AnswerTimeout, reportTimeout), reportTimeout), func() {
+				f := Finalization{Before: cluster.Active}
+				if f.Target, err = finalizationTarget(cluster.Minimum, members); err != nil || o.DryRun || f.Target == f.Before {
 					done(f, err)
 					return
 				}
@@ -150,7 +161,7 @@ func (n *Node) activate(record *catalog.VersionRecord, next func()) {
 			n.writeActive(fail)
 			return
 		}
-		n.askMembers(members, func() {
+		n.askMembers(members, reportTimeout, func() {
 			before := len(a.raised)
 			for _, m := range members {
 				if m.answered && m.versions.Minimum >= a.target {
@@ -219,7 +230,7 @@ func membersOf(records []router.NodeRecord, rows []catalog.DirectoryRow, lookUp 
 
 // askMembers asks all members at once for their versions, and records the answers in members. Then done
 // runs on the node's queue.
-func (n *Node) askMembers(members []member, done func()) {
+func (n *Node) askMembers(members []member, timeout time.Duration, done func()) {
 	waiting := len(members)
 	if waiting == 0 {
 		done()
@@ -241,6 +252,6 @@ func (n *Node) askMembers(members []member, done func()) {
 			answer(n.Report(query), nil)
 			continue
 		}
-		n.cfg.Peers.Report(m.address, query, reportTimeout, answer)
+		n.cfg.Peers.Report(m.address, query, timeout, answer)
 	}
 }

@@ -271,7 +271,11 @@ func (i *Initializer) foundingVersion(requested clusterversion.Version) (cluster
 // has founded runs a cluster of version 1.
 func (i *Initializer) raise(minimum, active clusterversion.Version, done func(error)) {
 	i.queue.Submit(func() {
-		if err := raiseStore(i.cfg.Engine, minimum, active, func() { i.queue.Submit(func() { done(nil) }) }); err != nil {
+		err := i.cfg.Engine.RaiseMinimum(minimum)
+		if err == nil {
+			err = i.cfg.Engine.RaiseActive(active, func() { i.queue.Submit(func() { done(nil) }) })
+		}
+		if err != nil {
 			done(err)
 		}
 	})

@@ -78,6 +78,8 @@ func (n *Node) periodically(interval time.Duration, step func()) {
 	n.after(env.UntilNext(n.cfg.Env, interval), step)
 }
 
+const notRegistered = "the node is not registered with the cluster yet, and tries again"
+
 // register writes the record of this incarnation. It repeats that until the meta shard
 // answers. A refusal ends the process: either another process runs on a copy of this
 // store, and two nodes with one identity would vote twice, or the node was decommissioned.
@@ -91,7 +93,7 @@ func (n *Node) register() {
 		case errors.Is(err, catalog.ErrStoreInUse), errors.Is(err, catalog.ErrRemoved):
 			n.cfg.Stop(err)
 		default:
-			n.log.Warn("the node is not registered with the cluster yet, and tries again", "err", err)
+			n.log.Warn(notRegistered, "err", err)
 			n.after(registerBackoff, n.register)
 		}
 	})

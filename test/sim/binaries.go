@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -67,17 +68,17 @@ func (n *Node) stop(reason error) {
 	switch {
 	case errors.As(reason, &tooOld) && n.binary == clusterversion.V1:
 		// The real binary of version 1 does not read the record, and goes on.
-	case errors.As(reason, &tooOld), errors.As(reason, &oldStore) && n.fromImage:
+	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, &oldStore) || errors.Is(reason, catalog.ErrStoreInUse)):
 		n.endRefused(reason)
 	default:
 		n.fail("the cluster refuses the store", reason)
 	}
 }
 
-// endRefused ends the process of a node that the cluster has rightly refused.
+// endRefused ends the process of a node that the cluster has rightly refused. That takes a moment.
 func (n *Node) endRefused(reason error) {
 	n.event("is refused: %v", reason)
-	n.env.after(0, "refused", func() {
+	n.env.after(50*time.Millisecond, "refused", func() {
 		n.refusal = reason
 		n.Crash(true, 50*time.Millisecond)
 	})
@@ -112,7 +113,7 @@ func (n *Nemesis) upgradeNodes() bool {
 // finalize asks a node to finalize the upgrade.
 func (n *Nemesis) finalize(at *Node) {
 	if at.Serving() && at.binary > clusterversion.V1 {
-		at.node.Finalize(false, func(f node.Finalization, err error) { n.event("finalization at %s: %+v, %v", at.Name, f, err) })
+		at.node.Finalize(node.FinalizeOptions{}, func(f node.Finalization, err error) { n.event("finalization at %s: %+v, %v", at.Name, f, err) })
 	}
 }
 

@@ -69,7 +69,7 @@ func (ck *Checker) checkOperationVersion(n *Node, id shard.ID, op []byte) {
 
 // checkStoreVersions is called when a node starts.
 func (ck *Checker) checkStoreVersions(n *Node) {
-	if has, v := n.engine.Gate().State(), &ck.versions; has.Minimum > v.minimum || has.Active > v.active {
+	if has, v := n.engine.Gate().State(), &ck.versions; (has.Minimum > v.minimum || has.Active > v.active) && !n.fromImage {
 		ck.Fail("the store of %s is raised to %+v, in a cluster with minimum %d and active version %d", n.Name, has, v.minimum, v.active)
 	}
 	if n.binary >= ck.versions.active {

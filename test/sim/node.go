@@ -35,7 +35,7 @@ type Node struct {
 
 	binary      clusterversion.Version // its newest version; see binaries.go
 	seenMinimum clusterversion.Version // of its store, after its last step
-	fromImage   bool                   // its disk is an earlier image
+	fromImage   bool                   // its disk is an image from another time
 	refusal     error                  // why the cluster has refused its last incarnation; nil: it has not
 
 	incarnation    uint64 // the last durable one

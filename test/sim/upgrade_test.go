@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -42,12 +43,14 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)
 	}},
-	"LeaderLostBetweenPhases": {script: leaderLostBetweenPhases},
-	"CrashBeforeRatchet":      {script: crashBeforeRatchet},
-	"OldDiskImageReturns":     {script: oldDiskImageReturns},
-	"RetryAcrossFinalize":     {script: retryAcrossFinalize},
-	"OldClientAfterFinalize":  {oldClientAfterFinalize, func(cfg *Config) { cfg.Workload.Keys = 24 }},
-	"RecoverOlderRecord":      {script: recoverOlderRecord},
+	"LeaderLostBetweenPhases":      {script: leaderLostBetweenPhases},
+	"CrashBeforeRatchet":           {script: crashBeforeRatchet},
+	"OldDiskImageReturns":          {script: oldDiskImageReturns},
+	"RetryAcrossFinalize":          {script: retryAcrossFinalize},
+	"OldClientAfterFinalize":       {oldClientAfterFinalize, func(cfg *Config) { cfg.Workload.Keys = 24 }},
+	"RecoverOlderRecord":           {script: recoverOlderRecord},
+	"RecoveredBesideOldNode":       {script: recoveredBesideOldNode},
+	"RefusedStoreFinalizesNothing": {script: refusedStoreFinalizesNothing},
 	"MixedFounders": {mixedFounders, func(cfg *Config) {
 		cfg.Bootstrap, cfg.FoundedByList, cfg.Binaries = new(true), true, []clusterversion.Version{newBinary, oldBinary, newBinary}
 	}},
@@ -315,6 +318,50 @@ func recoverOlderRecord(u upgrade) {
 	u.Until("the record is back", func() bool { return u.versions.record.Active == newBinary })
 }
 
+// recoveredBesideOldNode lets a leader read both versions at once, as after a recovery, while it has a connection
+// to an old node. The leader's maintenance is slow.
+func recoveredBesideOldNode(u upgrade) {
+	leader, old := u.nodes[0], u.nodes[2]
+	u.roll(newBinary, u.nodes[:2]...)
+	u.setPaused("true")
+	u.leadAll(leader)
+	leader.env.Slow("node", 500*time.Millisecond)
+	u.nodes[1].env.Slow("node", 5*time.Second)
+	u.versions.found(newBinary)
+	old.node.Catalog().RaiseClusterVersion(catalog.VersionRecord{Minimum: newBinary, Active: newBinary}, func(catalog.VersionRecord, error) {})
+	u.Until("the leader reports the version", func() bool { return leader.node.ClusterVersions().Active == newBinary })
+	leader.env.Slow("node", 0)
+	u.restart(u.nodes[1], newBinary)
+	u.restart(old, newBinary)
+	u.awaitActive()
+	u.setPaused("false")
+}
+
+// refusedStoreFinalizesNothing starts a raised store whose registration a cluster at version 1 refuses. That
+// happens when the other stores were restored from images.
+func refusedStoreFinalizesNothing(u upgrade) {
+	n := u.nodes[2]
+	u.roll(newBinary, u.nodes...)
+	n.Crash(true, 0)
+	own := n.disk.mem.CrashClone(vfs.CrashCloneCfg{})
+	registered := false
+	u.nodes[0].node.Catalog().RegisterNode(router.NodeRecord{ID: n.ID, Address: n.Address, Incarnation: n.incarnation + 1}, func(err error) { registered = err == nil })
+	u.Until("another process has registered", func() bool { return registered })
+	u.changeStore(n, func(e *storage.Engine) error {
+		return errors.Join(e.RaiseMinimum(newBinary), e.RaiseActive(newBinary, func() {}))
+	})
+	n.fromImage = true
+	n.Start()
+	u.Until("the store is refused", func() bool { return n.refusal != nil })
+	u.Sleep(2 * time.Second)
+	u.Require(u.versions.record.Minimum == oldBinary, "the refused store has raised the record")
+
+	n.fromImage = false
+	n.disk.replace(own)
+	u.setIncarnation(n)
+	n.Start()
+}
+
 // mixedFounders founds a cluster on a new node, with an old one on the list. Then every node goes back.
 func mixedFounders(u upgrade) {
 	u.Until("all nodes serve", func() bool { return !slices.ContainsFunc(u.nodes, func(n *Node) bool { return !n.Serving() }) })
@@ -392,7 +439,7 @@ func (u upgrade) leadAll(n *Node) {
 // askToFinalize returns the first node's answer.
 func (u upgrade) askToFinalize() (err error) {
 	answered := false
-	u.nodes[0].node.Finalize(false, func(_ node.Finalization, e error) { answered, err = true, e })
+	u.nodes[0].node.Finalize(node.FinalizeOptions{}, func(_ node.Finalization, e error) { answered, err = true, e })
 	u.Until("the finalization is answered", func() bool { return answered })
 	return err
 }
@@ -400,7 +447,7 @@ func (u upgrade) askToFinalize() (err error) {
 // beginFinalization returns when the minimum is written, before any node has read it.
 func (u upgrade) beginFinalization() {
 	var err error
-	u.nodes[0].node.Finalize(false, func(_ node.Finalization, e error) { err = e })
+	u.nodes[0].node.Finalize(node.FinalizeOptions{}, func(_ node.Finalization, e error) { err = e })
 	u.Until("the minimum is written", func() bool { return err != nil || u.versions.minimum == newBinary })
 	u.Require(err == nil, "finalizing: %v", err)
 }
@@ -456,10 +503,19 @@ func (u upgrade) requireNoWayBack(n *Node) {
 
 // setIncarnation writes the node's last incarnation into its store.
 func (u upgrade) setIncarnation(n *Node) {
-	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), NewestVersion: newBinary, Env: u.loop.NewEnv(n.Name, exactClockRate), Simulated: true})
+	u.changeStore(n, func(e *storage.Engine) error {
+		b := e.NewBatch()
+		b.PutIdentity(storage.Identity{Cluster: u.ID, Node: n.ID, Incarnation: n.incarnation})
+		return e.Commit(b)
+	})
+}
+
+// changeStore changes the store of a node that is down.
+func (u upgrade) changeStore(n *Node, change func(*storage.Engine) error) {
+	env := u.loop.NewEnv(n.Name, exactClockRate)
+	defer env.Close()
+	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), NewestVersion: newBinary, Env: env, Simulated: true})
 	u.Require(err == nil, "opening the store: %v", err)
-	b := e.NewBatch()
-	b.PutIdentity(storage.Identity{Cluster: u.ID, Node: n.ID, Incarnation: n.incarnation})
-	err = errors.Join(e.Commit(b), e.Close())
-	u.Require(err == nil, "writing the incarnation: %v", err)
+	err = errors.Join(change(e), e.Close())
+	u.Require(err == nil, "changing the store: %v", err)
 }
