@@ -301,6 +301,8 @@ func (m *Machine) executeEvaluated(b *storage.Batch, h *Header, c *shard.Command
 		return raftgroup.Result{Err: shard.ErrLeaseNotFound}, nil
 	case c.Retry && len(e.writes) == 0:
 		err = m.writeMarker(b, h.Revision, c)
+	case h.HasPrevious:
+		err = m.writeConverted(b, h.Revision, c.Op, e.writes)
 	default:
 		err = m.writeAll(b, h.Revision, c.Op, e.writes)
 	}

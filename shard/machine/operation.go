@@ -36,6 +36,7 @@ type Header struct {
 
 	// HasPrevious says that the leader has read the key of a put or delete, so that no replica needs to.
 	// Previous is of the value that the command replaces, without its lease, or zero if there is none.
+	// No leader sets it for a batch; converted.go says who does.
 	HasPrevious bool
 	Previous    shard.KeyMeta
 

@@ -8,7 +8,6 @@ package main
 
 import (
 	"encoding/binary"
-	"fmt"
 	"log"
 	"math/rand/v2"
 	"os"
@@ -49,7 +48,6 @@ func (a *author) list() (ops []shard.BatchOp) {
 		o := shard.BatchOp{Kind: []shard.Kind{shard.KindPut, shard.KindPut, shard.KindDelete, shard.KindGet}[a.IntN(4)], Key: []byte{shard.UserKeyspace, byte('a' + i)}}
 		if o.Kind == shard.KindPut {
 			o.Value = a.value()
-			o.Key = fmt.Append(o.Key, len(a.earlier)) // a new key
 		}
 		ops = append(ops, o)
 	}

@@ -93,7 +93,6 @@ func write(c *client.Client, random *rand.Rand, writer int, value []byte) {
 		}
 	default:
 		a, b := key(0), key(1)
-		a, b = fmt.Appendf(nil, "w%02d/a/%s", writer, value), fmt.Appendf(nil, "w%02d/b/%s", writer, value) // new keys
 		l.Puts, l.Deletes = []pair{{a, value}, {b, value}}, [][]byte{key(2)}
 		send = func() shard.Revision {
 			return must(c.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.PutOp(a, value), client.PutOp(b, value), client.DeleteOp(key(2))}})).Revision
