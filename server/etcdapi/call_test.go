@@ -32,6 +32,7 @@ type callRig struct {
 	*Server
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
+	pb.UnimplementedLeaseServer
 	t    *testing.T
 	ctx  context.Context
 	conn *grpc.ClientConn
@@ -62,6 +63,7 @@ func startCallRig(t *testing.T) *callRig {
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)
 	pb.RegisterWatchServer(registrar{Server: r.Server, rpc: rpc}, r)
+	pb.RegisterLeaseServer(registrar{Server: r.Server, rpc: rpc}, r)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -29,8 +29,8 @@ const (
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
 type monitor struct {
 	mu          sync.Mutex
-	calls       map[*call]struct{}
-	silentTicks int // since the first question that has no answer
+	calls       map[*call]time.Time // with their start
+	silentTicks int                 // since the first question that has no answer
 	leaderKnown bool
 	stopping    bool
 }
@@ -40,10 +40,13 @@ func (m *monitor) add(c *call) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	err := m.verdictLocked(c)
-	if err == nil {
-		m.calls[c] = struct{}{}
+	if err != nil {
+		return err
 	}
-	return err
+	if m.calls[c] = time.Now(); m.stopping && c.keepsAlive() {
+		endKeepAlives(c, m.calls[c])
+	}
+	return nil
 }
 
 func (m *monitor) remove(c *call) {
@@ -55,7 +58,7 @@ func (m *monitor) remove(c *call) {
 // verdictLocked returns the status with which a call ends now, or nil.
 func (m *monitor) verdictLocked(c *call) error {
 	switch {
-	case m.stopping && c.method.waits:
+	case m.stopping && c.method.waits && !c.keepsAlive():
 		return rpctypes.ErrGRPCStopped
 	case c.needsLeader && m.leaderlessLocked():
 		return rpctypes.ErrGRPCNoLeader
@@ -108,6 +111,11 @@ func (m *monitor) stop() {
 	defer m.mu.Unlock()
 	m.stopping = true
 	m.endCallsLocked()
+	for c, began := range m.calls {
+		if c.keepsAlive() {
+			endKeepAlives(c, began)
+		}
+	}
 }
 
 // Monitor ends calls that would wait in vain. When Config.Stopping is closed it ends all calls that wait, and returns. Call it once.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -53,7 +54,7 @@ func New(cfg Config) *Server {
 		cfg: cfg, client: cfg.Client,
 		budget:  newBudget(int(max(cfg.MemoryBytes, budgetBytesMin))),
 		ledger:  newLedger(int(max(cfg.MemoryBytes, budgetBytesMin) / 2)),
-		monitor: monitor{calls: map[*call]struct{}{}},
+		monitor: monitor{calls: map[*call]time.Time{}},
 	}
 }
 

@@ -1,0 +1,27 @@
+package etcdapi
+
+// A node that stops ends streams at once, and etcd's client resumes them elsewhere. But its KeepAliveOnce uses a stream
+// for one request, and fails if that ends before the request is sent, or with an error that etcd has. So a new stream of
+// keep-alives is served for a moment, and ends with an error of our own.
+
+import (
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// keepAliveGrace is the age up to which a stop leaves a stream of keep-alives open. It is less than the time that
+// a node waits for its clients to leave.
+const keepAliveGrace = time.Second
+
+var errKeepAliveStopped = status.Error(codes.Unavailable, "the node stops; keep the lease alive on another one")
+
+func (c *call) keepsAlive() bool { return c.method.name == pb.Lease_LeaseKeepAlive_FullMethodName }
+
+// endKeepAlives ends a stream of keep-alives for a stop of the node.
+func endKeepAlives(c *call, began time.Time) {
+	cancel := c.cancel
+	time.AfterFunc(keepAliveGrace-time.Since(began), func() { cancel(errKeepAliveStopped) })
+}
