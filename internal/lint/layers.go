@@ -41,11 +41,11 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "internal/certs", "internal/child"}},
+	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion"}},
 	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard"}},
 	"test/compare": {imports: []string{"internal/bench", "internal/child", "client"}},
 	// Tests against earlier releases, which they build from the git history.
-	"test/releases": {imports: []string{"api", "shard", "storage", "client", "internal/child"}},
+	"test/releases": {imports: []string{"api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages

@@ -1,0 +1,77 @@
+//go:build releases
+
+package upgrade
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/history"
+)
+
+// noDeadline is a timeout that no test lives to see. So a caller that has returned was told, and has not given up.
+const noDeadline = time.Hour
+
+// bothVersions returns the phrases of a refusal between commit f564b88 and today, with the next step.
+func bothVersions(next string) []string {
+	return []string{"commit f564b88", clusterversion.Newest.Describe(), next}
+}
+
+// startFormat1Cluster returns a cluster of one node of f564b88, which founds it at its start.
+func startFormat1Cluster(t *testing.T) *cluster {
+	t.Helper()
+	binary := binaryOf(t, history.ReleaseF564b88)
+	c := &cluster{t: t, nodes: []*node{newNode(t).start(binary)}}
+	eventually(t, func() error { return c.runWith(binary, "kv", "put", "key", "value").decode(nil) })
+	return c
+}
+
+var keyCommands = [][]string{{"kv", "put", "key", "other"}, {"kv", "get", "key"}, {"kv", "scan"}}
+
+func TestTodayRefusesFormat1(t *testing.T) {
+	t.Parallel()
+	binary, program := binaryOf(t, history.ReleaseF564b88), programOf(t, history.ReleaseF564b88, "testdata/format1client")
+	c := found(t, today, "--shards", "4")
+	told := bothVersions("build the program with the current package client, or use the current command line")
+	for _, call := range []string{"put", "get", "scan"} {
+		run(t, program, c.endpoints(), call).expectRefusal(t, told...)
+	}
+	for _, args := range keyCommands {
+		c.runWith(binary, append(args, "--timeout", noDeadline.String())...).expectRefusal(t, told...)
+	}
+	if keys, err := c.client().Count(t.Context(), nil, nil, 0); err != nil || keys != 0 {
+		t.Errorf("the refused calls have written %d keys: %v", keys, err)
+	}
+
+	newNode(t, "--join", c.endpoints()).start(binary).wait().expectRefusal(t, bothVersions("start it with the new binary")...)
+	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
+}
+
+func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
+	t.Parallel()
+	c := startFormat1Cluster(t)
+	told := bothVersions("start them with the new binary, which converts their stores")
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: noDeadline}); err == nil {
+		_ = opened.Close()
+		t.Error("today's client has connected")
+	} else if expectText(t, err.Error(), told...); ctx.Err() != nil {
+		t.Errorf("today's client has waited for its deadline: %v", err)
+	}
+	for _, args := range keyCommands {
+		c.run(append(args, "--timeout", noDeadline.String())...).expectRefusal(t, told...)
+	}
+	newNode(t, "--join", c.endpoints()).start(today).wait().expectRefusal(t, told...)
+
+	binary := binaryOf(t, history.ReleaseF564b88)
+	var nodes []struct{ ID uint64 }
+	if c.mustRunWith(binary, &nodes, "node", "list"); len(nodes) != 1 {
+		t.Errorf("the cluster has the nodes %v", nodes)
+	}
+	expectText(t, c.runWith(binary, "kv", "get", "key").stdout, "value")
+}

@@ -1,0 +1,103 @@
+//go:build releases
+
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// operator splits shards and moves replicas while nodes restart. Its commands may fail when their node stops.
+type operator struct {
+	cluster       *cluster
+	clients       []loadConfig
+	rnd           *rand.Rand
+	splits, moves atomic.Int64 // that have succeeded
+	acting        sync.Mutex
+	stop          func()
+}
+
+const (
+	// operatorPause bounds the number of shards that a run creates.
+	operatorPause = 500 * time.Millisecond
+	// operatorTimeout bounds a command that waits for a node which has stopped. The cluster completes its work.
+	operatorTimeout = "5s"
+)
+
+func (c *cluster) startOperator(clients []loadConfig) *operator {
+	o := &operator{cluster: c, clients: clients, rnd: rand.New(rand.NewPCG(1, 0))}
+	stopped := make(chan struct{})
+	var running sync.WaitGroup
+	running.Go(func() {
+		for {
+			select {
+			case <-stopped:
+				return
+			case <-time.After(operatorPause):
+			}
+			o.acting.Lock()
+			o.split()
+			o.move()
+			o.acting.Unlock()
+		}
+	})
+	o.stop = sync.OnceFunc(func() {
+		close(stopped)
+		running.Wait()
+	})
+	c.t.Cleanup(o.stop)
+	return o
+}
+
+func (o *operator) split() {
+	key := o.clients[o.rnd.IntN(len(o.clients))].splitKey(o.rnd.IntN(100))
+	if o.cluster.run("shard", "split", "--at", fmt.Sprint(key, "/", o.rnd.IntN(1000)), "--timeout", operatorTimeout).code == 0 {
+		o.splits.Add(1)
+	}
+}
+
+// move moves a random replica, also of the meta shard, to a node without one.
+func (o *operator) move() {
+	var shards []struct {
+		ID       uint64
+		Replicas []struct{ Node int }
+	}
+	if o.cluster.run("shard", "list", "-o", "json", "--timeout", operatorTimeout).decode(&shards) != nil || len(shards) == 0 {
+		return
+	}
+	s := shards[o.rnd.IntN(len(shards))]
+	source := s.Replicas[o.rnd.IntN(len(s.Replicas))].Node
+	for target := 1; target <= len(o.cluster.nodes); target++ {
+		if slices.Contains(s.Replicas, struct{ Node int }{target}) {
+			continue
+		}
+		if o.cluster.run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(source), "--to", fmt.Sprint(target), "--timeout", operatorTimeout).code == 0 {
+			o.moves.Add(1)
+		}
+		return
+	}
+}
+
+// progress returns when another split and another move have succeeded.
+func (o *operator) progress() {
+	o.cluster.t.Helper()
+	splits, moves := o.splits.Load(), o.moves.Load()
+	eventually(o.cluster.t, func() error {
+		if o.splits.Load() == splits || o.moves.Load() == moves {
+			return errors.New("no split or no move succeeds")
+		}
+		return nil
+	})
+}
+
+// paused calls f between two actions.
+func (o *operator) paused(f func()) {
+	o.acting.Lock()
+	defer o.acting.Unlock()
+	f()
+}

@@ -1,0 +1,223 @@
+//go:build releases
+
+package upgrade
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// TestOldLogsReplay lets an old cluster record its logs, and applies them with the old state machine and with
+// today's. Replicas of both binaries apply one log during an upgrade, so every result and digest must be the same.
+func TestOldLogsReplay(t *testing.T) {
+	forEarlierVersions(t, func(t *testing.T, old earlier) {
+		base, recorded := recordLogs(t, old)
+		replay := func(program string) []string {
+			o := run(t, program, base.copyStore(), recorded.copyStore())
+			if o.code != 0 {
+				t.Fatalf("%s: exit code %d: %s", program, o.code, o.stderr)
+			}
+			return strings.Split(o.stdout, "\n")
+		}
+		want, got := replay(programOf(t, old.Commit, "replay")), replay(todaysReplay)
+		for i := range min(len(want), len(got)) {
+			if got[i] != want[i] {
+				t.Fatalf("today's state machine:\n%s\nthat of %s:\n%s", got[i], old.Commit, want[i])
+			}
+		}
+		if len(got) != len(want) {
+			t.Fatalf("today's replay has %d lines, and that of %s has %d", len(got), old.Commit, len(want))
+		}
+		expectCoverage(t, want)
+	})
+}
+
+// expectCoverage fails unless a replay has every kind of command that a log of cluster version 1 can have.
+func expectCoverage(t *testing.T, lines []string) {
+	counts := map[string]int{}
+	for _, line := range lines {
+		_, line, _ = strings.Cut(line, ": ")
+		if what, _, isResult := strings.Cut(line, " : "); isResult {
+			for word := range strings.FieldsSeq(what) {
+				counts[word]++
+			}
+		}
+	}
+	t.Logf("%d lines are the same: %v", len(lines), counts)
+	wanted := []string{"membership", "retry", "lease", "dead-lease", "deletes-leased", "ranges", "else", "refused"}
+	for kind := shard.KindPut; kind <= shard.KindForget; kind++ {
+		if kind.IsWrite() {
+			wanted = append(wanted, fmt.Sprintf("kind=%d", kind))
+		}
+	}
+	for _, word := range wanted {
+		if counts[word] == 0 {
+			t.Errorf("the logs have no operation with %q", word)
+		}
+	}
+}
+
+// recordLogs returns two stopped nodes of an old cluster. base was stopped first. A leader truncates no short log that a
+// follower lacks, so recorded has all entries since then.
+func recordLogs(t *testing.T, old earlier) (base, recorded *node) {
+	c := startCluster(t, old.binary, 3)
+	base, recorded = c.nodes[2], c.nodes[0]
+	base.stop()
+	c = c.through(c.nodes[:2]...)
+
+	cfg := loadConfig{name: "old", program: programOf(t, old.Commit, "load"), workers: 4, rate: lightRate}
+	clients := c.startLoads(cfg)
+	clients.progress() // within one shard
+	c.splitFor(cfg)
+	clients.progress()
+	clients.finish()
+
+	kv := c.client()
+	c.mustRun(nil, "shard", "split", "--at", "m")
+	writeRarerCommands(t, kv, "a", "b") // in one shard
+	writeRarerCommands(t, kv, "c", "x") // in two
+	deleteLongRange(t, kv)
+	abandonParts(c, kv, old)
+	advanceGCThreshold(c, kv)
+	changeMembersAndCheck(c)
+	recorded.stop() // which makes durable what it has applied
+	c.nodes[1].kill()
+	return base, recorded
+}
+
+// writeRarerCommands writes what command load does not, to keys with two prefixes. Each write is sent twice under one
+// operation ID, so that the second attempt has to find the first.
+func writeRarerCommands(t *testing.T, kv *client.Client, a, b string) {
+	ctx := t.Context()
+	key := func(prefix string, i int) []byte { return fmt.Append(nil, prefix, i) }
+	twice := func(want error, write func(client.CallOption) error) {
+		t.Helper()
+		op, err := kv.NewOperation(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 {
+			if err := write(client.WithOperation(op)); !errors.Is(err, want) {
+				t.Fatalf("got %v, want %v", err, want)
+			}
+		}
+	}
+	batch := func(want error, request client.BatchRequest) {
+		t.Helper()
+		twice(want, func(op client.CallOption) error { return second(kv.Batch(ctx, request, op)) })
+	}
+	for i := range 6 {
+		twice(nil, func(op client.CallOption) error { return second(kv.Put(ctx, key(a, i), key("value", i), op)) })
+		batch(nil, client.BatchRequest{Then: []client.BatchOp{client.PutOp(key(b, i), nil), client.GetOp(key(a, i))}})
+	}
+	twice(nil, func(op client.CallOption) error { return second(kv.Delete(ctx, key(a, 0), op)) })
+	for _, condition := range []client.Condition{client.IfPresent(), client.IfAbsent(), client.IfValue(key("value", 1)), client.IfRevision(1)} {
+		compares := []client.Compare{{Key: key(a, 1), If: condition}}
+		then := []client.BatchOp{client.ScanOp(key(a, 0), key(a, 9)), client.DeleteRangeOp(key(b, 0), key(b, 2))}
+		batch(nil, client.BatchRequest{Compares: compares, Then: then})
+		batch(nil, client.BatchRequest{Compares: compares, Then: then, Else: []client.BatchOp{client.PutOp(key(b, 1), nil), client.DeleteOp(key(a, 2))}})
+	}
+	batch(nil, client.BatchRequest{Compares: []client.Compare{client.Unchanged(key(b, 0), key(b, 9), 1)}, Then: []client.BatchOp{client.DeleteOp(key(a, 1))}})
+	leased := client.PutOp(key(b, 7), nil)
+	leased.Lease = 12345 // was never granted
+	batch(client.ErrLeaseNotFound, client.BatchRequest{Compares: []client.Compare{{Key: key(a, 7), If: client.IfAbsent()}}, Then: []client.BatchOp{leased}})
+}
+
+// deleteLongRange deletes more keys than a batch can, for which there is a command of its own.
+func deleteLongRange(t *testing.T, kv *client.Client) {
+	const perBatch = 100
+	for first := 0; first <= shard.DeleteRangeMax; first += perBatch {
+		var request client.BatchRequest
+		for i := range perBatch {
+			request.Then = append(request.Then, client.PutOp(fmt.Append(nil, "e", first+i), nil))
+		}
+		if _, err := kv.Batch(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := kv.DeleteRange(t.Context(), []byte("e"), []byte("f")); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func second[T any](_ T, err error) error { return err }
+
+// abandonParts kills the coordinators of transactions over two shards until a shard has had to ask for an outcome.
+// Only that puts a fence into a log. The client repeats what was in flight.
+func abandonParts(c *cluster, kv *client.Client, old earlier) {
+	const writers, batches = 32, 4
+	eventually(c.t, func() error {
+		var writing sync.WaitGroup
+		written := make(chan struct{}, writers*batches)
+		for w := range writers {
+			writing.Go(func() {
+				for range batches {
+					request := client.BatchRequest{Then: []client.BatchOp{client.PutOp(fmt.Append(nil, "d", w), nil), client.PutOp(fmt.Append(nil, "y", w), nil)}}
+					if _, err := kv.Batch(c.t.Context(), request); err != nil {
+						c.t.Error(err)
+					}
+					written <- struct{}{}
+				}
+			})
+		}
+		for range writers + writers/2 {
+			<-written
+		}
+		for _, n := range c.nodes {
+			n.kill()
+		}
+		for _, n := range c.nodes {
+			n.start(old.binary)
+		}
+		writing.Wait()
+		recovered := 0
+		for _, n := range c.nodes {
+			n.awaitReady()
+			recovered += n.counter("parts_recovered_total")
+		}
+		if recovered == 0 {
+			return errors.New("no part has lost its coordinator")
+		}
+		return nil
+	})
+}
+
+// changeMembersAndCheck removes the replica of the node that is down from a new shard, and compares the other two. That
+// shard's log is too short to be truncated afterwards.
+func changeMembersAndCheck(c *cluster) {
+	var splits []struct {
+		New uint64 `json:"new_shard"`
+	}
+	c.mustRun(&splits, "shard", "split", "--at", "z")
+	id := fmt.Sprint(splits[0].New)
+	c.mustRun(nil, "shard", "remove-replica", id, "--from", "3")
+	for range 2 { // a follower may apply late; the second check makes both nodes apply all of the first
+		eventually(c.t, func() error { return c.run("debug", "check", id).decode(nil) })
+	}
+}
+
+// advanceGCThreshold writes until the leaders have proposed a threshold. A retry from before it is then refused.
+func advanceGCThreshold(c *cluster, kv *client.Client) {
+	ctx, key := c.t.Context(), []byte("y garbage")
+	op, err := kv.NewOperation(ctx)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
+	eventually(c.t, func() error {
+		if _, err := kv.Put(ctx, key, nil); err != nil {
+			c.t.Fatal(err)
+		}
+		var lost *client.OutcomeLostError
+		if _, err := kv.Delete(ctx, key, client.WithOperation(op)); !errors.As(err, &lost) {
+			return fmt.Errorf("a retry from before the retention gets %v", err)
+		}
+		return nil
+	})
+}
