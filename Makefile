@@ -1,6 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
+.PHONY: chaos-upgrade upgrade-load
 .PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
@@ -60,6 +61,13 @@ sim-planted: ## plant known bugs, one at a time, and show which seed and which c
 chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes
 	$(GO) build -o bin/chaos ./test/chaos
 	@bin/chaos --duration $(or $(DURATION),60s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
+
+chaos-upgrade: build ## chaos through upgrade, return, upgrade and finalization: DURATION (120s), SEED, NODES (5); needs git and tar
+	$(GO) build -o bin/chaos ./test/chaos
+	@bin/chaos --upgrade --duration $(or $(DURATION),120s) --seed $(or $(SEED),0) --nodes $(or $(NODES),5) $(ARGS)
+
+upgrade-load: ## measure a cluster's rate for DURATION (20s) with WORKERS (32) per client, then upgrade one at half of it
+	$(GO) test -tags releases -count=1 -timeout 30m -v ./test/releases/upgrade -run '^TestRollingUpgrade$$' -half-load $(or $(DURATION),20s) -workers $(or $(WORKERS),32) $(ARGS)
 
 etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (25 minutes; SUITES=contract,recipes: one)
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .

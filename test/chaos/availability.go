@@ -70,6 +70,15 @@ func (a *availability) finish(now time.Time) {
 	}
 }
 
+// resume continues the measurement after finish. The time in between is no gap.
+func (a *availability) resume(now time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for i := range a.last {
+		a.last[i] = now
+	}
+}
+
 func (a *availability) recordFault(kind string, begin, end time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -61,15 +61,11 @@ func (wl *workload) openAccounts(ctx context.Context, c *cluster) error {
 	return err
 }
 
-// transferMoney moves random amounts: with Transact, or with a batch that compares.
-func (w *worker) transferMoney(byTransact bool) {
+// transferMoney moves money between random accounts.
+func (w *worker) transferMoney(transfer func(ctx context.Context, keys [][]byte) error) {
 	var full *client.DiskFullError
 	for !w.stopped.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
-		transfer := w.transferWithBatch
-		if byTransact {
-			transfer = w.transferWithTransact
-		}
 		switch err := transfer(ctx, w.chooseAccounts()); {
 		case err == nil:
 			w.bank.transfers.Add(1)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -54,9 +55,11 @@ func (c *cluster) awaitHealthy(ctx context.Context, within time.Duration) error 
 	return fmt.Errorf("%w within %v: %w", ctx.Err(), within, last)
 }
 
-// isHealthy reports whether every node is a live member and there is no problem.
+// isHealthy reports whether every node is a live member and there is no problem, other than the
+// run's own upgrade.
 func (c *cluster) isHealthy(s *status) bool {
-	return s.Healthy && s.Nodes == len(c.nodes) && s.NodesLive == len(c.nodes) && len(s.Problems) == 0
+	unexpected := func(problem string) bool { return !c.upgrading || !strings.HasPrefix(problem, "an upgrade is ") }
+	return s.Healthy && s.Nodes == len(c.nodes) && s.NodesLive == len(c.nodes) && !slices.ContainsFunc(s.Problems, unexpected)
 }
 
 // cleanUp undoes what operators have started.

@@ -26,7 +26,8 @@ const (
 
 // cluster is all nodes and the network between them.
 type cluster struct {
-	binary     string
+	binary     string // of the command line
+	upgrading  bool   // the run has --upgrade
 	dir        string
 	certs      string
 	namespaced bool // every node has a network namespace
@@ -39,9 +40,13 @@ type cluster struct {
 
 // newCluster prepares the network and the certificates. It starts no node.
 func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster, error) {
-	c := &cluster{binary: cfg.binary, dir: dir, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", starter: newStarter(), failures: fs}
+	c := &cluster{binary: cfg.binary, upgrading: cfg.old != nil, dir: dir, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", starter: newStarter(), failures: fs}
+	first := cfg.binary
+	if c.upgrading {
+		first = cfg.old.binary
+	}
 	for i := range cfg.nodes {
-		c.nodes = append(c.nodes, &node{number: i + 1, bootstrap: i == 0, store: filepath.Join(dir, fmt.Sprintf("store%d", i+1)), log: filepath.Join(dir, fmt.Sprintf("node%d.log", i+1))})
+		c.nodes = append(c.nodes, &node{number: i + 1, binary: first, bootstrap: i == 0, store: filepath.Join(dir, fmt.Sprintf("store%d", i+1)), log: filepath.Join(dir, fmt.Sprintf("node%d.log", i+1))})
 	}
 	c.proxy = newProxy(cfg.nodes, rand.New(rand.NewPCG(rnd.Uint64(), 0)))
 	connect := c.connectLoopback

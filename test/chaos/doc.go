@@ -23,6 +23,16 @@
 //   - the replicas of every shard have equal content (kiloraft debug check);
 //   - no process ended by itself.
 //
+// # Upgrades
+//
+//	make chaos-upgrade DURATION=120s SEED=7
+//
+// With --upgrade the cluster is founded by the last commit of an earlier cluster version, which the seed
+// selects. The duration is divided among the stages of upgrade.go. Under faults, the nodes get today's binary one
+// by one, go back, and get it again; then the upgrade is finalized. Each stage ends with healing, and with a check
+// of the nodes' versions and of all replicas. The old commit's client works throughout (old_client.go): on the same
+// keys and accounts as the others, and as one more watcher.
+//
 // # Where faults are injected
 //
 // Each node is reached through a TCP proxy (proxy.go), which blocks, delays and loses data. On

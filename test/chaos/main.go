@@ -21,7 +21,8 @@ type config struct {
 	seed     uint64
 	nodes    int
 	keepDir  bool
-	kinds    []string // of faults; none: all
+	kinds    []string    // of faults; none: all
+	old      *oldRelease // from which the cluster is upgraded; nil: no upgrade
 	// noNamespaces is why the run has no namespaces; "": it has.
 	noNamespaces string
 }
@@ -68,6 +69,7 @@ func options() (config, error) {
 		}
 		return nil
 	})
+	withUpgrade := flag.Bool("upgrade", false, "begin with an earlier cluster version, built from the git history, and upgrade from it")
 	noNamespaces := flag.Bool("no-namespaces", false, "use no namespaces and mounts, only proxies")
 	flag.Parse()
 	if *noNamespaces {
@@ -90,5 +92,8 @@ func options() (config, error) {
 	for c.seed == 0 {
 		c.seed = rand.Uint64() % 1_000_000
 	}
-	return c, nil
+	if *withUpgrade {
+		c.old, err = buildOldRelease(c.seed)
+	}
+	return c, err
 }

@@ -60,6 +60,7 @@ type node struct {
 	smallDisk bool   // the store is on a disk of its own, which can be filled
 
 	mu          sync.Mutex
+	binary      string   // of the next start
 	process     *process // nil: the node is stopped
 	exitAllowed bool     // the process may end by itself
 	reserved    bool     // by a fault; see nemesis.reserve
@@ -76,7 +77,7 @@ func (c *cluster) start(n *node) error {
 			return nil
 		}
 	}
-	args := []string{c.binary, "start", "--certs-dir", c.certs, "--store", n.store, "--listen", n.listen, "--advertise", n.advertise, "--http", "", "--memory", nodeMemory}
+	args := []string{n.binary, "start", "--certs-dir", c.certs, "--store", n.store, "--listen", n.listen, "--advertise", n.advertise, "--http", "", "--memory", nodeMemory}
 	if !n.bootstrap {
 		args = append(args, "--join", strings.Join(c.endpoints(), ","))
 	}
@@ -89,7 +90,7 @@ func (c *cluster) start(n *node) error {
 		return err
 	}
 	defer log.Close() // the process has its own descriptor
-	fmt.Fprintf(log, "--- %s: started by chaos\n", time.Now().Format(time.RFC3339Nano))
+	fmt.Fprintf(log, "--- %s: %s started by chaos\n", time.Now().Format(time.RFC3339Nano), n.binary)
 	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}

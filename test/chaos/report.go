@@ -26,9 +26,12 @@ func (r *report) print(fs *failures, took time.Duration) {
 		fmt.Printf("operations: %d done, %d undetermined, %d refused or unanswered; of keys written once: %d of %d writes acknowledged, %d of them lost\n",
 			r.workload.done.Load(), r.workload.undetermined.Load(), r.workload.refused.Load(), acknowledged, all, r.workload.uniqueWrites.lost)
 		fmt.Printf("through etcd's API: %d writes and %d reads done\n", r.workload.etcdWrites.Load(), r.workload.etcdReads.Load())
+		if old := r.workload.old; old != nil {
+			fmt.Printf("through the client of %s: %d operations done, %d of them transfers\n", r.cfg.old.Commit, old.operations.Load(), old.transfers.Load())
+		}
 		b := &r.workload.bank
 		fmt.Printf("accounts: %d transfers done, %d undetermined, %d conflicts; the total was checked %d times\n", b.transfers.Load(), b.undetermined.Load(), b.conflicts.Load(), b.audits.Load())
-		fmt.Printf("watchers: %d, the first with %d events\n", len(watcherKinds), r.workload.watchers.mirrors[0].events)
+		fmt.Printf("watchers: %d, the first with %d events\n", r.workload.watcherCount(), r.workload.watchers.mirrors[0].events)
 		fmt.Printf("healthy again after %v; replicas of %d shards compared; %v in all\n", r.healing.Round(10*time.Millisecond), r.shards, took.Round(time.Second))
 	}
 	for _, text := range fs.messages {
@@ -74,12 +77,12 @@ func (r *report) summary(ok bool) string {
 		verdict = "ok"
 	}
 	if r.workload == nil {
-		return fmt.Sprintf("chaos: duration=%v seed=%d nodes=%d %s", r.cfg.duration, r.cfg.seed, r.cfg.nodes, verdict)
+		return fmt.Sprintf("%s: duration=%v seed=%d nodes=%d %s", r.cfg.target(), r.cfg.duration, r.cfg.seed, r.cfg.nodes, verdict)
 	}
 	done := r.workload.done.Load()
 	ops := done + r.workload.undetermined.Load() + r.workload.refused.Load()
 	total := r.availability.total()
-	return fmt.Sprintf("chaos: duration=%v seed=%d nodes=%d faults=%d ops=%d success=%.2f%% histories=%d unknown=%d transfers=%d conflicts=%d audits=%d longest_unavailable=%.2fs of_one_range=%.2fs %s",
-		r.cfg.duration, r.cfg.seed, r.cfg.nodes, total.count, ops, 100*float64(done)/float64(max(ops, 1)), r.histories, r.unknown,
+	return fmt.Sprintf("%s: duration=%v seed=%d nodes=%d faults=%d ops=%d success=%.2f%% histories=%d unknown=%d transfers=%d conflicts=%d audits=%d longest_unavailable=%.2fs of_one_range=%.2fs %s",
+		r.cfg.target(), r.cfg.duration, r.cfg.seed, r.cfg.nodes, total.count, ops, 100*float64(done)/float64(max(ops, 1)), r.histories, r.unknown,
 		r.workload.bank.transfers.Load(), r.workload.bank.conflicts.Load(), r.workload.bank.audits.Load(), total.all.Seconds(), total.one.Seconds(), verdict)
 }

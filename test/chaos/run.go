@@ -52,7 +52,7 @@ func run(ctx context.Context, cfg config) bool {
 		fmt.Printf("chaos: logs and stores are in %s\n", dir)
 	}
 	if !ok {
-		fmt.Printf("chaos: to inject the same faults again: make chaos DURATION=%v SEED=%d NODES=%d\n", cfg.duration, cfg.seed, cfg.nodes)
+		fmt.Printf("chaos: to inject the same faults again: make %s DURATION=%v SEED=%d NODES=%d\n", cfg.target(), cfg.duration, cfg.seed, cfg.nodes)
 	}
 	fmt.Println(r.summary(ok))
 	return ok
@@ -63,6 +63,14 @@ var (
 	// errFailed: the failures are already recorded.
 	errFailed = errors.New("a check failed")
 )
+
+// target returns the make target of the run.
+func (c config) target() string {
+	if c.old != nil {
+		return "chaos-upgrade"
+	}
+	return "chaos"
+}
 
 // faultMeans describes how faults are injected.
 func (c config) faultMeans() string {
@@ -123,24 +131,27 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 		wl.stop()
 		wl.close()
 	}()
+	if cfg.old != nil {
+		if wl.old, err = startOldClient(c, cfg.old.client); err != nil {
+			return err
+		}
+	}
 	if err := wl.openAccounts(ctx, c); err != nil {
 		return fmt.Errorf("the accounts cannot be written: %w", err)
 	}
-	fs.logf("the cluster is healthy; %d clients start", keyRanges*(clientsPerRange+1)+uniqueKeyClients+1+transferClients+auditors)
-	wl.start()
+	fs.logf("the cluster is healthy; %d clients start", wl.start())
 	watchCtx, stopWatchers := context.WithCancel(ctx)
 	defer wl.watchers.running.Wait()
 	defer stopWatchers()
 	wl.startWatchers(watchCtx)
-	faultCtx, over := context.WithTimeout(ctx, cfg.duration)
-	defer over()
-	f := nemesis{cluster: c, ctx: faultCtx, availability: a, kinds: cfg.kinds, logf: fs.logf}
-	f.run(cfg.seed)
+	err = injectFaults(ctx, cfg, c, wl)
 	switch {
 	case fs.failed():
 		return errFailed
 	case ctx.Err() != nil:
 		return errInterrupted
+	case err != nil:
+		return err
 	}
 	fs.logf("everything is healed")
 	healed := time.Now()
@@ -159,6 +170,19 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	return check(checkCtx, c, wl, r)
+}
+
+// injectFaults returns when the run's duration is over, and all faults are healed.
+func injectFaults(ctx context.Context, cfg config, c *cluster, wl *workload) error {
+	if cfg.old != nil {
+		u := upgrade{cluster: c, cfg: cfg, workload: wl, rnd: rand.New(rand.NewPCG(cfg.seed, 4))}
+		return u.run(ctx)
+	}
+	ctx, over := context.WithTimeout(ctx, cfg.duration)
+	defer over()
+	f := nemesis{cluster: c, ctx: ctx, availability: wl.availability, kinds: cfg.kinds, logf: c.failures.logf}
+	f.run(cfg.seed)
+	return nil
 }
 
 // inParallel calls functions for 0 to n-1 on a few goroutines. Each goroutine creates its own

@@ -18,11 +18,13 @@ var watcherKinds = [...]struct {
 	pause       time.Duration // after every watcherPeriod
 	reopens     bool          // then
 	etcd        bool          // uses etcd's client
+	old         bool          // uses the old client; it is the last kind
 }{
 	{name: "prompt"},
 	{name: "slow", bufferBytes: 64 << 10, pause: time.Second},
 	{name: "reopening", pause: 200 * time.Millisecond, reopens: true},
 	{name: "etcd", etcd: true},
+	{name: "old", old: true},
 }
 
 const watcherPeriod = 2 * time.Second
@@ -89,9 +91,17 @@ func (m *mirror) apply(res client.WatchResponse) error {
 	return nil
 }
 
+// watcherCount returns how many of watcherKinds the run has.
+func (wl *workload) watcherCount() int {
+	if wl.old == nil {
+		return len(watcherKinds) - 1
+	}
+	return len(watcherKinds)
+}
+
 // startWatchers starts the watchers. They end with checkWatchers or with ctx.
 func (wl *workload) startWatchers(ctx context.Context) {
-	for i, kind := range watcherKinds {
+	for i, kind := range watcherKinds[:wl.watcherCount()] {
 		wl.watchers.running.Go(func() {
 			var err error
 			for err == nil && !wl.watchers.mirrors[i].ended {
@@ -109,6 +119,9 @@ func (wl *workload) watch(ctx context.Context, i int) error {
 	kind, m := watcherKinds[i], &wl.watchers.mirrors[i]
 	if kind.etcd {
 		return wl.watchWithEtcd(ctx, m)
+	}
+	if kind.old {
+		return wl.old.watch(ctx, m)
 	}
 	w, err := wl.clients[i%len(wl.clients)].Watch(ctx, client.WatchOptions{From: m.closed + 1, Previous: true, BufferBytes: kind.bufferBytes})
 	if err != nil {
@@ -146,7 +159,7 @@ func (wl *workload) checkWatchers(ctx context.Context) error {
 		return ctx.Err()
 	}
 	m := &wl.watchers.mirrors[0]
-	for i, other := range wl.watchers.mirrors {
+	for i, other := range wl.watchers.mirrors[:wl.watcherCount()] {
 		if other.digest != m.digest {
 			return fmt.Errorf("the %d events of the %s one differ from the %d of the first", other.events, watcherKinds[i].name, m.events)
 		}

@@ -38,6 +38,7 @@ const (
 type workload struct {
 	clients       []*client.Client
 	etcd          *clientv3.Client
+	old           *oldClient // nil: the run has no upgrade
 	recorder      sim.Recorder
 	availability  *availability
 	uniqueWrites  uniqueWrites
@@ -46,6 +47,7 @@ type workload struct {
 	started       time.Time
 	working       sync.WaitGroup
 	stopped       atomic.Bool
+	suspended     atomic.Bool // writers wait between their operations
 	slots         [keyRanges][slots]slot
 	revisionReads revisionReads
 	bank          bank
@@ -83,16 +85,20 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 
 func (wl *workload) close() {
 	_ = wl.etcd.Close()
+	if wl.old != nil {
+		wl.old.close()
+	}
 	for _, c := range wl.clients {
 		_ = c.Close()
 	}
 }
 
-// start starts the clients.
-func (wl *workload) start() {
+// start starts the clients, and returns their number.
+func (wl *workload) start() int {
 	id := 0
 	begin := func(work func(w *worker)) {
 		w := &worker{workload: wl, id: id, client: wl.clients[id%len(wl.clients)], rnd: rand.New(rand.NewPCG(wl.seed, uint64(1000+id)))}
+		w.keys = w.client
 		id++
 		wl.working.Go(func() { work(w) })
 	}
@@ -107,11 +113,22 @@ func (wl *workload) start() {
 	}
 	begin((*worker).readAtRevisions)
 	for i := range transferClients {
-		begin(func(w *worker) { w.transferMoney(i%2 == 0) })
+		if i%2 == 0 {
+			begin(func(w *worker) { w.transferMoney(w.transferWithTransact) })
+		} else {
+			begin(func(w *worker) { w.transferMoney(w.transferWithBatch) })
+		}
 	}
 	for range auditors {
 		begin((*worker).auditAccounts)
 	}
+	if wl.old != nil {
+		for keyRange := range keyRanges {
+			begin(func(w *worker) { w.runOps(newOldWorker(w), keyRange) })
+		}
+		begin(func(w *worker) { w.transferMoney(wl.old.transfer) })
+	}
+	return id
 }
 
 // stop stops the clients and waits for their last operations.
@@ -125,11 +142,24 @@ type worker struct {
 	*workload
 	id      int
 	client  *client.Client
+	keys    keyClient // client, or the old one
 	rnd     *rand.Rand
 	written int
 }
 
-func (w *worker) pause() { time.Sleep(time.Duration(w.rnd.Int64N(int64(think)))) }
+// keyClient has the calls of package client that read or write one key without a condition.
+type keyClient interface {
+	Put(ctx context.Context, key, value []byte, opts ...client.CallOption) (shard.Revision, error)
+	Delete(ctx context.Context, key []byte, opts ...client.CallOption) (shard.Revision, error)
+	Get(ctx context.Context, key []byte, opts ...client.CallOption) (client.KeyValue, error)
+}
+
+func (w *worker) pause() {
+	time.Sleep(time.Duration(w.rnd.Int64N(int64(think))))
+	for w.suspended.Load() {
+		time.Sleep(think)
+	}
+}
 
 // rangePrefix returns the first byte of all keys in a range. Ranges divide the possible first
 // bytes evenly.
@@ -219,7 +249,7 @@ func (w *worker) value() string {
 func (w *worker) put(ctx context.Context, key string) (err error) {
 	value := w.value()
 	o := w.begin(shard.KindPut, key, value)
-	o.Revision, err = w.client.Put(ctx, []byte(key), []byte(value))
+	o.Revision, err = w.keys.Put(ctx, []byte(key), []byte(value))
 	w.recorder.End(o, err)
 	if err == nil {
 		w.watchers.acknowledged.Store(o.Revision, key)
@@ -229,7 +259,7 @@ func (w *worker) put(ctx context.Context, key string) (err error) {
 
 func (w *worker) delete(ctx context.Context, key string) (err error) {
 	o := w.begin(shard.KindDelete, key, "")
-	o.Revision, err = w.client.Delete(ctx, []byte(key))
+	o.Revision, err = w.keys.Delete(ctx, []byte(key))
 	w.recorder.End(o, err)
 	return err
 }
@@ -237,7 +267,7 @@ func (w *worker) delete(ctx context.Context, key string) (err error) {
 // get reads a key. A missing value is not an error.
 func (w *worker) get(ctx context.Context, key string) (client.KeyValue, error) {
 	o := w.begin(shard.KindGet, key, "")
-	kv, err := w.client.Get(ctx, []byte(key))
+	kv, err := w.keys.Get(ctx, []byte(key))
 	o.Found, o.Value, o.Revision = err == nil, string(kv.Value), kv.Revision
 	w.recorder.End(o, err)
 	if errors.Is(err, client.ErrNotFound) {
@@ -296,7 +326,7 @@ func (wl *workload) readAllKeys(ctx context.Context) error {
 		}
 	}
 	return inParallel(len(places), func(g int) func(int) error {
-		w := &worker{workload: wl, id: 2000 + g, client: wl.clients[g%len(wl.clients)]}
+		w := &worker{workload: wl, id: 2000 + g, keys: wl.clients[g%len(wl.clients)]}
 		return func(i int) error {
 			p := places[i]
 			_, err := w.get(ctx, registerKey(p.where, p.slot, p.generation))
