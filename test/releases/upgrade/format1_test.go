@@ -4,6 +4,8 @@ package upgrade
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -74,4 +76,43 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 		t.Errorf("the cluster has the nodes %v", nodes)
 	}
 	expectText(t, c.runWith(binary, "kv", "get", "key").stdout, "value")
+}
+
+// TestFormat1NodeAmongConverted converts all nodes of a cluster but one, as an operator does who has missed it.
+func TestFormat1NodeAmongConverted(t *testing.T) {
+	t.Parallel()
+	binary, c := binaryOf(t, history.ReleaseF564b88), startFormat1Cluster(t)
+	for range 2 {
+		c.nodes = append(c.nodes, newNode(t, "--join", c.nodes[0].address).start(binary))
+	}
+	eventually(t, func() error {
+		type replica struct{ Role string }
+		var shards []struct{ Replicas []replica }
+		err := c.runWith(binary, "shard", "list", "-o", "json").decode(&shards)
+		for _, s := range shards {
+			if !slices.Equal(s.Replicas, []replica{{"voter"}, {"voter"}, {"voter"}}) {
+				return fmt.Errorf("a shard has the replicas %v", s.Replicas)
+			}
+		}
+		return err
+	})
+	eventually(t, func() error { return c.runWith(binary, "debug", "check", "--all").decode(nil) }) // all have applied that
+	for _, n := range c.nodes {
+		n.stop()
+	}
+
+	converted, missed := c.through(c.nodes[:2]...), c.nodes[2]
+	for _, n := range converted.nodes {
+		n.start(today)
+	}
+	for _, n := range converted.nodes {
+		n.awaitReady()
+	}
+	missed.start(binary).awaitLog(bothVersions("start it with the new binary, which converts its store")...)
+	converted.mustRun(nil, "kv", "put", "key", "after the conversion")
+
+	missed.restart(today)
+	c.awaitHealthy()
+	c.compareReplicas()
+	expectText(t, c.through(missed).run("kv", "get", "key").stdout, "after the conversion")
 }

@@ -14,17 +14,19 @@ import (
 
 // operator splits shards and moves replicas while nodes restart. Its commands may fail when their node stops.
 type operator struct {
-	cluster       *cluster
-	clients       []loadConfig
-	rnd           *rand.Rand
-	splits, moves atomic.Int64 // that have succeeded
-	acting        sync.Mutex
-	stop          func()
+	cluster                   *cluster
+	clients                   []loadConfig
+	rnd                       *rand.Rand
+	splits, moves             atomic.Int64 // that have succeeded
+	splitsBefore, movesBefore atomic.Int64 // the last progress
+	acting                    sync.Mutex
+	stop                      func()
 }
 
 const (
-	// operatorPause bounds the number of shards that a run creates.
 	operatorPause = 500 * time.Millisecond
+	// splitsPerStage bounds the shards of a run. Otherwise a slow machine would get more of them, and be slower still.
+	splitsPerStage = 2
 	// operatorTimeout bounds a command that waits for a node which has stopped. The cluster completes its work.
 	operatorTimeout = "5s"
 )
@@ -55,6 +57,9 @@ func (c *cluster) startOperator(clients []loadConfig) *operator {
 }
 
 func (o *operator) split() {
+	if o.splits.Load()-o.splitsBefore.Load() >= splitsPerStage {
+		return
+	}
 	key := o.clients[o.rnd.IntN(len(o.clients))].splitKey(o.rnd.IntN(100))
 	if o.cluster.run("shard", "split", "--at", fmt.Sprint(key, "/", o.rnd.IntN(1000)), "--timeout", operatorTimeout).code == 0 {
 		o.splits.Add(1)
@@ -83,16 +88,17 @@ func (o *operator) move() {
 	}
 }
 
-// progress returns when another split and another move have succeeded.
+// progress returns when a split and a move have succeeded since it last returned. It ends a stage.
 func (o *operator) progress() {
 	o.cluster.t.Helper()
-	splits, moves := o.splits.Load(), o.moves.Load()
 	eventually(o.cluster.t, func() error {
-		if o.splits.Load() == splits || o.moves.Load() == moves {
+		if o.splits.Load() == o.splitsBefore.Load() || o.moves.Load() == o.movesBefore.Load() {
 			return errors.New("no split or no move succeeds")
 		}
 		return nil
 	})
+	o.splitsBefore.Store(o.splits.Load())
+	o.movesBefore.Store(o.moves.Load())
 }
 
 // paused calls f between two actions.
