@@ -1,8 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: chaos-upgrade upgrade-load
-.PHONY: help build release demo test e2e race sim sim-planted chaos etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -75,7 +74,7 @@ etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and th
 
 # These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
-	$(GO) test -tags releases -count=1 -parallel 8 ./test/releases/... $(ARGS)
+	$(GO) test -tags releases -count=1 -timeout 20m -parallel 8 ./test/releases/... $(ARGS)
 
 lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
 	@unformatted="$$(gofmt -l .)" && \
