@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/cryptotest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -108,6 +109,7 @@ func (n *testNode) deliver(from shard.NodeID, id shard.ID, m raftpb.Message) {
 // A voter is replaced, and removed when it is a learner. Its node gets a notice, and holds
 // nothing of the shard a moment later and after crashes. Other shards' replicas stay.
 func TestRemovedReplicaLeavesNothing(t *testing.T) {
+	cryptotest.SetGlobalRandom(t, 1) // raft's election timeouts: during a long election every replica asks
 	for seed := range uint64(4) {
 		c := newCluster(t, 50+seed, 4)
 		c.bootstrap(5, 1, 2, 3)
