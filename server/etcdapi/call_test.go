@@ -62,8 +62,8 @@ func startCallRig(t *testing.T) *callRig {
 	r.budget.bytesMax = 8 << 20
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)
-	pb.RegisterWatchServer(registrar{Server: r.Server, rpc: rpc}, r)
 	pb.RegisterLeaseServer(registrar{Server: r.Server, rpc: rpc}, r)
+	pb.RegisterWatchServer(registrar{Server: r.Server, rpc: rpc}, r)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -15,7 +16,8 @@ import (
 // peerHandshake encodes the first frame of a stream between nodes. It does not use package
 // transport, which cannot encode an invalid one.
 func peerHandshake(cluster shard.ClusterID, node, incarnation, process, target uint64) []byte {
-	return codec.AppendUvarints(append([]byte{1, 4}, cluster[:]...), node, incarnation, process, target, 0)
+	const noAddress, version = 0, uint64(clusterversion.Newest)
+	return codec.AppendUvarints(append([]byte{1, 5}, cluster[:]...), node, incarnation, process, target, noAddress, version, version, version)
 }
 
 // asNode connects as another node does to send raft messages, and sends frames. It returns the
@@ -94,6 +96,9 @@ func badPeerStreams() (cases []badInput) {
 	refusal("handshake for another node", 2, handshake(60, 1, 1, 5))
 	refusal("node with the receiver's ID", 3, handshake(1, 99, 1, 1))
 	refusal("node 0", 3, handshake(0, 1, 1, 1))
+	refusal("node of cluster version 1", 9, func(s *server) []byte {
+		return codec.AppendUvarints(append([]byte{1, 4}, s.clusterID[:]...), 60, 1, 1, 1, 0)
+	})
 	refusal("node with an old incarnation", 4, handshake(61, 5, 1, 1), handshake(61, 4, 1, 1))
 	refusal("second process with the same incarnation", 5, handshake(62, 5, 1, 1), handshake(62, 5, 2, 1))
 

@@ -39,6 +39,7 @@ var scenarios = map[string]func(*Scenario){
 	"DeposedLeaderClosesNothing":   deposedLeaderCloses,
 	"CrashesOnFastDisks":           crashesOnFastDisks,
 	"RemovedWhileAway":             removedWhileAway,
+	"ReadsOfTheFuture":             readsOfTheFuture,
 	"AllDisksFill":                 allDisksFill,
 }
 
@@ -67,6 +68,8 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
 	case "DeposedLeaderClosesNothing":
 		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
+	case "ReadsOfTheFuture":
+		cfg.Duration = 2 * time.Second
 	case "CrashesOnFastDisks", "RemovedWhileAway":
 		cfg.Nodes, cfg.Duration = 4, 4*time.Second
 	case "SplitsDuringGC":
@@ -93,6 +96,12 @@ func TestScenarios(t *testing.T) {
 // slowFrames delays some frames, so that the whole end of a lease fits between two stages of a put.
 func slowFrames(s *Scenario) {
 	s.run.cluster.net.faults = NetworkFaults{DelayPerMille: 100, DelayMax: 50 * time.Millisecond}
+}
+
+// readsOfTheFuture reads at revisions that were never allocated, also while a shard has no write on its way.
+func readsOfTheFuture(s *Scenario) {
+	w := s.run.workload
+	s.Every(50*time.Millisecond, func() { w.clients[0].readFutureRevision(w.keys[0], false, time.Second, func() {}) })
 }
 
 // resumingWatches makes subscriptions fail all the time, also in the middle of a revision, and while their nodes

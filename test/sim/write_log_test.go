@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -226,7 +227,7 @@ func (*corruptMachine) EndApply(*storage.Batch, raftgroup.Position) {}
 func TestFailedEntryIsNotApplied(t *testing.T) {
 	w := newTestLog().checker
 	w.corruptNode = "n1"
-	o := &observedMachine{Machine: &corruptMachine{at: 12}, checker: w, node: "n1", shard: 2}
+	o := &observedMachine{Machine: &corruptMachine{at: 12}, checker: w, host: &Node{binary: clusterversion.Newest}, node: "n1", shard: 2}
 	for i := uint64(11); i <= 12; i++ {
 		op := shard.AppendCommand(machine.AppendHeader(nil, machine.Header{Revision: shard.Revision(i), EpochVersion: 1}),
 			&shard.Command{Kind: shard.KindPut, Key: userKey("a"), Value: []byte("1"), Op: shard.OpID{Session: 7, Sequence: i}})
