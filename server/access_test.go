@@ -25,12 +25,14 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
@@ -126,6 +128,8 @@ func callEmpty(ctx context.Context, conn *grpc.ClientConn, m grpc.MethodInfo, me
 	if !m.IsServerStream && !m.IsClientStream {
 		return conn.Invoke(ctx, method, &emptypb.Empty{}, &emptypb.Empty{})
 	}
+	// The call of FinalizeUpgrade may have come first. Then a node that names no version is refused.
+	ctx = metadata.AppendToOutgoingContext(ctx, "kiloraft-cluster-version", fmt.Sprint(clusterversion.Newest))
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, grpc.CallContentSubtype("kiloraft-raw"))
 	if err == nil {
 		err = s.CloseSend()
