@@ -6,6 +6,7 @@ type Version uint32
 const (
 	V1 Version = 1
 	V2 Version = 2
+	V3 Version = 3
 
 	// Newest is the newest version that this binary supports.
 	Newest = V2
