@@ -14,7 +14,7 @@ func (e *Engine) Commit(b *Batch) error {
 	if e.cfg.Simulated {
 		return e.applySimulated(b, p)
 	}
-	if err := e.apply(p, false); err != nil {
+	if _, err := e.apply(p, false); err != nil {
 		return err
 	}
 	b.admitEntries()
@@ -44,20 +44,21 @@ func (e *Engine) CommitSync(b *Batch, lane int, done func()) error {
 			return e.failure()
 		}
 	}
-	if err := e.apply(p, true); err != nil {
+	position, err := e.apply(p, true)
+	if err != nil {
 		return err
 	}
 	b.admitEntries()
-	e.syncWaiters[uint(lane)%uint(len(e.syncWaiters))].add(p, done)
+	e.syncWaiters[uint(lane)%uint(len(e.syncWaiters))].add(unsynced{p, position, done})
 	return nil
 }
 
 // apply commits p. Pebble reports a failure of the WAL as an error, by Fatalf, or, if the
 // writer had failed before, by a panic that leaves the commit lock taken. So nothing may be
-// committed after any of these.
-func (e *Engine) apply(p *pebble.Batch, sync bool) (err error) {
+// committed after any of these. position is durable once p is synced.
+func (e *Engine) apply(p *pebble.Batch, sync bool) (position uint64, err error) {
 	if err := e.failure(); err != nil {
-		return err
+		return 0, err
 	}
 	defer func() {
 		if r := recover(); r != nil {
@@ -65,6 +66,8 @@ func (e *Engine) apply(p *pebble.Batch, sync bool) (err error) {
 			err = e.failure()
 		}
 	}()
+	// Pebble writes the sequence number into repr, and takes repr away from a large batch.
+	repr, before := p.Repr(), e.position.written.Load()
 	if sync {
 		err = e.db.ApplyNoSyncWait(p, pebble.Sync)
 	} else {
@@ -75,7 +78,7 @@ func (e *Engine) apply(p *pebble.Batch, sync bool) (err error) {
 	}
 	e.commits.Add(1)
 	e.records.Add(uint64(p.Count()))
-	return e.failure()
+	return e.position.noteCommit(repr, before), e.failure()
 }
 
 // syncWAL blocks until everything committed so far is durable.
@@ -83,8 +86,13 @@ func (e *Engine) syncWAL() error {
 	if err := e.failure(); err != nil {
 		return err
 	}
+	position := e.position.written.Load()
 	if err := e.db.LogData(nil, pebble.Sync); err != nil {
 		e.fail(fmt.Errorf("WAL sync: %w", err))
 	}
-	return e.failure()
+	if err := e.failure(); err != nil {
+		return err
+	}
+	advance(&e.position.synced, position)
+	return nil
 }

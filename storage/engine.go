@@ -32,6 +32,8 @@ type Engine struct {
 	failed   atomic.Pointer[error] // the first failure; set once
 	reported chan struct{}         // closed when Config.Fatal has returned
 
+	position positions
+
 	commits atomic.Uint64
 	records atomic.Uint64 // in these commits
 	imports atomic.Uint64 // counts imports, to name their files
@@ -78,6 +80,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 	o.Logger = pebbleLogger{e}
 	o.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
+		TableIngested:   e.position.noteIngest,
 		// Corruption stops the replica whose read returns it. The other replicas of the
 		// node are sound.
 		DataCorruption: func(info pebble.DataCorruptionInfo) {

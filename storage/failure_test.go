@@ -216,7 +216,10 @@ func TestFatalComesBeforeTheError(t *testing.T) {
 		synctest.Wait()
 
 		returned := make(chan error, 1)
-		go func() { returned <- e.apply(nil, false) }()
+		go func() {
+			_, err := e.apply(nil, false)
+			returned <- err
+		}()
 		synctest.Wait()
 		if len(returned) > 0 {
 			t.Error("a commit returned before Fatal did")

@@ -101,6 +101,10 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
 	}
 	e.db = db
+	if err := e.position.load(db); err != nil {
+		db.Close()
+		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+	}
 	if !e.cfg.Simulated {
 		e.syncTimes = db.Metrics().LogWriter.FsyncLatency
 	}

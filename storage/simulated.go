@@ -126,7 +126,7 @@ func (e *Engine) applySimulated(b *Batch, p *pebble.Batch) error {
 		e.flushSimulated()
 	}
 	wals := e.sim.wals
-	if err := e.apply(p, false); err != nil {
+	if _, err := e.apply(p, false); err != nil {
 		return err
 	}
 	b.admitEntries()

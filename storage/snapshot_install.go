@@ -88,7 +88,8 @@ func (i *Import) Install(old shard.Span) error {
 	if i.engine.cfg.Simulated {
 		i.engine.quiesce() // the ingest may have rotated the memtable
 	}
-	return i.engine.failure()
+	// SyncedPosition may pass the ingest only when the commits just before it are durable, too.
+	return i.engine.syncWAL()
 }
 
 // failInstall stops the engine. It is not known how far the installation got, so nothing

@@ -35,8 +35,9 @@ type syncWaiter struct {
 }
 
 type unsynced struct {
-	batch *pebble.Batch
-	done  func()
+	batch    *pebble.Batch
+	position uint64 // durable with the batch
+	done     func()
 }
 
 func (e *Engine) startWaiters() {
@@ -69,9 +70,9 @@ func (e *Engine) stopWaiters() {
 	}
 }
 
-func (w *syncWaiter) add(batch *pebble.Batch, done func()) {
+func (w *syncWaiter) add(u unsynced) {
 	w.mu.Lock()
-	w.mu.pending = append(w.mu.pending, unsynced{batch, done})
+	w.mu.pending = append(w.mu.pending, u)
 	idle := w.mu.idle
 	w.mu.idle = false
 	w.mu.Unlock()
@@ -93,6 +94,7 @@ func (w *syncWaiter) run(e *Engine) {
 			if e.failure() != nil {
 				return
 			}
+			advance(&e.position.synced, u.position)
 			u.batch.Close()
 			u.done()
 			taken[i] = unsynced{}
