@@ -79,3 +79,21 @@ func (o *Offline) Recover(ctx context.Context, plans []node.Recovery) error {
 	})
 	return err
 }
+
+// AcceptLoss lets a node start again on the store in dir, which is refused because it has lost writes.
+func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, err error) {
+	o, err := openOffline(storage.Config{Dir: dir, AcceptLoss: true})
+	if err != nil {
+		return id, err
+	}
+	defer func() { err = errors.Join(err, o.Close()) }()
+	id, err = await(ctx, func(done func(storage.Identity, error)) {
+		if err := node.AcceptLoss(o.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
+			done(storage.Identity{}, err)
+		}
+	})
+	if err != nil {
+		return id, fmt.Errorf("store %s: %w", dir, err)
+	}
+	return id, o.engine.Pardon()
+}

@@ -28,13 +28,15 @@ type Config struct {
 	MemoryBytes int64
 	// SetAside: Dir is a copy that Engine.SetAside has made. No node may run on it.
 	SetAside bool
+	// AcceptLoss opens a store that is refused because it has lost writes. An operator has asked for that.
+	AcceptLoss bool
 	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
 	// tests; default: clusterversion.Newest.
 	NewestVersion clusterversion.Version
 	// TablesOpenMax is the number of tables that stay open; default: 2,000. Each takes a file
 	// descriptor. Compactions and the WAL need some more.
 	TablesOpenMax int
-	// Env is required with Simulated, and unused otherwise.
+	// Env is required with Simulated. Otherwise it only draws the nonce of a start, and is optional.
 	Env env.Env
 	// Simulated makes the engine deterministic. See the package comment.
 	Simulated bool

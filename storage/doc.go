@@ -34,6 +34,8 @@
 //	0x01 's' 'a' node(8) 0x00                  address of a node, and its incarnation
 //	0x01 's' 'u' 0x00                          the longest support for another node (package raftgroup)
 //	0x01 's' 'v' 0x00                          the active cluster version, from version 2 on
+//	0x01 's' 'l' 0x00                          the store's last starts (lineage.go), from version 3 on
+//	0x01 's' 'm' node(8) 0x00                  how far a node's store was seen to come, from version 3 on
 //
 //	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)
 //

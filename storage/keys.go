@@ -28,6 +28,8 @@ const (
 	addressRecord       byte = 'a'
 	supportRecord       byte = 'u'
 	activeVersionRecord byte = 'v'
+	lineageRecord       byte = 'l'
+	markRecord          byte = 'm'
 
 	replicaRecords byte = 'r'
 
@@ -59,6 +61,12 @@ func supportKey() []byte { return []byte{localPrefix, storeRecords, supportRecor
 
 func activeVersionKey() []byte {
 	return []byte{localPrefix, storeRecords, activeVersionRecord, sentinel}
+}
+
+func lineageKey() []byte { return []byte{localPrefix, storeRecords, lineageRecord, sentinel} }
+
+func markKey(node shard.NodeID) []byte {
+	return append(binary.BigEndian.AppendUint64([]byte{localPrefix, storeRecords, markRecord}, uint64(node)), sentinel)
 }
 
 const addressKeyLen = 3 + 8 + 1

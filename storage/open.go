@@ -33,7 +33,7 @@ var (
 
 // Open opens the store in cfg.Dir. It creates one if the directory is missing or empty.
 // Errors wrap one of ErrLocked, ErrForeign, ErrNewer, ErrOlder, ErrUnusable, ErrDamaged,
-// ErrSetAside and ErrNotSetAside.
+// ErrCondemned, ErrSetAside and ErrNotSetAside.
 func Open(cfg Config) (*Engine, error) {
 	cfg.setDefaults()
 	e := newEngine(cfg)
@@ -78,6 +78,11 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%s: %w", dir, ErrNotSetAside)
 	case isCopy:
 		status = storeReady
+	}
+	if !e.cfg.AcceptLoss {
+		if err := checkCondemned(fs, dir); err != nil {
+			return err
+		}
 	}
 	if status == storeMissing {
 		if err := writeFormatFile(fs, dir, formatFile{storeCreating, format.minimum}); err != nil {

@@ -54,6 +54,8 @@ func goldenRecords() []struct {
 		{"format_file_ready", nil, []byte(formatFile{storeReady, clusterversion.V1}.text())},
 		{"v2_format_file", nil, []byte(formatFile{storeReady, clusterversion.V2}.text())},
 		{"v2_active_version", activeVersionKey(), appendActiveVersion(nil, clusterversion.V2)},
+		{"v3_lineage", lineageKey(), appendLineage(nil, Lineage{{Incarnation: 2, Nonce: 1 << 63, Position: 300}, {Incarnation: 3, Nonce: 7, Position: 1 << 40}})},
+		{"v3_mark", markKey(300), appendMark(nil, Mark{Incarnation: 2, Nonce: 1 << 63, Position: 300})},
 		{"identity", identityKey(), appendIdentity(nil, Identity{Cluster: goldenCluster, Node: 300, Incarnation: 2})},
 		{"address", addressKey(300), appendAddress(nil, NodeAddress{Address: "node.example:7400", Incarnation: 300})},
 		{"support", supportKey(), appendSupportDuration(nil, 2*time.Second)},
@@ -232,6 +234,12 @@ func fuzzDecoder[T any](f *testing.F, decode func([]byte) (T, error), encode fun
 		}
 	})
 }
+
+func FuzzDecodeLineage(f *testing.F) {
+	fuzzDecoder(f, decodeLineage, appendLineage, golden("v3_lineage"))
+}
+
+func FuzzDecodeMark(f *testing.F) { fuzzDecoder(f, decodeMark, appendMark, golden("v3_mark")) }
 
 func golden(name string) []byte {
 	for _, r := range goldenRecords() {

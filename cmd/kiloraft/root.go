@@ -54,7 +54,7 @@ func (a *app) commands() []*cobra.Command {
 		commandGroup("cert", "Create certificates for mutual TLS",
 			a.certCreateCACommand(), a.certCreateNodeCommand(), a.certCreateClientCommand()),
 		commandGroup("debug", "Inspect keys, compare replicas, recover lost shards",
-			a.debugKeyCommand(), a.debugRecoverCommand(), a.debugRestoreCommand(), a.debugCheckCommand()),
+			a.debugKeyCommand(), a.debugRecoverCommand(), a.debugAcceptLossCommand(), a.debugRestoreCommand(), a.debugCheckCommand()),
 		a.versionCommand(),
 	}
 }

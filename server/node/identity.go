@@ -73,6 +73,30 @@ func Resume(e *storage.Engine, done func(storage.Identity)) error {
 	id.Incarnation++
 	b := e.NewBatch()
 	b.PutIdentity(id)
+	if err := e.StageStart(b, id.Incarnation); err != nil {
+		b.Close()
+		return err
+	}
+	return e.CommitSync(b, 0, func() { done(id) })
+}
+
+// forgottenStarts is the jump of the incarnation when a loss is accepted: more starts than a store can have forgotten.
+const forgottenStarts = 100_000
+
+// AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. done is called
+// once that is durable.
+func AcceptLoss(e *storage.Engine, done func(storage.Identity)) error {
+	id, ok, err := e.Identity()
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return ErrNoIdentity
+	}
+	id.Incarnation += forgottenStarts
+	b := e.NewBatch()
+	b.PutIdentity(id)
+	b.DeleteLineage()
 	return e.CommitSync(b, 0, func() { done(id) })
 }
 

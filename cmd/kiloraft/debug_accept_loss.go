@@ -1,0 +1,55 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/server"
+)
+
+const acceptLossWarning = "The store may lack acknowledged writes and votes. If its node counts towards a majority, these writes may be lost " +
+	"in the whole cluster, and revisions may be used again."
+
+func (a *app) debugAcceptLossCommand() *cobra.Command {
+	var store string
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "accept-loss --store DIR",
+		Short: "Let a node start again on a store that is refused because it has lost writes",
+		Long: "Let a node start again on a store that is refused because it has lost writes: an old snapshot of a disk, a copy, or a " +
+			"damaged store. " + acceptLossWarning + "\n\n" +
+			"It is the last resort, for a cluster that has nothing better: a single node, or all nodes restored from snapshots of their " +
+			"disks. Stop all nodes first, and start them together afterwards. A node that has run all the time finds the loss again.\n\n" +
+			"While the other nodes have a majority, replace the node instead, and nothing is lost: start it with an empty store and " +
+			"--join, and decommission its old ID.",
+		Example: `  kiloraft debug accept-loss --store ./n1
+  kiloraft debug accept-loss --store ./n2 --yes`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.acceptLoss(cmd.Context(), store, yes) },
+	}
+	ignoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir")
+	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the data of the stopped node")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	return cmd
+}
+
+func (a *app) acceptLoss(ctx context.Context, store string, yes bool) error {
+	if store == "" {
+		return usagef("--store is missing: the folder of the stopped node's data")
+	}
+	fmt.Fprintf(a.stderr, "%s\n\n", wrap("WARNING: "+acceptLossWarning, helpWidth))
+	if !yes && !a.confirmed(ctx, "accept", "to go on") {
+		return errors.New("nothing was done: it was not confirmed")
+	}
+	id, err := server.AcceptLoss(ctx, store)
+	if err != nil {
+		return err
+	}
+	record := struct {
+		Node uint64 `json:"node"`
+	}{uint64(id.Node)}
+	return a.printLine(record, "the store is accepted as it is; start node %d", id.Node)
+}
