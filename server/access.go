@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -53,7 +54,7 @@ func (a access) admits(r certs.Role) bool {
 // accessTable lists every RPC of a node with the roles that may call it. An RPC that is not
 // listed is refused.
 var accessTable = map[string]access{
-	// Writes to the system keyspace are for nodes; see operations.
+	// The system keyspace and some commands are for nodes; see shard/replica/permit.go.
 	api.OperationsStreamMethod: clients,
 
 	pb.Cluster_Info_FullMethodName:         clients,
@@ -167,7 +168,29 @@ type gate struct {
 	refusals *certs.Refusals
 }
 
-// options installs the gate as the first interceptor of a server.
+// clientRequestBytesMax bounds a request to the node's own services that clients may send. The largest one has a key.
+const clientRequestBytesMax = 64 << 10
+
+// control returns the registrar for the protobuf services of the node itself. It asks the gate before a request is read, and
+// counts requests and responses against a budget. intercept is called around each unary handler.
+func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
+	return etcdapi.NewControl(rpc, etcdapi.ControlConfig{
+		Admit: g.admit, Intercept: intercept,
+		Privileged: func(ctx context.Context) bool {
+			caller, _ := certs.CallerFromContext(ctx)
+			return caller.Identity.Role == certs.Node || caller.Identity.Role == certs.Admin
+		},
+		RequestBytesMax: func(method string) int {
+			if accessTable[method] == clients {
+				return clientRequestBytesMax
+			}
+			return api.PeerFrameBytesMax
+		},
+	})
+}
+
+// options installs the gate as the first interceptor of a server. A unary interceptor runs after its request was decoded, so it
+// only stands behind a service that was registered without control by mistake.
 func (g *gate) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {

@@ -68,7 +68,7 @@ type clientStreams struct {
 	stop *stopSignals
 }
 
-// nodeInfoOf returns the nodeInfo for one stream. A trusted one may write the system keyspace.
+// nodeInfoOf returns the nodeInfo for one stream. A trusted one may read and write the system keyspace.
 func nodeInfoOf(n *node.Node, trusted bool) *nodeInfo {
 	id, store := n.Identity(), n.Store()
 	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: store.NewestRevision,

@@ -60,9 +60,9 @@ type healthService struct {
 }
 
 // registerWith adds the service to a server that has all others.
-func (h *health) registerWith(rpc *grpc.Server, stop *stopSignals) {
+func (h *health) registerWith(rpc *grpc.Server, control grpc.ServiceRegistrar, stop *stopSignals) {
 	s := &healthService{health: h, services: map[string]bool{"": true}, stop: stop}
-	healthpb.RegisterHealthServer(rpc, s)
+	healthpb.RegisterHealthServer(control, s)
 	for name := range rpc.GetServiceInfo() {
 		s.services[name] = true
 	}

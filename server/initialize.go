@@ -16,6 +16,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -42,8 +43,9 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	defer port.takeBack()
 	s.health.initializer.Store(waiting.Initializer)
 	signals := newStopSignals()
-	rpc := waiting.newRPC(s.security)
-	s.health.registerWith(rpc, signals)
+	rpc, control := waiting.newRPC(s.security)
+	s.health.registerWith(rpc, control, signals)
+	defer control.Wait()
 	var serving sync.WaitGroup
 	serving.Go(func() { _ = rpc.Serve(s.security.grpcPort(port, transport.RefuseConn)) }) // ends with port
 	defer serving.Wait()
@@ -69,21 +71,19 @@ type uninitializedNode struct {
 	gate *clusterversion.Gate // of the store
 }
 
-func (u *uninitializedNode) newRPC(s *security) *grpc.Server {
+func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *etcdapi.Control) {
 	served := []string{pb.Cluster_Info_FullMethodName, pb.Admin_Init_FullMethodName, healthpb.Health_Check_FullMethodName, healthpb.Health_List_FullMethodName}
 	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: u.Introduce().WaitsFor}) }
-	rpc := grpc.NewServer(append(s.serverOptions(),
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
-			if !slices.Contains(served, info.FullMethod) {
-				return nil, refusal()
-			}
-			return serve(ctx, q)
-		}),
-		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }),
-	)...)
-	pb.RegisterClusterServer(rpc, u)
-	pb.RegisterAdminServer(rpc, u)
-	return rpc
+	rpc := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
+	control := s.gate().control(rpc, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+		if !slices.Contains(served, info.FullMethod) {
+			return nil, refusal()
+		}
+		return serve(ctx, q)
+	})
+	pb.RegisterClusterServer(control, u)
+	pb.RegisterAdminServer(control, u)
+	return rpc, control
 }
 
 func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {

@@ -10,7 +10,7 @@ import (
 )
 
 // Nodes write the meta shard's records as clients of each other. Other clients may only read
-// them. With certificates the caller's role is in its certificate. In plaintext, which is for
+// those of shards and nodes. With certificates the caller's role is in its certificate. In plaintext, which is for
 // loopback addresses only, it is in the call's metadata.
 const (
 	roleKey  = "kiloraft-role"

@@ -104,12 +104,12 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 	if s.source == nil {
 		return certs.ListenPlaintext(l, others, s.log)
 	}
-	return s.source.ListenGRPC(l, others, s.log)
+	return boundStrangers(s.source.ListenGRPC(l, others, s.log))
 }
 
 func (s *security) httpPort(l net.Listener) net.Listener {
 	if s.source == nil {
 		return certs.ListenPlaintext(l, nil, s.log)
 	}
-	return s.source.ListenHTTP(l, s.log)
+	return boundStrangers(s.source.ListenHTTP(l, s.log))
 }

@@ -151,6 +151,7 @@ type server struct {
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
 	etcd      *etcdapi.Server
+	control   *etcdapi.Control
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
 }
@@ -331,15 +332,16 @@ const callWorkers = 512
 func (s *server) newRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
 	cluster := &clusterService{node: s.node, peers: s.peers}
-	pb.RegisterClusterServer(rpc, cluster)
-	pb.RegisterAdminServer(rpc, &adminService{cluster: cluster})
-	pb.RegisterPeerServer(rpc, &peerService{node: s.node})
+	s.control = s.security.gate().control(rpc, s.calls.countUnary)
+	pb.RegisterClusterServer(s.control, cluster)
+	pb.RegisterAdminServer(s.control, &adminService{cluster: cluster})
+	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
 	s.etcd = s.newEtcdAPI(cluster)
 	s.etcd.Register(rpc)
 	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
 	s.transport.RegisterWith(rpc)
-	s.health.registerWith(rpc, s.signals)
+	s.health.registerWith(rpc, s.control, s.signals)
 	s.security.gate().checkTable(rpc)
 	if s.cfg.observe != nil {
 		s.cfg.observe(rpc)

@@ -60,6 +60,7 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	defer forced.Stop()
 	<-stopped
 	s.etcd.Wait()
+	s.control.Wait()
 	if s.bulkRouter != nil {
 		s.bulkRouter.Close()
 	}
@@ -80,13 +81,14 @@ func (s *server) handOver() {
 // operations.
 type openCalls struct{ count atomic.Int64 }
 
+func (c *openCalls) countUnary(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+	c.count.Add(1)
+	defer c.count.Add(-1)
+	return serve(ctx, q)
+}
+
 func (c *openCalls) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
-			c.count.Add(1)
-			defer c.count.Add(-1)
-			return serve(ctx, q)
-		}),
 		grpc.ChainStreamInterceptor(func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
 			if info.FullMethod == api.OperationsStreamMethod {
 				c.count.Add(1)

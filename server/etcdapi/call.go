@@ -33,8 +33,9 @@ var waitingMethods = []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Cam
 type method struct {
 	name                 string // "/etcdserverpb.KV/Put"
 	unary, clientStreams bool
-	waits                bool                                     // its calls may be open while no request to the cluster is
-	guest                bool                                     // not of etcd; see guest.go
+	waits                bool // its calls may be open while no request to the cluster is
+	guest                bool // not of etcd; see guest.go
+	requestBytesMax      int
 	ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
 }
 
@@ -52,6 +53,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 	d.Methods, d.Streams = nil, nil
 	add := func(desc grpc.StreamDesc, handle func(*call, grpc.ServerStream) error) {
 		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams, guest: r.guest}
+		m.requestBytesMax = r.requestBytesMax(m.name)
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
@@ -63,9 +65,13 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		}
 		r.methods, d.Streams = append(r.methods, m), append(d.Streams, desc)
 	}
+	var intercept grpc.UnaryServerInterceptor
+	if r.control != nil {
+		intercept = r.control.cfg.Intercept
+	}
 	for _, desc := range generated.Methods {
 		add(grpc.StreamDesc{StreamName: desc.MethodName}, func(c *call, stream grpc.ServerStream) error {
-			response, err := desc.Handler(service, c, c.receiveOnly, nil)
+			response, err := desc.Handler(service, c, c.receiveOnly, intercept)
 			if err != nil {
 				return err
 			}
@@ -76,6 +82,16 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		add(desc, func(c *call, stream grpc.ServerStream) error { return r.serveStream(c, stream, service, desc.Handler) })
 	}
 	r.rpc.RegisterService(&d, service)
+}
+
+func (r registrar) requestBytesMax(method string) int {
+	switch {
+	case r.control != nil:
+		return r.control.cfg.RequestBytesMax(method)
+	case r.guest:
+		return guestRequestBytesMax
+	}
+	return requestBytesMax
 }
 
 // call is one call of a method, and the context of its handler.
@@ -106,7 +122,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		return statusOf(err)
 	}
 	c := &call{
-		Context: ctx, method: m, memory: claim{share: s.budget.shareOf(connectionOf(ctx))},
+		Context: ctx, method: m, memory: claim{share: s.budgetOf(ctx).shareOf(connectionOf(ctx))},
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
 	}

@@ -23,7 +23,8 @@
 //	errors.go       gives an error etcd's code and text
 //	metrics.go      reports the calls by method and code
 //
-// guest.go lets a service that is not etcd's take the same path.
+// guest.go lets a service that is not etcd's take the same path. control.go does so for the node's own services, with budgets of
+// their own.
 //
 // # Duties of a handler
 //

@@ -9,7 +9,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -17,10 +16,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// guestRequestBytesMax is gRPC's bound for the node's other services. The error has gRPC's code.
+// guestRequestBytesMax is gRPC's bound for the node's other services.
 const guestRequestBytesMax = api.PeerFrameBytesMax
-
-var errGuestRequestTooLarge = status.Errorf(codes.ResourceExhausted, "the request has more than %d bytes; send less in one call", guestRequestBytesMax)
 
 // Guests returns a registrar for unary services that are not etcd's. It is used before the gRPC server serves. Their handlers
 // return the errors of package client as they are.

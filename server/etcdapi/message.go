@@ -64,10 +64,8 @@ func (c *call) readRequest() (mem.Buffer, error) {
 	switch {
 	case c.prefix[0] != 0:
 		return nil, errCompressed
-	case c.method.guest && size > guestRequestBytesMax:
-		return nil, errGuestRequestTooLarge
-	case !c.method.guest && size > requestBytesMax:
-		return nil, rpctypes.ErrGRPCRequestTooLarge
+	case size > uint32(c.method.requestBytesMax):
+		return nil, c.method.tooLarge()
 	}
 	if err := c.memory.grow(int(size) + queuedBytes); err != nil {
 		return nil, err
@@ -83,6 +81,14 @@ func (c *call) readRequest() (mem.Buffer, error) {
 		return mem.SliceBuffer(pieces.Materialize()), nil
 	}
 	return pieces.MaterializeToBuffer(mem.DefaultBufferPool()), nil
+}
+
+// tooLarge returns the status of a request above the method's bound. A guest's has gRPC's code for that.
+func (m *method) tooLarge() error {
+	if m.guest {
+		return status.Errorf(codes.ResourceExhausted, "the request has more than %d bytes; send less in one call", m.requestBytesMax)
+	}
+	return rpctypes.ErrGRPCRequestTooLarge
 }
 
 // receiveOnly reads and decodes the request of a method that takes one.

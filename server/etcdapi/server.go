@@ -41,6 +41,7 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
+	control  *Control  // nil unless the server is that of a Control
 	methods  []*method // set by Register
 	budget   *budget
 	ledger   *ledger

@@ -9,13 +9,13 @@ import (
 // Execute carries out one request that belongs to no stream. The caller must not make a
 // later attempt of the same operation before the reply. reply is called exactly once, from
 // any step, perhaps before Execute returns; the response's slices are valid only during
-// reply. Execute keeps q.Command until then. It never blocks. Writes to the system keyspace
-// are refused with an InvalidError.
+// reply. Execute keeps q.Command until then. It never blocks. What only nodes may send
+// is refused (permit.go).
 func (s *Store) Execute(q shard.Request, reply func(shard.Response)) {
 	s.execute(&q, false, nil, reply)
 }
 
-// ExecuteTrusted is Execute for requests of nodes, which may write to the system keyspace.
+// ExecuteTrusted is Execute for requests of nodes, which may read and write the system keyspace.
 func (s *Store) ExecuteTrusted(q shard.Request, reply func(shard.Response)) {
 	s.execute(&q, true, nil, reply)
 }
@@ -72,18 +72,12 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 	if err := c.Check(); err != nil {
 		return err
 	}
-	switch system := c.System(); {
-	case system && c.Kind.IsWrite() && !trusted:
-		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
-	case (c.Kind.IsTransactional() || c.Kind == shard.KindAdvanceRevision) && !trusted:
-		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
-	case c.Kind == shard.KindBatch && !trusted && c.DeletesLeased():
-		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
-	case c.Kind.IsAboutLeases() && c.Kind >= shard.KindDeadLeases && !trusted:
-		return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
-	case c.Kind == shard.KindAllocate && c.Limit > 1 && !trusted:
-		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
-	case system && c.Revision != 0 && !c.Kind.Compacts():
+	if !trusted {
+		if err := permitClient(c); err != nil {
+			return err
+		}
+	}
+	if c.System() && c.Revision != 0 && !c.Kind.Compacts() {
 		return &shard.InvalidError{Field: "revision", Reason: "is set for the system keyspace, which has no versions"}
 	}
 	return nil

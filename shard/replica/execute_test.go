@@ -169,7 +169,6 @@ func describe(err error) string {
 	return fmt.Sprint(err)
 }
 
-// Clients read the system keyspace; only nodes write it.
 func TestOnlyNodesWriteTheSystemKeyspace(t *testing.T) {
 	h := newTestStore(t)
 	_, g := h.addShard(shard.MetaID, "\x01", "\x02")
@@ -198,8 +197,7 @@ func TestOnlyNodesWriteTheSystemKeyspace(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	for _, c := range []shard.Command{get("\x01k"), scan("\x01", "\x02")} {
-		a := new(answer)
-		h.store.Execute(request(target(shard.MetaID), c), a.take)
+		a := h.send(target(shard.MetaID), c)
 		g.confirm(nil)
 		h.env.run()
 		if p := a.response(t); p.Err != nil || !p.Result.Found && len(p.Result.Rows) != 1 {

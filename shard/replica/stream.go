@@ -34,10 +34,29 @@ type Stream struct {
 }
 
 // sessions finds the newest stream of each session, until it is closed and all its writes have
-// a reply. Lock order: sessions.mu before Stream.mu.
+// a reply. The sessions of nodes are apart from those of clients. A session's number is no secret,
+// and a client that names a node's must not supersede its stream. Lock order: sessions.mu before Stream.mu.
 type sessions struct {
 	mu      sync.Mutex
-	streams map[shard.Session]*Stream
+	streams map[sessionKey]*Stream
+}
+
+type sessionKey struct {
+	session shard.Session
+	trusted bool
+}
+
+func (st *Stream) key() sessionKey { return sessionKey{st.session, st.trusted} }
+
+// compareStreams orders streams by session, those of nodes first.
+func compareStreams(a, b *Stream) int {
+	switch {
+	case a.session != b.session || a.trusted == b.trusted:
+		return cmp.Compare(a.session, b.session)
+	case a.trusted:
+		return -1
+	}
+	return 1
 }
 
 // OpenStream opens a stream of a session. The number must be larger than that of the session's
@@ -45,7 +64,7 @@ type sessions struct {
 //
 // When OpenStream returns, a write of an older stream that is not in a log yet will never enter
 // one: its caller gets ErrDropped. Only then may the server send its handshake. trusted means that
-// the stream belongs to a node, which may write to the system keyspace. The caller closes the
+// the stream belongs to a node, which may read and write the system keyspace. The caller closes the
 // stream.
 func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (*Stream, error) {
 	if session == 0 || number == 0 {
@@ -54,7 +73,7 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 	st := &Stream{store: s, session: session, number: number, trusted: trusted, watches: s.feeds.NewStream()}
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
-	if older := s.sessions.streams[session]; older != nil {
+	if older := s.sessions.streams[st.key()]; older != nil {
 		if older.number >= number {
 			return nil, &shard.InvalidError{Field: "stream", Reason: fmt.Sprintf("has number %d, and number %d of its session is open already", number, older.number)}
 		}
@@ -63,9 +82,9 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 		}
 	}
 	if s.sessions.streams == nil {
-		s.sessions.streams = make(map[shard.Session]*Stream)
+		s.sessions.streams = make(map[sessionKey]*Stream)
 	}
-	s.sessions.streams[session] = st
+	s.sessions.streams[st.key()] = st
 	return st, nil
 }
 
@@ -91,7 +110,7 @@ func (s *Store) NotifyStreams() {
 	//order-free: sorted right after
 	streams := slices.AppendSeq(make([]*Stream, 0, len(s.sessions.streams)), maps.Values(s.sessions.streams))
 	s.sessions.mu.Unlock()
-	slices.SortFunc(streams, func(a, b *Stream) int { return cmp.Compare(a.session, b.session) })
+	slices.SortFunc(streams, compareStreams)
 	newest := s.NewestRevision()
 	for _, st := range streams {
 		st.mu.Lock()
@@ -203,8 +222,8 @@ func (st *Stream) remove(w *write) {
 func (st *Stream) forget() {
 	x := &st.store.sessions
 	x.mu.Lock()
-	if x.streams[st.session] == st {
-		delete(x.streams, st.session)
+	if x.streams[st.key()] == st {
+		delete(x.streams, st.key())
 	}
 	x.mu.Unlock()
 }

@@ -1,0 +1,60 @@
+package etcdapi
+
+// The node's own services (Cluster, Admin, Peer and health) take the path of all calls, too: gRPC by itself would read and decode a
+// unary request of 64 MiB before anybody has looked at its caller. They do not share the budget of etcd's API. Operators and other
+// nodes need them most when clients have used that up.
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/api"
+)
+
+// controlBudgetBytes lets one connection have the largest response that a caller accepts.
+const controlBudgetBytes = 2 * api.PeerFrameBytesMax
+
+// ControlConfig configures a Control. Its functions are called concurrently.
+type ControlConfig struct {
+	// Admit returns an error unless the caller may call a method. It is called before the request is read.
+	Admit func(ctx context.Context, method string) error
+	// Privileged reports whether the caller is a node or an admin. These have a budget that clients cannot use.
+	Privileged func(ctx context.Context) bool
+	// RequestBytesMax returns the bound of a method's requests.
+	RequestBytesMax func(method string) int
+	// Intercept is called around the handlers of unary methods. The interceptors of the gRPC server are not.
+	Intercept grpc.UnaryServerInterceptor
+}
+
+// Control is a grpc.ServiceRegistrar for the node's own services. Their callers get Kiloraft's statuses, like those of guests.
+type Control struct {
+	cfg        ControlConfig
+	registrar  registrar
+	privileged *budget
+}
+
+// NewControl returns a Control that adds services to rpc.
+func NewControl(rpc grpc.ServiceRegistrar, cfg ControlConfig) *Control {
+	c := &Control{cfg: cfg, privileged: newBudget(controlBudgetBytes)}
+	s := &Server{cfg: Config{Admit: cfg.Admit}, control: c, budget: newBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
+	c.registrar = registrar{Server: s, rpc: rpc, guest: true}
+	return c
+}
+
+// RegisterService implements grpc.ServiceRegistrar.
+func (c *Control) RegisterService(desc *grpc.ServiceDesc, service any) {
+	c.registrar.RegisterService(desc, service)
+}
+
+// Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
+func (c *Control) Wait() { c.registrar.Wait() }
+
+// budgetOf returns the budget against which a call counts.
+func (s *Server) budgetOf(ctx context.Context) *budget {
+	if s.control != nil && s.control.cfg.Privileged(ctx) {
+		return s.control.privileged
+	}
+	return s.budget
+}

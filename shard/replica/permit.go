@@ -1,0 +1,43 @@
+package replica
+
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// publicRecords are the parts of the system keyspace that a client's router needs.
+var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
+
+// permitClient refuses a command that only nodes may send. The command has passed its Check, which keeps batches, compares,
+// watches and delete-ranges out of the system keyspace.
+func permitClient(c *shard.Command) error {
+	switch {
+	case c.System() && c.Kind.IsWrite():
+		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
+	case readsPrivateRecords(c):
+		return &shard.DeniedError{Reason: "only nodes read the system keyspace, except for its records of shards and nodes"}
+	case c.Kind.IsTransactional() || c.Kind == shard.KindAdvanceRevision:
+		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
+	case c.Kind == shard.KindBatch && c.DeletesLeased():
+		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
+	case c.Kind.IsAboutLeases() && c.Kind >= shard.KindDeadLeases:
+		return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
+	case c.Kind == shard.KindAllocate && c.Limit > 1:
+		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
+	}
+	return nil
+}
+
+// readsPrivateRecords looks at the whole range of a scan. Command.System would not do: a reverse scan is routed by its end, and the
+// end of the system keyspace is the start of the user keyspace.
+func readsPrivateRecords(c *shard.Command) bool {
+	switch c.Kind {
+	case shard.KindGet:
+		return c.Key[0] != shard.UserKeyspace && !slices.ContainsFunc(publicRecords, c.Within)
+	case shard.KindScan:
+		return c.Start[0] != shard.UserKeyspace && !slices.ContainsFunc(publicRecords, c.Within)
+	}
+	return false
+}
