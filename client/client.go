@@ -13,7 +13,7 @@ import (
 
 // Options of Open.
 type Options struct {
-	Endpoints   []string      // addresses of some nodes, host:port
+	Endpoints   []string      // addresses of some nodes, host:port; unless Dialer is set, also URLs and lists with commas
 	DialTimeout time.Duration // how long Open waits for an endpoint; 0: 5 s
 	Logger      *slog.Logger  // nil: slog.Default
 	CacheShards int           // bound of the route cache; 0: 65,536
@@ -70,7 +70,7 @@ func FromRouter(r *router.Router) *Client {
 // theirs.
 func Open(ctx context.Context, o Options) (*Client, error) {
 	if len(o.Endpoints) == 0 {
-		return nil, &shard.InvalidError{Field: "endpoints", Reason: "are missing; name at least one host:port"}
+		return nil, errNoEndpoints()
 	}
 	if o.DialTimeout <= 0 {
 		o.DialTimeout = defaultDialTimeout

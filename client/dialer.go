@@ -4,6 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -16,7 +17,11 @@ func (o *Options) setDialer() error {
 		return &shard.InvalidError{Field: "options", Reason: "must set either Dialer or CertsDir, not both"}
 	case o.Dialer != nil:
 		return nil
-	case o.CertsDir != "":
+	}
+	if err := o.cleanEndpoints(); err != nil {
+		return err
+	}
+	if o.CertsDir != "" {
 		log := o.Logger
 		if log == nil {
 			log = slog.Default()
@@ -35,4 +40,27 @@ func (o *Options) setDialer() error {
 	}
 	o.Dialer = router.NewGRPCDialer(nil)
 	return nil
+}
+
+// cleanEndpoints spells each endpoint as host:port, in a slice of its own.
+func (o *Options) cleanEndpoints() error {
+	parsed, err := address.ParseList(o.Endpoints...)
+	if err != nil {
+		return &shard.InvalidError{Field: "endpoint", Reason: err.Error()}
+	}
+	if len(parsed) == 0 {
+		return errNoEndpoints()
+	}
+	o.Endpoints = nil
+	for _, a := range parsed {
+		if a.NeedsTLS() && o.CertsDir == "" {
+			return &shard.InvalidError{Field: "endpoint", Reason: "https://" + a.String() + " needs TLS: set CertsDir, or leave https:// out for plaintext"}
+		}
+		o.Endpoints = append(o.Endpoints, a.String())
+	}
+	return nil
+}
+
+func errNoEndpoints() error {
+	return &shard.InvalidError{Field: "endpoints", Reason: "are missing; name at least one host:port"}
 }

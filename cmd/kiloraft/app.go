@@ -109,8 +109,7 @@ func isTerminal(w any) bool {
 
 // canRedraw reports whether w is a terminal that can move its cursor.
 func (a *app) canRedraw(w any) bool {
-	kind, _ := a.lookupEnv("TERM")
-	return a.isTerminal(w) && kind != "dumb"
+	return a.isTerminal(w) && a.variable("TERM") != "dumb"
 }
 
 // usesColor reports whether text for w may have colours.

@@ -3,10 +3,13 @@ package main
 import (
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/kiloraft/kiloraft/internal/input"
 )
 
 // valueAnnotation is the annotation of a command whose second argument is a value.
@@ -60,28 +63,49 @@ func looksLikeFlag(flags *pflag.FlagSet, arg string) (isFlag, takesNext bool) {
 	return len(arg) == 2, false // -h, but not -hello
 }
 
-// listFlag is a list whose commas may be followed by blanks.
-type listFlag struct{ pflag.Value }
+// typedFlag is a flag of package pflag that reads its value as package input does.
+type typedFlag struct{ pflag.Value }
 
-var commaAndBlanks = regexp.MustCompile(`\s*,\s*`)
-
-func (f listFlag) Set(text string) error {
-	return f.Value.Set(commaAndBlanks.ReplaceAllString(strings.TrimSpace(text), ","))
+// Set passes the value on in the spelling that pflag knows.
+func (f typedFlag) Set(text string) error {
+	switch kind := f.Type(); {
+	case kind == "bool":
+		on, err := input.ParseBool(text)
+		if err != nil {
+			return err
+		}
+		text = strconv.FormatBool(on)
+	case kind == "duration":
+		d, err := input.ParseDuration(text)
+		if err != nil {
+			return err
+		}
+		text = d.String()
+	case strings.HasSuffix(kind, "Slice"):
+		text = strings.Join(input.Split(text), ",")
+	default:
+		text = input.Digits(text)
+	}
+	return f.Value.Set(text)
 }
 
-// allowBlanksInLists makes every flag of cmd and its subcommands that is a list a listFlag.
-func allowBlanksInLists(cmd *cobra.Command) {
-	allow := func(f *pflag.Flag) {
-		if strings.HasSuffix(f.Value.Type(), "Slice") {
-			f.Value = listFlag{f.Value}
-			if f.DefValue == "[]" {
+// typedKinds matches the types of booleans, durations, numbers and lists. A string may be a key or a value, so it is left
+// alone; see wordFlag and pathFlag.
+var typedKinds = regexp.MustCompile(`^(bool|duration|u?int\d*|float64|\w+Slice)$`)
+
+// readFlagsAsTyped makes a typedFlag of every flag of cmd and its subcommands that has one of the typedKinds.
+func readFlagsAsTyped(cmd *cobra.Command) {
+	wrap := func(f *pflag.Flag) {
+		if typedKinds.MatchString(f.Value.Type()) {
+			f.Value = typedFlag{f.Value}
+			if f.DefValue == "[]" || f.DefValue == "0s" {
 				f.DefValue = "" // else the help shows it
 			}
 		}
 	}
-	cmd.PersistentFlags().VisitAll(allow)
-	cmd.LocalNonPersistentFlags().VisitAll(allow)
+	cmd.PersistentFlags().VisitAll(wrap)
+	cmd.LocalNonPersistentFlags().VisitAll(wrap)
 	for _, c := range cmd.Commands() {
-		allowBlanksInLists(c)
+		readFlagsAsTyped(c)
 	}
 }

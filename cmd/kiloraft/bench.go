@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,6 +39,7 @@ func (a *app) benchCommand() *cobra.Command {
 	for i, w := range bench.Workloads {
 		names[i] = string(w)
 	}
+	valueSize := bytesFlag(256)
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",
 		Short: "Measure throughput and latency",
@@ -53,7 +55,8 @@ func (a *app) benchCommand() *cobra.Command {
 		Args:      argumentNames(1, "WORKLOAD"),
 		ValidArgs: names,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c.Workload = bench.Workload(args[0])
+			c.ValueBytes = int(valueSize)
+			c.Workload = bench.Workload(input.Clean(args[0]))
 			if !slices.Contains(bench.Workloads, c.Workload) {
 				return usagef("there is no workload %q; there are %s", args[0], strings.Join(names, ", "))
 			}
@@ -73,7 +76,7 @@ func (a *app) benchCommand() *cobra.Command {
 	f.DurationVar(&c.Warmup, "warmup", 2*time.Second, "run for `DURATION` before measuring")
 	f.Float64Var(&c.Rate, "rate", 0, "start `N` operations per second over all clients; 0: as many as are answered")
 	f.Uint64Var(&c.Keys, "keys", 1_000_000, "use `N` different keys")
-	f.IntVar(&c.ValueBytes, "value-size", 256, "write values of `BYTES`")
+	f.Var(&valueSize, "value-size", "write values of `BYTES`")
 	f.Var(&choiceFlag{value: &distribution, choices: []string{string(bench.Uniform), string(bench.Zipfian), string(bench.Sequential)}}, "distribution",
 		"`NAME` of the distribution of keys: uniform, zipfian or sequential")
 	f.BoolVar(&c.Load, "load", false, "write all keys first, and keep them; a key that is not found is an error then")

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -43,7 +44,7 @@ func (a *app) certCreateCACommand() *cobra.Command {
 			return a.createCert("ca", &r, func() (certs.Created, error) { return certs.CreateCA(r) })
 		},
 	}
-	addCertFlags(cmd, &r, certs.CAValidity)
+	a.addCertFlags(cmd, &r, certs.CAValidity)
 	return cmd
 }
 
@@ -64,11 +65,11 @@ func (a *app) certCreateNodeCommand() *cobra.Command {
 			return nil
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
-			return a.createCert("node", &r, func() (certs.Created, error) { return certs.CreateNode(r, args) })
+			return a.createCert("node", &r, func() (certs.Created, error) { return certs.CreateNode(r, input.Split(strings.Join(args, ","))) })
 		},
 	}
-	addCertFlags(cmd, &r, certs.NodeValidity)
-	addCADirFlag(cmd, &r)
+	a.addCertFlags(cmd, &r, certs.NodeValidity)
+	a.addCADirFlag(cmd, &r)
 	return cmd
 }
 
@@ -85,25 +86,25 @@ func (a *app) certCreateClientCommand() *cobra.Command {
   kiloraft cert create-client billing --valid-for 90d --certs-dir ./billing --ca-dir ./ca`,
 		Args: argumentNames(1, "NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return a.createCert("client", &r, func() (certs.Created, error) { return certs.CreateClient(r, args[0], admin) })
+			return a.createCert("client", &r, func() (certs.Created, error) { return certs.CreateClient(r, input.Clean(args[0]), admin) })
 		},
 	}
 	cmd.Flags().BoolVar(&admin, "admin", false, "give the client the role admin: it can change the cluster")
-	addCertFlags(cmd, &r, certs.ClientValidity)
-	addCADirFlag(cmd, &r)
+	a.addCertFlags(cmd, &r, certs.ClientValidity)
+	a.addCADirFlag(cmd, &r)
 	return cmd
 }
 
-func addCertFlags(cmd *cobra.Command, r *certs.Request, validity time.Duration) {
+func (a *app) addCertFlags(cmd *cobra.Command, r *certs.Request, validity time.Duration) {
 	r.ValidFor = validity
 	ignoreGlobalFlags(cmd, "endpoints", "client", "timeout")
-	cmd.Flags().StringVar(&r.Dir, "certs-dir", "", "write the files to `DIR`; created if it does not exist")
+	cmd.Flags().Var(a.pathFlag(&r.Dir), "certs-dir", "write the files to `DIR`; created if it does not exist")
 	cmd.Flags().Var((*daysFlag)(&r.ValidFor), "valid-for", "the certificate expires after `DURATION`, e.g. 90d or 12h")
 	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace existing files")
 }
 
-func addCADirFlag(cmd *cobra.Command, r *certs.Request) {
-	cmd.Flags().StringVar(&r.CADir, "ca-dir", "", "`DIR` with ca.crt and ca.key (default: that of --certs-dir)")
+func (a *app) addCADirFlag(cmd *cobra.Command, r *certs.Request) {
+	cmd.Flags().Var(a.pathFlag(&r.CADir), "ca-dir", "`DIR` with ca.crt and ca.key (default: that of --certs-dir)")
 }
 
 // createCert creates a certificate in --certs-dir and prints what it has created.

@@ -4,7 +4,8 @@ import (
 	"bufio"
 	"context"
 	"fmt"
-	"strings"
+
+	"github.com/kiloraft/kiloraft/internal/input"
 )
 
 // canAsk reports whether a user sees a question and can answer it.
@@ -16,7 +17,7 @@ func (a *app) confirmed(ctx context.Context, word, question string) bool {
 	typed := make(chan string, 1)
 	go func() { // a terminal cannot be read with a context
 		line, _ := bufio.NewReader(a.stdin).ReadString('\n')
-		typed <- strings.TrimSpace(line)
+		typed <- input.Clean(line)
 	}()
 	select {
 	case line := <-typed:

@@ -47,13 +47,14 @@ func (a *app) target() (target, error) { return a.targetAt("--endpoints", a.glob
 
 // targetAt returns the target with the endpoints that a flag names.
 func (a *app) targetAt(flag string, endpoints []string) (target, error) {
+	endpoints, err := a.nodeAddresses(flag, endpoints)
+	if err != nil {
+		return target{}, err
+	}
 	if len(endpoints) == 0 {
 		return target{}, usagef("%s: it names no node", flag)
 	}
 	for _, e := range endpoints {
-		if err := checkAddress(flag, e); err != nil {
-			return target{}, err
-		}
 		if a.global.certsDir == "" && !isLoopback(e) {
 			return target{}, usagef("%s: %s is not a loopback address and needs TLS: give --certs-dir", flag, e)
 		}

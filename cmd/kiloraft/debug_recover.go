@@ -106,8 +106,8 @@ func (a *app) debugRecoverCommand() *cobra.Command {
   kiloraft debug recover --store ./n3 --lost 1 --lost 2 --join 10.0.0.7:7400,10.0.0.8:7400`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if cmd.Flags().Changed("endpoints") { // the default is no hint
-				f.join = append(f.join, a.global.endpoints...)
+			if err := a.completeRecoverFlags(cmd, &f); err != nil {
+				return err
 			}
 			return a.recoverShards(cmd.Context(), &f)
 		},
@@ -124,6 +124,22 @@ func (a *app) debugRecoverCommand() *cobra.Command {
 	flags.BoolVar(&f.destroyed, "destroyed", false, "with --yes: confirm that the disks of the lost nodes no longer exist, if no other node of the cluster answers")
 	flags.BoolVar(&f.force, "force", false, "recover even if a majority may be left, or a lost node runs")
 	return cmd
+}
+
+// completeRecoverFlags finds the store, and the addresses at which nodes may run.
+func (a *app) completeRecoverFlags(cmd *cobra.Command, f *recoverFlags) (err error) {
+	if f.join, err = a.nodeAddresses("--join", f.join); err != nil {
+		return err
+	}
+	if cmd.Flags().Changed("endpoints") { // the default is no hint
+		endpoints, err := a.nodeAddresses("--endpoints", a.global.endpoints)
+		if err != nil {
+			return err
+		}
+		f.join = append(f.join, endpoints...)
+	}
+	f.store, err = a.storePath(f.store)
+	return err
 }
 
 // recoverShards opens the store of a stopped node, shows what a recovery would do, asks for
@@ -185,11 +201,6 @@ func (a *app) recoverShards(ctx context.Context, f *recoverFlags) (err error) {
 
 // findLost searches for the lost nodes. That one of them runs is an error, except with --force.
 func (a *app) findLost(ctx context.Context, store *server.Offline, f *recoverFlags, lost []shard.NodeID) (server.NodeSearch, error) {
-	for _, address := range f.join {
-		if err := checkAddress("--join", address); err != nil {
-			return server.NodeSearch{}, err
-		}
-	}
 	creds, err := a.credentials()
 	if err != nil {
 		return server.NodeSearch{}, err

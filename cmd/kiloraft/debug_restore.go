@@ -59,7 +59,7 @@ func (a *app) debugRestoreCommand() *cobra.Command {
 			return a.restore(cmd.Context(), store, *dryRun)
 		},
 	}
-	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the copy: the folder set-aside/N of a node's store")
+	cmd.Flags().Var(a.pathFlag(&store), "store", "`DIR` of the copy: the folder set-aside/N of a node's store")
 	dryRun = addDryRunFlag(cmd)
 	return cmd
 }

@@ -36,7 +36,7 @@ func (a *app) reportDeprecatedVariables(cmd *cobra.Command) {
 		if f.Name == "endpoints" { // `import etcd` has its own, for etcd, and reads the variable for --into
 			return
 		}
-		if text, _ := a.lookupEnv(envName(f.Name)); text != "" {
+		if a.variable(envName(f.Name)) != "" {
 			fmt.Fprintf(a.stderr, "kiloraft: warning: %s is set and ignored; give --%s, or unset the variable\n", envName(f.Name), f.Name)
 		}
 	})

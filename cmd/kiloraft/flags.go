@@ -2,8 +2,6 @@ package main
 
 import (
 	"fmt"
-	"math"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,16 +10,18 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/kiloraft/kiloraft/internal/input"
 )
 
 // setFlagsFromEnv sets flags that are not on the command line from their environment variables.
-// An empty variable counts as not set.
+// A variable that is empty or blank counts as not set. A flag gets the text as it is, and cleans it.
 func (a *app) setFlagsFromEnv(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Changed || err != nil || !hasVariable(cmd, f.Name) {
 			return
 		}
-		if text, ok := a.lookupEnv(envName(f.Name)); ok && text != "" {
+		if text, ok := a.lookupEnv(envName(f.Name)); ok && input.Clean(text) != "" {
 			a.flagsFromEnv = append(a.flagsFromEnv, f.Name)
 			if setErr := cmd.Flags().Set(f.Name, text); setErr != nil {
 				err = flagSyntaxError(setErr)
@@ -33,6 +33,12 @@ func (a *app) setFlagsFromEnv(cmd *cobra.Command) (err error) {
 	}
 	a.reportDeprecatedVariables(cmd)
 	return nil
+}
+
+// variable returns the clean value of an environment variable; "" if it is not set.
+func (a *app) variable(name string) string {
+	text, _ := a.lookupEnv(name)
+	return input.Clean(text)
 }
 
 // hasVariable reports whether a flag of a command has an environment variable: the flags of all
@@ -79,7 +85,7 @@ var noArguments = argumentNames(0)
 // parseID returns the ID in text, which is never 0. what and list are for the error: what the
 // ID is of, like "a node", and the command that lists such IDs.
 func parseID(text, what, list string) (uint64, error) {
-	id, err := strconv.ParseUint(text, 10, 64)
+	id, err := strconv.ParseUint(input.Digits(text), 10, 64)
 	if err != nil || id == 0 {
 		return 0, usagef("%q is not %s ID; `kiloraft %s` shows them", text, what, list)
 	}
@@ -91,29 +97,20 @@ func addDryRunFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "print what would be done, or why it is refused, and change nothing")
 }
 
-// checkAddress refuses an address that is not host:port.
-func checkAddress(flag, address string) error {
-	host, port, err := net.SplitHostPort(address)
-	if err == nil && host == "" {
-		return usagef("%s: %q has no host: it must be host:port", flag, address)
-	}
-	if err == nil {
-		_, err = net.LookupPort("tcp", port)
-	}
-	if err != nil || port == "" {
-		return usagef("%s: %q is not host:port", flag, address)
-	}
-	return nil
+// textFlag is a flag whose value is what read makes of its text.
+type textFlag struct {
+	value *string
+	read  func(string) string
 }
 
-// isLoopback reports whether an address can only lead to this machine.
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+// wordFlag returns a flag that is neither a key nor a value, so that what surrounds its text does not count.
+func wordFlag(value *string) *textFlag { return &textFlag{value, input.Clean} }
+
+func (f *textFlag) String() string { return *f.value }
+func (f *textFlag) Type() string   { return "string" }
+func (f *textFlag) Set(s string) error {
+	*f.value = f.read(s)
+	return nil
 }
 
 // choiceFlag is a flag whose value is one of a few words.
@@ -130,7 +127,7 @@ func (f *choiceFlag) String() string {
 }
 func (f *choiceFlag) Type() string { return "string" }
 func (f *choiceFlag) Set(s string) error {
-	if !slices.Contains(f.choices, s) {
+	if s = strings.ToLower(input.Clean(s)); !slices.Contains(f.choices, s) {
 		return usagef("must be %s", joinChoices(f.choices))
 	}
 	*f.value = s
@@ -149,64 +146,29 @@ func joinWords(words []string, conjunction string) string {
 	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
 }
 
-// bytesFlag is a number of bytes, written with or without a unit: 512MiB, 2GB, 1024.
+// bytesFlag is a number of bytes; see input.ParseSize.
 type bytesFlag int64
 
-var byteUnits = []struct {
-	suffix string
-	factor float64
-}{{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40}, {"kB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1}, {"", 1}}
-
-func (f *bytesFlag) String() string {
-	for _, unit := range []struct {
-		suffix string
-		bytes  int64
-	}{{"GiB", 1 << 30}, {"MiB", 1 << 20}} {
-		if n := int64(*f); n >= unit.bytes && n%unit.bytes == 0 {
-			return fmt.Sprintf("%d%s", n/unit.bytes, unit.suffix)
-		}
-	}
-	return strconv.FormatInt(int64(*f), 10)
-}
-
-func (f *bytesFlag) Type() string { return "bytes" }
+func (f *bytesFlag) String() string { return input.FormatSize(int64(*f)) }
+func (f *bytesFlag) Type() string   { return "bytes" }
 
 func (f *bytesFlag) Set(s string) error {
-	for _, unit := range byteUnits {
-		digits, ok := strings.CutSuffix(s, unit.suffix)
-		if !ok {
-			continue
-		}
-		v, err := strconv.ParseFloat(strings.TrimSpace(digits), 64)
-		if err != nil || math.IsNaN(v) || v < 0 || v*unit.factor >= math.MaxInt64 {
-			break
-		}
-		*f = bytesFlag(v * unit.factor)
-		return nil
+	n, err := input.ParseSize(s)
+	if err != nil {
+		return fmt.Errorf("%q is not a number of bytes, like 512MiB or 2GiB", s)
 	}
-	return fmt.Errorf("%q is not a number of bytes, like 512MiB or 2GiB", s)
+	*f = bytesFlag(n)
+	return nil
 }
 
-// daysFlag is a duration that may be written in days, like 90d.
+// daysFlag is a positive duration that is shown in days, like 90d.
 type daysFlag time.Duration
 
-func (f *daysFlag) Type() string { return "duration" }
-
-func (f *daysFlag) String() string {
-	const day = 24 * time.Hour
-	if v := time.Duration(*f); v >= day && v%day == 0 {
-		return fmt.Sprintf("%dd", v/day)
-	}
-	return durationText(time.Duration(*f))
-}
+func (f *daysFlag) String() string { return input.FormatDuration(time.Duration(*f)) }
+func (f *daysFlag) Type() string   { return "duration" }
 
 func (f *daysFlag) Set(s string) error {
-	v, err := time.ParseDuration(s)
-	if days, ok := strings.CutSuffix(s, "d"); ok {
-		var n uint64
-		n, err = strconv.ParseUint(days, 10, 16) // more days would overflow the duration
-		v = time.Duration(n) * 24 * time.Hour
-	}
+	v, err := input.ParseDuration(s)
 	if err != nil || v <= 0 {
 		return usagef("must be a duration, like 90d, 12h or 30m")
 	}

@@ -20,8 +20,7 @@ func FuzzFlags(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		var size, sizeAgain bytesFlag
 		if err := size.Set(text); err == nil {
-			// Set computes with a float64, which is exact up to 2^53.
-			if err := sizeAgain.Set(size.String()); err != nil || size < 0 || size < 1<<53 && sizeAgain != size {
+			if err := sizeAgain.Set(size.String()); err != nil || size < 0 || sizeAgain != size {
 				t.Fatalf("--memory %q is %d, and %q is %d, %v", text, size, size.String(), sizeAgain, err)
 			}
 		}
@@ -53,8 +52,8 @@ func FuzzFlags(f *testing.F) {
 		if r, err := parseRange("m", text); err == nil && len(r.end) > 0 && string(r.end) < "m" {
 			t.Fatalf("the range from m to %q was accepted", r.end)
 		}
-		if err := checkAddress("--listen", text); err == nil && isLoopback(text) && strings.HasPrefix(text, ":") {
-			t.Fatalf("%q is a loopback address without a host", text)
+		if address, err := new(app).ownAddress("--advertise", text, ""); err == nil && strings.HasPrefix(address, ":") {
+			t.Fatalf("%q is an address without a host", text)
 		}
 	})
 }

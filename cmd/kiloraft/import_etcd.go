@@ -5,6 +5,7 @@ package main
 // the command line names.
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/input/address"
 )
 
 // etcdImport is one run of `import etcd`.
@@ -60,10 +63,10 @@ Revisions begin 1,000,000,000 above etcd's. Keys get new revisions in the order 
 	}
 	f := cmd.Flags()
 	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
-	f.StringVar(&m.snapshot, "snapshot", "", "read a `FILE` of etcdctl snapshot save instead")
-	f.StringVar(&m.tls.TrustedCAFile, "etcd-cacert", "", "`FILE` with the CA of etcd's certificates")
-	f.StringVar(&m.tls.CertFile, "etcd-cert", "", "`FILE` with a client certificate for etcd")
-	f.StringVar(&m.tls.KeyFile, "etcd-key", "", "`FILE` with the key of --etcd-cert")
+	f.Var(a.pathFlag(&m.snapshot), "snapshot", "read a `FILE` of etcdctl snapshot save instead")
+	f.Var(a.pathFlag(&m.tls.TrustedCAFile), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
+	f.Var(a.pathFlag(&m.tls.CertFile), "etcd-cert", "`FILE` with a client certificate for etcd")
+	f.Var(a.pathFlag(&m.tls.KeyFile), "etcd-key", "`FILE` with the key of --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
 	groupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+defaultEndpoint+")")
@@ -92,8 +95,17 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 		return usagef("--etcd-cert and --etcd-key need each other")
 	}
 	m.etcd.Timeout = m.global.timeout
-	if m.etcd.User, m.etcd.Password, _ = strings.Cut(m.etcd.User, ":"); m.etcd.User != "" && m.etcd.Password == "" {
-		if m.etcd.Password, _ = m.lookupEnv("ETCDCTL_PASSWORD"); m.etcd.Password == "" {
+	for i, text := range m.etcd.Endpoints {
+		// etcd's client judges the others, like unix://etcd.sock.
+		if p, err := address.Parse(text); err == nil {
+			m.etcd.Endpoints[i] = strings.TrimPrefix(p.Scheme+"://", "://") + p.String()
+		}
+	}
+	user, password, _ := strings.Cut(m.etcd.User, ":")
+	if m.etcd.User = input.Clean(user); m.etcd.User != "" {
+		variable, _ := m.lookupEnv("ETCDCTL_PASSWORD")
+		// Blanks and quotes may belong to a password. A line end does not.
+		if m.etcd.Password = cmp.Or(strings.TrimRight(password, "\r\n"), strings.TrimRight(variable, "\r\n")); m.etcd.Password == "" {
 			return usagef("--etcd-user: the password is missing: set ETCDCTL_PASSWORD")
 		}
 	}
@@ -112,8 +124,8 @@ func (m *etcdImport) destination() (target, error) {
 	if m.config.Replace {
 		return target{}, usagef("--replace deletes all keys of a cluster: name it with --into")
 	}
-	if text, _ := m.lookupEnv(envName("endpoints")); text != "" {
-		return m.targetAt(envName("endpoints"), strings.Fields(strings.ReplaceAll(text, ",", " ")))
+	if text := m.variable(envName("endpoints")); text != "" {
+		return m.targetAt(envName("endpoints"), []string{text})
 	}
 	return m.targetAt("--into", []string{defaultEndpoint})
 }

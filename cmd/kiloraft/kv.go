@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -51,7 +52,7 @@ func (a *app) kvPutCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().StringVar(&valueFile, "value-file", "", "read the value from `FILE`; - is standard input")
+	cmd.Flags().Var(a.pathFlag(&valueFile), "value-file", "read the value from `FILE`; - is standard input")
 	cmd.Flags().Var(&lease, "lease", "delete the key when the lease with this `ID` ends")
 	return cmd
 }
@@ -292,7 +293,7 @@ func (f *revisionFlag) String() string {
 func (f *revisionFlag) Type() string { return "revision" }
 
 func (f *revisionFlag) Set(s string) error {
-	r, err := strconv.ParseUint(s, 10, 64)
+	r, err := strconv.ParseUint(input.Digits(s), 10, 64)
 	if err != nil || r == 0 || shard.Revision(r) > shard.MaxRevision {
 		return fmt.Errorf("must be a number from 1 to %d, as writes print it", shard.MaxRevision)
 	}

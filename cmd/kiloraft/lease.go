@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,7 +41,7 @@ func (f *leaseFlag) String() string {
 }
 
 func (f *leaseFlag) Set(s string) (err error) {
-	f.id, err = shard.ParseLeaseID(s)
+	f.id, err = shard.ParseLeaseID(input.Clean(s))
 	return err
 }
 
@@ -62,15 +63,11 @@ func newLeaseRecord(l client.Lease) leaseRecord {
 	return r
 }
 
-// parseTTL parses a duration, a number of days, or a number of seconds.
+// parseTTL parses a duration, or a number of seconds as etcdctl takes it.
 func parseTTL(text string) (time.Duration, error) {
-	ttl, err := time.ParseDuration(text)
-	number, unit := text, time.Second
-	if days, ok := strings.CutSuffix(text, "d"); ok {
-		number, unit = days, 24*time.Hour
-	}
-	if n, nErr := strconv.ParseUint(number, 10, 64); nErr == nil && n <= uint64(client.LeaseTTLMax/unit) {
-		ttl, err = time.Duration(n)*unit, nil
+	ttl, err := input.ParseDuration(text)
+	if n, nErr := strconv.ParseUint(input.Digits(text), 10, 64); nErr == nil && n <= uint64(client.LeaseTTLMax/time.Second) {
+		ttl, err = time.Duration(n)*time.Second, nil
 	}
 	if err != nil || ttl < 0 || ttl > client.LeaseTTLMax {
 		return 0, usagef("TTL: %.40q must be a duration of at most 285 years, like 30s, 10m or 7d", text)
@@ -112,7 +109,7 @@ func (a *app) leaseGrantCommand() *cobra.Command {
 // runOnLease returns the RunE of a command whose argument is the ID of a lease.
 func (a *app) runOnLease(run func(context.Context, leaseClient, client.LeaseID) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		id, err := shard.ParseLeaseID(args[0])
+		id, err := shard.ParseLeaseID(input.Clean(args[0]))
 		if err != nil {
 			return usagef("%v; `kiloraft lease list` shows the IDs", err)
 		}

@@ -85,14 +85,14 @@ func (a *app) rootCommand() *cobra.Command {
 	flags := root.PersistentFlags()
 	flags.StringSliceVar(&a.global.endpoints, "endpoints", []string{defaultEndpoint}, "`ADDRESSES` of one or more nodes: host:port,host:port,...")
 	flags.Lookup("endpoints").DefValue = defaultEndpoint // without brackets
-	flags.StringVar(&a.global.certsDir, "certs-dir", "", "`DIR` with the certificates for TLS; without it, connect in plaintext, to loopback addresses only")
-	flags.StringVar(&a.global.client, "client", "", "`NAME` of the client certificate to use, if --certs-dir has several")
+	flags.Var(a.pathFlag(&a.global.certsDir), "certs-dir", "`DIR` with the certificates for TLS; without it, connect in plaintext, to loopback addresses only")
+	flags.Var(wordFlag(&a.global.client), "client", "`NAME` of the client certificate to use, if --certs-dir has several")
 	a.global.output = "table"
 	flags.VarP(&choiceFlag{value: &a.global.output, choices: []string{"table", "json"}}, "output", "o", "output `FORMAT`: table or json")
 	flags.DurationVar(&a.global.timeout, "timeout", 10*time.Second, "give up if the cluster does not answer for `DURATION`")
 
 	root.AddCommand(a.commands()...)
-	allowBlanksInLists(root)
+	readFlagsAsTyped(root)
 	return root
 }
 

@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -79,7 +82,7 @@ func (a *app) settingsGetCommand() *cobra.Command {
 				return err
 			}
 			for _, s := range response.GetSettings() {
-				if s.GetName() == args[0] {
+				if s.GetName() == settingName(args[0]) {
 					r := newSettingRecord(s)
 					return a.printLine(r, "%v", r.Value)
 				}
@@ -116,12 +119,12 @@ func (a *app) settingsSetCommand() *cobra.Command {
 		Use:   "set NAME VALUE",
 		Short: "Change a setting",
 		Long: "Change a setting of the cluster. All nodes apply it within seconds, without a restart. `kiloraft settings list` shows " +
-			"the names and the values that are allowed. Write durations like 90s, 10m, 12h or 7d.",
+			"the names and the values that are allowed. Write durations like 90s, 10m, 12h or 7d, and sizes like 64MiB or 1.5GiB.",
 		Example: `  kiloraft settings set kv.retention 30m
   kiloraft settings set kv.drop_rate 100000`,
 		Args: argumentNames(2, "NAME", "VALUE"),
 		RunE: a.runOnCluster(func(ctx context.Context, c *clusterConn, args []string) error {
-			response, err := callAdmin(ctx, c, kiloraftpb.AdminClient.SetSetting, &kiloraftpb.SetSettingRequest{Name: args[0], Value: args[1]})
+			response, err := callAdmin(ctx, c, kiloraftpb.AdminClient.SetSetting, newSetSettingRequest(args[0], args[1]))
 			var invalid *shard.InvalidError
 			if errors.As(err, &invalid) {
 				return usagef("%v", invalid)
@@ -133,4 +136,18 @@ func (a *app) settingsSetCommand() *cobra.Command {
 			return a.printLine(r, "%s is now %v; all nodes apply it within seconds", r.Name, r.Value)
 		}),
 	}
+}
+
+func settingName(text string) string { return strings.ToLower(input.Clean(text)) }
+
+// newSetSettingRequest returns a request with the value in its canonical form, which nodes of earlier releases read, too.
+// The node judges what this program does not know or allow: it may be newer.
+func newSetSettingRequest(name, text string) *kiloraftpb.SetSettingRequest {
+	q := &kiloraftpb.SetSettingRequest{Name: settingName(name), Value: input.Clean(text)}
+	if s, err := catalog.FindSetting(q.Name); err == nil {
+		if v, err := s.Parse(text); err == nil {
+			q.Value = s.Format(v)
+		}
+	}
+	return q
 }

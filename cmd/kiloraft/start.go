@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -13,7 +15,7 @@ import (
 const minMemory = 16 << 20
 
 func (a *app) startCommand() *cobra.Command {
-	c := server.Config{Version: versionText()}
+	c := server.Config{Version: versionText(), Listen: defaultEndpoint, HTTP: "127.0.0.1:7401"}
 	memory := bytesFlag(storage.DefaultMemoryBytes)
 	locality := ""
 	level := "info"
@@ -32,14 +34,14 @@ func (a *app) startCommand() *cobra.Command {
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c.MemoryBytes, c.CertsDir = int64(memory), a.global.certsDir
-			if err := checkStartConfig(&c); err != nil {
+			if err := a.completeStartConfig(&c); err != nil {
 				return err
 			}
 			if err := a.checkInitialShards(cmd, &c); err != nil {
 				return err
 			}
 			var err error
-			if c.Locality, err = shard.ParseLocality(locality); err != nil {
+			if c.Locality, err = shard.ParseLocality(strings.Trim(input.Clean(locality), ", ")); err != nil {
 				return usagef("--locality: %v", err)
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
@@ -59,9 +61,9 @@ func (a *app) startCommand() *cobra.Command {
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
 	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much, and more for large responses to etcd's clients")
-	f.StringVar(&c.Listen, "listen", "127.0.0.1:7400", "serve clients and other nodes on `ADDRESS`")
-	f.StringVar(&c.Advertise, "advertise", "", "`ADDRESS` at which others reach this node (default: that of --listen)")
-	f.StringVar(&c.HTTP, "http", "127.0.0.1:7401", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
+	f.Var(wordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
+	f.Var(wordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
+	f.Var(wordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
@@ -74,8 +76,12 @@ func (a *app) startCommand() *cobra.Command {
 	return cmd
 }
 
-// checkStartConfig refuses flags that cannot work, before anything is read or written.
-func checkStartConfig(c *server.Config) error {
+// completeStartConfig finds the store and spells all addresses as host:port. It refuses flags that cannot work, before
+// anything is written.
+func (a *app) completeStartConfig(c *server.Config) (err error) {
+	if c.Store, err = a.storePath(c.Store); err != nil {
+		return err
+	}
 	switch {
 	case c.Store == "":
 		return usagef("--store is missing: the folder of the node's data")
@@ -86,22 +92,31 @@ func checkStartConfig(c *server.Config) error {
 	case c.MemoryBytes < minMemory:
 		return usagef("--memory: it is %s and must be at least %s", bytesText(uint64(max(c.MemoryBytes, 0))), bytesText(minMemory))
 	}
-	type addressFlag struct{ flag, address string }
-	addresses := []addressFlag{{"--listen", c.Listen}}
-	for _, optional := range []addressFlag{{"--advertise", c.Advertise}, {"--http", c.HTTP}} {
-		if optional.address != "" {
-			addresses = append(addresses, optional)
+	for _, own := range []struct {
+		flag, anyHost string
+		address       *string
+	}{{"--listen", "0.0.0.0", &c.Listen}, {"--advertise", "", &c.Advertise}, {"--http", "0.0.0.0", &c.HTTP}} {
+		if *own.address == "" && own.flag != "--listen" {
+			continue
 		}
-	}
-	for _, address := range c.Join {
-		addresses = append(addresses, addressFlag{"--join", address})
-	}
-	for _, a := range addresses {
-		if err := checkAddress(a.flag, a.address); err != nil {
+		if *own.address, err = a.ownAddress(own.flag, *own.address, own.anyHost); err != nil {
 			return err
 		}
-		if c.Insecure && !isLoopback(a.address) {
-			return usagef("%s: %s is not a loopback address; --insecure is for loopback addresses only", a.flag, a.address)
+		if err := checkInsecure(c, own.flag, *own.address); err != nil {
+			return err
+		}
+	}
+	if c.Join, err = a.nodeAddresses("--join", c.Join); err != nil {
+		return err
+	}
+	return checkInsecure(c, "--join", c.Join...)
+}
+
+// checkInsecure refuses addresses of other machines under --insecure.
+func checkInsecure(c *server.Config, flag string, addresses ...string) error {
+	for _, address := range addresses {
+		if c.Insecure && !isLoopback(address) {
+			return usagef("%s: %s is not a loopback address; --insecure is for loopback addresses only", flag, address)
 		}
 	}
 	return nil

@@ -64,7 +64,7 @@ func (a *app) txnCommand() *cobra.Command {
   printf '%s\n' if 'a/1 = 7' then 'put a/1 8' else 'get a/1' | kiloraft txn`,
 		Args: argumentNames(0, "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			batch, err := a.readTxn(cmd.Context(), append(args, "-")[0])
+			batch, err := a.readTxn(cmd.Context(), a.path(append(args, "-")[0]))
 			if err != nil {
 				return err
 			}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -26,10 +27,14 @@ var txnSections = []string{"if", "then", "else"}
 
 // parseTxn returns the batch in text, which is JSON if it begins with a brace. Errors name the place.
 func parseTxn(text []byte) (client.BatchRequest, error) {
-	switch {
-	case len(text) > txnBytesMax:
+	if len(text) > txnBytesMax {
 		return client.BatchRequest{}, fmt.Errorf("the input has more than %s bytes, which no batch needs", commas(txnBytesMax))
-	case bytes.HasPrefix(bytes.TrimLeft(text, txnBlanks), []byte("{")):
+	}
+	text, err := input.DecodeText(text)
+	if err != nil {
+		return client.BatchRequest{}, fmt.Errorf("the input %w", err)
+	}
+	if bytes.HasPrefix(bytes.TrimLeft(text, txnBlanks), []byte("{")) {
 		return parseTxnJSON(text)
 	}
 	p := txnParser{section: -1}

@@ -10,8 +10,6 @@ import (
 var fuzzedIndirectly = map[string]string{
 	"storage.decodeEntryHead":           "FuzzEntry",
 	"raftgroup/transport.decodeRefusal": "FuzzHandshake",
-	"placement/catalog.parseDuration":   "FuzzParseSetting",
-	"placement/catalog.parseBytes":      "FuzzParseSetting",
 	"shard/replica.decode":              "", // calls shard.DecodeCommand and checks bounds
 }
 

@@ -9,7 +9,7 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
-	{"internal/planted", "internal/codec", "internal/clusterversion"},
+	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input"},
 	{"shard", "internal/env"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router"},
@@ -28,9 +28,11 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard"}, importers: []string{"router", "server", "client", "cmd", "test/chaos"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
+	// Addresses need package net.
+	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "cmd"}},
 	// Snapshots of etcd need real files.
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},

@@ -2,13 +2,13 @@ package catalog
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -104,7 +104,7 @@ func FindSetting(name string) (Setting, error) {
 // booleans has the texts of a boolean setting's values.
 var booleans = []string{"false", "true"}
 
-// Parse returns the value that text stands for, in any unit. It returns an InvalidError that says
+// Parse returns the value that text stands for, as package input reads it. It returns an InvalidError that says
 // what is allowed if text is not a value, or out of bounds.
 func (s *Setting) Parse(text string) (int64, error) {
 	var v int64
@@ -112,14 +112,17 @@ func (s *Setting) Parse(text string) (int64, error) {
 	switch s.Kind {
 	case SettingDuration:
 		var d time.Duration
-		d, err = parseDuration(text)
+		d, err = input.ParseDuration(text)
 		v = int64(d)
 	case SettingInteger:
-		v, err = strconv.ParseInt(text, 10, 64)
+		v, err = strconv.ParseInt(input.Digits(text), 10, 64)
 	case SettingBytes:
-		v, err = parseBytes(text)
+		v, err = input.ParseSize(text)
 	case SettingBoolean:
-		v = int64(slices.Index(booleans, text))
+		var on bool
+		if on, err = input.ParseBool(text); on {
+			v = 1
+		}
 	}
 	if off := s.Off && v == 0; err != nil || !off && (v < s.Min || v > s.Max) {
 		return 0, &shard.InvalidError{Field: s.Name, Reason: fmt.Sprintf("cannot be %q: it is %s", shorten(text), s.Allowed())}
@@ -127,13 +130,13 @@ func (s *Setting) Parse(text string) (int64, error) {
 	return v, nil
 }
 
-// Format returns the text of a value, which Parse reads.
+// Format returns the canonical text of a value, which Parse of every release reads. Records have no other.
 func (s *Setting) Format(v int64) string {
 	switch {
 	case s.Kind == SettingDuration:
-		return formatDuration(time.Duration(v))
+		return input.FormatDuration(time.Duration(v))
 	case s.Kind == SettingBytes:
-		return formatBytes(v)
+		return input.FormatSize(v)
 	case s.Kind == SettingBoolean && v >= 0 && v < int64(len(booleans)):
 		return booleans[v]
 	}
@@ -156,74 +159,6 @@ func (s *Setting) Allowed() string {
 		what = "0 or " + what
 	}
 	return fmt.Sprintf("%s from %s to %s", what, s.Format(s.Min), s.Format(s.Max))
-}
-
-// parseDuration parses a Go duration that may have whole days in front, like 7d or 1d12h.
-func parseDuration(text string) (time.Duration, error) {
-	days, rest, found := strings.Cut(text, "d")
-	if !found {
-		return time.ParseDuration(text)
-	}
-	n, err := strconv.ParseUint(days, 10, 16) // more could overflow a duration
-	if err != nil {
-		return 0, err
-	}
-	d := time.Duration(n) * day
-	if rest == "" {
-		return d, nil
-	}
-	within, err := time.ParseDuration(rest)
-	if err == nil && (within < 0 || within >= day) {
-		err = fmt.Errorf("%v besides days", within)
-	}
-	return d + within, err
-}
-
-// formatDuration returns whole days as days, and leaves out units of zero at the end.
-func formatDuration(d time.Duration) string {
-	if d >= day && d%day == 0 {
-		return fmt.Sprintf("%dd", d/day)
-	}
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}
-
-// byteUnits has the units of SettingBytes, the largest first.
-var byteUnits = []struct {
-	name string
-	size int64
-}{{"TiB", 1 << 40}, {"GiB", 1 << 30}, {"MiB", 1 << 20}, {"KiB", 1 << 10}, {"B", 1}, {"", 1}}
-
-// parseBytes parses a whole number with or without a unit.
-func parseBytes(text string) (int64, error) {
-	for _, u := range byteUnits {
-		number, found := strings.CutSuffix(text, u.name)
-		if !found {
-			continue
-		}
-		n, err := strconv.ParseInt(number, 10, 64)
-		if err == nil && (n > math.MaxInt64/u.size || n < 0) {
-			err = strconv.ErrRange
-		}
-		return n * u.size, err
-	}
-	return 0, strconv.ErrSyntax
-}
-
-// formatBytes returns n in the largest unit that leaves a whole number.
-func formatBytes(n int64) string {
-	for _, u := range byteUnits {
-		if n != 0 && n%u.size == 0 && u.size > 1 {
-			return strconv.FormatInt(n/u.size, 10) + u.name
-		}
-	}
-	return strconv.FormatInt(n, 10)
 }
 
 // shorten cuts text that an error repeats.

@@ -82,6 +82,15 @@ func TestSettingValues(t *testing.T) {
 		{KVDropRate, "10000000", 1e7, "10000000"},
 		{PlacementPaused, "true", 1, "true"},
 		{PlacementPaused, "false", 0, "false"},
+		{PlacementPaused, "Yes\r", 1, "true"},
+		{PlacementPaused, "0", 0, "false"},
+		{KVRetention, "10 min\r", 600e9, "10m"},
+		{KVDropRate, "100,000\r", 1e5, "100000"},
+		{SnapshotRate, "5MB", 5e6, "5000000"},
+		{SnapshotRate, "5 MiB", 5 << 20, "5MiB"},
+		{SplitSize, "1.5GiB", 3 << 29, "1536MiB"},
+		{SplitSize, "512m", 512 << 20, "512MiB"},
+		{SplitSize, "512Mi", 512 << 20, "512MiB"},
 	} {
 		s, err := FindSetting(c.name)
 		if err != nil {
@@ -94,17 +103,17 @@ func TestSettingValues(t *testing.T) {
 	for _, c := range []struct{ name, text, says string }{
 		{KVRetention, "999ms", `kv.retention cannot be "999ms": it is a duration, like 90s, 10m, 12h or 7d, from 1s to 30d`},
 		{KVRetention, "30d1s", "from 1s to 30d"}, {KVRetention, "-5s", "from 1s"}, {KVRetention, "0", "from 1s"}, {KVRetention, "", `cannot be ""`},
-		{KVRetention, "10", "a duration"}, {KVRetention, "10 m", "a duration"}, {KVRetention, "99999999999d", "to 30d"}, {KVRetention, "-1d", "to 30d"},
+		{KVRetention, "10", "a duration"}, {KVRetention, "10M", "a duration"}, {KVRetention, "99999999999d", "to 30d"}, {KVRetention, "-1d", "to 30d"},
 		{SnapshotRate, "0", `snapshot.rate cannot be "0": it is a number of bytes, like 500KiB, 64MiB or 2GiB, from 1MiB to 1TiB`},
 		{SnapshotRate, "2TiB", "to 1TiB"}, {SnapshotRate, "99999999TiB", "a number of bytes"}, {SnapshotRate, "-5MiB", "a number of bytes"},
-		{SnapshotRate, "5MB", "a number of bytes"}, {SnapshotRate, "MiB", "a number of bytes"}, {SnapshotRate, "5 MiB", "a number of bytes"}, {SnapshotRate, "1.5GiB", "a number of bytes"},
-		{KVRetention, "1d30h", "to 30d"}, {KVRetention, "1d-1h", "to 30d"}, {KVRetention, "d", "to 30d"}, {KVRetention, "9999999h9d", "to 30d"},
+		{SnapshotRate, "MiB", "a number of bytes"}, {SnapshotRate, "1,5GiB", "a number of bytes"}, {SplitSize, "0.25", "a number of bytes"},
+		{KVRetention, "29d30h", "to 30d"}, {KVRetention, "1d-1h", "to 30d"}, {KVRetention, "d", "to 30d"}, {KVRetention, "9999999h9d", "to 30d"},
 		{KVDropRate, "-1", `kv.drop_rate cannot be "-1": it is a whole number from 0 to 10000000`}, {KVDropRate, "10000001", "0 to 10000000"},
 		{KVDropRate, "1e3", "a whole number"}, {KVDropRate, "1.5", "a whole number"}, {KVDropRate, "10s", "a whole number"}, {KVDropRate, "99999999999999999999", "a whole number"},
 		{KVDropRate, strings.Repeat("9", 1000), "…"},
 		{SplitLoad, "9", `split.load cannot be "9": it is 0 or a whole number from 10 to 10000000`}, {SplitLoad, "-1", "0 or a whole number"},
 		{SplitSize, "63KiB", `split.size cannot be "63KiB": it is 0 or a number of bytes, like 500KiB, 64MiB or 2GiB, from 64KiB to 1TiB`}, {SplitSize, "-1", "0 or a number"},
-		{PlacementPaused, "1", `placement.paused cannot be "1": it is false or true`}, {PlacementPaused, "", "false or true"},
+		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
 		{"kv.nope", "1", `setting "kv.nope" does not exist; there are kv.drop_rate, kv.retention, log.slow_requests, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are kv.drop_rate"},
 	} {
 		h := newFixture(t)

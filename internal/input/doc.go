@@ -1,0 +1,21 @@
+// Package input reads values as people type, paste and save them. Each kind of value has one parser,
+// which flags, environment variables, settings and the client library share.
+//
+//	Clean          any value: without CR, and without blanks, byte order marks and quotes around it
+//	Split          lists
+//	Digits         whole numbers
+//	ParseSize      512MiB, Docker's 512m, Kubernetes' 512Mi and 2G
+//	ParseDuration  90s, 1d12h, 5 min
+//	ParseBool      true, yes, on, 1
+//	DecodeText     files in UTF-8 or UTF-16
+//
+// Package address, below this one, reads addresses. It stands apart because it imports package net,
+// which code that runs in the simulation must not.
+//
+// Keys and values never pass through these functions: they are exact bytes.
+//
+// A text that a parser accepts keeps its meaning in all later releases. What is stored or sent to
+// another node is the value in its canonical form, never the text that was typed.
+//
+// Errors begin with "must be". The caller names the flag or setting, and the text.
+package input
