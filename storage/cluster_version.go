@@ -65,8 +65,16 @@ func (e *Engine) RaiseActive(v clusterversion.Version, done func()) error {
 	b.set(activeVersionKey(), appendActiveVersion(nil, v))
 	return e.CommitSync(b, 0, func() {
 		e.gate.Raise(v, v)
+		e.recordSyncs()
 		done()
 	})
+}
+
+// recordSyncs begins to keep the file SYNCED, if the active version has it.
+func (e *Engine) recordSyncs() {
+	if e.gate.IsActive(clusterversion.V3) {
+		e.fs.recorder.start(e.cfg.FS, e.cfg.Dir, e.cfg.Logger)
+	}
 }
 
 // loadActiveVersion raises the gate to the stored active version.

@@ -73,6 +73,12 @@ func (e *Engine) diskHasRoomForBacklog() bool {
 	return available >= 3*unpacedSublevels*e.memtableBytes
 }
 
+// diskHasRoomForFlush reports whether a flush that nothing needs may take space.
+func (e *Engine) diskHasRoomForFlush() bool {
+	space := spaceCheck{engine: e, memtables: memtablesMax + 1} // one for the next WAL
+	return space.write(1) == nil
+}
+
 // RestoreBallast creates the ballast if it is missing and the disk has space for it. Call it from
 // time to time: the ballast is deleted when the disk is full.
 func (e *Engine) RestoreBallast() {

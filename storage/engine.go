@@ -54,7 +54,7 @@ func newEngine(cfg Config) *Engine {
 	if !cfg.Simulated {
 		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: cfg.FS, log: cfg.Logger}, cfg.Dir, cfg.Logger)
 	}
-	e.fs = &walFS{FS: e.cfg.FS}
+	e.fs = &walFS{FS: e.cfg.FS, dir: cfg.Dir}
 	e.entryCache.budget = cfg.MemoryBytes / entryCacheDivisor
 	e.sim.changed.L = &e.sim.background
 	if cfg.Simulated {
@@ -80,6 +80,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 	o.Logger = pebbleLogger{e}
 	o.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
+		ManifestCreated: e.fs.recorder.switchManifest,
 		TableIngested:   e.position.noteIngest,
 		// Corruption stops the replica whose read returns it. The other replicas of the
 		// node are sound.
@@ -104,22 +105,6 @@ func (e *Engine) backgroundError(err error) {
 	default:
 		e.fail(fmt.Errorf("background work: %w", err))
 	}
-}
-
-// Close closes the store, after the done callbacks of all commits have been called. The
-// caller makes sure that nothing uses the engine any more. Views, snapshots and exports
-// that are still open are reported as an error. After a failure Close returns it and closes
-// nothing: the process is about to end, and the lock ends with it.
-func (e *Engine) Close() error {
-	e.stopWaiters()
-	if err := e.failure(); err != nil {
-		return err
-	}
-	err := e.db.Close()
-	if lockErr := e.lock.Close(); err == nil {
-		err = lockErr
-	}
-	return err
 }
 
 // fail records the first failure of the disk and calls Config.Fatal. It may run on any

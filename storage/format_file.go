@@ -128,19 +128,23 @@ func parseFormatFile(text string, newest clusterversion.Version) (formatFile, er
 // writeFormatFile replaces the format file atomically and durably.
 func writeFormatFile(fs vfs.FS, dir string, content formatFile) error {
 	temp := fs.PathJoin(dir, formatFileTemp)
-	f, err := fs.Create(temp, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write([]byte(content.text()))
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	if err := writeSyncedFile(fs, temp, strings.NewReader(content.text())); err != nil {
 		return err
 	}
 	if err := fs.Rename(temp, fs.PathJoin(dir, formatFileName)); err != nil {
 		return err
 	}
 	return syncDirectory(fs, dir)
+}
+
+// writeSyncedFile creates a file and syncs it. The caller syncs its folder.
+func writeSyncedFile(fs vfs.FS, path string, content io.Reader) error {
+	f, err := fs.Create(path, vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	if _, err = io.Copy(f, content); err == nil {
+		err = f.Sync()
+	}
+	return errors.Join(err, f.Close())
 }

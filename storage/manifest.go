@@ -2,12 +2,15 @@ package storage
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
 // The manifest is Pebble's log of the files that make up the store. It has the format of
@@ -18,14 +21,28 @@ import (
 // A record is one chunk (full) or several (first, middle, last). A first chunk has no data
 // if only its header fits into the block.
 const (
-	manifestBlockBytes = 32 << 10
-	chunkHeaderBytes   = 7
-	fullRecord         = 1
-	firstOfRecord      = 2
-	lastOfRecord       = 4
+	logBlockBytes    = 32 << 10
+	chunkHeaderBytes = 7
+	fullRecord       = 1
+	firstOfRecord    = 2
+	lastOfRecord     = 4
 )
 
-// checkManifest returns an error if the manifest is corrupt before its last record.
+// Tags of the fields with which a record of the manifest begins, if it has them.
+const (
+	tagComparer = 1 // a string
+	tagFirstWAL = 2 // a number
+)
+
+// manifestScan is what the content of a manifest says about it.
+type manifestScan struct {
+	name     string // "": the store has no manifest
+	intact   uint64 // bytes up to the end of the last record before the first one that cannot be read
+	firstWAL uint64 // by these records, the WALs with lower numbers are flushed
+	damage   error  // the manifest is corrupt before its last record
+}
+
+// scanManifest reads the current manifest of the store in dir.
 //
 // Pebble takes the first record that it cannot read for one that a crash has cut short. It
 // opens the store as it was before that record, and deletes the files that were written
@@ -33,51 +50,81 @@ const (
 //
 // The two cases can be distinguished. Each record is synced before the next one is written,
 // so no record begins after one that a crash has cut short.
-func checkManifest(fs vfs.FS, dir string) error {
+func scanManifest(fs vfs.FS, dir string) (manifestScan, error) {
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil || !desc.Exists {
-		return err // pebble.Open reports it
+		return manifestScan{}, err
 	}
 	f, err := fs.Open(desc.ManifestFilename)
 	if err != nil {
-		return err
+		return manifestScan{}, err
 	}
 	defer f.Close()
 	b, err := io.ReadAll(f)
 	if err != nil {
-		return err
+		return manifestScan{}, err
 	}
-	at := 0
-	for next, kind := manifestChunk(b, at); kind != 0; next, kind = manifestChunk(b, at) {
-		at = next
-	}
-	for p := at + 1; p < len(b); p++ {
-		if _, kind := manifestChunk(b, p); kind == fullRecord || kind == firstOfRecord {
-			return fmt.Errorf("%s: the record at byte %d cannot be read, and one at byte %d can", fs.PathBase(desc.ManifestFilename), at, p)
+	scan := manifestScan{name: fs.PathBase(desc.ManifestFilename)}
+	at, record := 0, []byte(nil)
+	for data, next, kind := manifestChunk(b, at); kind != 0; data, next, kind = manifestChunk(b, at) {
+		at, record = next, append(record, data...)
+		if kind == fullRecord || kind == lastOfRecord {
+			scan.intact, scan.firstWAL = uint64(at), max(scan.firstWAL, firstWALOf(record))
+			record = record[:0]
 		}
 	}
-	return nil
+	for p := at + 1; p < len(b) && scan.damage == nil; p++ {
+		if _, _, kind := manifestChunk(b, p); kind == fullRecord || kind == firstOfRecord {
+			scan.damage = fmt.Errorf("%s: the record at byte %d cannot be read, and one at byte %d can", scan.name, at, p)
+		}
+	}
+	return scan, nil
+}
+
+// checkManifest returns an error if the manifest is corrupt before its last record.
+func checkManifest(fs vfs.FS, dir string) error {
+	scan, err := scanManifest(fs, dir)
+	return errors.Join(err, scan.damage)
+}
+
+// firstWALOf returns the number below which a record of the manifest declares WALs flushed, or 0. Pebble's
+// decoder is internal; the order of the fields is that of its VersionEdit.Encode.
+func firstWALOf(record []byte) uint64 {
+	r := codec.NewReader(record)
+	tag := r.Uvarint()
+	if tag == tagComparer {
+		r.Bytes()
+		tag = r.Uvarint()
+	}
+	if tag != tagFirstWAL {
+		return 0
+	}
+	return r.Uvarint()
 }
 
 // manifestChunk reads the chunk at an offset, and returns the offset of the next one. kind
 // is 0 if there is no valid chunk.
-func manifestChunk(b []byte, at int) (next int, kind byte) {
-	if left := manifestBlockBytes - at%manifestBlockBytes; left < chunkHeaderBytes {
+func manifestChunk(b []byte, at int) (data []byte, next int, kind byte) {
+	if left := logBlockBytes - at%logBlockBytes; left < chunkHeaderBytes {
 		at += left // too short for a header: the rest of the block is padding
 	}
 	if at+chunkHeaderBytes > len(b) {
-		return at, 0
+		return nil, at, 0
 	}
-	data := at + chunkHeaderBytes
-	next = data + int(binary.LittleEndian.Uint16(b[at+4:]))
+	next = at + chunkHeaderBytes + int(binary.LittleEndian.Uint16(b[at+4:]))
 	kind = b[at+6]
-	if next > len(b) || next > at-at%manifestBlockBytes+manifestBlockBytes || kind < fullRecord || kind > lastOfRecord {
-		return at, 0
+	if next > len(b) || next > at-at%logBlockBytes+logBlockBytes || kind < fullRecord || kind > lastOfRecord {
+		return nil, at, 0
 	}
+	if !hasChunkChecksum(b[at:next]) {
+		return nil, at, 0
+	}
+	return b[at+chunkHeaderBytes : next], next, kind
+}
+
+// hasChunkChecksum reports whether a chunk of a manifest or a WAL has the right checksum.
+func hasChunkChecksum(chunk []byte) bool {
 	const mask = 0xa282ead8
-	sum := crc32.Checksum(b[at+6:next], castagnoli)
-	if (sum>>15|sum<<17)+mask != binary.LittleEndian.Uint32(b[at:]) {
-		return at, 0
-	}
-	return next, kind
+	sum := crc32.Checksum(chunk[6:], castagnoli)
+	return (sum>>15|sum<<17)+mask == binary.LittleEndian.Uint32(chunk)
 }

@@ -91,7 +91,7 @@ func TestManifestWithATornLongRecord(t *testing.T) {
 	var log bytes.Buffer
 	w := record.NewWriter(&log)
 	for range 2 {
-		if _, err := w.WriteRecord(bytes.Repeat([]byte("long"), manifestBlockBytes/2)); err != nil {
+		if _, err := w.WriteRecord(bytes.Repeat([]byte("long"), logBlockBytes/2)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -118,7 +118,7 @@ func TestManifestWithATornLongRecord(t *testing.T) {
 // crash has left only the first chunk of the last record.
 func TestManifestWhoseRecordsEndAnywhereInABlock(t *testing.T) {
 	fs, manifest, _, _ := storeWithEdits(t)
-	for end := manifestBlockBytes - 2*chunkHeaderBytes - 2; end <= manifestBlockBytes+1; end++ {
+	for end := logBlockBytes - 2*chunkHeaderBytes - 2; end <= logBlockBytes+1; end++ {
 		var log bytes.Buffer
 		w := record.NewWriter(&log)
 		var second int
@@ -142,7 +142,7 @@ func TestManifestWhoseRecordsEndAnywhereInABlock(t *testing.T) {
 		if err := checkManifest(fs, "store"); err != nil {
 			t.Errorf("the first record ends at %d, the second is torn: %v", end, err)
 		}
-		if end > manifestBlockBytes-chunkHeaderBytes {
+		if end > logBlockBytes-chunkHeaderBytes {
 			continue
 		}
 		spoiled := bytes.Clone(b)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"log/slog"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -93,8 +94,8 @@ func (e *Engine) openLocked(format formatFile) error {
 		if err := checkPebbleFormat(fs, dir); err != nil {
 			return err
 		}
-		if err := checkManifest(fs, dir); err != nil {
-			return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
+		if err := refuseDamagedLogs(fs, dir, e.cfg.SetAside); err != nil {
+			return err
 		}
 	}
 	opts := e.pebbleOptions()
@@ -116,6 +117,12 @@ func (e *Engine) openLocked(format formatFile) error {
 	opts.EnsureDefaults()
 	e.sstOptions = opts
 	if status != storeReady {
+		// Pebble creates its first WAL before it raises the format, so that WAL has no sync offsets.
+		if !e.cfg.Simulated {
+			if err := e.flush(); err != nil {
+				return fmt.Errorf("%w: %w", ErrUnusable, err)
+			}
+		}
 		if err := writeFormatFile(fs, dir, formatFile{storeReady, format.minimum}); err != nil {
 			db.Close()
 			return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
@@ -129,6 +136,7 @@ func (e *Engine) openLocked(format formatFile) error {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	}
+	e.recordSyncs()
 	e.startWaiters()
 	return nil
 }
@@ -150,6 +158,10 @@ func checkPebbleFormat(fs vfs.FS, dir string) error {
 
 func openErrorKind(err error) error {
 	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, pebble.ErrDBNotPristine) {
+		return ErrDamaged
+	}
+	// Pebble's comparison of the tables with the manifest does not mark its errors.
+	if errors.Is(err, iofs.ErrNotExist) || strings.Contains(err.Error(), "object size mismatch") {
 		return ErrDamaged
 	}
 	return ErrUnusable

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -8,16 +9,16 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/cockroachdb/pebble/v2"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // Nothing brings back what a store deletes. A replica that a recovery has removed may hold writes
 // that the recovered replica lacks. So before its data is deleted, the whole store is set aside: a
 // copy is made in a folder of its own, from which `kiloraft debug restore` writes them back.
 //
-// The copy consists of hard links to Pebble's files, which never change, and of a copy of the WAL.
-// It takes next to no space at first. As compactions replace the store's files, it grows up to the
-// size that the store had. Nothing but an operator deletes it.
+// The copy consists of hard links to Pebble's files, which never change, and of a copy of the WAL up to its
+// last sync (walFS.Open). It takes next to no space at first. As compactions replace the store's files, it grows
+// up to the size that the store had. Nothing but an operator deletes it.
 //
 // A copy has the identity, the votes and the logs of a time that is over. A node that ran on it
 // would vote twice. Its format file says what it is, and Open refuses it without Config.SetAside.
@@ -63,8 +64,19 @@ func (e *Engine) SetAside() (dir string, err error) {
 	}
 	e.raising.Lock()
 	defer e.raising.Unlock()
-	if err := e.db.Checkpoint(dir+setAsideTemp, pebble.WithFlushedWAL()); err != nil {
+	if err := e.syncWAL(); err != nil {
+		return "", err
+	}
+	synced := e.fs.recorder.current() // the copy has at least that much of each log
+	e.fs.copying.Store(true)
+	defer e.fs.copying.Store(false)
+	if err := e.db.Checkpoint(dir + setAsideTemp); err != nil {
 		return "", fmt.Errorf("set the store aside: %w", err)
+	}
+	if e.gate.IsActive(clusterversion.V3) {
+		if err := writeSyncedFile(e.fs, e.fs.PathJoin(dir+setAsideTemp, syncedFileName), bytes.NewReader(appendSyncedLengths(nil, synced))); err != nil {
+			return "", err
+		}
 	}
 	if err := writeFormatFile(e.fs, dir+setAsideTemp, formatFile{storeSetAside, e.gate.State().Minimum}); err != nil {
 		return "", err

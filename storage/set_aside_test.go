@@ -2,6 +2,7 @@ package storage
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -61,5 +62,74 @@ func TestSetAside(t *testing.T) {
 	}
 	if _, err := fs.Stat("store/set-aside/3.tmp"); err == nil {
 		t.Error("an incomplete copy was not removed")
+	}
+}
+
+// growingWALFS calls grow when a reader has the first bytes of a WAL.
+type growingWALFS struct {
+	vfs.FS
+	grow func()
+}
+
+func (fs *growingWALFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, options...)
+	if err != nil || !strings.HasSuffix(name, ".log") {
+		return f, err
+	}
+	return &growingWAL{f, fs}, nil
+}
+
+type growingWAL struct {
+	vfs.File
+	fs *growingWALFS
+}
+
+func (f *growingWAL) Read(p []byte) (int, error) {
+	n, err := f.File.Read(p)
+	if grow := f.fs.grow; grow != nil {
+		f.fs.grow = nil
+		grow()
+	}
+	return n, err
+}
+
+// The WAL lies in a reused file, and overtakes the reader that copies it.
+func TestSetAsideWhileTheWALGrows(t *testing.T) {
+	fs := &growingWALFS{FS: vfs.NewMem()}
+	e := open(t, Config{FS: fs})
+	raise(t, e, v3)
+	for range 3 {
+		for n := range 100 {
+			putKey(t, e, n, 1000)
+		}
+		if err := e.flush(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	putKey(t, e, 100, 10)
+	fs.grow = func() {
+		for n := range 100 {
+			putKey(t, e, 200+n, 1000)
+		}
+	}
+	dir, err := e.SetAside()
+	if err != nil || fs.grow != nil {
+		t.Fatalf("%v; the WAL was read: %t", err, fs.grow == nil)
+	}
+
+	// The copy is protected like the store.
+	wals := e.fs.recorder.current().wals
+	wal := fs.PathJoin(dir, walName(wals[len(wals)-1].file))
+	if err := fs.Rename(wal, "away"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(Config{Dir: dir, FS: fs, SetAside: true}); !errors.Is(err, ErrDamaged) {
+		t.Fatalf("the copy without its WAL: %v", err)
+	}
+	if err := fs.Rename("away", wal); err != nil {
+		t.Fatal(err)
+	}
+	if keys := dump(t, open(t, Config{Dir: dir, FS: fs, SetAside: true}), shard.UserSpan()); len(keys) != 101 {
+		t.Errorf("the copy has %d of 101 keys", len(keys))
 	}
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -107,13 +108,7 @@ func (e *Engine) syncEvent() {
 // Abandon closes a simulated engine that has failed, when its disk works again. The
 // simulated process has ended, but the real one goes on and needs the resources. In
 // production Close leaves everything as it is.
-func (e *Engine) Abandon() error {
-	err := e.db.Close()
-	if lockErr := e.lock.Close(); err == nil {
-		err = lockErr
-	}
-	return err
-}
+func (e *Engine) Abandon() error { return errors.Join(e.closeDatabase(), e.lock.Close()) }
 
 // applySimulated commits p. Before and after it does what Pebble would do by itself in
 // production, so no batch is split by a flush.

@@ -1,7 +1,7 @@
 package storage
 
 import (
-	"strings"
+	"io"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -32,44 +32,116 @@ const walLargeSyncBytes = 32 << 10
 
 var walZeros [walAheadBytes]byte
 
-// walFS counts the syncs of WAL files, and writes these files ahead.
+// walFS records the syncs of the store's WALs and manifests, and writes the WALs ahead. It leaves the
+// files in other folders alone, which are those of copies.
 type walFS struct {
 	vfs.FS
-	syncs atomic.Uint64
+	dir      string
+	syncs    atomic.Uint64 // of WALs
+	recorder syncRecorder
+	copying  atomic.Bool // SetAside is at work
 }
 
 // Unwrap implements vfs.FS.
 func (fs *walFS) Unwrap() vfs.FS { return fs.FS }
 
-// Create implements vfs.FS.
-func (fs *walFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.Create(name, category)
-	if err != nil || !isWAL(name) {
-		return f, err
+// ownName returns the name of a file in the store's folder, and "" for any other path.
+func (fs *walFS) ownName(path string) string {
+	if name := fs.PathBase(path); path == fs.PathJoin(fs.dir, name) {
+		return name
 	}
-	return &walFile{File: f, syncs: &fs.syncs}, nil
+	return ""
+}
+
+// Create implements vfs.FS.
+func (fs *walFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.Create(path, category)
+	if err != nil {
+		return nil, err
+	}
+	name := fs.ownName(path)
+	if number, ok := walNumber(name); ok {
+		return fs.newWAL(f, number), nil
+	}
+	if number, ok := manifestNumber(name); ok {
+		return &manifestFile{File: f, recorder: &fs.recorder, written: logLength{file: number}}, nil
+	}
+	return f, nil
 }
 
 // ReuseForWrite implements vfs.FS.
-func (fs *walFS) ReuseForWrite(oldName, newName string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := fs.FS.ReuseForWrite(oldName, newName, category)
-	if err != nil || !isWAL(newName) {
+func (fs *walFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := fs.FS.ReuseForWrite(oldPath, newPath, category)
+	number, ok := walNumber(fs.ownName(newPath))
+	if err != nil || !ok {
 		return f, err
 	}
-	w := &walFile{File: f, syncs: &fs.syncs}
+	w := fs.newWAL(f, number)
 	if info, err := f.Stat(); err == nil {
 		w.written = info.Size()
 	}
 	return w, nil
 }
 
-func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
+func (fs *walFS) newWAL(f vfs.File, number uint64) *walFile {
+	fs.recorder.addWAL(number)
+	return &walFile{File: f, fs: fs, number: number}
+}
+
+// Open implements vfs.FS. While the store is copied, a WAL is read up to its last sync. Pebble's
+// Checkpoint copies a WAL while it grows. It would pass the end of the log, copy the zeros or the
+// old log that lie there, and then meet newer chunks: a copy with a hole, which looks damaged.
+func (fs *walFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(path, options...)
+	number, ok := walNumber(fs.ownName(path))
+	if err != nil || !ok || !fs.copying.Load() {
+		return f, err
+	}
+	lengths := fs.recorder.current()
+	if synced, known := lengths.wal(number); known {
+		return &prefixFile{f, io.LimitReader(f, int64(synced))}, nil
+	}
+	return f, nil
+}
+
+// prefixFile is a file of which Read returns only the beginning.
+type prefixFile struct {
+	vfs.File
+	prefix io.Reader
+}
+
+// Read implements vfs.File.
+func (f *prefixFile) Read(p []byte) (int, error) { return f.prefix.Read(p) }
+
+// manifestFile is a manifest that is open for writing. Pebble uses it from one goroutine at a time.
+type manifestFile struct {
+	vfs.File
+	recorder *syncRecorder
+	written  logLength
+}
+
+// Write implements vfs.File.
+func (f *manifestFile) Write(p []byte) (int, error) {
+	n, err := f.File.Write(p)
+	f.written.bytes += uint64(n)
+	return n, err
+}
+
+// Sync implements vfs.File.
+func (f *manifestFile) Sync() error {
+	err := f.File.Sync()
+	if err == nil {
+		f.recorder.noteManifest(f.written)
+	}
+	return err
+}
 
 // walFile is a WAL file that is open for writing. Pebble writes it from one goroutine, from its
 // beginning to its end.
 type walFile struct {
 	vfs.File
-	syncs     *atomic.Uint64
+	fs        *walFS
+	number    uint64
 	end       int64 // of the log
 	written   int64 // the file's blocks up to here were written once
 	reserved  int64 // the file system has reserved blocks up to here
@@ -112,19 +184,18 @@ func (f *walFile) writeAhead() {
 }
 
 // Sync implements vfs.File.
-func (f *walFile) Sync() error {
-	f.countSync()
-	return f.File.Sync()
-}
+func (f *walFile) Sync() error { return f.noteSync(f.File.Sync()) }
 
 // SyncData implements vfs.File.
-func (f *walFile) SyncData() error {
-	f.countSync()
-	return f.File.SyncData()
-}
+func (f *walFile) SyncData() error { return f.noteSync(f.File.SyncData()) }
 
-func (f *walFile) countSync() {
-	f.syncs.Add(1)
+// noteSync takes note of a sync that has ended with err, and returns err.
+func (f *walFile) noteSync(err error) error {
+	f.fs.syncs.Add(1)
 	f.syncBytes += (f.end - f.synced - f.syncBytes) / 8
 	f.synced = f.end
+	if err == nil {
+		f.fs.recorder.noteWAL(logLength{f.number, uint64(f.end)})
+	}
+	return err
 }

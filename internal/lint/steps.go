@@ -22,6 +22,7 @@ var Adapters = map[string]string{
 	"storage/compaction_pacer.go":          "lets the goroutine of a compaction rest",
 	"storage/yield_linux.go":               "offers the core of a compaction to other threads",
 	"storage/compaction_space.go":          "lets Pebble's compactions wait for disk space",
+	"storage/close.go":                     "waits for Pebble to flush",
 	"storage/descriptors.go":               "waits for file descriptors",
 	"storage/sync_wait.go":                 "waits for Pebble to sync the WAL",
 }
