@@ -249,6 +249,9 @@ func (g *gate) refuse(from net.Addr, caller certs.Info, shown bool, what string,
 	if shown {
 		whose = fmt.Sprintf("the certificate is of %v", caller.Identity)
 	}
+	if shown && caller.Identity.Role == certs.NoRole {
+		whose += "; a client needs one " + certs.RoleHint(certs.Client, certs.Admin)
+	}
 	err := &shard.DeniedError{Reason: fmt.Sprintf("%s %v; %s", what, need, whose)}
 	g.refusals.Record(from, err.Reason)
 	return err

@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
@@ -28,7 +28,7 @@ type etcdImport struct {
 	*app
 	config   etcdimport.Config
 	etcd     etcdimport.Etcd
-	tls      transport.TLSInfo
+	tls      struct{ ca, cert, key string } // files
 	snapshot string
 	into     []string
 	once     bool
@@ -64,9 +64,9 @@ Revisions begin 1,000,000,000 above etcd's. Keys get new revisions in the order 
 	f := cmd.Flags()
 	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
 	f.Var(a.pathFlag(&m.snapshot), "snapshot", "read a `FILE` of etcdctl snapshot save instead")
-	f.Var(a.pathFlag(&m.tls.TrustedCAFile), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
-	f.Var(a.pathFlag(&m.tls.CertFile), "etcd-cert", "`FILE` with a client certificate for etcd")
-	f.Var(a.pathFlag(&m.tls.KeyFile), "etcd-key", "`FILE` with the key of --etcd-cert")
+	f.Var(a.pathFlag(&m.tls.ca), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
+	f.Var(a.pathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
+	f.Var(a.pathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
 	groupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+defaultEndpoint+")")
@@ -91,7 +91,7 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 	if len(m.etcd.Endpoints) == 0 {
 		return usagef("the source is missing: give the --endpoints of etcd, or a --snapshot")
 	}
-	if (m.tls.CertFile == "") != (m.tls.KeyFile == "") {
+	if (m.tls.cert == "") != (m.tls.key == "") {
 		return usagef("--etcd-cert and --etcd-key need each other")
 	}
 	m.etcd.Timeout = m.global.timeout
@@ -109,8 +109,8 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 			return usagef("--etcd-user: the password is missing: set ETCDCTL_PASSWORD")
 		}
 	}
-	if m.tls.TrustedCAFile != "" || m.tls.CertFile != "" {
-		if m.etcd.TLS, err = m.tls.ClientConfig(); err != nil {
+	if m.tls.ca != "" || m.tls.cert != "" {
+		if m.etcd.TLS, err = certs.ForeignClientConfig(m.tls.ca, m.tls.cert, m.tls.key); err != nil {
 			return fmt.Errorf("the certificates for etcd: %w", err)
 		}
 	}

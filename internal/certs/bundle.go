@@ -37,22 +37,13 @@ func load(dir, name, host string, now time.Time) (*bundle, error) {
 	if err != nil {
 		return nil, err
 	}
-	leaf, file := chain[0], certFile(dir, name)
-	if !samePublic(leaf.PublicKey, key.Public()) {
-		return nil, invalidFile(file, "does not belong to the key in %s; both are made together", keyFile(dir, name))
+	file := certFile(dir, name)
+	pair, err := newKeyPair(chain, file, key, keyFile(dir, name))
+	if err != nil {
+		return nil, err
 	}
-	b := &bundle{roots: x509.NewCertPool(), trusted: len(authorities), file: file, identity: IdentityOf(leaf)}
-	b.cert = tls.Certificate{PrivateKey: key, Leaf: leaf}
-	for _, c := range authorities {
-		b.roots.AddCert(c)
-	}
-	intermediates := x509.NewCertPool()
-	for i, c := range chain {
-		b.cert.Certificate = append(b.cert.Certificate, c.Raw)
-		if i > 0 {
-			intermediates.AddCert(c)
-		}
-	}
+	leaf, intermediates := pair.Leaf, poolOf(chain)
+	b := &bundle{roots: poolOf(authorities), trusted: len(authorities), cert: pair, file: file, identity: IdentityOf(leaf)}
 	uses := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
 	if name == nodeName {
 		uses = append(uses, x509.ExtKeyUsageServerAuth)
@@ -66,14 +57,22 @@ func load(dir, name, host string, now time.Time) (*bundle, error) {
 	return b, b.check(name, host)
 }
 
+func poolOf(certs []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	for _, c := range certs {
+		pool.AddCert(c)
+	}
+	return pool
+}
+
 // check checks the role and the host of the certificate.
 func (b *bundle) check(name, host string) error {
 	role := b.identity.Role
 	switch {
 	case name == nodeName && role != Node:
-		return invalidFile(b.file, "is of %v, and a node's is needed; %s", b.identity, howToCreate(name))
+		return invalidFile(b.file, "is of %v, and a node's is needed, %s; %s", b.identity, RoleHint(Node), howToCreate(name))
 	case name != nodeName && role != Client && role != Admin:
-		return invalidFile(b.file, "is of %v, and a client's or admin's is needed; %s", b.identity, howToCreate(name))
+		return invalidFile(b.file, "is of %v, and a client's or admin's is needed, %s; %s", b.identity, RoleHint(Client, Admin), howToCreate(name))
 	}
 	if host == "" {
 		return nil
@@ -110,7 +109,7 @@ func problemOf(err error, c *x509.Certificate, now time.Time) string {
 	case errors.As(err, &name):
 		return "is for " + hostsOf(c) + " and not for " + name.Host
 	case errors.As(err, &unknown):
-		return fmt.Sprintf("is not signed by an authority that is trusted here (it says it is by %+q)", c.Issuer.CommonName)
+		return fmt.Sprintf("is not signed by an authority that is trusted here (it says it is by %+q; an intermediate authority belongs after it in the same file)", c.Issuer.CommonName)
 	case errors.As(err, &invalid):
 		if invalid.Cert != nil {
 			c = invalid.Cert

@@ -94,7 +94,7 @@ func (b *bundle) clientConfig(host, protocol string) *tls.Config {
 type roleError struct{ identity Identity }
 
 func (e *roleError) Error() string {
-	return fmt.Sprintf("it is of %v, and a node's is needed", e.identity)
+	return fmt.Sprintf("it is of %v, and a node's is needed, %s", e.identity, RoleHint(Node))
 }
 
 func denied(format string, args ...any) error {

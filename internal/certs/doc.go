@@ -18,8 +18,12 @@
 //	node.crt, node.key                of a node
 //	client.NAME.crt, client.NAME.key  of a client; there may be several
 //
-// Keys are ECDSA on P-256. Key files have mode 0600, and one that others may read is refused.
-// Existing files are overwritten only on request.
+// Keys are made with ECDSA on P-256, in files of mode 0600. Existing files are overwritten only on request.
+//
+// Of other tools, all that tls.X509KeyPair reads is read (pem.go): RSA, ECDSA and Ed25519 keys as PKCS #8,
+// PKCS #1 or SEC 1, and intermediate authorities in the file of the certificate. That file may have the key, too;
+// NAME.key can be left out then. A file with a key is refused if others may read it, except for the group of a
+// file that belongs to root: Kubernetes mounts secrets so.
 //
 // # Roles
 //

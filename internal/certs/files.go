@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/x509"
 	"encoding/pem"
@@ -11,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -22,9 +22,6 @@ const (
 	clientPrefix = "client."
 	certSuffix   = ".crt"
 	keySuffix    = ".key"
-
-	// fileBytesMax bounds what is read of a file: a certificate has about 1 KiB.
-	fileBytesMax = 1 << 20
 )
 
 func certFile(dir, name string) string { return filepath.Join(dir, name+certSuffix) }
@@ -45,56 +42,25 @@ func invalidFile(path, format string, args ...any) error {
 	return &shard.InvalidError{Field: path, Reason: fmt.Sprintf(format, args...)}
 }
 
-// read reads the file of a certificate or key, and checks its size and mode.
-func read(path, name string) ([]byte, error) {
-	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
+// read reads a file in a folder of certificates, and checks its mode if it has a key.
+func read(path, name string) (*pemFile, error) {
+	f, err := readPEM(path)
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil, invalidFile(path, "does not exist; %s", howToCreate(name))
-	case err != nil:
-		return nil, err
-	case info.Size() > fileBytesMax:
-		return nil, invalidFile(path, "is not a certificate or key: it has %d bytes", info.Size())
-	case strings.HasSuffix(path, keySuffix) && !isPrivate(info, os.Geteuid()):
-		return nil, invalidFile(path, "can be read or written by others (mode %04o); make it private: chmod 600 %s", info.Mode().Perm(), path)
 	}
-	return os.ReadFile(path)
-}
-
-// isPrivate reports whether only the user and root can use a key. Its group may read a file of root:
-// Kubernetes gives secrets to a container's user that way.
-func isPrivate(info fs.FileInfo, user int) bool {
-	others := info.Mode().Perm() & 0o077
-	stat, ok := info.Sys().(*syscall.Stat_t)
-	return others == 0 || others == 0o040 && ok && stat.Uid == 0 && user != 0
+	if err != nil {
+		return nil, err
+	}
+	return f, f.checkPrivate(os.Geteuid())
 }
 
 // readCerts returns all certificates in a file, at least one.
 func readCerts(dir, name string) ([]*x509.Certificate, error) {
-	path := certFile(dir, name)
-	rest, err := read(path, name)
+	f, err := read(certFile(dir, name), name)
 	if err != nil {
 		return nil, err
 	}
-	var certs []*x509.Certificate
-	for {
-		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
-			break
-		}
-		if block.Type != "CERTIFICATE" {
-			return nil, invalidFile(path, "has a %s, and is for certificates only", block.Type)
-		}
-		c, err := x509.ParseCertificate(block.Bytes)
-		if err != nil {
-			return nil, invalidFile(path, "has a malformed certificate: %v", err)
-		}
-		certs = append(certs, c)
-	}
-	if len(certs) == 0 {
-		return nil, invalidFile(path, "has no certificate")
-	}
-	return certs, nil
+	return f.certificates()
 }
 
 // readAuthorities returns the certificates in ca.crt.
@@ -104,33 +70,26 @@ func readAuthorities(dir string) ([]*x509.Certificate, error) {
 		return nil, err
 	}
 	for _, c := range certs {
-		if !c.IsCA || !c.BasicConstraintsValid {
+		oldRoot := c.Version == 1 && bytes.Equal(c.RawIssuer, c.RawSubject) // version 1 has no extension that could say so
+		if !oldRoot && (!c.IsCA || !c.BasicConstraintsValid) {
 			return nil, invalidFile(certFile(dir, caName), "has the certificate of %+q, which is not an authority", c.Subject.CommonName)
 		}
 	}
 	return certs, nil
 }
 
-// readKey returns a private key.
+// readKey returns the private key in NAME.key or, if there is no such file, in NAME.crt.
 func readKey(dir, name string) (crypto.Signer, error) {
-	path := keyFile(dir, name)
-	text, err := read(path, name)
+	if _, err := os.Lstat(keyFile(dir, name)); errors.Is(err, fs.ErrNotExist) {
+		if combined, err := read(certFile(dir, name), name); err == nil && combined.keyBlock() != nil {
+			return combined.key()
+		}
+	}
+	f, err := read(keyFile(dir, name), name)
 	if err != nil {
 		return nil, err
 	}
-	block, _ := pem.Decode(text)
-	if block == nil {
-		return nil, invalidFile(path, "has no key")
-	}
-	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
-	if err != nil {
-		key, err = x509.ParseECPrivateKey(block.Bytes) // as openssl ecparam writes it
-	}
-	signer, ok := key.(crypto.Signer)
-	if err != nil || !ok {
-		return nil, invalidFile(path, "has no private key that can be used (PKCS #8 is expected)")
-	}
-	return signer, nil
+	return f.key()
 }
 
 // ClientNames returns the names of the clients whose certificates are in a folder, in order.

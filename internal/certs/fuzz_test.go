@@ -1,9 +1,11 @@
 package certs
 
 import (
+	"bytes"
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +52,19 @@ func FuzzFiles(f *testing.F) {
 			t.Fatalf("%v does not name a file", err)
 		case err == nil && (b.identity.Role != Node || covers(b.cert.Leaf, "127.0.0.1") != nil):
 			t.Fatalf("the certificate of %v is taken for a node's at 127.0.0.1", b.identity)
+		}
+	})
+}
+
+// FuzzDecodePEM checks that a file has the same blocks when they are written again, on Windows.
+func FuzzDecodePEM(f *testing.F) {
+	f.Add([]byte(pemText("A", []byte{1}) + pemText("B", nil)))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		for _, block := range decodePEM(content) {
+			text := "\ufeff" + strings.ReplaceAll(pemText("CERTIFICATE", block.Bytes), "\n", "\r\n")
+			if again := decodePEM([]byte(text)); len(again) != 1 || !bytes.Equal(again[0].Bytes, block.Bytes) {
+				t.Fatalf("%q has %v", text, again)
+			}
 		}
 	})
 }

@@ -25,6 +25,15 @@ func (r Role) uri() *url.URL {
 	return &url.URL{Scheme: "urn", Opaque: strings.TrimPrefix(rolePrefix, "urn:") + string(r)}
 }
 
+// RoleHint says how a certificate of another tool gets one of the roles. It continues an error that names them.
+func RoleHint(roles ...Role) string {
+	var uris []string
+	for _, r := range roles {
+		uris = append(uris, r.uri().String())
+	}
+	return "with the URI " + strings.Join(uris, " or ") + " as the only role among its subject alternative names"
+}
+
 // Identity is the owner of a certificate. Permissions depend only on Role.
 type Identity struct {
 	Role Role
