@@ -3,6 +3,7 @@
 //   - the protobuf services (kiloraft.proto and deprecated_kv.proto, generated into package kiloraftpb)
 //   - raw streams of gRPC, which carry packed operations and snapshots without protobuf
 //     (raw.go, services.go)
+//   - the raw stream on which a node relays a client's connection to another node (relay.go)
 //   - frames on connections without gRPC, which carry raft messages (frame.go)
 //   - errors as gRPC statuses, and back, in one place (status.go)
 //   - cluster versions in calls and messages (cluster_version.go)

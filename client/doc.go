@@ -64,6 +64,12 @@
 // `kiloraft cert create-client` makes it; nodes must show a node certificate for the host that was
 // dialled. Without it connections are in plaintext, and only to loopback addresses.
 //
+// # Load balancers
+//
+// The client connects to each node at the address that the node advertises. If that fails, the node behind an endpoint
+// relays the connection, so an endpoint may be a load balancer or a forwarded port. The nodes' certificates must then name
+// the endpoint's host, too.
+//
 // # Deprecated names
 //
 // Core, Dialer and the other names in deprecated.go are for programs of earlier releases. Package router has what they stand for.

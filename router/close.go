@@ -51,10 +51,7 @@ func (r *Router) endNode(n *node) {
 	for _, q := range requests {
 		r.giveUp(q, ErrClosed)
 	}
-	if conn := n.conn; conn != nil {
-		n.conn = nil
-		r.timers.clear(&conn.handshakeTimer)
-		r.timers.clear(&conn.healthTimer)
-		conn.stream.Close()
+	if n.conn != nil {
+		r.detach(n.conn)
 	}
 }

@@ -2,6 +2,8 @@ package router
 
 import (
 	"cmp"
+	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -23,6 +25,7 @@ type node struct {
 	failedAt     time.Duration
 	retryAt      time.Duration
 	flushPending bool // the node is in Router.flushNodes
+	pathChoice
 
 	// mu also guards the attempts that are queued or sent here, and the second half of
 	// connection: streams call fill from outside the router's queue.
@@ -36,16 +39,20 @@ type connection struct {
 	node   *node
 	stream Stream
 	number uint64 // in the client handshake
+	relay  string // the endpoint that relays the stream; "": it is direct
 	fillFn func([]byte) []byte
 
 	// Owned by the turn:
 	accepted       bool  // the server handshake arrived
 	leaving        bool  // the node is stopping: nothing more is sent; see leave
 	handshakeTimer timer // set until then
+	probeTimer     timer // of the next probe of the other path; see relay.go
+	drainTimer     timer // set while draining
 	health
 
 	// Guarded by node.mu:
 	open          bool // false: given up; whatever still arrives is ignored
+	draining      bool // requests stay queued for the next connection
 	handshakeSent bool
 	fillPending   bool           // the stream has not called the last fill yet
 	newest        shard.Revision // of the server handshake
@@ -75,13 +82,16 @@ func (r *Router) learnAddress(id shard.NodeID, address string) {
 	switch {
 	case n == nil && len(r.nodes) < nodesMax:
 		r.nodes[id] = &node{id: id, address: address}
-	case n == nil || n.address == address || n.conn != nil && n.conn.accepted:
+	case n == nil || n.address == address || n.conn != nil && n.conn.accepted && n.conn.relay == "":
 		return
+	case n.conn != nil && n.conn.accepted: // relayed, so the old address is not what works
+		n.address = address
 	default:
 		if n.conn != nil {
 			r.disconnect(n.conn, errAddressChanged)
 		}
 		n.address, n.failures, n.retryAt = address, 0, 0
+		n.probes, n.probeAt = 0, 0
 	}
 	r.shared.Lock()
 	r.shared.addresses[id] = address
@@ -140,9 +150,8 @@ func (r *Router) connect(n *node) {
 	conn.fillFn = conn.fill
 	conn.handshakeTimer.owner, conn.healthTimer.owner = conn, timerFunc(func() { r.checkHealth(conn) })
 	n.conn = conn
-	r.timers.set(&conn.handshakeTimer, r.now+handshakeTimeout)
 	r.stats.connections.Add(1)
-	conn.stream = r.cfg.Dialer.Open(n.address, conn)
+	r.openStream(conn)
 	conn.stream.Ready(conn.fillFn)
 }
 
@@ -172,13 +181,18 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 	}
 	if h.Cluster != r.cluster || h.Node != n.id {
 		// The address belongs to another node now. The other nodes of this cluster know the
-		// new one.
-		r.log.Warn("an address leads to another node", "address", n.address, "node", n.id, "cluster", r.cluster, "answered_node", h.Node, "answered_cluster", h.Cluster)
+		// new one. Or it is an endpoint, too, and leads to any node.
+		level := slog.LevelWarn
+		if r.relaying.dialer != nil {
+			level = slog.LevelDebug
+		}
+		r.log.Log(context.Background(), level, "an address leads to another node", "address", n.address, "node", n.id, "cluster", r.cluster, "answered_node", h.Node, "answered_cluster", h.Cluster)
 		r.disconnect(conn, errOtherNode)
 		r.refresh()
 		return
 	}
 	conn.accepted = true
+	r.pathWorks(conn)
 	n.mu.Lock()
 	conn.newest = h.NewestRevision
 	n.mu.Unlock()
@@ -214,19 +228,12 @@ func (r *Router) disconnect(conn *connection, cause error) {
 	if n.conn != conn {
 		return
 	}
-	n.conn = nil
-	r.timers.clear(&conn.handshakeTimer)
-	r.timers.clear(&conn.healthTimer)
+	sent := r.detach(conn)
 	n.mu.Lock()
-	conn.open = false
-	sent, queued := conn.outstandingLocked(), n.takeQueuedLocked()
-	for _, q := range sent {
-		conn.forget(q)
-		q.state, q.node = stateRouting, nil
-	}
+	queued := n.takeQueuedLocked()
 	n.mu.Unlock()
-	conn.stream.Close()
 
+	r.pathFailed(conn, cause)
 	n.failures++
 	n.failedAt = r.now
 	r.listenLater()
@@ -247,6 +254,25 @@ func (r *Router) disconnect(conn *connection, cause error) {
 	for _, q := range queued {
 		r.sendAgain(q)
 	}
+}
+
+// detach closes the connection of a node. It returns the requests that were sent and have no response.
+func (r *Router) detach(conn *connection) []*Request {
+	n := conn.node
+	n.conn = nil
+	for _, t := range [...]*timer{&conn.handshakeTimer, &conn.healthTimer, &conn.pingTimer, &conn.probeTimer, &conn.drainTimer} {
+		r.timers.clear(t)
+	}
+	n.mu.Lock()
+	conn.open = false
+	sent := conn.outstandingLocked()
+	for _, q := range sent {
+		conn.forget(q)
+		q.state, q.node = stateRouting, nil
+	}
+	n.mu.Unlock()
+	conn.stream.Close()
+	return sent
 }
 
 // queuedLocked returns the requests that wait to be sent, in order.

@@ -28,6 +28,7 @@ type gap struct {
 type lookup struct {
 	key     []byte
 	reverse bool
+	scan    *Request
 }
 
 const (
@@ -85,7 +86,7 @@ func (r *Router) startLookup(l *lookup) {
 	r.directory.lookups = append(r.directory.lookups, l)
 	r.stats.directoryLookups.Add(1)
 	span := DirectorySpanBefore(l.key, !l.reverse)
-	r.scanDirectory(shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Reverse: true, Limit: 1}, func(res shard.Result, err error) {
+	l.scan = r.scanDirectory(shard.Command{Kind: shard.KindScan, Start: span.Start, End: span.End, Reverse: true, Limit: 1}, func(res shard.Result, err error) {
 		for i := range r.directory.lookups {
 			if r.directory.lookups[i] == l {
 				r.directory.lookups = append(r.directory.lookups[:i], r.directory.lookups[i+1:]...)
@@ -98,12 +99,13 @@ func (r *Router) startLookup(l *lookup) {
 
 // scanDirectory carries out a scan for the router itself. done is called within a turn, and may
 // be called at once.
-func (r *Router) scanDirectory(cmd shard.Command, done func(shard.Result, error)) {
+func (r *Router) scanDirectory(cmd shard.Command, done func(shard.Result, error)) *Request {
 	q := &Request{internal: done}
 	r.prepare(q, &cmd, &Options{})
 	q.size = 0
 	q.deadline.at = r.now + lookupTimeout
 	r.start(q)
+	return q
 }
 
 // lookupEnded dispatches the requests whose shard is known now.

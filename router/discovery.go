@@ -72,7 +72,7 @@ func (r *Router) refresh() {
 	r.startRound(roundMax)
 }
 
-// startRound asks the next few candidates: endpoints first, then known nodes.
+// startRound asks the next few candidates: endpoints first, then known nodes that are reached directly.
 func (r *Router) startRound(count int) {
 	d := &r.discovery
 	if r.fatal != nil || len(d.asking) > 0 {
@@ -80,7 +80,7 @@ func (r *Router) startRound(count int) {
 	}
 	candidates := slices.Clone(d.endpoints)
 	for _, n := range r.sortedNodes() {
-		if !slices.Contains(candidates, n.address) {
+		if !r.isRelayed(n) && !slices.Contains(candidates, n.address) {
 			candidates = append(candidates, n.address)
 		}
 	}
@@ -176,7 +176,10 @@ func (r *Router) acceptInfo(address string, info Info) error {
 }
 
 func (r *Router) learnInfo(address string, info Info) {
-	r.learnAddress(info.Node, address)
+	if info.Nodes[info.Node] == "" { // otherwise the address may be a load balancer's
+		r.learnAddress(info.Node, address)
+	}
+	r.relaying.prefer(address)
 	r.learnAddresses(info.Nodes)
 	r.insert(info.Meta)
 	if m, ok := info.Meta.ReplicaOn(info.MetaLeader); ok {

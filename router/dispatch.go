@@ -38,6 +38,7 @@ func (r *Router) dispatch(q *Request) {
 		// Every replica's node is unknown or does not answer. If that lasts, the shard may
 		// have left them all, and only the directory knows where it is.
 		r.refresh()
+		q.unreached = route
 		if q.backoffs > 0 && !q.system {
 			r.routes.Remove(route.Descriptor.ID, route.Descriptor.Epoch.Version)
 		}
@@ -45,7 +46,7 @@ func (r *Router) dispatch(q *Request) {
 		return
 	}
 	q.setTarget(route, replica)
-	q.detour = false
+	q.detour, q.unreached = false, nil
 	r.enqueue(n, q)
 }
 

@@ -98,6 +98,12 @@
 // nothing to do keeps one stream open, and so finds the cluster even if every node was replaced
 // meanwhile (listen.go).
 //
+// # Nodes that cannot be reached
+//
+// Behind a load balancer or a forwarded port the nodes' own addresses lead nowhere. The router then
+// has the node behind an endpoint relay its connections, and returns to direct ones when they work
+// (relay.go). An operation that gives up says which nodes its shard lacks (obstacle.go).
+//
 // # Records
 //
 // The directory and the nodes' records are records of the system keyspace. Package

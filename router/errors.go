@@ -33,6 +33,8 @@ type GaveUpError struct {
 	Undetermined bool
 	Attempts     int   // how often it was sent
 	Last         error // of the last attempt that failed or whose answer was lost; may be nil
+	// Obstacle says which nodes the operation's shard needs and the client does not reach; "": none are known.
+	Obstacle string
 }
 
 // Error returns the cause and why no attempt has succeeded. If the shard could not be found, that is
@@ -44,12 +46,16 @@ func (e *GaveUpError) Error() string {
 	}
 	var reason string
 	switch {
+	case e.Undetermined && e.Obstacle != "":
+		reason = "the write may or may not have taken effect; " + e.Obstacle
 	case e.Undetermined:
 		reason = "the write may or may not have taken effect"
+	case e.Obstacle != "":
+		return fmt.Sprintf("%v: %s", e.Cause, e.Obstacle)
 	case last != nil:
 		reason = last.Error()
 	case attempts == 0:
-		return fmt.Sprintf("%v: no node was found that serves the key", e.Cause)
+		return fmt.Sprintf("%v: it was not sent, because no connection to a node of its shard was ready", e.Cause)
 	default:
 		reason = "no answer"
 	}

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -18,7 +19,7 @@ import (
 )
 
 // GRPCDialer is the Dialer of real clients and nodes: one gRPC connection with one raw stream per
-// node. It is safe for concurrent use.
+// node. It is a RelayDialer, and safe for concurrent use.
 type GRPCDialer struct {
 	creds   credentials.TransportCredentials
 	options []grpc.DialOption
@@ -67,29 +68,57 @@ func (d *GRPCDialer) start(f func()) bool {
 
 // dial returns a connection. If it is denied, watched knows why. The address is resolved when it
 // is dialled, and not by gRPC's own resolver, which would go on asking.
-func (d *GRPCDialer) dial(address string, watched certs.MonitoredCredentials) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, slices.Concat(d.options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
+func (d *GRPCDialer) dial(address string, watched certs.MonitoredCredentials, options ...grpc.DialOption) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///"+address, slices.Concat(d.options, options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
+}
+
+// withConn calls use with a connection to a node, and closes it. Without an endpoint the connection is direct.
+func (d *GRPCDialer) withConn(ctx context.Context, relay Relay, watched certs.MonitoredCredentials, events dialer.TunnelEvents, use func(*grpc.ClientConn) error) error {
+	var options []grpc.DialOption
+	if relay.Endpoint != "" {
+		watchedEndpoint := certs.Monitor(d.creds)
+		endpoint, err := d.dial(relay.Endpoint, watchedEndpoint)
+		if err != nil {
+			return err
+		}
+		defer endpoint.Close()
+		tunnel, err := dialer.OpenTunnel(ctx, endpoint, api.RelayTarget{Cluster: relay.Cluster, Node: relay.Node}, events)
+		if err != nil {
+			return watchedEndpoint.Reason(err)
+		}
+		defer tunnel.Close()
+		options = append(options, tunnel.DialOption())
+	}
+	conn, err := d.dial(relay.Address, watched, options...)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return watched.Reason(use(conn))
 }
 
 // Info implements Dialer.
 func (d *GRPCDialer) Info(address string, timeout time.Duration, done func(Info, error)) {
-	if !d.start(func() { done(d.info(address, timeout)) }) {
+	d.InfoRelayed(Relay{Address: address}, timeout, done)
+}
+
+// InfoRelayed implements RelayDialer.
+func (d *GRPCDialer) InfoRelayed(relay Relay, timeout time.Duration, done func(Info, error)) {
+	if !d.start(func() { done(d.info(relay, timeout)) }) {
 		done(Info{}, ErrClosed)
 	}
 }
 
-func (d *GRPCDialer) info(address string, timeout time.Duration) (Info, error) {
-	watched := certs.Monitor(d.creds)
-	conn, err := d.dial(address, watched)
-	if err != nil {
-		return Info{}, err
-	}
-	defer conn.Close()
+func (d *GRPCDialer) info(relay Relay, timeout time.Duration) (Info, error) {
 	ctx, cancel := context.WithTimeout(d.ctx, timeout)
 	defer cancel()
-	m, err := kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{})
+	var m *kiloraftpb.InfoResponse
+	err := d.withConn(ctx, relay, certs.Monitor(d.creds), dialer.TunnelEvents{}, func(conn *grpc.ClientConn) (err error) {
+		m, err = kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{})
+		return api.Error(err)
+	})
 	if err != nil {
-		return Info{}, watched.Reason(api.Error(err))
+		return Info{}, err
 	}
 	if err := api.CheckNodeVersion(m); err != nil {
 		return Info{}, err
@@ -112,10 +141,16 @@ func (d *GRPCDialer) info(address string, timeout time.Duration) (Info, error) {
 
 // Open implements Dialer.
 func (d *GRPCDialer) Open(address string, h StreamHandler) Stream {
+	return d.OpenRelayed(Relay{Address: address}, h, nil)
+}
+
+// OpenRelayed implements RelayDialer.
+func (d *GRPCDialer) OpenRelayed(relay Relay, h StreamHandler, leaving func()) Stream {
 	s := &grpcStream{dialer: d, handler: h, watched: certs.Monitor(d.creds), fills: make(chan func([]byte) []byte, 1)}
 	s.ctx, s.cancel = context.WithCancel(d.ctx)
 	if !d.start(func() {
-		err := s.run(address)
+		events := dialer.TunnelEvents{Progress: func() { s.progress.Add(1) }, Leaving: leaving}
+		err := d.withConn(s.ctx, relay, s.watched, events, s.receive)
 		s.cancel()
 		h.Closed(err)
 	}) {
@@ -127,12 +162,13 @@ func (d *GRPCDialer) Open(address string, h StreamHandler) Stream {
 
 // grpcStream is one stream. One goroutine connects and receives, another one sends.
 type grpcStream struct {
-	dialer  *GRPCDialer
-	handler StreamHandler
-	watched certs.MonitoredCredentials
-	ctx     context.Context
-	cancel  context.CancelFunc
-	fills   chan func([]byte) []byte
+	dialer   *GRPCDialer
+	handler  StreamHandler
+	watched  certs.MonitoredCredentials
+	ctx      context.Context
+	cancel   context.CancelFunc
+	fills    chan func([]byte) []byte
+	progress atomic.Uint64 // frames of api.RelayProgress, of one byte each
 }
 
 // Ready implements Stream.
@@ -145,20 +181,10 @@ func (s *grpcStream) Ready(fill func([]byte) []byte) {
 }
 
 // Bytes implements Stream.
-func (s *grpcStream) Bytes() uint64 { return s.watched.Bytes() }
+func (s *grpcStream) Bytes() uint64 { return s.watched.Bytes() + s.progress.Load() }
 
 // Close implements Stream.
 func (s *grpcStream) Close() { s.cancel() }
-
-// run returns when the stream has ended and nothing of it runs any more.
-func (s *grpcStream) run(address string) error {
-	conn, err := s.dialer.dial(address, s.watched)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	return s.watched.Reason(s.receive(conn))
-}
 
 // receive opens a stream on conn and receives until it ends.
 func (s *grpcStream) receive(conn *grpc.ClientConn) error {

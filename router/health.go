@@ -23,6 +23,7 @@ import (
 // health is the health check of one connection. It belongs to the turn.
 type health struct {
 	healthTimer timer         // set while the connection is watched
+	pingTimer   timer         // set while a relayed connection is asked; see pingRelayed
 	receivedAt  time.Duration // last response
 	unanswered  bool          // nothing arrived since a frame was offered, at offeredAt
 	offeredAt   time.Duration
@@ -69,6 +70,9 @@ func (r *Router) checkHealth(conn *connection) {
 	case !waiting && !conn.unanswered: // watched again from the next frame on
 	case r.now < due:
 		r.timers.set(&conn.healthTimer, due)
+	case conn.relay != "":
+		conn.probing = true
+		r.pingRelayed(conn)
 	default:
 		conn.probing = true
 		askedAt, bytes := r.now, conn.stream.Bytes()

@@ -50,6 +50,7 @@ type history struct {
 	backoffs         int             // so far
 	readFaults       int             // how often a read was sent again after an error that says nothing of its effect
 	lastError        error           // of the last attempt that failed or whose answer was lost
+	unreached        *Route          // the last route, if none of its replicas could be reached; the cache may have dropped it
 	avoid            shard.ReplicaID // refused the last attempt; 0: none
 	anyReplica       bool            // may serve the next attempt; false after one refused
 	askedDirectory   bool            // the directory was asked again since the last backoff

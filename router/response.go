@@ -66,6 +66,9 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	if conn.leaving {
 		r.closeIfAnswered(conn)
 	}
+	if conn.drainTimer.set {
+		r.replaceIfDrained(conn)
+	}
 }
 
 // succeeded ends a request with its result. A subscription goes on.

@@ -36,6 +36,9 @@ type Config struct {
 	// DeniedIsFinal closes the router if at first contact every endpoint that is asked answers
 	// with a shard.DeniedError. Otherwise it asks again: certificates may change.
 	DeniedIsFinal bool
+	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
+	// Nodes set it: they need each other's own addresses anyway.
+	DirectOnly bool
 }
 
 const (
@@ -96,6 +99,7 @@ type Router struct {
 	directory  directory
 	discovery  discovery
 	listening  listening
+	relaying   relaying
 	timers     timerWheel
 	envTimer   env.Timer     // of the earliest timer; nil: none
 	envTimerAt time.Duration // while envTimer is not nil
@@ -134,6 +138,7 @@ func New(cfg Config) *Router {
 	r.turnStep, r.timerStep = r.turn, r.envTimerExpired
 	r.shared.addresses = map[shard.NodeID]string{}
 	r.discovery.init(r)
+	r.relaying.init(r)
 	r.listening.timer.owner = timerFunc(r.listen)
 	r.post(r.firstContact)
 	return r

@@ -67,7 +67,7 @@ func (conn *connection) hasWorkLocked() bool {
 }
 
 func (conn *connection) windowOpenLocked() bool {
-	return conn.awaitedLocked() < windowRequests && conn.bytes < windowBytes
+	return !conn.draining && conn.awaitedLocked() < windowRequests && conn.bytes < windowBytes
 }
 
 // fill packs what is queued into one frame. The stream calls it, from any goroutine. A request

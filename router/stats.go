@@ -4,15 +4,16 @@ import "sync/atomic"
 
 // Stats counts what a router did since it was made.
 type Stats struct {
-	Operations       uint64 // of callers and of the router itself
-	Attempts         uint64 // operations sent, each time
-	Frames           uint64 // with operations
-	DirectoryLookups uint64 // of single keys
-	DirectoryScans   uint64 // pages of the directory that were prefetched
-	InfoRequests     uint64
-	Connections      uint64 // opened
-	ConnectionsLost  uint64
-	Undetermined     uint64 // writes that ended with ErrUndetermined
+	Operations         uint64 // of callers and of the router itself
+	Attempts           uint64 // operations sent, each time
+	Frames             uint64 // with operations
+	DirectoryLookups   uint64 // of single keys
+	DirectoryScans     uint64 // pages of the directory that were prefetched
+	InfoRequests       uint64
+	Connections        uint64 // opened
+	ConnectionsLost    uint64
+	ConnectionsRelayed uint64 // of those opened: through an endpoint
+	Undetermined       uint64 // writes that ended with ErrUndetermined
 
 	// Attempts after which the operation was sent again, by their errors.
 	RetriesNotLeader   uint64
@@ -30,6 +31,7 @@ type counters struct {
 	operations, attempts, frames                   atomic.Uint64
 	directoryLookups, directoryScans, infos        atomic.Uint64
 	connections, connectionsLost, undetermined     atomic.Uint64
+	connectionsRelayed                             atomic.Uint64
 	retriesNotLeader, retriesWrongShard            atomic.Uint64
 	retriesBusy, retriesDropped                    atomic.Uint64
 	retriesUnavailable, retriesFaults, retriesLost atomic.Uint64
@@ -48,6 +50,7 @@ func (r *Router) Stats() Stats {
 		InfoRequests:       s.infos.Load(),
 		Connections:        s.connections.Load(),
 		ConnectionsLost:    s.connectionsLost.Load(),
+		ConnectionsRelayed: s.connectionsRelayed.Load(),
 		Undetermined:       s.undetermined.Load(),
 		RetriesNotLeader:   s.retriesNotLeader.Load(),
 		RetriesWrongShard:  s.retriesWrongShard.Load(),

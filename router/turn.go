@@ -134,7 +134,7 @@ func (r *Router) giveUp(q *Request, cause error) {
 		return
 	}
 	sent := r.withdraw(q)
-	r.finish(q, shard.Result{}, &GaveUpError{Cause: cause, Undetermined: (sent || q.outcome.undetermined()) && q.isWrite(), Attempts: q.attempts, Last: q.lastError})
+	r.finish(q, shard.Result{}, &GaveUpError{Cause: cause, Undetermined: (sent || q.outcome.undetermined()) && q.isWrite(), Attempts: q.attempts, Last: q.lastError, Obstacle: r.obstacle(q)})
 }
 
 // withdraw takes a request out of the list or node where it is. It reports whether the request

@@ -56,6 +56,8 @@ func (a access) admits(r certs.Role) bool {
 var accessTable = map[string]access{
 	// The system keyspace and some commands are for nodes; see shard/replica/permit.go.
 	api.OperationsStreamMethod: clients,
+	// The target of a relayed connection checks the caller's role itself.
+	api.RelayMethod: clients,
 
 	pb.Cluster_Info_FullMethodName:         clients,
 	pb.Cluster_Status_FullMethodName:       clients,

@@ -153,7 +153,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
 	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Cluster"]
-	for _, service := range []string{"KV", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
+	for _, service := range []string{"KV", "Relay", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
 		may[service] = may["Cluster"]
 	}
 	forClients := []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm"}

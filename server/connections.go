@@ -84,6 +84,11 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return l.add(tcp), nil
+}
+
+// add counts a connection among those of the port until it is closed.
+func (l *boundedListener) add(tcp *net.TCPConn) net.Conn {
 	c := &connection{TCPConn: tcp, port: l}
 	c.closed, c.end = context.WithCancel(context.Background())
 	c.heardAt.Store(time.Now().UnixNano())
@@ -91,7 +96,7 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 	l.all.open[c] = struct{}{}
 	l.all.mu.Unlock()
 	l.all.closeSilent(l.all.max)
-	return c, nil
+	return c
 }
 
 // closeConnections closes all connections of the port. That ends a gRPC server that stops, also if a

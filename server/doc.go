@@ -28,6 +28,9 @@
 // Calls of etcd's API go from access.go to package server/etcdapi (etcd.go). So do those of the service
 // kiloraft.v1.KV. The files deprecated_*.go have that service, and all else that is kept for programs of earlier releases.
 //
+// A client that cannot reach a node asks another one to relay its connection (relay.go). The call then arrives
+// at its target as above, with the client's certificate.
+//
 // # Stopping
 //
 // A node that stops hands its leaders over, asks its clients to leave, and then ends (stop.go).

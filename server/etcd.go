@@ -27,6 +27,6 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 
 // openBulkClient starts the router of etcdapi.Config.BulkClient. Most nodes never need it.
 func (s *server) openBulkClient() *client.Client {
-	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise}, Cluster: s.identity.Cluster, Logger: s.log})
+	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise}, Cluster: s.identity.Cluster, Logger: s.log, DirectOnly: true})
 	return client.FromRouter(s.bulkRouter)
 }

@@ -340,6 +340,7 @@ func (s *server) newRPC() *grpc.Server {
 	s.etcd.Register(rpc)
 	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
+	api.RegisterRelay(rpc, s.newRelayService())
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.control, s.signals)
 	s.security.gate().checkTable(rpc)

@@ -77,8 +77,8 @@ func (s *server) handOver() {
 	}
 }
 
-// openCalls counts the calls that an orderly stop waits for: unary ones and the streams of client
-// operations.
+// openCalls counts the calls that an orderly stop waits for: unary ones, the streams of client
+// operations, and relayed connections.
 type openCalls struct{ count atomic.Int64 }
 
 func (c *openCalls) countUnary(ctx context.Context, q any, _ *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
@@ -90,7 +90,7 @@ func (c *openCalls) countUnary(ctx context.Context, q any, _ *grpc.UnaryServerIn
 func (c *openCalls) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainStreamInterceptor(func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
-			if info.FullMethod == api.OperationsStreamMethod {
+			if info.FullMethod == api.OperationsStreamMethod || info.FullMethod == api.RelayMethod {
 				c.count.Add(1)
 				defer c.count.Add(-1)
 			}

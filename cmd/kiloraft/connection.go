@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
@@ -145,11 +148,11 @@ type clusterConn struct {
 
 // dial returns a clusterConn, which the caller closes. An endpoint is connected to when it is
 // first called.
-func dial(t target) (*clusterConn, error) {
+func dial(t target, options ...grpc.DialOption) (*clusterConn, error) {
 	c := &clusterConn{target: t}
 	for _, e := range t.endpoints {
 		watched := certs.Monitor(t.creds)
-		conn, err := grpc.NewClient("passthrough:///"+e, append(dialer.Options(), grpc.WithTransportCredentials(watched))...)
+		conn, err := grpc.NewClient("passthrough:///"+e, slices.Concat(dialer.Options(), options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
 		if err != nil {
 			c.close()
 			return nil, fmt.Errorf("%s: %w", e, err)
@@ -214,6 +217,9 @@ func callAnyEndpoint[R any](ctx context.Context, c *clusterConn, call func(conte
 	for i, conn := range c.conns {
 		attempt, cancel := attemptContext(ctx, len(c.conns)-i)
 		r, err := call(attempt, conn)
+		if err != nil && closedAtOnce.MatchString(err.Error()) && awaitReconnect(attempt, conn) {
+			r, err = call(attempt, conn)
+		}
 		cancel()
 		if err == nil {
 			return r, nil
@@ -242,6 +248,25 @@ func callAnyEndpoint[R any](ctx context.Context, c *clusterConn, call func(conte
 		return nil, fmt.Errorf("%s does not serve: %w", c.endpoints[0], last)
 	}
 	return nil, errors.New("no endpoint serves: " + strings.Join(failures, "; "))
+}
+
+// closedAtOnce matches the errors of a connection that was accepted, and closed before a call could be sent. That
+// is what a load balancer does when the node that it has chosen is down.
+var closedAtOnce = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|ended the connection during the TLS handshake|failed to write (client preface|initial settings|window update)`)
+
+// reconnectTimeout has room for about five of gRPC's attempts to connect.
+const reconnectTimeout = 1500 * time.Millisecond
+
+// awaitReconnect reports whether one of the next attempts to connect succeeds.
+func awaitReconnect(ctx context.Context, conn *grpc.ClientConn) bool {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
+	defer cancel()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if conn.Connect(); !conn.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
+	return true
 }
 
 // attemptContext returns a context with an equal share of the time that is left for a number

@@ -122,14 +122,14 @@ func checkShard(ctx context.Context, c *clusterConn, id uint64) (checkRecord, er
 	r := checkRecord{Shard: id, Verdict: verdictIncomplete, Replicas: []checkReplicaRecord{}}
 	last := errors.New("it has no leader")
 	for begun := false; ; {
-		s, address, err := shardAndLeader(ctx, c, id)
+		s, leader, err := shardAndLeader(ctx, c, id)
 		switch {
 		case err != nil && ctx.Err() == nil:
 			r.Error = plainText(err.Error())
 			return r, nil
 		case err != nil:
-		case !begun && address != "":
-			if r.Index, last = startCheck(ctx, c.at(address), id); last == nil {
+		case !begun && leader != nil:
+			if r.Index, last = startCheck(ctx, c, leader, id); last == nil {
 				begun = true
 				continue
 			}
@@ -156,35 +156,34 @@ func checkShard(ctx context.Context, c *clusterConn, id uint64) (checkRecord, er
 }
 
 // startCheck starts a check at the leader, and returns the log index of the check.
-func startCheck(ctx context.Context, leader target, id uint64) (uint64, error) {
-	c, err := dial(leader)
-	if err != nil {
-		return 0, err
-	}
-	defer c.close()
-	response, err := callAdmin(ctx, c, kiloraftpb.AdminClient.CheckShard, &kiloraftpb.CheckShardRequest{Shard: id})
-	return response.GetIndex(), err
+func startCheck(ctx context.Context, c *clusterConn, leader *kiloraftpb.NodeInfo, id uint64) (index uint64, err error) {
+	err = c.withNode(ctx, leader, func(node *clusterConn) error {
+		response, err := callAdmin(ctx, node, kiloraftpb.AdminClient.CheckShard, &kiloraftpb.CheckShardRequest{Shard: id})
+		index = response.GetIndex()
+		return err
+	})
+	return index, err
 }
 
-// shardAndLeader returns a shard and the address of its leader, which is empty if there is none.
-func shardAndLeader(ctx context.Context, c *clusterConn, id uint64) (*kiloraftpb.ShardInfo, string, error) {
+// shardAndLeader returns a shard and the node of its leader, which is nil if there is none.
+func shardAndLeader(ctx context.Context, c *clusterConn, id uint64) (*kiloraftpb.ShardInfo, *kiloraftpb.NodeInfo, error) {
 	s, err := findShard(ctx, c, &kiloraftpb.ListShardsRequest{Id: id}, fmt.Sprintf("shard %d does not exist; `kiloraft shard list` shows those that do", id))
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	nodes, err := c.listNodes(ctx)
 	if err != nil {
-		return nil, "", err
+		return nil, nil, err
 	}
 	for _, n := range nodes.GetNodes() {
 		if n.GetId() == s.GetLeaderNode() {
 			if err := c.checkPlaintext(n.GetAddress()); err != nil {
-				return nil, "", fmt.Errorf("node %d: %w", n.GetId(), err)
+				return nil, nil, fmt.Errorf("node %d: %w", n.GetId(), err)
 			}
-			return s, n.GetAddress(), nil
+			return s, n, nil
 		}
 	}
-	return s, "", nil
+	return s, nil, nil
 }
 
 // update sets the replicas' states and the verdict from the latest report about the shard. It

@@ -22,6 +22,7 @@ func serveChecks(t *testing.T, index uint64, beginErr error, checks ...*kiloraft
 		}
 	}
 	address = serveFake(t, &fakeCluster{
+		node: 1,
 		listShards: func(q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
 			if q.GetId() != 0 && q.GetId() != 5 {
 				return &kiloraftpb.ListShardsResponse{}, nil
@@ -46,6 +47,7 @@ func TestDebugCheckMeetsAWrite(t *testing.T) {
 	var address string
 	checks := uint64(0)
 	address = serveFake(t, &fakeCluster{
+		node: 1,
 		listShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
 			check := &kiloraftpb.ReplicaCheck{Index: checks, State: "same"}
 			if checks < 3 {

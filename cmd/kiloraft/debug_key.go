@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -124,9 +123,9 @@ func inspectKey(ctx context.Context, c *clusterConn, text string) (*keyRecord, e
 	if err != nil {
 		return nil, err
 	}
-	addresses := make(map[uint64]string)
+	byID := make(map[uint64]*kiloraftpb.NodeInfo)
 	for _, n := range nodes.GetNodes() {
-		addresses[n.GetId()] = n.GetAddress()
+		byID[n.GetId()] = n
 	}
 	info := newShardRecord(s)
 	record := &keyRecord{Key: shard.FormatUserKey(key), Shard: info.ID, Start: info.Start, End: info.End, Epoch: info.Epoch,
@@ -138,7 +137,7 @@ func inspectKey(ctx context.Context, c *clusterConn, text string) (*keyRecord, e
 	for i := range record.Replicas {
 		r := &record.Replicas[i]
 		calls.Go(func() {
-			if err := r.read(ctx, c.at(addresses[r.Node]), key); err != nil {
+			if err := r.read(ctx, c, byID[r.Node], key); err != nil {
 				r.Error = plainText(err.Error())
 			}
 		})
@@ -154,28 +153,17 @@ func inspectKey(ctx context.Context, c *clusterConn, text string) (*keyRecord, e
 	return nil, fmt.Errorf("no replica of shard %d answers: %s", record.Shard, strings.Join(failures, "; "))
 }
 
-// read sets r to what the node at t has of a key.
-func (r *keyReplicaRecord) read(ctx context.Context, t target, key []byte) error {
-	address := t.endpoints[0]
-	if address == "" {
-		return errors.New("its address is not known")
-	}
-	if err := t.checkPlaintext(address); err != nil {
-		return err
-	}
-	c, err := dial(t)
-	if err != nil {
-		return err
-	}
-	defer c.close()
+// read sets r to what a node has of a key.
+func (r *keyReplicaRecord) read(ctx context.Context, c *clusterConn, node *kiloraftpb.NodeInfo, key []byte) error {
 	ctx, cancel := attemptContext(ctx, 2) // a node that hangs leaves time to print the others
 	defer cancel()
-	response, err := callCluster(ctx, c, kiloraftpb.ClusterClient.InspectKey, &kiloraftpb.InspectKeyRequest{Key: key})
+	var response *kiloraftpb.InspectKeyResponse
+	err := c.withNode(ctx, node, func(c *clusterConn) (err error) {
+		response, err = callCluster(ctx, c, kiloraftpb.ClusterClient.InspectKey, &kiloraftpb.InspectKeyRequest{Key: key})
+		return err
+	})
 	if err != nil {
 		return err
-	}
-	if response.GetNode() != r.Node {
-		return fmt.Errorf("at its address %s there is node %d", address, response.GetNode())
 	}
 	r.Replica, r.Leading, r.GCThreshold = response.GetReplica(), response.GetLeading(), response.GetGcThreshold()
 	r.Floor = r.GCThreshold

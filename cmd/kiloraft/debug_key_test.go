@@ -11,7 +11,7 @@ import (
 
 // serveInspectKey serves a node that gives the same answer about every key.
 func serveInspectKey(t *testing.T, response *kiloraftpb.InspectKeyResponse, err error) string {
-	return serveFake(t, &fakeCluster{inspectKey: func(*kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error) { return response, err }})
+	return serveFake(t, &fakeCluster{node: max(response.GetNode(), 1), inspectKey: func(*kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error) { return response, err }})
 }
 
 // serveDirectory serves a node that lists shard 2, with replicas on nodes 1, 2 and so on at the

@@ -100,6 +100,7 @@ func withCerts(c server.Config, l net.Listener) (net.Listener, []grpc.ServerOpti
 type fakeCluster struct {
 	kiloraftpb.UnimplementedClusterServer
 	kiloraftpb.UnimplementedAdminServer
+	node         uint64 // in the answer to Info
 	init         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
 	status       func() (*kiloraftpb.StatusResponse, error)
 	listNodes    func() (*kiloraftpb.ListNodesResponse, error)
@@ -117,6 +118,10 @@ type fakeCluster struct {
 	explain      func(*kiloraftpb.ExplainPlacementRequest) (*kiloraftpb.ExplainPlacementResponse, error)
 	checkShard   func(*kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error)
 	finalize     func(*kiloraftpb.FinalizeUpgradeRequest) (*kiloraftpb.FinalizeUpgradeResponse, error)
+}
+
+func (f *fakeCluster) Info(context.Context, *kiloraftpb.InfoRequest) (*kiloraftpb.InfoResponse, error) {
+	return &kiloraftpb.InfoResponse{ClusterId: bytes.Repeat([]byte{1}, 16), NodeId: f.node}, nil
 }
 
 func (f *fakeCluster) Init(_ context.Context, q *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {

@@ -7,4 +7,9 @@
 // first connection counts.
 //
 //	conn, err := grpc.NewClient("passthrough:///kiloraft.example.org:7400", dialer.Options()...)
+//
+// A node whose address cannot be reached is reached through a Tunnel, which another node relays:
+//
+//	tunnel, err := dialer.OpenTunnel(ctx, conn, api.RelayTarget{Cluster: cluster, Node: 3}, dialer.TunnelEvents{})
+//	node, err := grpc.NewClient("passthrough:///node3.internal:7400", append(dialer.Options(), tunnel.DialOption())...)
 package dialer

@@ -1,0 +1,136 @@
+package dialer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+)
+
+// ErrNoRelay is the error of OpenTunnel at a node of a release without relays.
+var ErrNoRelay = errors.New("the node there runs an earlier release, which does not relay connections; upgrade it, or make the nodes' own addresses reachable")
+
+// TunnelEvents report what the relay says beside the data. They are called from Read, and may be nil.
+type TunnelEvents struct {
+	Progress func() // see api.RelayProgress
+	Leaving  func() // see api.RelayLeaving
+}
+
+// Tunnel is a connection to a node that another node relays (api.RelayMethod). It has no deadlines:
+// Close, or the end of its context, ends the calls that wait.
+type Tunnel struct {
+	stream *api.RawStream
+	cancel context.CancelFunc
+	events TunnelEvents
+	target api.RelayTarget
+	dialed atomic.Bool
+
+	reading sync.Mutex
+	unread  []byte // of the last frame
+	writing sync.Mutex
+}
+
+// tunnelFrames recycles the buffers of sent frames.
+var tunnelFrames api.FramePool
+
+// OpenTunnel asks the node behind relay for a connection to target, and waits until there is one. The
+// tunnel ends with ctx. The caller closes it, and relay after it.
+func OpenTunnel(ctx context.Context, relay grpc.ClientConnInterface, target api.RelayTarget, events TunnelEvents) (*Tunnel, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	stream, err := api.OpenRelay(ctx, relay, target)
+	if err == nil {
+		_, err = stream.Receive(api.RelayFrameBytesMax) // api.RelayConnected
+	}
+	if err != nil {
+		cancel()
+		if status.Code(err) == codes.Unimplemented {
+			return nil, ErrNoRelay
+		}
+		return nil, err
+	}
+	return &Tunnel{stream: stream, cancel: cancel, events: events, target: target}, nil
+}
+
+// DialOption makes a gRPC client use the tunnel as its only connection. The client's target is still the
+// node's own address, which TLS checks against the node's certificate.
+func (t *Tunnel) DialOption() grpc.DialOption {
+	return grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
+		if t.dialed.Swap(true) {
+			return nil, errors.New("the relayed connection has ended")
+		}
+		return t, nil
+	})
+}
+
+// Read implements net.Conn.
+func (t *Tunnel) Read(p []byte) (int, error) {
+	t.reading.Lock()
+	defer t.reading.Unlock()
+	for len(t.unread) == 0 {
+		frame, err := t.stream.Receive(api.RelayFrameBytesMax)
+		switch {
+		case err != nil:
+			return 0, err
+		case len(frame) == 0:
+		case frame[0] == api.RelayData:
+			t.unread = frame[1:]
+		case frame[0] == api.RelayProgress && t.events.Progress != nil:
+			t.events.Progress()
+		case frame[0] == api.RelayLeaving && t.events.Leaving != nil:
+			t.events.Leaving()
+		}
+	}
+	n := copy(p, t.unread)
+	t.unread = t.unread[n:]
+	return n, nil
+}
+
+// Write implements net.Conn.
+func (t *Tunnel) Write(p []byte) (written int, err error) {
+	t.writing.Lock()
+	defer t.writing.Unlock()
+	for written < len(p) {
+		chunk := p[written:min(written+api.RelayChunkBytes, len(p))]
+		if err := t.stream.Send(append(append(tunnelFrames.Buffer(), api.RelayData), chunk...), &tunnelFrames); err != nil {
+			return written, err
+		}
+		written += len(chunk)
+	}
+	return written, nil
+}
+
+// Close implements net.Conn. What was written and not sent yet is lost.
+func (t *Tunnel) Close() error {
+	t.cancel()
+	return nil
+}
+
+// tunnelAddress is an end of a tunnel.
+type tunnelAddress string
+
+func (tunnelAddress) Network() string  { return "relay" }
+func (a tunnelAddress) String() string { return string(a) }
+
+// LocalAddr implements net.Conn.
+func (t *Tunnel) LocalAddr() net.Addr { return tunnelAddress("client") }
+
+// RemoteAddr implements net.Conn.
+func (t *Tunnel) RemoteAddr() net.Addr { return tunnelAddress(fmt.Sprintf("node %d", t.target.Node)) }
+
+// SetDeadline implements net.Conn, and is not supported.
+func (t *Tunnel) SetDeadline(time.Time) error { return errors.ErrUnsupported }
+
+// SetReadDeadline implements net.Conn, and is not supported.
+func (t *Tunnel) SetReadDeadline(time.Time) error { return errors.ErrUnsupported }
+
+// SetWriteDeadline implements net.Conn, and is not supported.
+func (t *Tunnel) SetWriteDeadline(time.Time) error { return errors.ErrUnsupported }
