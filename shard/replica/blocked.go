@@ -29,10 +29,11 @@ import (
 type blockedQueue struct {
 	r *Replica
 
-	mu     sync.Mutex
-	writes []*write
-	reads  []*read
-	timer  env.Timer // while operations wait
+	mu      sync.Mutex
+	writes  []*write
+	reads   []*read
+	timer   env.Timer // while operations wait
+	timerAt time.Duration
 
 	resolves []deferredResolve // only while no operation waits
 }
@@ -77,8 +78,9 @@ func (q *blockedQueue) precedesLocked(p *shard.Part, t *shard.Transaction) bool 
 		!slices.ContainsFunc(q.resolves, func(d deferredResolve) bool { return d.attempt == p.Attempt() })
 }
 
-// blockedMax is how long an operation waits here. Then its caller gets ErrBusy, and tries again. The deciding
-// shard may have no majority, and the operations that wait for it use up the node's budgets.
+// blockedMax is how long an operation waits here, from the first time that it is blocked. Then its caller gets
+// ErrBusy, and tries again. The deciding shard may have no majority, and the operations that wait for it use up
+// the node's budgets.
 const blockedMax = 5 * time.Second
 
 // publishParts shows the parts of the published state to reads and writes. It is called before the last
@@ -127,24 +129,27 @@ func (q *blockedQueue) addWrite(w *write) bool {
 	if c.Transaction != nil && !c.Transaction.Alone && !planted.On(planted.NobodyGivesWay) {
 		wait = wait && !slices.ContainsFunc(blocking, func(p *shard.Part) bool { return q.precedesLocked(p, c.Transaction) })
 	}
-	if wait {
+	late := wait && !q.mayWaitLocked(&w.blockedUntil)
+	if wait && !late {
 		q.r.store.stats.blockedWrites.Add(1)
 		if w.waitedAt == 0 {
 			w.waitedAt = q.r.store.slow.now()
 		}
-		w.blockedAt, w.age = q.r.store.cfg.Env.Now(), shard.AttemptID{}
+		w.age = shard.AttemptID{}
 		if c.Transaction != nil {
 			w.age = c.Transaction.Age
 		}
 		q.writes = append(q.writes, w)
-		q.armLocked()
 	}
 	q.mu.Unlock()
 	if len(blocking) == 0 {
 		return false
 	}
 	q.proposeResolves()
-	if !wait {
+	switch {
+	case late:
+		w.finish(shard.Response{Err: shard.ErrBusy})
+	case !wait:
 		w.giveWay()
 	}
 	return true
@@ -154,18 +159,20 @@ func (q *blockedQueue) addWrite(w *write) bool {
 func (q *blockedQueue) addRead(rd *read) bool {
 	defer q.proposeResolves()
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	if !q.r.leadership.Load().Leading || !rd.blockedBy(q.r.parts.Load()) {
-		return false
+	blocked := q.r.leadership.Load().Leading && rd.blockedBy(q.r.parts.Load())
+	late := blocked && !q.mayWaitLocked(&rd.blockedUntil)
+	if blocked && !late {
+		q.r.store.stats.blockedReads.Add(1)
+		if rd.waitedAt == 0 {
+			rd.waitedAt = q.r.store.slow.now()
+		}
+		q.reads = append(q.reads, rd)
 	}
-	q.r.store.stats.blockedReads.Add(1)
-	if rd.waitedAt == 0 {
-		rd.waitedAt = q.r.store.slow.now()
+	q.mu.Unlock()
+	if late {
+		rd.fail(shard.ErrBusy)
 	}
-	rd.blockedAt = q.r.store.cfg.Env.Now()
-	q.reads = append(q.reads, rd)
-	q.armLocked()
-	return true
+	return blocked
 }
 
 // count returns the number of operations that wait.
@@ -175,20 +182,45 @@ func (q *blockedQueue) count() int {
 	return len(q.writes) + len(q.reads)
 }
 
-func (q *blockedQueue) armLocked() {
-	if q.timer == nil {
-		q.timer = q.r.store.cfg.Env.AfterFunc(blockedMax, q.r.store.maintenance.queue, q.expire)
+// mayWaitLocked reports whether a blocked operation has time left, and arms the timer for it. It sets the deadline of
+// one that is blocked for the first time. The timer alone would miss an operation that is looking again when it fires.
+func (q *blockedQueue) mayWaitLocked(deadline *time.Duration) bool {
+	now := q.r.store.cfg.Env.Now()
+	if *deadline == 0 {
+		*deadline = now + blockedMax
+	}
+	if *deadline <= now {
+		return false
+	}
+	q.armLocked(*deadline, now)
+	return true
+}
+
+// expireGrid is the least time between two runs of expire, each of which looks at all operations.
+const expireGrid = 100 * time.Millisecond
+
+// armLocked makes sure that expire runs at a time, or before.
+func (q *blockedQueue) armLocked(at, now time.Duration) {
+	if q.timer == nil || at+expireGrid < q.timerAt && q.timer.Stop() {
+		q.timer, q.timerAt = q.r.store.cfg.Env.AfterFunc(at-now, q.r.store.maintenance.queue, q.expire), at
 	}
 }
 
 // expire refuses the operations that have waited for too long.
 func (q *blockedQueue) expire() {
-	until := q.r.store.cfg.Env.Now() - blockedMax
+	now := q.r.store.cfg.Env.Now()
+	next := now + blockedMax
+	isLate := func(deadline time.Duration) bool {
+		if deadline > now {
+			next = min(next, deadline)
+		}
+		return deadline <= now
+	}
 	q.mu.Lock()
 	q.timer = nil
-	writes, reads := q.takeLocked(func(w *write) bool { return w.blockedAt <= until }, func(rd *read) bool { return rd.blockedAt <= until })
+	writes, reads := q.takeLocked(func(w *write) bool { return isLate(w.blockedUntil) }, func(rd *read) bool { return isLate(rd.blockedUntil) })
 	if len(q.writes)+len(q.reads) > 0 {
-		q.armLocked()
+		q.armLocked(max(next, now+expireGrid), now)
 	}
 	q.mu.Unlock()
 	refuse(writes, reads, shard.ErrBusy)

@@ -32,7 +32,7 @@ type write struct {
 	hasRevision  bool   // has a revision and no outcome yet
 	revision     shard.Revision
 	transaction  *transaction  // nil for a write within one shard
-	blockedAt    time.Duration // see blockedQueue; with age
+	blockedUntil time.Duration // see blockedQueue; with age
 	age          shard.AttemptID
 
 	// When the write came to each stage, for slowRequests.
@@ -70,6 +70,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 	w.r, w.id, w.reply, w.command = r, q.ID, reply, q.Command
 	w.bytes, w.budgeted, w.epochVersion, w.term, w.allocations = bytes, budgeted, q.Target.EpochVersion, q.Target.Term, 0
 	w.op, w.transaction, w.leases = c.Op, nil, newPutLeases(c)
+	w.blockedUntil = 0
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
