@@ -24,8 +24,8 @@ const (
 )
 
 // Grant creates a lease. Keys that are put WithLease are deleted when it ends: by Revoke, or when ttl has passed
-// since the grant or the last KeepAlive. A new leader of the meta shard may give it up to ttl more. NewSession
-// grants a lease and keeps it alive.
+// since the grant or the last KeepAlive. Time in which the meta shard has no leader does not count, and a change of
+// its leader may add a few seconds. NewSession grants a lease and keeps it alive.
 //
 // A ttl below LeaseTTLMin becomes that; one above LeaseTTLMax is an InvalidError. The cluster chooses the ID, unless
 // WithLease names one. Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
@@ -67,6 +67,56 @@ func (c *Client) KeepAliveAll(ctx context.Context, ids []LeaseID) ([]Lease, erro
 func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 	_, err := c.askLessor(ctx, shard.KindRevoke, &shard.LeaseRequest{ID: id})
 	return leaseError("revoke", id, err)
+}
+
+// RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
+// If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
+// none of the keys. It costs one or two more questions to the meta shard.
+func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
+	before, err := c.newestRevision(ctx)
+	if err != nil {
+		return 0, leaseError("revoke", id, err)
+	}
+	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindRevoke, Leases: &shard.LeaseRequest{ID: id}}, &router.Options{})
+	if err != nil {
+		return 0, leaseError("revoke", id, err)
+	}
+	if res.Revision != 0 {
+		return max(res.Revision, before), nil // an expiry or another revoke may have deleted the keys before this call
+	}
+	revision, err := c.newestRevision(ctx)
+	if lost := res.Found; err == nil && lost && revision > before {
+		revision, err = c.lastDetached(ctx, id, before, revision)
+	}
+	if err != nil { // its own error would say that nothing was done
+		return 0, leaseError("revoke", id, fmt.Errorf("%w: the lease has ended, and its revision is not known: %v", ErrUndetermined, err))
+	}
+	return revision, nil
+}
+
+// lastDetached returns the last revision in (after, upTo] at which a key lost a lease, or after if there is none. It
+// reads all events of that time. The lessor needs this only after a fault: the revision of deletes is in no record.
+func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revision) (Revision, error) {
+	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true})
+	if err != nil {
+		return 0, err
+	}
+	defer w.Close()
+	w.RequestProgressTo(upTo)
+	for last := after; ; {
+		res, err := w.Next()
+		if err != nil {
+			return 0, err
+		}
+		for _, e := range res.Events {
+			if e.Revision <= upTo && e.Previous != nil && e.Previous.Lease == id {
+				last = e.Revision
+			}
+		}
+		if res.Revision >= upTo {
+			return last, nil
+		}
+	}
 }
 
 // TimeToLive returns the state of a lease. It fails with ErrLeaseNotFound if the lease has ended. LeaseKeys returns its

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -46,7 +47,7 @@ func TestEtcdWatchesLeasesAndLocks(t *testing.T) {
 	defer native.Close()
 	for name, test := range map[string]func(*streamsTest){
 		"TooManyWatches": tooManyWatches, "UnreadEvents": unreadEvents, "ProgressUnderWrites": progressUnderWrites,
-		"KeepAlives": keepAlivesInOrder, "LockWaiters": lockWaiters, "LockOfTwoCalls": lockOfTwoCalls, "Election": electionTerms,
+		"KeepAlives": keepAlivesInOrder, "RevokeUnderWrites": revokeUnderWrites, "LockWaiters": lockWaiters, "LockOfTwoCalls": lockOfTwoCalls, "Election": electionTerms,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -192,6 +193,30 @@ func keepAlivesInOrder(t *streamsTest) {
 		_, err := t.etcd.Revoke(t.ctx, clientv3.LeaseID(id))
 		if l := succeed(t.etcd.TimeToLive(t.ctx, clientv3.LeaseID(id), clientv3.WithAttachedKeys())); l.TTL != -1 || err != rpctypes.ErrLeaseNotFound {
 			t.Errorf("lease %d: TTL %d; revoke: %v", id, l.TTL, err)
+		}
+	}
+}
+
+func revokeUnderWrites(t *streamsTest) {
+	ctx, stop := context.WithCancel(t.ctx)
+	var writers sync.WaitGroup
+	defer writers.Wait()
+	defer stop()
+	for range 4 {
+		writers.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = t.etcd.Put(ctx, "revoke/other", "")
+			}
+		})
+	}
+	events := t.etcd.Watch(ctx, "revoke/leased", clientv3.WithFilterPut(), clientv3.WithCreatedNotify())
+	<-events
+	for range 10 {
+		id := clientv3.LeaseID(t.lease())
+		succeed(t.etcd.Put(t.ctx, "revoke/leased", "", clientv3.WithLease(id)))
+		answered := succeed(t.etcd.Revoke(t.ctx, id)).Header.Revision
+		if deleted := (<-events).Events[0].Kv.ModRevision; answered != deleted {
+			t.Fatalf("the key was deleted at revision %d, and the revoke answers with %d", deleted, answered)
 		}
 	}
 }

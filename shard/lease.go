@@ -17,7 +17,7 @@ import (
 // (package shard/lessor).
 const (
 	KindGrant      Kind = 26 // ID or 0, TTL; returns the lease
-	KindRevoke     Kind = 27 // ID; returns when the lease and its keys are gone
+	KindRevoke     Kind = 27 // ID; returns when the lease and its keys are gone, with the revision of the deletes
 	KindKeepAlive  Kind = 28 // IDs; returns a lease for each, with TTL 0 if it is not alive
 	KindTimeToLive Kind = 29 // ID; returns the lease
 	KindLeaseKeys  Kind = 30 // From; returns a page of the keys of From.Lease
@@ -94,6 +94,11 @@ type LeaseResult struct {
 	Keys   []LeasedKey // in order
 	Spans  []Span      // in order
 	Next   LeasedKey   // From of the next page; its Lease is 0 after the last one
+
+	// The following are of a revoke. AppendLeaseResult omits them: they are the Revision and Found of its Result.
+
+	Revision     Revision // of the last deletes; 0 if there were none, or if it is not known
+	RevisionLost bool     // keys may have been deleted at a revision that is not known
 }
 
 func (c *Command) checkLeases() error {

@@ -49,16 +49,13 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 	return &pb.LeaseGrantResponse{Header: s.header(newest), ID: int64(l.ID), TTL: seconds(l.TTL)}, nil
 }
 
-// LeaseRevoke implements pb.LeaseServer. A read at the header's revision finds none of the keys.
+// LeaseRevoke implements pb.LeaseServer. The header has the revision of the deletes.
 func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	if err := s.client.Revoke(ctx, existingLease(q.ID)); err != nil {
+	revision, err := s.client.RevokeWithRevision(ctx, existingLease(q.ID))
+	if err != nil {
 		return nil, err
 	}
-	newest, err := s.client.Revision(ctx)
-	if err != nil {
-		return nil, client.ErrUndetermined // another error would say that nothing was done
-	}
-	return &pb.LeaseRevokeResponse{Header: s.header(newest)}, nil
+	return &pb.LeaseRevokeResponse{Header: s.header(revision)}, nil
 }
 
 // LeaseTimeToLive implements pb.LeaseServer.

@@ -7,8 +7,8 @@
 // # The simple case
 //
 // A lease is a record in the system keyspace, and a deadline in the leader's memory. A keep-alive moves the deadline
-// and writes nothing. The lessor does not know the keys: each version names its lease, and each store has an index of
-// these versions (storage/lease_index.go).
+// and usually writes nothing. The lessor does not know the keys: each version names its lease, and each store has an
+// index of these versions (storage/lease_index.go).
 //
 // # A put must not slip past the end
 //
@@ -22,13 +22,29 @@
 //	5  if the answers covered all shards and all deletes succeeded, remove the record; else go to 2
 //
 // The condition of step 4 protects keys that have moved to another lease, and those of a later lease with the same ID.
-// While a shard is unavailable, the keys in the other shards are deleted, and the lease stays in the state "ending".
+// If a shard does not answer in step 3, step 4 waits for it, so that a small lease ends at one revision. After 8 s the
+// keys in the other shards are deleted, and the lease stays in the state "ending".
 //
 // # A new leader
 //
 // A new leader reads all records, and goes on at step 2 with the leases that are ending. It does not know the last
-// keep-alives, so every lease gets its whole TTL again. A lease of an hour would never end if leaders changed hourly.
-// So a lease that was never kept alive gets only its rest, on a clock that is logged once a minute (expiry.go).
+// keep-alives. If it gave every lease its whole TTL again, none would end while leaders change more often than that. So a
+// record says one of two things (carry_over.go):
+//
+//	"renewed"       keep-alives are answered from memory    a new leader gives the whole TTL
+//	not "renewed"   the last one was at record.clock        a new leader gives the rest, by the lease clock
+//
+// A grant writes the second form. A keep-alive that finds it writes the first, and is answered when that is applied. A
+// checkpoint writes the second form again: when the holder has been silent for a while, and at the start of each term.
+// So a dead holder's lease gets its whole TTL from one new leader at most, and only if it had lost little of it.
+//
+// The lease clock is logged, and stands still while there is no leader. So an outage takes no time from a holder that
+// could not renew. A lease with less than 2 s left gets these from a new leader, and so do all leases from a leader that
+// has stood still.
+//
+// # Many leases at once
+//
+// About 1,000 leases are ending at a time. The others that are due wait, and not in order of deadline (overdue.go).
 //
 // # Repeated commands
 //
@@ -36,13 +52,18 @@
 // finds its lease. A revoke with the retry mark succeeds if the lease is gone. If the ID was granted anew between two
 // attempts of a revoke, the second attempt ends that lease, too.
 //
+// A revoke is answered with the revision of its deletes, which is in no record. If a change of leader or a lost answer
+// has lost it, the answer says so, and the client can find it in the history of the keys.
+//
 // # Invariants
 //
 //   - A command is served only after the leadership was confirmed after it arrived. Otherwise a deposed leader would let
 //     a session believe that it holds its locks.
 //   - A record is proposed in the term whose leader has read it, or never. One write of a record is in flight at a time.
 //   - A lease does not expire before its TTL has passed, on the leaders' clocks, since a grant or an answered keep-alive
-//     was sent.
+//     was sent. No clock is compared with that of another node.
+//   - If the applied record of a lease does not say "renewed", every answered keep-alive was sent before the lease clock
+//     passed record.clock.
 //   - A lease that was reported dead is not alive again without a grant.
 //   - Without leases there is no timer.
 package lessor

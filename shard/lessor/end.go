@@ -3,6 +3,7 @@ package lessor
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"slices"
 	"sort"
 	"time"
@@ -16,12 +17,17 @@ import (
 // of what it has found. The rounds run in three lanes, so that neither a lease with a million keys nor an unavailable
 // shard delays the leases that end next.
 //
-// Invariant: a lease is removed only after a pass over all its pages in which every shard has answered and every delete
-// has succeeded.
+// Invariants:
+//
+//   - A lease is removed only after a pass over all its pages in which every shard has answered and every delete has
+//     succeeded.
+//   - Keys of a lease that fit one transaction are deleted by one, unless shards have been silent for gapWaitMax.
 type ends struct {
 	fresh   lane // passes that begin
 	large   lane // passes that go on with another page
 	stalled lane // passes that are repeated
+
+	gapUntil time.Duration // when the wait for silent shards ends; 0 if the last search was complete
 }
 
 // lane is a queue of passes. The next round takes those that wait when the last round has ended.
@@ -33,10 +39,12 @@ type lane struct {
 
 // pass is one attempt to delete all keys of a lease.
 type pass struct {
-	lease    *lease
-	from     []byte            // key at which the next page begins; nil: the first page
-	leftOver []shard.LeasedKey // of earlier pages: fewer than one transaction takes
-	failed   bool
+	lease        *lease
+	from         []byte            // key at which the next page begins; nil: the first page
+	leftOver     []shard.LeasedKey // of earlier pages: fewer than one transaction takes
+	revision     shard.Revision    // of the last deletes
+	failed       bool
+	undetermined bool // the outcome of some deletes
 }
 
 const (
@@ -45,6 +53,9 @@ const (
 	freshRoundsMax = 8
 	stalledPause   = 500 * time.Millisecond
 	deleteTimeout  = 5 * time.Second
+	// gapWaitMax is longer than an election takes. After it the keys in the other shards are deleted: an outage of one
+	// shard must not keep every lock of the cluster.
+	gapWaitMax = 8 * time.Second
 )
 
 // beginEnd is called when the record that marks the lease as ending is applied.
@@ -103,7 +114,14 @@ func (t *term) runRound(n *lane) {
 	}
 	t.search(ids, shard.LeasedKey{Lease: ids[0], Key: passes[0].from}, func(found *page) {
 		keys, complete := found.keys, found.complete()
+		wait := t.waitsForGap(complete)
 		for _, p := range passes {
+			if wait {
+				p.from, p.failed = nil, true
+				t.continuePass(p)
+				passDone()
+				continue
+			}
 			if found.next.Lease != 0 && found.next.Lease < p.lease.id { // the page was full before
 				n.waiting = append(n.waiting, p)
 				passDone()
@@ -111,53 +129,98 @@ func (t *term) runRound(n *lane) {
 			}
 			own := sort.Search(len(keys), func(i int) bool { return keys[i].Lease > p.lease.id })
 			p.failed = p.failed || !complete
-			t.deletePage(p, found, keys[:own], passDone)
+			t.deletePage(n, p, found, keys[:own], passDone)
 			keys = keys[own:]
 		}
 	})
 }
 
+// waitsForGap notes whether a search was complete, and reports whether its keys are to stay until another one is.
+func (t *term) waitsForGap(complete bool) bool {
+	now := t.cfg.Env.Now()
+	switch {
+	case complete:
+		t.gapUntil = 0
+	case t.gapUntil == 0:
+		t.gapUntil = now + gapWaitMax
+	}
+	return now < t.gapUntil
+}
+
 // deletePage deletes the keys that a page has of one lease, and lets the pass go on.
-func (t *term) deletePage(p *pass, found *page, keys []shard.LeasedKey, done func()) {
+//
+// If the lease has another page, the last transaction may not be full. Its keys are found again with that page. A pass
+// of the large lane that would not advance so keeps them, and the lane, until they fill a transaction.
+func (t *term) deletePage(n *lane, p *pass, found *page, keys []shard.LeasedKey, done func()) {
 	transactions := divide(append(p.leftOver, keys...), found.spans)
 	p.from, p.leftOver = nil, nil
 	if found.next.Lease == p.lease.id {
 		p.from = bytes.Clone(found.next.Key)
-		if last := len(transactions) - 1; last >= 0 && len(t.large.waiting) < leftOversMax {
-			transactions, p.leftOver = transactions[:last], transactions[last]
+		switch last := len(transactions) - 1; {
+		case last == 0 && n == &t.large:
+			transactions, p.leftOver = nil, transactions[0]
+		case last >= 0:
+			transactions, p.from = transactions[:last], bytes.Clone(transactions[last][0].Key)
 		}
 	}
 	waiting := len(transactions) + 1
-	deleted := func(err error) {
+	deleted := func(revision shard.Revision, err error) {
+		p.revision = max(p.revision, revision)
 		p.failed = p.failed || err != nil
+		p.undetermined = p.undetermined || errors.Is(err, shard.ErrUndetermined)
 		if waiting--; waiting == 0 {
 			t.continuePass(p)
 			done()
 		}
 	}
 	for _, keys := range transactions {
-		t.cfg.KV.DoWith(deleteCommand(keys, found.closed), router.Options{Timeout: deleteTimeout}, func(_ shard.Result, err error) { t.submit(func() { deleted(err) }) })
+		t.cfg.KV.DoWith(deleteCommand(keys, found.closed), router.Options{Timeout: deleteTimeout}, func(res shard.Result, err error) {
+			t.submit(func() { deleted(res.Revision, err) })
+		})
 	}
-	deleted(nil)
+	deleted(0, nil)
 }
 
-// leftOversMax bounds the waiting passes that keep keys in memory. Beyond it a transaction ends with its page.
-const leftOversMax = 32
-
 func (t *term) continuePass(p *pass) {
-	switch l := p.lease; {
-	case p.from != nil:
-		t.enqueue(&t.large, p)
-	case p.failed:
-		// The callers ask again if they still wait. Otherwise their requests would pile up during an outage.
-		for _, q := range l.revokes {
-			t.fail(q, shard.ErrUndetermined)
-		}
-		l.revokes = nil
-		t.enqueue(&t.stalled, &pass{lease: l})
+	switch {
+	case p.from == nil:
+		t.endPass(p)
+	case p.leftOver != nil:
+		t.large.waiting = slices.Insert(t.large.waiting, 0, p) // so only one pass keeps keys in memory
 	default:
-		t.remove(l)
+		t.enqueue(&t.large, p)
 	}
+}
+
+func (t *term) endPass(p *pass) {
+	l := p.lease
+	switch {
+	case p.undetermined:
+		l.deletedAt = revisionLost
+	case p.revision != 0:
+		l.deletedAt = p.revision
+	}
+	if !p.failed {
+		t.remove(l)
+		return
+	}
+	// The callers ask again if they still wait. Otherwise their requests would pile up during an outage.
+	for _, q := range l.revokes {
+		t.fail(q, shard.ErrUndetermined)
+	}
+	l.revokes = nil
+	t.enqueue(&t.stalled, &pass{lease: l})
+}
+
+// revisionLost stands for the revision of deletes whose answer this term has not got.
+const revisionLost = shard.MaxRevision
+
+// revoked returns the answer to a revoke whose lease had its last keys deleted at a revision.
+func revoked(deletedAt shard.Revision) shard.LeaseResult {
+	if deletedAt == revisionLost {
+		return shard.LeaseResult{RevisionLost: true}
+	}
+	return shard.LeaseResult{Revision: deletedAt}
 }
 
 // divide divides keys into as few transactions as their limits allow. Keys and the spans of the shards are in order.

@@ -1,105 +1,108 @@
 package lessor
 
 import (
-	"container/heap"
 	"math"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
-// expiry ends the leases whose deadlines have passed, with one timer for all.
+// expiry ends the leases whose deadlines have passed. Its one timer also serves checkpoints and the lease clock.
 //
-// The lease clock counts the time during which the meta shard had leaders. Each record has its value at the grant. While
-// there are leases that were never renewed, it is logged once a minute. A new leader goes on from the largest value in
-// any record.
+// A leader that has lost its majority cannot answer keep-alives, but it could propose the end of their leases, and commit
+// that later. So leases expire only after a confirmation of the leadership, and after the requests that waited for it.
 //
-// Invariant: the lease clock has advanced by no more than the time that has passed since any grant.
+// Invariant: a lease in stateAlive is either in deadlines or in overdue. A keep-alive renews it in both cases.
 type expiry struct {
-	deadlines deadlineHeap // the leases in stateAlive
-	unrenewed int          // of these
+	deadlines    alarmHeap
+	overdue      overdueQueue
+	confirmation confirmation
+	confirmingAt time.Duration // when the confirmation was wanted
+	marking      int           // leases in stateMarking
 
-	timer      env.Timer // nil without such leases
+	// graceUntil: no lease expires before, because the leader has stood still. No grace begins until the leases
+	// that the last one has held back have had their turn: a leader that is always slow must not keep them forever.
+	graceUntil time.Duration
+
+	timer      env.Timer // nil without leases in stateAlive
 	timerAt    time.Duration
 	nextTickAt time.Duration // at the earliest
-
-	clockOffset time.Duration // of the lease clock from the node's
-	logClockAt  time.Duration // never while a write of the clock is in flight
 }
 
+// confirmation is the state of the confirmation that overdue leases wait for.
+type confirmation byte
+
 const (
-	tickInterval = 100 * time.Millisecond
-	// expiriesPerTickMax spreads the work after a change of leader, when many leases have the same deadline.
-	expiriesPerTickMax = 100
-	clockInterval      = time.Minute
+	confirmationNone confirmation = iota
+	confirmationWanted
+	confirmationAsked
+)
+
+const (
+	tickInterval     = 100 * time.Millisecond
+	alarmsPerTickMax = 50_000 // keeps a step short
+	// A tick begins the end of as many leases as bring those that are ending to endingMax, and of at least
+	// expiriesPerTickMin. So the others wait in the overdueQueue, and not in the lanes, which keep their order.
+	endingMax          = 1000
+	expiriesPerTickMin = 100
+	// stallMin is the delay of a tick or of a confirmation from which the leader counts as having stood still.
+	stallMin = time.Second
 
 	never time.Duration = math.MaxInt64
 )
 
-func (t *term) clock() time.Duration { return t.cfg.Env.Now() + t.clockOffset }
-
-// takeOver takes over the leases of earlier terms.
-func (t *term) takeOver(records []record) {
-	var clock time.Duration
-	for i := range records {
-		clock = max(clock, records[i].clock)
-	}
-	now := t.cfg.Env.Now()
-	t.clockOffset, t.logClockAt = clock-now, now+clockInterval
-	for _, r := range records {
-		switch {
-		case r.id == clockID:
-		case r.ending:
-			t.beginEnd(t.add(r))
-		case r.renewed:
-			t.schedule(t.add(r), r.ttl)
-		default: // its first keep-alive may be waiting for this leader
-			t.schedule(t.add(r), max(r.ttl-(clock-r.clock), shard.LeaseTTLMin))
-		}
-	}
-}
-
-// schedule makes a lease alive for some time.
-func (t *term) schedule(l *lease, remaining time.Duration) {
-	l.state, l.deadline = stateAlive, deadlineAfter(t.cfg.Env.Now(), remaining)
-	heap.Push(&t.deadlines, l)
-	if !l.renewed {
-		t.unrenewed++
-	}
-	t.setTimer()
-}
-
-func (t *term) unschedule(l *lease) {
-	heap.Remove(&t.deadlines, l.place)
-	if !l.renewed {
-		t.unrenewed--
-	}
-	if len(t.deadlines) == 0 {
-		t.stopTimer()
-	}
-}
-
-// extend gives a lease its whole TTL again. The timer stays: a tick that comes early finds nothing to do.
-func (t *term) extend(l *lease, now time.Duration) {
-	l.deadline = deadlineAfter(now, l.ttl)
-	heap.Fix(&t.deadlines, l.place)
+// renew gives a lease its whole TTL.
+func (l *lease) renew(now time.Duration) {
+	l.renewedAt, l.inherited = now, false
+	l.deadline.at = deadlineAfter(now, l.ttl)
 }
 
 // deadlineAfter returns now+d without an overflow: the longest TTL nearly fills a Duration.
 func deadlineAfter(now, d time.Duration) time.Duration { return min(now, never-d) + d }
 
-// setTimer makes sure of a tick at the first deadline, and when the clock is to be logged.
+// schedule makes a lease alive until its deadline.
+func (t *term) schedule(l *lease) {
+	l.state = stateAlive
+	t.deadlines.set(&l.deadline)
+	if l.renewed {
+		t.checkpoints.plan(l)
+	} else {
+		t.clock.users[ttlClass(l.ttl)]++
+	}
+	t.setTimer()
+}
+
+func (t *term) unschedule(l *lease) {
+	t.deadlines.clear(&l.deadline)
+	t.overdue.remove(l)
+	t.checkpoints.alarms.clear(&l.checkpoint)
+	if !l.renewed {
+		t.clock.users[ttlClass(l.ttl)]--
+	}
+	if len(t.deadlines) == 0 && t.overdue.empty() {
+		t.stopTimer()
+	}
+}
+
+// extend serves a keep-alive of a lease in stateAlive whose record says "renewed".
+func (t *term) extend(l *lease, now time.Duration) {
+	t.overdue.remove(l)
+	l.keptAlive = true
+	l.renew(now)
+	t.schedule(l)
+}
+
+// setTimer makes sure of a tick when there is work. A tick that comes early finds nothing to do.
 func (t *term) setTimer() {
-	if len(t.deadlines) == 0 {
+	at := min(t.deadlines.next(), t.checkpoints.alarms.next(), t.clock.nextLog())
+	if !t.overdue.empty() && t.confirmation == confirmationNone {
+		at = min(at, t.graceUntil)
+	}
+	if at == never {
 		return
 	}
 	now := t.cfg.Env.Now()
-	at := min(t.deadlines[0].deadline, now+clockInterval)
-	if t.unrenewed > 0 {
-		at = min(at, t.logClockAt)
-	}
-	if at = max(at, t.nextTickAt); t.timer != nil && t.timerAt <= at {
+	if at = max(at, t.nextTickAt, now); t.timer != nil && t.timerAt <= at {
 		return
 	}
 	t.stopTimer()
@@ -121,40 +124,45 @@ func (t *term) stopTimer() {
 func (t *term) tick() {
 	t.stopTimer()
 	now := t.cfg.Env.Now()
-	t.nextTickAt = now + tickInterval
-	for n := 0; n < expiriesPerTickMax && len(t.deadlines) > 0 && t.deadlines[0].deadline <= now; n++ {
-		t.save(t.deadlines[0], stateMarking)
-		t.stats.expired.Add(1)
+	if t.overdue.empty() && now >= t.graceUntil {
+		t.graceUntil = 0
 	}
-	if t.unrenewed > 0 && t.logClockAt <= now {
-		t.logClockAt = never
-		t.write((&record{id: clockID, clock: t.clock()}).put(), func() {
-			t.logClockAt = now + clockInterval
-			t.setTimer()
-		})
+	t.noteStall(t.timerAt, now)
+	t.nextTickAt = now + tickInterval
+	for n := 0; n < alarmsPerTickMax && t.deadlines.next() <= now; n++ {
+		l := t.deadlines[0].lease
+		t.deadlines.clear(&l.deadline)
+		t.checkpoints.alarms.clear(&l.checkpoint)
+		t.overdue.add(l)
+	}
+	if !t.overdue.empty() && t.confirmation == confirmationNone && now >= t.graceUntil {
+		t.confirmation, t.confirmingAt = confirmationWanted, now
+		t.confirm()
+	}
+	t.writeCheckpoints(now)
+	if t.clock.nextLog() <= now {
+		t.logClock(now)
 	}
 	t.setTimer()
 }
 
-// deadlineHeap implements heap.Interface. The earliest deadline is first.
-type deadlineHeap []*lease
-
-func (h deadlineHeap) Len() int           { return len(h) }
-func (h deadlineHeap) Less(i, k int) bool { return h[i].deadline < h[k].deadline }
-
-func (h deadlineHeap) Swap(i, k int) {
-	h[i], h[k] = h[k], h[i]
-	h[i].place, h[k].place = i, k
+// noteStall begins a grace if something that was expected at a time is much later. Holders could not renew meanwhile.
+func (t *term) noteStall(expectedAt, now time.Duration) {
+	if now-expectedAt >= stallMin && t.graceUntil == 0 {
+		t.graceUntil = now + grace
+	}
 }
 
-func (h *deadlineHeap) Push(x any) {
-	l := x.(*lease)
-	l.place, *h = len(*h), append(*h, l)
-}
-
-func (h *deadlineHeap) Pop() any {
-	last := len(*h) - 1
-	l := (*h)[last]
-	(*h)[last], *h = nil, (*h)[:last]
-	return l
+// expireOverdue is called with the outcome of the confirmation.
+func (t *term) expireOverdue(confirmed bool) {
+	now := t.cfg.Env.Now()
+	t.confirmation = confirmationNone
+	if t.noteStall(t.confirmingAt, now); confirmed && now >= t.graceUntil {
+		t.graceUntil = 0
+		for n := max(endingMax-t.marking-int(t.stats.ending.Load()), expiriesPerTickMin); n > 0 && !t.overdue.empty(); n-- {
+			t.save(t.overdue.pick(), stateMarking)
+			t.stats.expired.Add(1)
+		}
+	}
+	t.setTimer()
 }

@@ -1,6 +1,7 @@
 package lessor
 
 import (
+	"container/list"
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -10,23 +11,32 @@ import (
 type lease struct {
 	record
 	state    leaseState
-	deadline time.Duration // on the node's clock
-	place    int           // in expiry.deadlines, in stateAlive
-	waiting  []*request    // are served again when the write of the record is applied
-	revokes  []*request    // are answered when the record is gone
+	deadline alarm         // on the node's clock, like all alarms
+	overdue  *list.Element // in expiry.overdue
+
+	keptAlive  bool          // as far as this term knows
+	renewedAt  time.Duration // on the node's clock; no answered keep-alive was sent later
+	checkpoint alarm         // set while the record says "renewed"
+	inherited  bool          // renewedAt is the beginning of the term
+
+	deletedAt shard.Revision // of the last deletes of its keys; 0: none
+
+	waiting []*request // are served again when the write of the record is applied
+	revokes []*request // are answered when the record is gone
 }
 
 // leaseState is the stage of a lease's life.
 //
 //	granting ─► alive ─► marking ─► ending
 //	             ▲ ▼
-//	           renewing
+//	  renewing, checkpointing
 type leaseState byte
 
 const (
 	stateGranting leaseState = iota // the first record is proposed
 	stateAlive
-	stateRenewing // the record with "renewed" is proposed
+	stateRenewing      // the record with "renewed" is proposed
+	stateCheckpointing // the record without "renewed" is proposed
 	// stateMarking: the record with "ending" is proposed. It may be lost with the term, so the lease is not dead yet.
 	stateMarking
 	stateEnding // its keys are being deleted, and then its record
@@ -39,11 +49,12 @@ func (l *lease) describe(now time.Duration) shard.Lease {
 	if l.state == stateEnding {
 		return shard.Lease{ID: l.id, TTL: l.ttl, Ending: true}
 	}
-	return shard.Lease{ID: l.id, TTL: l.ttl, Remaining: max(l.deadline-now, 0)}
+	return shard.Lease{ID: l.id, TTL: l.ttl, Remaining: max(l.deadline.at-now, 0)}
 }
 
 func (t *term) add(r record) *lease {
 	l := &lease{record: r}
+	l.deadline.lease, l.checkpoint.lease = l, l
 	t.leases[r.id] = l
 	t.stats.leases.Add(1)
 	return l
@@ -55,13 +66,26 @@ func (t *term) save(l *lease, state leaseState) {
 		t.unschedule(l)
 	}
 	l.state = state
-	l.renewed = l.renewed || state == stateRenewing
-	l.ending = state == stateMarking
+	switch state {
+	case stateRenewing:
+		l.renewed = true
+	case stateCheckpointing:
+		l.renewed, l.clock = false, t.clock.at(l.renewedAt)
+	case stateMarking:
+		l.ending = true
+		t.marking++
+	}
 	t.write(l.put(), func() {
-		if l.ending {
+		switch state {
+		case stateMarking:
+			t.marking--
 			t.beginEnd(l)
-		} else {
-			t.schedule(l, l.ttl)
+		case stateCheckpointing:
+			t.checkpoints.writing--
+			t.schedule(l)
+		default:
+			l.renew(t.cfg.Env.Now())
+			t.schedule(l)
 		}
 		waiting := l.waiting
 		l.waiting = nil
@@ -78,7 +102,7 @@ func (t *term) remove(l *lease) {
 		t.stats.leases.Add(-1)
 		t.stats.ending.Add(-1)
 		for _, q := range l.revokes {
-			t.answer(q, shard.LeaseResult{})
+			t.answer(q, revoked(l.deletedAt))
 		}
 	})
 }

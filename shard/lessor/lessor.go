@@ -58,6 +58,7 @@ type request struct {
 
 	place   *list.Element // in term.requests
 	changed bool          // it may have changed a lease
+	renewed []shard.Lease // of a keep-alive: its answer so far
 }
 
 var _ replica.Lessor = (*Lessor)(nil)
@@ -142,6 +143,8 @@ type term struct {
 	mayConfirm  bool       // the records are read, and no confirmation is in flight
 	pages       int        // of leases or keys that are being read for requests
 
+	clock       leaseClock
+	checkpoints checkpoints
 	expiry
 	ends
 }
@@ -201,13 +204,17 @@ func (t *term) accept(q *request) {
 }
 
 // confirm confirms the leadership for all requests that wait now, and serves them. The replica leads in this term before
-// and afterwards, so the confirmation is of this term.
+// and afterwards, so the confirmation is of this term. Leases that are overdue expire after these requests.
 func (t *term) confirm() {
-	if !t.mayConfirm || len(t.unconfirmed) == 0 {
+	if !t.mayConfirm || len(t.unconfirmed) == 0 && t.confirmation != confirmationWanted {
 		return
 	}
 	requests := t.unconfirmed
 	t.unconfirmed, t.mayConfirm = nil, false
+	forExpiry := t.confirmation == confirmationWanted
+	if forExpiry {
+		t.confirmation = confirmationAsked
+	}
 	confirmed := func(_ uint64, err error) {
 		t.submit(func() {
 			for _, q := range requests {
@@ -216,6 +223,9 @@ func (t *term) confirm() {
 				} else {
 					t.serve(q)
 				}
+			}
+			if forExpiry {
+				t.expireOverdue(err == nil)
 			}
 			t.mayConfirm = true
 			t.confirm()

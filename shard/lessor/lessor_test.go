@@ -1,6 +1,7 @@
 package lessor
 
 import (
+	"bytes"
 	"errors"
 	"log/slog"
 	"maps"
@@ -20,38 +21,64 @@ import (
 type world struct {
 	*routertest.Env
 	*Lessor
-	number    uint64 // of the term
-	records   map[string][]byte
-	writeErr  error
-	searches  int
-	keys      []shard.LeasedKey
-	deleteErr error
+	number       uint64 // of the term
+	follows      bool
+	paused       time.Duration // by which the clock is ahead of the timers
+	confirmDelay time.Duration
+
+	records  map[string][]byte
+	markedAt map[shard.LeaseID]time.Duration
+	writes   int
+	writeErr error
+
+	keys           []shard.LeasedKey // in order
+	answering      shard.Span
+	searches       int
+	pageKeys       int
+	holdLaterPages bool
+
+	revision     shard.Revision
+	deletes      []int // keys of each transaction
+	deleteErr    error
+	deleteAnyway bool
+	onDelete     func()
 }
 
+func (w *world) Now() time.Duration { return w.Env.Now() + w.paused }
+
 func newWorld(leasesMax int) *world {
-	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}}
+	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}, markedAt: map[shard.LeaseID]time.Duration{},
+		answering: shard.UserSpan(), pageKeys: 4096, revision: 1, onDelete: func() {}}
 	w.Lessor = New(Config{Env: w, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
 		Logger: slog.Default(), LeasesMax: leasesMax})
 	return w
 }
 
 func (w *world) Leadership() raftgroup.Leadership {
-	return raftgroup.Leadership{Leading: true, Term: w.number}
+	return raftgroup.Leadership{Leading: !w.follows, Term: w.number}
 }
 
 func (w *world) ConfirmLeadership(done func(uint64, error)) error {
+	if w.confirmDelay > 0 {
+		w.After(w.confirmDelay, func() { done(w.number, nil) })
+		return nil
+	}
 	done(w.number, nil)
 	return nil
 }
 
 func (w *world) Execute(_ uint64, c *shard.Command, done func(shard.Result, error)) {
-	res := shard.Result{Revision: 1}
+	res := shard.Result{Revision: w.revision}
 	switch {
 	case c.Kind.IsWrite() && w.writeErr != nil:
 		done(res, w.writeErr)
 		return
 	case c.Kind == shard.KindPut:
 		w.records[string(c.Key)] = c.Value
+		w.writes++
+		if r, _ := decodeRecord(c.Key, c.Value); r.ending {
+			w.markedAt[r.id] = w.Now()
+		}
 	case c.Kind == shard.KindDelete:
 		delete(w.records, string(c.Key))
 	case c.Kind == shard.KindScan:
@@ -73,15 +100,54 @@ func (w *world) DoWith(c shard.Command, _ router.Options, done func(shard.Result
 	reply := func(res shard.LeaseResult, err error) {
 		w.After(time.Millisecond, func() { done(shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, errors.Join(err, c.Check())) })
 	}
-	if c.Kind == shard.KindFindLeased {
+	switch c.Kind {
+	case shard.KindFindLeased:
 		w.searches++
-		reply(shard.LeaseResult{Spans: []shard.Span{shard.UserSpan()}, Keys: w.keys}, nil)
-	} else if c.Kind == shard.KindBatch {
-		reply(shard.LeaseResult{}, w.deleteErr)
-	} else if err := w.Serve(w.number, c, reply); err != nil {
-		reply(shard.LeaseResult{}, err)
+		w.findLeased(c.Leases, reply)
+	case shard.KindBatch:
+		res, err := w.deleteLeased(c.Then), w.deleteErr
+		w.After(time.Millisecond, func() { done(res, err) })
+	default:
+		if err := w.Serve(w.number, c, reply); err != nil {
+			reply(shard.LeaseResult{}, err)
+		}
 	}
 	return func() {}
+}
+
+func (w *world) findLeased(q *shard.LeaseRequest, reply func(shard.LeaseResult, error)) {
+	if w.holdLaterPages && q.From.Key != nil {
+		w.After(tickInterval, func() { w.findLeased(q, reply) })
+		return
+	}
+	res := shard.LeaseResult{Spans: []shard.Span{w.answering}}
+	for _, k := range w.keys {
+		if !slices.Contains(q.IDs, k.Lease) || k.Compare(q.From) < 0 || !w.answering.Contains(k.Key) {
+			continue
+		}
+		if len(res.Keys) == w.pageKeys {
+			res.Next = k
+			break
+		}
+		res.Keys = append(res.Keys, k)
+	}
+	reply(res, nil)
+}
+
+func (w *world) deleteLeased(ops []shard.BatchOp) shard.Result {
+	if w.deleteErr != nil && !w.deleteAnyway {
+		return shard.Result{}
+	}
+	w.keys = slices.DeleteFunc(w.keys, func(k shard.LeasedKey) bool {
+		return slices.ContainsFunc(ops, func(o shard.BatchOp) bool { return bytes.Equal(o.Key, k.Key) })
+	})
+	w.revision++
+	w.deletes = append(w.deletes, len(ops))
+	w.onDelete()
+	if w.deleteErr != nil {
+		return shard.Result{}
+	}
+	return shard.Result{Revision: w.revision}
 }
 
 var errPending = errors.New("no answer yet")
@@ -92,8 +158,15 @@ type answer struct {
 }
 
 func (w *world) ask(kind shard.Kind, id shard.LeaseID) *answer {
+	return w.serve(shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, IDs: []shard.LeaseID{id}, From: shard.LeasedKey{Lease: id}}})
+}
+
+func (w *world) grant(id shard.LeaseID, ttl time.Duration) {
+	w.serve(shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: id, TTL: ttl}})
+}
+
+func (w *world) serve(c shard.Command) *answer {
 	a := &answer{err: errPending}
-	c := shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, IDs: []shard.LeaseID{id}, From: shard.LeasedKey{Lease: id}}}
 	if err := w.Serve(w.number, c, func(res shard.LeaseResult, err error) { *a = answer{res, err} }); err != nil {
 		a.err = err
 	}
@@ -125,9 +198,9 @@ func TestManyLeasesEndAtABoundedRate(t *testing.T) {
 		if got := w.Stats().Leases; got != want {
 			t.Errorf("%d leases at %v, want %d", got, w.Now(), want)
 		}
-		w.Advance(time.Second)
+		w.Advance(tickInterval)
 	}
-	if w.searches != leases/expiriesPerTickMax || w.Pending() > 0 || len(w.records) > 0 {
+	if delete(w.records, string(recordKey(clockID))); w.searches != 3 || w.Pending() > 0 || len(w.records) > 0 {
 		t.Errorf("%d searches; %d timers and %d records are left", w.searches, w.Pending(), len(w.records))
 	}
 }
@@ -158,7 +231,8 @@ func TestLeaseStaysUntilItsDeletesSucceed(t *testing.T) {
 	w.keys, w.deleteErr = []shard.LeasedKey{leased("a")}, shard.ErrUndetermined
 	w.ask(shard.KindGrant, 1)
 	for _, want := range []int{1, 0} {
-		if w.Advance(time.Minute); len(w.records) != want || w.Stats().Ending != int64(want) {
+		w.Advance(time.Minute)
+		if delete(w.records, string(recordKey(clockID))); len(w.records) != want || w.Stats().Ending != int64(want) {
 			t.Errorf("deletes end with %v: %d records, %+v", w.deleteErr, len(w.records), w.Stats())
 		}
 		w.deleteErr = nil
@@ -168,6 +242,7 @@ func TestLeaseStaysUntilItsDeletesSucceed(t *testing.T) {
 func TestFloodOfGrantsRefusesNoKeepAlive(t *testing.T) {
 	w := newWorld(0)
 	w.ask(shard.KindGrant, 1)
+	w.ask(shard.KindKeepAlive, 1)
 	w.writeErr = shard.ErrBusy
 	for range requestBytesMax / requestBytes {
 		w.ask(shard.KindGrant, 2)

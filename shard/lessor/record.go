@@ -28,9 +28,9 @@ const (
 type record struct {
 	id      shard.LeaseID
 	ttl     time.Duration
-	clock   time.Duration // the lease clock at the grant
+	clock   time.Duration // the lease clock at the grant, or at the last keep-alive before a checkpoint
 	op      shard.OpID    // of the grant
-	renewed bool          // a keep-alive may have been answered
+	renewed bool          // a keep-alive may have been answered after clock
 	ending  bool
 }
 

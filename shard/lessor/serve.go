@@ -40,9 +40,7 @@ func (t *term) grant(q *request) {
 			t.fail(q, shard.ErrTooManyLeases)
 			return
 		}
-		ttl := max(q.TTL, shard.LeaseTTLMin)
-		// The logged clock is too coarse for a short lease. So its first keep-alive need not be recorded.
-		l = t.add(record{id: id, ttl: ttl, clock: t.clock(), op: q.op, renewed: ttl <= clockInterval})
+		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op})
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
@@ -72,10 +70,10 @@ func (t *term) chooseID(op shard.OpID) shard.LeaseID {
 func (t *term) revoke(q *request) {
 	switch l := t.leases[q.ID]; {
 	case l == nil && q.retry:
-		t.answer(q, shard.LeaseResult{})
+		t.answer(q, revoked(revisionLost))
 	case l == nil:
 		t.fail(q, shard.ErrLeaseNotFound)
-	case l.state == stateGranting || l.state == stateRenewing:
+	case l.state == stateGranting || l.state == stateRenewing || l.state == stateCheckpointing:
 		l.waiting = append(l.waiting, q)
 	default:
 		if l.state == stateAlive {
@@ -87,14 +85,18 @@ func (t *term) revoke(q *request) {
 	}
 }
 
+// keepAlive renews each lease once, however often the request waits. Otherwise, on a slow disk, checkpoints of the leases
+// that were renewed first could let it wait forever.
 func (t *term) keepAlive(q *request) {
 	now := t.cfg.Env.Now()
-	leases := make([]shard.Lease, len(q.IDs))
+	if q.renewed == nil {
+		q.renewed = make([]shard.Lease, len(q.IDs))
+	}
 	var saving *lease // the last one whose record is being written
 	for i, id := range q.IDs {
-		leases[i].ID = id
+		q.renewed[i].ID = id
 		switch l := t.leases[id]; {
-		case !l.alive():
+		case q.renewed[i].TTL != 0 || !l.alive():
 		case l.state != stateAlive:
 			saving = l
 		case !l.renewed:
@@ -102,15 +104,15 @@ func (t *term) keepAlive(q *request) {
 			saving = l
 		default:
 			t.extend(l, now)
-			leases[i] = l.describe(now)
+			q.renewed[i] = l.describe(now)
 		}
 	}
 	if saving != nil {
 		saving.waiting = append(saving.waiting, q)
 		return
 	}
-	t.stats.keepAlives.Add(uint64(len(leases)))
-	t.answer(q, shard.LeaseResult{Leases: leases})
+	t.stats.keepAlives.Add(uint64(len(q.IDs)))
+	t.answer(q, shard.LeaseResult{Leases: q.renewed})
 }
 
 func (t *term) timeToLive(q *request) {

@@ -41,5 +41,5 @@ func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply 
 		s.fail(id, err, reply)
 		return
 	}
-	reply(shard.Response{ID: id, Result: shard.Result{Value: shard.AppendLeaseResult(nil, res)}})
+	reply(shard.Response{ID: id, Result: shard.Result{Revision: res.Revision, Found: res.RevisionLost, Value: shard.AppendLeaseResult(nil, res)}})
 }

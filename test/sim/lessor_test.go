@@ -295,20 +295,69 @@ func TestLeasesSurviveMetaFailover(t *testing.T) {
 	for _, then := range []struct {
 		seconds time.Duration
 		keys    string
-	}{{9, "xxx"}, {11, "xx-"}, {29, "xx-"}, {31, "-x-"}, {89, "-x-"}, {91, "---"}} {
+	}{{1, "xxx"}, {3, "xx-"}, {20, "xx-"}, {23, "---"}} {
 		s.wait(elected + then.seconds*time.Second - s.run.loop.now)
 		s.expectKeys(then.keys)
 	}
 }
 
+// One holder has died, and the other one renews whenever there is a leader.
 func TestLeaseEndsThoughLeadersKeepChanging(t *testing.T) {
-	s := newLessorTest(t, 3, 1)
-	s.grant(1, 100*time.Second)
-	s.put(1, 0, 1).expect(nil)
-	for _, want := range []string{"x", "-"} {
-		s.wait(70 * time.Second)
-		s.expectKeys(want)
-		s.crashMetaLeader()
+	for name, change := range map[string]func(*lessorTest){
+		"crash": (*lessorTest).crashMetaLeader,
+		"restart of all": func(s *lessorTest) {
+			for _, n := range s.run.cluster.nodes {
+				n.Crash(false, 0)
+			}
+			s.wait(20 * time.Second)
+			for _, n := range s.run.cluster.nodes {
+				n.Start()
+			}
+			s.metaLeader()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newLessorTest(t, 3, 1)
+			const dead, living = 1, 2
+			for id := range shard.LeaseID(2) {
+				s.grant(id+1, 12*time.Second)
+				s.put(id+1, int(id), 1).expect(nil)
+				s.ask(shard.KindKeepAlive, id+1).expect(nil)
+			}
+			s.wait(time.Second)
+			for range 5 {
+				change(s)
+				s.wait(3 * time.Second)
+				s.ask(shard.KindKeepAlive, living).expect(nil)
+			}
+			s.ask(shard.KindTimeToLive, dead).expect(shard.ErrLeaseNotFound)
+			s.wait(time.Second)
+			s.expectKeys("-x")
+		})
+	}
+}
+
+// A shard with one of the keys is between two leaders.
+func TestSmallLeaseEndsAtOneRevisionDuringAnElection(t *testing.T) {
+	s := newLessorTest(t, 3, 6)
+	const keys = 12
+	s.grant(1, time.Hour)
+	s.put(1, 0, keys).expect(nil)
+	s.wait(time.Second)
+	shards := s.run.cluster.shards()
+	n := s.Leader(shards[slices.IndexFunc(shards, func(d shard.Descriptor) bool { return s.Leader(d.ID) != s.metaLeader() })].ID)
+	n.Crash(false, 0)
+	revision := s.ask(shard.KindRevoke, 1).expect(nil).Revision
+	n.Start()
+	s.put(0, keys, 1).expect(nil)
+	s.wait(3 * time.Second)
+	if got := s.deletions(keys); !slices.Equal(got, []int{keys}) {
+		t.Errorf("the keys were deleted so: %v", got)
+	}
+	for at, want := range map[shard.Revision]bool{revision - 1: true, revision: false} {
+		if found := s.send(shard.Command{Kind: shard.KindGet, Key: s.key(0), Revision: at}).expect(nil).Found; found != want {
+			t.Errorf("the revoke answers with revision %d; found at %d: %v", revision, at, found)
+		}
 	}
 }
 
@@ -401,7 +450,7 @@ func TestLeaseEndWakesOnlyShardsWithItsKeys(t *testing.T) {
 	}
 }
 
-// The keys in other shards are deleted at once. The lease stays until the shard is back, also under a new leader.
+// The keys in other shards are deleted when no election can be the reason. The lease stays until the shard is back, also under a new leader.
 func TestLeaseEndsAroundAnUnavailableShard(t *testing.T) {
 	s := newLessorTest(t, 5, 3)
 	s.grant(1, time.Hour)
@@ -417,7 +466,9 @@ func TestLeaseEndsAroundAnUnavailableShard(t *testing.T) {
 	}
 	s.wait(3 * time.Second)
 	revoke := s.ask(shard.KindRevoke, 1)
-	s.wait(2 * time.Second)
+	s.wait(6 * time.Second)
+	s.expectKeys("x")
+	s.wait(6 * time.Second)
 	s.expectKeys("-")
 	revoke.expect(shard.ErrUndetermined)
 	s.send(s.command(shard.KindGrant, 1, time.Hour)).expect(shard.ErrLeaseExists)

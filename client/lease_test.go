@@ -1,0 +1,29 @@
+package client_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+func TestRevisionOfARevokeIsFoundInTheHistory(t *testing.T) {
+	c, stop := exampleClient()
+	defer stop()
+	ctx := t.Context()
+	revoked, other := must(c.Grant(ctx, time.Hour)).ID, must(c.Grant(ctx, time.Hour)).ID
+	must(c.Put(ctx, []byte("other"), nil, client.WithLease(other)))
+	must(c.Put(ctx, []byte("deleted"), nil, client.WithLease(revoked)))
+	before := must(c.Put(ctx, []byte("kept"), nil, client.WithLease(revoked)))
+	must(c.Delete(ctx, []byte("deleted")))
+	want := must(c.RevokeWithRevision(ctx, revoked))
+	after := must(c.RevokeWithRevision(ctx, other))
+	if want != before+2 || after != before+3 {
+		t.Errorf("after revision %d and a delete, two leases end at %d and %d", before, want, after)
+	}
+	for _, x := range []struct{ from, want client.Revision }{{before, want}, {want, want}} {
+		if got := must(client.LastDetached(c, ctx, revoked, x.from, after)); got != x.want {
+			t.Errorf("after %d: found revision %d, want %d", x.from, got, x.want)
+		}
+	}
+}

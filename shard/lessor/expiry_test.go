@@ -1,0 +1,169 @@
+package lessor
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// outage lets some time pass without a leader, and begins the next term.
+func (w *world) outage(d time.Duration) {
+	w.follows = true
+	w.MetaLeaderChanged()
+	w.Advance(d)
+	w.follows = false
+	w.nextTerm()
+}
+
+func (w *world) isAlive(id shard.LeaseID) bool { return w.ask(shard.KindTimeToLive, id).err == nil }
+
+func TestLeaseEndsHoweverOftenLeadersChange(t *testing.T) {
+	for _, ttl := range []time.Duration{shard.LeaseTTLMin, 8 * time.Second, time.Minute, 10 * time.Minute} {
+		for _, term := range []time.Duration{time.Second, 4 * time.Second, 50 * time.Second} {
+			for keepAlives := range 3 {
+				w := newWorld(0)
+				w.grant(1, ttl)
+				for range keepAlives {
+					w.Advance(ttl / 3)
+					w.ask(shard.KindKeepAlive, 1)
+				}
+				var led time.Duration
+				for limit := ttl*8/7 + min(ttl/2, checkpointSilence) + grace + time.Second; w.isAlive(1) && led <= limit; {
+					w.Advance(time.Second)
+					if led += time.Second; led%term == 0 {
+						w.outage(3 * time.Second)
+					}
+				}
+				if w.isAlive(1) || led < ttl {
+					t.Errorf("TTL %v, terms of %v, %d keep-alives: alive after %v with leaders: %v", ttl, term, keepAlives, led, w.isAlive(1))
+				}
+			}
+		}
+	}
+}
+
+// Holders renew at any time, writes of records are slow or lost with their term, and leaders change.
+func TestNoLeaseEndsEarly(t *testing.T) {
+	for seed := range uint64(200) {
+		w, random := newWorld(0), rand.New(rand.NewPCG(seed, 0))
+		ttls := []time.Duration{shard.LeaseTTLMin, 5 * time.Second, 20 * time.Second}
+		promised := make([]time.Duration, len(ttls))
+		type call struct {
+			*answer
+			lease int
+			sent  time.Duration
+		}
+		var calls []call
+		for i, ttl := range ttls {
+			w.grant(shard.LeaseID(i+1), ttl)
+			promised[i] = w.Now() + ttl
+		}
+		for range 300 {
+			switch i := random.IntN(40); {
+			case i < len(ttls):
+				calls = append(calls, call{w.ask(shard.KindKeepAlive, shard.LeaseID(i+1)), i, w.Now()})
+			case i < 6:
+				w.outage(time.Duration(random.IntN(2)) * time.Second)
+			case i < 8:
+				w.writeErr = shard.ErrUndetermined
+			case i < 16:
+				w.writeErr = nil
+			default:
+				w.Advance(time.Duration(random.Int64N(int64(400 * time.Millisecond))))
+			}
+			for _, c := range calls {
+				if c.err == nil && c.Leases[0].TTL != 0 {
+					promised[c.lease] = max(promised[c.lease], c.sent+ttls[c.lease])
+				}
+			}
+			for i, until := range promised {
+				if at, ended := w.markedAt[shard.LeaseID(i+1)]; ended && at < until {
+					t.Fatalf("seed %d: lease %d ends at %v, and was promised until %v", seed, i+1, at, until)
+				}
+			}
+		}
+	}
+}
+
+func TestHolderMayRenewAfterAnOutage(t *testing.T) {
+	const ttl = 10 * time.Second
+	for name, outage := range map[string]func(w *world){
+		"no leader":  func(w *world) { w.outage(time.Hour) },
+		"two terms":  func(w *world) { w.outage(time.Hour); w.Advance(tickInterval); w.outage(time.Hour) },
+		"node stops": func(w *world) { w.paused += time.Hour },
+		"no majority": func(w *world) {
+			w.confirmDelay = time.Hour
+			w.Advance(tickInterval * 3)
+			w.confirmDelay = 0
+			w.Advance(time.Hour)
+		},
+	} {
+		w := newWorld(0)
+		w.grant(1, ttl)
+		w.ask(shard.KindKeepAlive, 1)
+		w.Advance(ttl - tickInterval)
+		outage(w)
+		w.Advance(grace * 3 / 4)
+		a := w.ask(shard.KindKeepAlive, 1)
+		if a.err != nil || a.Leases[0].TTL != ttl {
+			t.Errorf("%s: %+v", name, a)
+		}
+		if w.Advance(ttl + tickInterval); w.isAlive(1) {
+			t.Errorf("%s: the lease does not end", name)
+		}
+	}
+}
+
+func TestWritesForLivingHoldersAreBounded(t *testing.T) {
+	const leases, rounds = 2000, 5
+	for ttl, writesMax := range map[time.Duration]int{10 * time.Second: 0, time.Minute: rounds * 3 * int(time.Second/earlyCheckpointGap+1)} {
+		w := newWorld(0)
+		q := &shard.LeaseRequest{}
+		for id := range shard.LeaseID(leases) {
+			w.grant(id+1, ttl)
+			q.IDs = append(q.IDs, id+1)
+		}
+		for round := range rounds + 1 {
+			if w.serve(shard.Command{Kind: shard.KindKeepAlive, Leases: q}); round == 0 {
+				w.writes = 0
+			}
+			w.Advance(ttl / 3)
+		}
+		if w.writes > writesMax || w.Stats().Leases != leases {
+			t.Errorf("TTL %v: %d writes, %+v", ttl, w.writes, w.Stats())
+		}
+	}
+}
+
+func TestDueLeaseDoesNotWaitBehindAMassExpiry(t *testing.T) {
+	const mass, lock = 20_000, 1 << 40
+	for name, c := range map[string]struct {
+		ttl       time.Duration
+		keptAlive bool
+		later     time.Duration // than the deadline of the first half of the others
+	}{
+		"after them":             {ttl: time.Minute, later: 200 * time.Millisecond},
+		"amid them, another TTL": {ttl: 10 * time.Second, later: time.Millisecond},
+		"amid them, kept alive":  {ttl: time.Minute, keptAlive: true, later: time.Millisecond},
+	} {
+		w := newWorld(0)
+		w.After(time.Minute+c.later-c.ttl, func() {
+			w.Serve(w.number, shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: lock, TTL: c.ttl}}, func(shard.LeaseResult, error) {
+				if c.keptAlive {
+					w.Serve(w.number, shard.Command{Kind: shard.KindKeepAlive, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{lock}}}, func(shard.LeaseResult, error) {})
+				}
+			})
+		})
+		for id := range shard.LeaseID(mass) {
+			if w.grant(id+1, time.Minute); id == mass/2 {
+				w.Advance(2 * time.Millisecond)
+			}
+		}
+		w.Advance(time.Minute + c.later + 2*tickInterval)
+		if _, ended := w.markedAt[lock]; !ended || w.Stats().Leases < mass/2 {
+			t.Errorf("%s: ended: %v, %+v", name, ended, w.Stats())
+		}
+	}
+}
