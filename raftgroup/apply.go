@@ -146,7 +146,7 @@ func (r *round) finishApply(w *applyWork) {
 	for i, c := range w.changes {
 		cs := g.raft.ApplyConfChange(c)
 		if w.err == nil && i == len(w.changes)-1 {
-			w.err = g.checkConfiguration(*cs)
+			w.err = g.checkConfiguration(cs)
 		}
 	}
 	_ = g.raft.Step(w.msg.Responses[0])
@@ -162,7 +162,7 @@ func (r *round) finishApply(w *applyWork) {
 	}
 	g.removal.notifyMembers(w.removed)
 	g.proposals.resolve()
-	if w.err != nil {
+	if !g.stopIfBroken() && w.err != nil {
 		g.fail(w.err)
 	}
 }

@@ -43,6 +43,8 @@ type cluster struct {
 	breakStream func(i int) error
 	// asynchronous engines commit as in production: other goroutines wait for the syncs.
 	asynchronous bool
+	// raftMayPanic: neither that nor the evidence of a lost entry fails the test.
+	raftMayPanic bool
 }
 
 type testNode struct {
@@ -97,11 +99,27 @@ func (n *testNode) start() {
 	if n.engine == nil {
 		n.open()
 	}
+	var err error
+	if n.host, err = NewHost(n.config()); err != nil {
+		n.c.t.Fatal(err)
+	}
+	if err := n.host.Load(); err != nil {
+		n.c.t.Fatal(err)
+	}
+}
+
+// config returns the configuration of the node's next incarnation.
+func (n *testNode) config() Config {
 	n.incarnation++
 	n.machines = map[shard.ID]*testMachine{}
 	cfg := Config{Node: n.id, Incarnation: n.incarnation, Env: n.env, Engine: n.engine,
 		Transport: &loopTransport{n: n, incarnation: n.incarnation},
 		Nodes:     n.c.ids,
+		OnForgotten: func(e *ForgottenError) {
+			if !n.c.raftMayPanic {
+				n.c.t.Errorf("node %d: %v", n.id, e)
+			}
+		},
 		Covers: func(id shard.ID, key []byte) bool {
 			return n.coveredBy(id, shard.Span{Start: key, End: append(bytes.Clone(key), 0)}) != 0
 		},
@@ -113,19 +131,13 @@ func (n *testNode) start() {
 		},
 		NewMachine: func(g *Group, state *storage.ReplicaState) (Machine, error) {
 			m := newTestMachine(n.c.t, n.engine, g, state)
-			n.machines[g.Shard()] = m
+			n.machines[g.Shard()], m.raftMayPanic = m, n.c.raftMayPanic
 			return m, nil
 		}}
 	if n.c.config != nil {
 		n.c.config(&cfg)
 	}
-	var err error
-	if n.host, err = NewHost(cfg); err != nil {
-		n.c.t.Fatal(err)
-	}
-	if err := n.host.Load(); err != nil {
-		n.c.t.Fatal(err)
-	}
+	return cfg
 }
 
 // coveredBy returns another shard than id that covers a part of span here, or 0.

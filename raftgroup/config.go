@@ -45,6 +45,10 @@ type Config struct {
 	// dropped.
 	OnDatagram func(node shard.NodeID, datagram []byte)
 
+	// OnForgotten is called once, on a group's turn, if the store has lost what it had synced. The groups send nothing
+	// from then on, and the node should end. It must not block. Default: the evidence is logged.
+	OnForgotten func(*ForgottenError)
+
 	Workers        int           // default 1 for up to 4 cores, else a quarter of the cores
 	Tick           time.Duration // default 100 ms
 	ElectionTicks  int           // default 15
@@ -145,5 +149,8 @@ func (c *Config) setDefaults() {
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if log := c.Logger; c.OnForgotten == nil {
+		c.OnForgotten = func(e *ForgottenError) { log.Error("the store has lost what it had synced", "error", e) }
 	}
 }

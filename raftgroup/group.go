@@ -100,7 +100,7 @@ func (g *Group) startRaft() error {
 	g.raft.hardState = hs
 	g.raft.instance++
 	c := &g.host.cfg
-	g.raft.RawNode, err = raft.NewRawNode(&raft.Config{
+	err = g.raft.start(&raft.Config{
 		ID: uint64(g.replica), Storage: raftStorage{Log: g.log, g: g}, Applied: g.applied.Index,
 		ElectionTick: c.ElectionTicks, HeartbeatTick: c.HeartbeatTicks,
 		AsyncStorageWrites: true, PreVote: true, CheckQuorum: true,

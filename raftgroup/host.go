@@ -46,6 +46,8 @@ type Host struct {
 	sorted atomic.Pointer[[]*Group] // see sortedGroups; nil after groups has changed
 	loaded atomic.Bool              // messages are accepted
 	closed atomic.Bool
+	// silenced: the store has lost what it had synced, and no message of raft leaves (forgotten.go).
+	silenced atomic.Bool
 
 	proposalBytes, incomingBytes, readsWaiting  atomic.Int64
 	snapshotsOut, snapshotsIn, largeSnapshotsIn atomic.Int64

@@ -9,8 +9,8 @@ import (
 )
 
 // raftLogger implements raft.Logger. raft logs every transition of every group at Info, so these
-// messages are dropped. Warnings and errors are logged at Debug. A panic is a broken
-// invariant, and stays one.
+// messages are dropped. Warnings and errors are logged at Debug. A panic stops the
+// replica (broken.go).
 type raftLogger struct {
 	log     *slog.Logger
 	shard   shard.ID
@@ -39,5 +39,5 @@ func (l raftLogger) Fatal(v ...any)            { l.Panic(v...) }
 func (l raftLogger) Fatalf(f string, v ...any) { l.Panicf(f, v...) }
 func (l raftLogger) Panic(v ...any)            { l.Panicf("%s", fmt.Sprint(v...)) }
 func (l raftLogger) Panicf(f string, v ...any) {
-	panic(fmt.Sprintf("raft, shard %d, replica %d: ", l.shard, l.replica) + fmt.Sprintf(f, v...))
+	panic(fmt.Sprintf(f, v...))
 }

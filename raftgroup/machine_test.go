@@ -28,6 +28,8 @@ type testMachine struct {
 	applies    int                // applied operations
 	corrupt    bool               // this replica takes every operation for corruption
 	ended      func(*testMachine) // called by EndApply; may be nil
+
+	raftMayPanic bool
 }
 
 // readRequest is a Read of testMachine.
@@ -191,6 +193,9 @@ func (m *testMachine) LeaderChanged(l Leadership) {
 func (m *testMachine) Stopped(err error) {
 	if m.stopped != nil {
 		m.t.Errorf("shard %d: stopped twice", m.g.Shard())
+	}
+	if errors.Is(err, ErrRaftPanicked) && !m.raftMayPanic {
+		m.t.Errorf("shard %d: %v", m.g.Shard(), err)
 	}
 	m.stopped = err
 }

@@ -14,6 +14,7 @@ import (
 // state of an uninitialized replica replaces the RawNode (Group.loadSplitState).
 type raftNode struct {
 	*raft.RawNode
+	broken    error            // raft has panicked (broken.go)
 	instance  uint64           // number of the RawNode; responses to an earlier one are dropped
 	hardState raftpb.HardState // term and vote as last staged
 	commit    uint64           // commit index at the last Ready

@@ -14,11 +14,14 @@ import (
 // and stages the rest for the round.
 func (g *Group) takeReady(r *round) {
 	g.raft.publishTerm()
-	if !g.raft.HasReady() {
+	if g.stopIfBroken() || !g.raft.HasReady() {
 		return
 	}
 	g.host.stats.readies.Add(1)
 	rd := g.raft.Ready()
+	if g.stopIfBroken() {
+		return
+	}
 	commit := g.raft.BasicStatus().Commit
 	advanced := commit > g.raft.commit
 	g.raft.commit = commit

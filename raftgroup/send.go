@@ -33,6 +33,9 @@ func (e *messageEncoder) appendTo(frame []byte) []byte {
 // sendMessage passes m to the transport, which encodes it during the call. It is safe for
 // concurrent use.
 func (h *Host) sendMessage(node shard.NodeID, id shard.ID, startKey []byte, m *raftpb.Message, promised uint64) bool {
+	if h.silenced.Load() {
+		return false
+	}
 	e := messageEncoders.Get().(*messageEncoder)
 	e.shard, e.startKey, e.msg, e.promised, e.size = id, startKey, m, promised, messageBytes(id, startKey, m, promised)
 	ok := h.transport.Send(node, e.size+lengthBytesMax, e.encode)

@@ -104,6 +104,9 @@ func (g *Group) stepMessages(mail *mail) {
 		if !g.heardFrom(shard.ReplicaID(m.msg.From), m.node) {
 			continue
 		}
+		if g.hasForgotten(m) {
+			continue
+		}
 		g.removal.heardLeader(&m.msg)
 		if g.awaitsSplit(m) {
 			continue
@@ -156,7 +159,7 @@ func (g *Group) stepTicks(ticks int) {
 
 // finishTurn reports everything that changed in the turn. The apply batch is visible.
 func (g *Group) finishTurn() {
-	if g.stopped != nil {
+	if g.stopIfBroken() {
 		return
 	}
 	g.publishLeadership()
