@@ -94,6 +94,16 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 	}, done)
 }
 
+// running is transport.Config.Running.
+func (p *peerClient) running(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration) (incarnation uint64, answers bool) {
+	info, err := await(context.Background(), func(done func(*pb.InfoResponse, error)) {
+		ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
+			return pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{})
+		}, done)
+	})
+	return info.GetIncarnation(), err == nil && string(info.GetClusterId()) == string(cluster[:]) && info.GetNodeId() == uint64(id)
+}
+
 func (p *peerClient) Join(member, advertise string, token uint64, timeout time.Duration, done func(node.Membership, error)) {
 	ask(p, member, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (node.Membership, error) {
 		r, err := pb.NewPeerClient(c).Join(ctx, &pb.JoinRequest{Address: advertise, Token: token})

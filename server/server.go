@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
@@ -146,6 +147,7 @@ type server struct {
 	engine   *storage.Engine
 	identity storage.Identity
 
+	witness   *transport.Witness
 	transport *transport.TCP
 	peers     *peerClient
 	dialer    *nodeDialer // of the node's own router
@@ -252,12 +254,15 @@ func (s *server) startNode(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if s.witness, err = transport.NewWitness(s.engine, s.env); err != nil {
+		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
+	}
 	if s.transport, err = s.newTransport(addresses); err != nil {
 		return err
 	}
 	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode)))
 	s.node, err = node.New(node.Config{
-		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport,
+		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
 		Dialer: s.dialer, Peers: s.peers,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
@@ -272,7 +277,10 @@ func (s *server) startNode(ctx context.Context) error {
 func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, error) {
 	return transport.NewTCP(transport.Config{
 		Cluster: s.identity.Cluster, Node: s.identity.Node, Incarnation: s.identity.Incarnation, Address: s.advertise,
-		Addresses: addresses.Lookup, Gate: s.engine.Gate(),
+		Addresses: addresses.Lookup, Gate: s.engine.Gate(), Witness: s.witness,
+		Running: func(address string, id shard.NodeID, timeout time.Duration) (uint64, bool) {
+			return s.peers.running(address, s.identity.Cluster, id, timeout)
+		},
 		OnPeer: func(p transport.Peer) {
 			if _, err := addresses.Learn(map[shard.NodeID]storage.NodeAddress{p.Node: {Address: p.Address, Incarnation: p.Incarnation}}); err != nil {
 				s.log.Error("address book not written", "err", err)
@@ -286,11 +294,11 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 	})
 }
 
-// refused ends the process if another node has seen a process with a copy of this store: two of
-// them would vote twice. It also ends it if the cluster's version is too new for this binary.
+// refused ends the process, for good, if another node has seen a later state of this store, or another process
+// with it. It also ends it if the cluster's version is too new for this binary.
 func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
-	if why.Reason == transport.CopiedStore || why.Reason == transport.StaleIncarnation {
-		s.stop(fmt.Errorf("node %d refuses this node, because another process runs with a copy of this node's store: %w", by, why))
+	if why.Reason.ConcernsStore() {
+		node.Condemn(s.engine, s.identity.Node, fmt.Errorf("node %d refuses this node: %w", by, why), s.stop, s.log)
 	}
 	if why.Reason == transport.TooOld {
 		s.stop(fmt.Errorf("node %d refuses this node: %w", by, why))
@@ -365,6 +373,9 @@ func (s *server) close() {
 	}
 	if s.env != nil {
 		s.env.Close()
+	}
+	if err := s.witness.Save(); err != nil {
+		s.log.Error("marks of other nodes' stores not written", "err", err)
 	}
 	if s.engine != nil {
 		if err := s.engine.Close(); err != nil {

@@ -61,6 +61,7 @@ var checks = []func(*clusterState) []finding{
 	checkOldParts,
 	checkVoters,
 	checkNodesAnswer,
+	checkCopiedStores,
 	checkSlowNodes,
 	checkDiskSpace,
 	checkShortRetention,
@@ -337,6 +338,7 @@ func checkNodesAnswer(s *clusterState) (found []finding) {
 		case n.GetDead():
 			f.Todo = fmt.Sprintf("start it again with its store; if it is lost for good, `kiloraft node decommission %d`", n.GetId())
 		}
+		s.explainRefusedStore(n, &f)
 		found = append(found, f)
 	}
 	return found

@@ -142,6 +142,13 @@ func TestChecks(t *testing.T) {
 		{"replicas that a recovery has removed", func(f *clusterState) {
 			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
+		{"a copy of a store", func(f *clusterState) {
+			node(f, 2).Address = "own:7400"
+			node(f, 1).RefusedStores = []*kiloraftpb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 60}}
+		}, []string{"warning node 2|own:7400|copy:7400|stays refused"}},
+		{"a copy of a store, long ago", func(f *clusterState) {
+			node(f, 1).RefusedStores = []*kiloraftpb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 4000}}
+		}, nil},
 		{"a disk that fills", func(f *clusterState) {
 			n := node(f, 2)
 			n.AvailableBytes, n.Gauges["disk_pressure"], n.Gauges["table_bytes"] = 19<<30, 7, 70<<20

@@ -16,6 +16,7 @@ var Adapters = map[string]string{
 	"raftgroup/transport/tcp.go":           "the TCP transport",
 	"raftgroup/transport/tcp_accept.go":    "the TCP transport",
 	"raftgroup/transport/tcp_conn.go":      "the TCP transport",
+	"raftgroup/transport/tcp_copies.go":    "the TCP transport",
 	"raftgroup/transport/tcp_peer.go":      "the TCP transport",
 	"router/grpc.go":                       "the gRPC client connection",
 	"storage/compaction_scheduler.go":      "looks again whether Pebble allows more compactions",

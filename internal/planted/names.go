@@ -114,6 +114,7 @@ const (
 	RecoveryLowersVersion       Bug = "recovery-lowers-version: older record stays"
 	JoinerAtNewest              Bug = "joiner-at-newest: not the cluster's version"
 	OldStoreAccepted            Bug = "old-store-accepted: an image is raised"
+	OldStoreAdmitted            Bug = "old-store-admitted: marks are not compared"
 )
 
 // Bugs lists all names.
@@ -130,5 +131,6 @@ func Bugs() []Bug {
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
-		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted}
+		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
+		OldStoreAdmitted}
 }

@@ -11,7 +11,7 @@ import (
 // ErrStoreInUse is returned if another process has registered as this node with the same or a
 // higher incarnation: it runs on a copy of the store, or this store was restored from an old
 // copy. This store cannot be used any more. Start with an empty one and join the cluster.
-var ErrStoreInUse = errors.New("another process runs, or ran, with a newer copy of this node's store; start with an empty store and join the cluster")
+var ErrStoreInUse = errors.New("another process runs, or ran, with a newer copy of this node's store")
 
 // ErrRemoved is returned if the node was decommissioned. Its ID is never used again.
 var ErrRemoved = errors.New("the node was decommissioned and is no longer part of the cluster; to add it again, start it with an empty store and --join")

@@ -65,10 +65,12 @@
 //   - from an incarnation below the newest one that it knows of that node;
 //   - from a second process with the same incarnation: one of the two runs on a copy of the
 //     other's store;
+//   - from a newer incarnation while an older one still runs (tcp_copies.go);
+//   - from a node whose store lacks something that it had synced (witness.go);
 //   - from a node whose binary or store is older than the cluster version allows (versions.go,
 //     tcp_versions.go).
 //
-// A newer incarnation replaces the connections and streams of the older ones. A newer connection for
+// Otherwise a newer incarnation replaces the connections and streams of the older ones. A newer connection for
 // messages of the same process replaces the older one.
 //
 // Only the files tcp*.go and grpc_snapshot.go start goroutines or read the real clock.

@@ -3,9 +3,11 @@ package transport
 import (
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // The first byte of every frame between nodes says what the frame holds. The client is the
@@ -22,13 +24,15 @@ const (
 	frameSnapshotReceived byte = 8  // server: the raft group has the whole snapshot
 	frameSnapshotReady    byte = 9  // server: send the chunks
 	frameAlive            byte = 10 // both, on connections for messages: nothing but a sign of life
+	framePosition         byte = 11 // client, from cluster version 3 on: how far its store is synced (witness.go)
 )
 
 const (
 	// handshakeFormat is that of cluster version 1. Refusals always have it.
 	handshakeFormat = 4
 	// versionedHandshakeFormat adds the sender's cluster versions. Bytes after them are ignored, so that
-	// later versions can add fields, and still be told by every node why they are refused.
+	// later versions can add fields, and still be told by every node why they are refused. If version 3 is
+	// active on the sender, the past of its store follows.
 	versionedHandshakeFormat = 5
 	// handshakeBytesMax bounds a handshake request, its reply, and a refusal.
 	handshakeBytesMax = 4 << 10
@@ -47,6 +51,7 @@ type handshakeRequest struct {
 	Target      shard.NodeID // the node that the client wants to reach
 	Address     string       // where other nodes reach the client; "" if unknown
 	Versions    handshakeVersions
+	Past        *past // nil: not told
 }
 
 // handshakeReply identifies the node that accepted a stream.
@@ -56,6 +61,7 @@ type handshakeReply struct {
 	Incarnation uint64
 	Process     uint64
 	Versions    handshakeVersions // zero if those of the request are
+	Past        *past             // nil: not told
 }
 
 // handshakeVersions are the sender's cluster versions. They are zero in format 4.
@@ -78,20 +84,30 @@ func (v handshakeVersions) format() byte {
 	return handshakeFormat
 }
 
-func (v handshakeVersions) appendTo(b []byte) []byte {
+func (v handshakeVersions) havePast() bool { return v.Active >= clusterversion.V3 }
+
+// appendTo appends the end of a handshake. p may be nil.
+func (v handshakeVersions) appendTo(b []byte, p *past) []byte {
 	if !v.named() {
 		return b
 	}
-	return codec.AppendUvarints(b, uint64(v.Newest), uint64(v.Minimum), uint64(v.Active))
+	b = codec.AppendUvarints(b, uint64(v.Newest), uint64(v.Minimum), uint64(v.Active))
+	if p == nil {
+		return b
+	}
+	return storage.AppendLineage(codec.AppendUvarints(b, p.position), p.lineage)
 }
 
 // versions reads the end of a handshake of the given format.
-func (r *reader) versions(format byte) (v handshakeVersions) {
+func (r *reader) versions(format byte) (v handshakeVersions, p *past) {
 	if format == versionedHandshakeFormat {
 		v.Newest, v.Minimum, v.Active = clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint()), clusterversion.FromNumber(r.Uvarint())
+		if v.havePast() && r.Len() > 0 {
+			p = &past{position: r.Uvarint(), lineage: storage.ReadLineage(&r.Reader)}
+		}
 		r.Rest()
 	}
-	return v
+	return v, p
 }
 
 // handshakeFormat reads the format of a handshake.
@@ -108,7 +124,7 @@ func appendHandshakeRequest(b []byte, h *handshakeRequest) []byte {
 	b = append(b, frameHandshakeRequest, h.Versions.format())
 	b = append(b, h.Cluster[:]...)
 	b = codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process, uint64(h.Target))
-	return h.Versions.appendTo(codec.AppendBytes(b, h.Address))
+	return h.Versions.appendTo(codec.AppendBytes(b, h.Address), h.Past)
 }
 
 func decodeHandshakeRequest(b []byte) (handshakeRequest, error) {
@@ -118,14 +134,14 @@ func decodeHandshakeRequest(b []byte) (handshakeRequest, error) {
 	copy(h.Cluster[:], r.Take(uint64(len(h.Cluster))))
 	h.Node, h.Incarnation, h.Process = shard.NodeID(r.Uvarint()), r.Uvarint(), r.Uvarint()
 	h.Target, h.Address = shard.NodeID(r.Uvarint()), r.text(addressBytesMax)
-	h.Versions = r.versions(format)
+	h.Versions, h.Past = r.versions(format)
 	return h, r.Done()
 }
 
 func appendHandshakeReply(b []byte, h *handshakeReply) []byte {
 	b = append(b, frameHandshakeReply, h.Versions.format())
 	b = append(b, h.Cluster[:]...)
-	return h.Versions.appendTo(codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process))
+	return h.Versions.appendTo(codec.AppendUvarints(b, uint64(h.Node), h.Incarnation, h.Process), h.Past)
 }
 
 // decodeHandshakeReply decodes the server's first frame. A refusal is returned as a
@@ -143,7 +159,7 @@ func decodeHandshakeReply(b []byte) (handshakeReply, error) {
 	var h handshakeReply
 	copy(h.Cluster[:], r.Take(uint64(len(h.Cluster))))
 	h.Node, h.Incarnation, h.Process = shard.NodeID(r.Uvarint()), r.Uvarint(), r.Uvarint()
-	h.Versions = r.versions(format)
+	h.Versions, h.Past = r.versions(format)
 	return h, r.Done()
 }
 
@@ -157,6 +173,20 @@ func decodeRefusal(b []byte) (*RefusedError, error) {
 	r.Format(handshakeFormat)
 	refused := &RefusedError{Reason: Reason(r.Byte()), Text: r.text(refusalTextBytesMax)}
 	return refused, r.Done()
+}
+
+// appendPosition appends a frame with a position, and with the frame's length.
+func appendPosition(b []byte, position uint64) []byte {
+	start := len(b)
+	b = codec.AppendUvarints(append(b, 0, 0, 0, 0, framePosition), position)
+	api.SealFrame(b[start:])
+	return b
+}
+
+func decodePosition(b []byte) (uint64, error) {
+	r := newReader(b, framePosition)
+	position := r.Uvarint()
+	return position, r.Done()
 }
 
 // appendSnapshotHeader appends the first frame of a snapshot, which follows the handshake.

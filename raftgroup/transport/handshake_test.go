@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 func testHandshake() handshakeRequest {
@@ -74,6 +75,8 @@ func FuzzHandshake(f *testing.F) {
 	f.Add(appendHandshakeRequest(nil, &h))
 	f.Add(appendHandshakeReply(nil, &handshakeReply{Node: 1}))
 	f.Add(appendRefusal(nil, refuse(WrongCluster, "no")))
+	h.Versions, h.Past = handshakeVersions{Newest: 3, Minimum: 3, Active: 3}, &past{position: 9, lineage: storage.Lineage{{Incarnation: 2}}}
+	f.Add(appendHandshakeRequest(nil, &h))
 	f.Add(appendSnapshotEnd(nil, 1, 1))
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -85,7 +88,7 @@ func FuzzHandshake(f *testing.F) {
 		h, err := decodeHandshakeRequest(b)
 		check(err)
 		if err == nil {
-			if again, err := decodeHandshakeRequest(appendHandshakeRequest(nil, &h)); err != nil || again != h {
+			if again, err := decodeHandshakeRequest(appendHandshakeRequest(nil, &h)); err != nil || !reflect.DeepEqual(again, h) {
 				t.Fatalf("%+v became %+v, %v", h, again, err)
 			}
 		}
@@ -99,7 +102,7 @@ func FuzzHandshake(f *testing.F) {
 		} else {
 			check(err)
 			if err == nil {
-				if again, err := decodeHandshakeReply(appendHandshakeReply(nil, &g)); err != nil || again != g {
+				if again, err := decodeHandshakeReply(appendHandshakeReply(nil, &g)); err != nil || !reflect.DeepEqual(again, g) {
 					t.Fatalf("%+v became %+v, %v", g, again, err)
 				}
 			}
@@ -145,7 +148,7 @@ func TestIdentities(t *testing.T) {
 	for _, step := range steps {
 		h := testHandshake()
 		step.spoil(&h)
-		refused := s.checkClient(&h, clusterversion.Initial)
+		_, refused := s.checkClient(&h, clusterversion.Initial)
 		if got := reasonOrZero(refused); got != step.want {
 			t.Errorf("%s: %v, want %v", step.what, refused, step.want)
 		}
@@ -181,16 +184,16 @@ func TestIdentitiesBound(t *testing.T) {
 	h := testHandshake()
 	for i := range identitiesMax {
 		h.Node = shard.NodeID(i + 2)
-		if refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
+		if _, refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
 			t.Fatal(refused)
 		}
 	}
 	h.Node = identitiesMax + 2
-	if got := reasonOrZero(s.checkClient(&h, clusterversion.Initial)); got != TooManyNodes {
-		t.Errorf("%v", got)
+	if _, refused := s.checkClient(&h, clusterversion.Initial); reasonOrZero(refused) != TooManyNodes {
+		t.Errorf("%v", refused)
 	}
 	h.Node = 2
-	if refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
+	if _, refused := s.checkClient(&h, clusterversion.Initial); refused != nil {
 		t.Errorf("a known node: %v", refused)
 	}
 }

@@ -22,8 +22,8 @@ const (
 	// StaleIncarnation: a newer incarnation of the client's node is known. The client is a
 	// process that should have ended, or runs on an old copy of a store.
 	StaleIncarnation Reason = 4
-	// CopiedStore: another process with the same node ID and incarnation is known. Each
-	// start has a new incarnation, so one of the two runs on a copy.
+	// CopiedStore: another process with the same node ID and incarnation is known, or one with an
+	// earlier incarnation still runs. One of the two runs on a copy.
 	CopiedStore Reason = 5
 	// NotReady: the server is starting or stopping. Try again.
 	NotReady Reason = 6
@@ -36,7 +36,14 @@ const (
 	TooOld Reason = 9
 	// OldStore: the client's store was not raised to the active cluster version.
 	OldStore Reason = 10
+	// WentBack: the client's store lacks something that it had synced (witness.go).
+	WentBack Reason = 11
 )
+
+// ConcernsStore reports whether the refused process runs on a copy or an earlier state of its node's store.
+func (r Reason) ConcernsStore() bool {
+	return r == StaleIncarnation || r == CopiedStore || r == WentBack
+}
 
 func (r Reason) String() string {
 	switch r {
@@ -60,6 +67,8 @@ func (r Reason) String() string {
 		return "too old"
 	case OldStore:
 		return "old store"
+	case WentBack:
+		return "store went back"
 	}
 	return fmt.Sprintf("reason %d", byte(r))
 }
@@ -86,7 +95,8 @@ const identitiesMax = 1 << 16
 // together with it. Otherwise a node that was restarted, or a copy of its store, could act
 // twice at the same time: two voters with the same ID.
 type peerIdentities struct {
-	self handshakeReply
+	self    handshakeReply
+	witness *Witness // may be nil
 
 	mu     sync.Mutex
 	newest map[shard.NodeID]identity
@@ -97,22 +107,22 @@ type identity struct {
 	process     uint64
 }
 
-// checkClient remembers a client that may send to this node, and returns nil. Otherwise it
+// checkClient remembers a client that may send to this node, and returns the mark of its store. Otherwise it
 // returns the reason to refuse the client.
-func (s *peerIdentities) checkClient(h *handshakeRequest, versions clusterversion.State) *RefusedError {
+func (s *peerIdentities) checkClient(h *handshakeRequest, versions clusterversion.State) (*mark, *RefusedError) {
 	switch {
 	case h.Cluster != s.self.Cluster:
-		return refuse(WrongCluster, "node %d belongs to cluster %v, node %d to cluster %v; check the addresses given to --join, or the store", h.Node, h.Cluster, s.self.Node, s.self.Cluster)
+		return nil, refuse(WrongCluster, "node %d belongs to cluster %v, node %d to cluster %v; check the addresses given to --join, or the store", h.Node, h.Cluster, s.self.Node, s.self.Cluster)
 	case h.Target != s.self.Node:
-		return refuse(WrongNode, "node %d looks for node %d, but this is node %d", h.Node, h.Target, s.self.Node)
+		return nil, refuse(WrongNode, "node %d looks for node %d, but this is node %d", h.Node, h.Target, s.self.Node)
 	case h.Node == 0 || h.Node == s.self.Node:
-		return refuse(OwnNode, "the sender says that it is node %d, and so is this; a store was copied, or an address leads back to its own node", h.Node)
+		return nil, refuse(OwnNode, "the sender says that it is node %d, and so is this; a store was copied, or an address leads back to its own node", h.Node)
 	}
 	// A client that is too old is not remembered: its incarnation would end the node's rightful process.
 	if refused := checkVersions(versions, h.Node, h.Versions.state()); refused != nil {
-		return refused
+		return nil, refused
 	}
-	return s.admit(h.Node, h.Incarnation, h.Process)
+	return s.admit(h.Node, h.Incarnation, h.Process, h.Past)
 }
 
 // checkServer does the same for the server that has answered at the address of target.
@@ -123,26 +133,38 @@ func (s *peerIdentities) checkServer(target shard.NodeID, g *handshakeReply) *Re
 	case g.Node != target:
 		return refuse(WrongNode, "at the address of node %d answers node %d", target, g.Node)
 	}
-	return s.admit(g.Node, g.Incarnation, g.Process)
+	_, refused := s.admit(g.Node, g.Incarnation, g.Process, g.Past)
+	return refused
 }
 
-func (s *peerIdentities) admit(node shard.NodeID, incarnation, process uint64) *RefusedError {
+func (s *peerIdentities) admit(node shard.NodeID, incarnation, process uint64, p *past) (*mark, *RefusedError) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	known, ok := s.newest[node]
 	switch {
 	case !ok && len(s.newest) >= identitiesMax:
-		return refuse(TooManyNodes, "node %d is one more than the %d nodes that were seen since this one started", node, identitiesMax)
+		return nil, refuse(TooManyNodes, "node %d is one more than the %d nodes that were seen since this one started", node, identitiesMax)
 	case incarnation < known.incarnation:
-		return refuse(StaleIncarnation, "node %d introduces itself with incarnation %d, but its incarnation %d was seen already: stop this process, or the other one that uses a copy of its store", node, incarnation, known.incarnation)
+		return nil, refuse(StaleIncarnation, "node %d introduces itself with incarnation %d, but its incarnation %d was seen already", node, incarnation, known.incarnation)
 	case ok && incarnation == known.incarnation && process != known.process:
-		return refuse(CopiedStore, "two processes say that they are incarnation %d of node %d: one of them runs on a copy of the other's store and must be stopped", incarnation, node)
+		return nil, refuse(CopiedStore, "two processes say that they are incarnation %d of node %d: one of them runs on a copy of the other's store and must be stopped", incarnation, node)
+	}
+	m, refused := s.witness.admit(node, incarnation, p)
+	if refused != nil {
+		return nil, refused
 	}
 	if s.newest == nil {
 		s.newest = make(map[shard.NodeID]identity)
 	}
 	s.newest[node] = identity{incarnation: incarnation, process: process}
-	return nil
+	return m, nil
+}
+
+// isLater reports whether an incarnation is above all that are known of node.
+func (s *peerIdentities) isLater(node shard.NodeID, incarnation uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.newest[node].incarnation < incarnation
 }
 
 // isNewest reports whether no newer incarnation of node is known.

@@ -98,6 +98,8 @@ type Memory struct {
 
 	// Guarded by network.mu.
 	gate     *clusterversion.Gate
+	witness  *Witness
+	refused  func(by shard.NodeID, why *RefusedError)
 	receiver raftgroup.Receiver
 	ended    bool // closed, crashed or replaced by a newer incarnation: it neither sends nor receives
 	crashed  bool // ended, and none of its callbacks is called any more
@@ -114,6 +116,7 @@ var _ raftgroup.Transport = (*Memory)(nil)
 // memoryPeer is a process's connection to another node.
 type memoryPeer struct {
 	process       *Memory // the connected process; nil if there is none
+	mark          *mark   // that process has it of this one's store
 	bytesInFlight int     // of messages
 	lastReport    time.Duration
 	unreachable   bool // PeerUnreachable was called, and no message was sent since
@@ -173,6 +176,29 @@ func (m *Memory) SetGate(gate *clusterversion.Gate) {
 	m.network.mu.Lock()
 	defer m.network.mu.Unlock()
 	m.gate = gate
+}
+
+// SetWitness is Config.Witness and Config.OnRefused, for refusals by other nodes' witnesses. Call it before Start.
+func (m *Memory) SetWitness(w *Witness, onRefused func(by shard.NodeID, why *RefusedError)) {
+	m.network.mu.Lock()
+	defer m.network.mu.Unlock()
+	m.witness, m.refused = w, onRefused
+}
+
+// showPasts lets two processes check each other's stores, as the handshake of m's connection p does. Called under mu.
+func (m *Memory) showPasts(p *memoryPeer, target *Memory) bool {
+	pastOf := func(m *Memory) *past { return m.witness.ownPast(handshakeVersions(m.gate.State()), 0) }
+	var refused *RefusedError
+	if p.mark, refused = target.witness.admit(m.node, m.incarnation, pastOf(m)); refused == nil {
+		_, refused = m.witness.admit(target.node, target.incarnation, pastOf(target))
+	} else if onRefused, why := m.refused, refused; onRefused != nil {
+		m.queue.Submit(func() {
+			if _, ok := m.running(); ok {
+				onRefused(target.node, why)
+			}
+		})
+	}
+	return refused == nil
 }
 
 // admits reports whether the versions of two processes let them connect. Called under mu.
@@ -286,7 +312,7 @@ func (n *Network) connect(m *Memory, to shard.NodeID) (*memoryPeer, *Memory) {
 		return nil, nil
 	}
 	if p.process != target {
-		if !m.admits(target) {
+		if !m.admits(target) || !m.showPasts(p, target) {
 			n.setUnreachable(m, p, to)
 			return nil, nil
 		}
@@ -395,6 +421,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 	n := m.network
 	n.mu.Lock()
 	p.bytesInFlight += len(frame)
+	mark, position := p.mark, m.witness.position()
 	n.mu.Unlock()
 	n.schedule(delay, target, func() {
 		n.mu.Lock()
@@ -407,6 +434,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 		if away || stale {
 			return
 		}
+		mark.advance(position)
 		target.counters.framesReceived.Add(1)
 		target.counters.bytesReceived.Add(uint64(len(frame)))
 		err := receiver.Receive(m.node, frame)

@@ -29,6 +29,12 @@ type Config struct {
 	Incarnation uint64
 	// Gate has the node's cluster versions; nil: version 1.
 	Gate *clusterversion.Gate
+	// Witness refuses nodes whose stores went back in time. Optional.
+	Witness *Witness
+	// Running asks the process at an address for its incarnation. It returns false unless the given node of this
+	// cluster answers within the timeout. With it no copy of a running node's store is admitted. It may be called by
+	// several goroutines. Optional.
+	Running func(address string, node shard.NodeID, timeout time.Duration) (incarnation uint64, answers bool)
 	// Address is where other nodes reach this one. It is advertised to them.
 	Address string
 	// Addresses returns the address of a node, or "" if it is unknown. It is called before
@@ -162,7 +168,7 @@ func NewTCP(cfg Config) (*TCP, error) {
 		cfg:            cfg,
 		dialOptions:    dial,
 		process:        process,
-		identities:     peerIdentities{self: handshakeReply{Cluster: cfg.Cluster, Node: cfg.Node, Incarnation: cfg.Incarnation, Process: process}},
+		identities:     peerIdentities{self: handshakeReply{Cluster: cfg.Cluster, Node: cfg.Node, Incarnation: cfg.Incarnation, Process: process}, witness: cfg.Witness},
 		log:            newLimitedLog(cfg.Logger),
 		ctx:            ctx,
 		cancel:         cancel,

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -29,10 +30,12 @@ type inbound struct {
 	ended    chan struct{} // closed by end
 	endOnce  sync.Once
 	received chan struct{} // closed when nothing more will be received
+	frames   atomic.Uint64 // received so far
 
 	node        shard.NodeID // set by the handshake
 	incarnation uint64
 	versions    clusterversion.State
+	mark        *mark // of its store; may be nil
 }
 
 var errStreamReplaced = errors.New("a newer stream of the same node replaces this one")
@@ -175,9 +178,14 @@ func (t *TCP) handshake(in *inbound) error {
 		t.log.once(slog.LevelWarn, 0, "dropped a stream that no node opened", err)
 		return err
 	}
-	older, refused := t.register(in, &h)
+	var older []*inbound
+	refused := t.checkNoneRuns(&h)
+	if refused == nil {
+		older, refused = t.register(in, &h)
+	}
 	if refused != nil {
 		t.counters.refused.Add(1)
+		t.cfg.Witness.noteRefusal(h.Node, h.Address, refused)
 		switch {
 		case refused.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
 			t.log.once(slog.LevelWarn, h.Node, "refused a node that names no cluster version; unless its binary is too old it connects again at once", refused)
@@ -198,6 +206,7 @@ func (t *TCP) handshake(in *inbound) error {
 	reply := t.identities.self
 	if h.Versions.named() {
 		reply.Versions = handshakeVersions(t.cfg.Gate.State())
+		reply.Past = t.cfg.Witness.ownPast(reply.Versions, 0)
 	}
 	if err := in.stream.Send(appendHandshakeReply(nil, &reply), nil); err != nil {
 		t.unregister(in)
@@ -224,7 +233,7 @@ func (t *TCP) register(in *inbound, h *handshakeRequest) (older []*inbound, refu
 	if t.receiver.Load() == nil || t.closed {
 		return nil, refuse(NotReady, "node %d starts or stops", t.cfg.Node)
 	}
-	if refused := t.identities.checkClient(h, t.cfg.Gate.State()); refused != nil {
+	if in.mark, refused = t.identities.checkClient(h, t.cfg.Gate.State()); refused != nil {
 		return nil, refused
 	}
 	in.node, in.incarnation, in.versions = h.Node, h.Incarnation, h.Versions.state()
@@ -262,12 +271,18 @@ func (t *TCP) receiveMessages(in *inbound) error {
 	receiver := t.currentReceiver()
 	for {
 		frame, err := in.stream.Receive(api.PeerFrameBytesMax)
+		in.frames.Add(1)
 		switch {
 		case in.hasEnded() || t.ctx.Err() != nil:
 			return errStreamReplaced
 		case err != nil:
 		case len(frame) == 1 && frame[0] == frameAlive:
 			continue
+		case len(frame) > 0 && frame[0] == framePosition:
+			var position uint64
+			if position, err = decodePosition(frame); err == nil {
+				in.mark.advance(position)
+			}
 		case len(frame) == 0 || frame[0] != frameMessages:
 			err = fmt.Errorf("%w: not a frame of messages", shard.ErrMalformed)
 		default:

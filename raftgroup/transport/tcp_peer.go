@@ -260,7 +260,7 @@ func causeOf(ctx context.Context, err error) error {
 // handshake sends a handshake request and checks the reply.
 func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 	versions := p.ownVersions()
-	if err := conn.Send(p.handshakeRequest(versions), nil); err != nil {
+	if err := conn.Send(p.handshakeRequest(versions, p.transport.cfg.Witness.position()), nil); err != nil {
 		return handshakeReply{}, err
 	}
 	answer, err := conn.Receive(handshakeBytesMax)
@@ -287,10 +287,11 @@ func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 	return server, nil
 }
 
-func (p *peer) handshakeRequest(versions handshakeVersions) []byte {
+// handshakeRequest returns a request. For position see past.
+func (p *peer) handshakeRequest(versions handshakeVersions, position uint64) []byte {
 	self := &p.transport.identities.self
 	return appendHandshakeRequest(nil, &handshakeRequest{Cluster: self.Cluster, Node: self.Node, Incarnation: self.Incarnation,
-		Process: self.Process, Target: p.node, Address: p.transport.cfg.Address, Versions: versions})
+		Process: self.Process, Target: p.node, Address: p.transport.cfg.Address, Versions: versions, Past: p.transport.cfg.Witness.ownPast(versions, position)})
 }
 
 // awaitEnd reads until the connection ends and returns the reason. After its handshake reply a
@@ -328,6 +329,7 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 		signal(p.wake)
 	})
 	defer alive.Stop()
+	var told uint64 // the last position on this connection
 	for {
 		p.mu.Lock()
 		if ctx.Err() != nil { // under the lock: nothing that is sent after endIfOlder leaves on this connection
@@ -338,7 +340,7 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 		p.mu.Unlock()
 		switch {
 		case f != nil:
-			if err := p.sendFrame(conn, f); err != nil {
+			if err := p.sendFrame(conn, f, &told); err != nil {
 				return err
 			}
 		case aliveDue.CompareAndSwap(true, false):
@@ -352,11 +354,15 @@ func (p *peer) sendFrames(ctx context.Context, conn *peerConn) error {
 	}
 }
 
-// sendFrame writes a frame and recycles it.
-func (p *peer) sendFrame(conn *peerConn, f *messageFrame) error {
+// sendFrame writes a frame and recycles it. The same write has the store's position, if that is above told.
+func (p *peer) sendFrame(conn *peerConn, f *messageFrame, told *uint64) error {
 	defer f.recycle()
 	counters := &p.transport.counters
-	if _, err := conn.Write(api.SealFrame(f.bytes)); err != nil {
+	api.SealFrame(f.bytes)
+	if position := p.transport.cfg.Witness.position(); position > *told {
+		f.bytes, *told = appendPosition(f.bytes, position), position
+	}
+	if _, err := conn.Write(f.bytes); err != nil {
 		counters.messagesDropped.Add(uint64(f.messages))
 		return err
 	}

@@ -22,8 +22,13 @@ type versionedNode struct {
 }
 
 func startVersioned(f *tcpFixture, id shard.NodeID, incarnation uint64, s clusterversion.State) *versionedNode {
-	n := &versionedNode{recorder: newRecorder(), id: id, gate: clusterversion.NewGate(s), refusals: make(chan *RefusedError, 1)}
+	return startConfigured(f, id, incarnation, clusterversion.NewGate(s), func(*Config) {})
+}
+
+func startConfigured(f *tcpFixture, id shard.NodeID, incarnation uint64, gate *clusterversion.Gate, adjust func(*Config)) *versionedNode {
+	n := &versionedNode{recorder: newRecorder(), id: id, gate: gate, refusals: make(chan *RefusedError, 1)}
 	f.adjust = func(c *Config) {
+		adjust(c)
 		c.Gate, c.OnRefused = n.gate, func(_ shard.NodeID, why *RefusedError) {
 			select {
 			case n.refusals <- why:

@@ -25,8 +25,8 @@
 // it leads the meta shard it runs the placement driver (placement.go), and completes the finalization
 // of an upgrade (finalize.go).
 //
-// A start is refused, and the process ends, if another process runs on a copy of the
-// store, if the node was decommissioned, or if its binary or its store is from before a finalization.
+// A start is refused, and the process ends, if the node was decommissioned, or if its binary or its store is from
+// before a finalization. A store that is a copy, or that went back in time, stays refused (condemn.go).
 //
 // # Recovery
 //

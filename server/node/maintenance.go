@@ -17,6 +17,7 @@ import (
 
 const (
 	registerBackoff     = time.Second            // between attempts to register
+	admissionPoll       = 50 * time.Millisecond  // between looks whether the node may register
 	findInterval        = time.Second            // between questions to the addresses of --join
 	addressesInterval   = 5 * time.Second        // between reads of the nodes' records
 	supervisionInterval = 500 * time.Millisecond // between checks of who leads the meta shard
@@ -84,19 +85,36 @@ const notRegistered = "the node is not registered with the cluster yet, and trie
 // answers. A refusal ends the process: either another process runs on a copy of this
 // store, and two nodes with one identity would vote twice, or the node was decommissioned.
 func (n *Node) register() {
+	if !n.mayRegister() {
+		n.after(admissionPoll, n.register)
+		return
+	}
 	n.maintenance.catalog.RegisterNode(n.maintenance.record, func(err error) {
 		switch {
 		case err == nil:
 			n.log.Info("registered with the cluster", "node", n.cfg.Identity.Node, "incarnation", n.cfg.Identity.Incarnation)
 			n.queue.Submit(func() { n.maintenance.registered = true })
 			n.queue.Submit(n.refreshAddresses)
-		case errors.Is(err, catalog.ErrStoreInUse), errors.Is(err, catalog.ErrRemoved):
+		case errors.Is(err, catalog.ErrStoreInUse):
+			n.queue.Submit(func() { n.condemn(err) })
+		case errors.Is(err, catalog.ErrRemoved):
 			n.cfg.Stop(err)
 		default:
 			n.log.Warn(notRegistered, "err", err)
 			n.after(registerBackoff, n.register)
 		}
 	})
+}
+
+// mayRegister reports whether this start may replace the node's record. A copy of a running node's store must not,
+// and only other nodes' transports can tell. So a restarted node waits until one of them has admitted it. It
+// does not wait if it leads the meta shard, perhaps as the only node that is left.
+func (n *Node) mayRegister() bool {
+	if n.cfg.Identity.Incarnation == 1 || n.cfg.Transport.Stats().Connects > 0 {
+		return true
+	}
+	meta, here := n.store.Replica(shard.MetaID)
+	return here && meta.Leadership().Leading
 }
 
 // findNodes asks an address of --join where the nodes of the cluster are, until this node has

@@ -28,15 +28,16 @@ const readWorkers = 2
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
-// Config has all that a node needs. HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
+// Config has all that a node needs. Witness, HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, CommandVersion and WrapMachine are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
-	Engine        *storage.Engine // closed by the caller, after the node
-	Addresses     *AddressBook    // of the same store; may be shared with the transport
-	Transport     Transport       // started by the node; closed by the caller, before the node
-	Dialer        router.Dialer   // for the node's own router
+	Engine        *storage.Engine    // closed by the caller, after the node
+	Addresses     *AddressBook       // of the same store; may be shared with the transport
+	Transport     Transport          // started by the node; closed by the caller, before the node
+	Witness       *transport.Witness // the transport's; the node saves its marks
+	Dialer        router.Dialer      // for the node's own router
 	Peers         Peers
 	Advertise     string   // address at which others reach this node
 	HTTPAddress   string   // "": none
@@ -47,8 +48,8 @@ type Config struct {
 	ProcessorTime func() ProcessorTime
 	Gauges        func() []Gauge // more metrics of the process
 	UnixNow       func() uint64  // wall clock in seconds, for records that operators read; nil: 0
-	// Stop ends the process, because the cluster refuses this store. It is called at
-	// most once, from a step.
+	// Stop ends the process, because the cluster refuses this store. It is called from a step,
+	// perhaps more than once.
 	Stop func(reason error)
 	// Raft configures the host. Zero fields take its defaults.
 	Raft RaftConfig
@@ -154,7 +155,7 @@ func New(cfg Config) (*Node, error) {
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
-		Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
+		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 	})
 	if err != nil {

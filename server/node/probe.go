@@ -135,10 +135,11 @@ func (p *prober) slowPeers() (slow []*pb.SlowPeer) {
 	return slow
 }
 
-// probeNodes probes all other nodes, and repeats that.
+// probeNodes probes all other nodes, saves the marks of their stores, and repeats that.
 func (n *Node) probeNodes() {
 	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
 	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
+	n.saveMarks()
 	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

@@ -166,6 +166,7 @@ func (n *Node) nodeInfo(engine storage.Stats) *pb.NodeInfo {
 		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
 		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
 		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), ClusterVersions: api.FromClusterVersions(n.ClusterVersions()),
+		RefusedStores: n.refusedStores(),
 	}
 	info.CapacityBytes, info.AvailableBytes = n.cfg.Engine.DiskSpace()
 	if p := n.processors.current(); p.Count > 0 {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -61,14 +60,14 @@ func (n *Node) replaceBinary(binary clusterversion.Version) bool {
 	return true
 }
 
-// stop is node.Config.Stop. Only a node that is older than the cluster may be refused.
+// stop is node.Config.Stop. Only a node that is older than the cluster may be refused, or one on an image.
 func (n *Node) stop(reason error) {
 	var tooOld *clusterversion.TooOldError
 	var oldStore *clusterversion.OldStoreError
 	switch {
 	case errors.As(reason, &tooOld) && n.binary == clusterversion.V1:
 		// The real binary of version 1 does not read the record, and goes on.
-	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, &oldStore) || errors.Is(reason, catalog.ErrStoreInUse)):
+	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, &oldStore) || errors.Is(reason, node.ErrOutdatedStore)):
 		n.endRefused(reason)
 	default:
 		n.fail("the cluster refuses the store", reason)

@@ -49,6 +49,9 @@ func (t *checkedTransport) SendUrgent(to shard.NodeID, size int, encode func(fra
 // checked returns encode, which then reports the message's promises.
 func (t *checkedTransport) checked(encode func(frame []byte) []byte) func(frame []byte) []byte {
 	return func(frame []byte) []byte {
+		if t.node.outdated {
+			t.node.cluster.checker.Fail("%s went back in time, and sends a message", t.node.Name)
+		}
 		before := len(frame)
 		frame = encode(frame)
 		if err := raftgroup.Acknowledgements(frame[before:], t.node.cluster.checker.recordPromise); err != nil {

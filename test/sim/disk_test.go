@@ -93,6 +93,11 @@ func TestWipedNodesAreReplaced(t *testing.T) {
 	runWithFaults(t, func(all *Report) bool { return all.Injected[LoseDisk] >= 4 && all.Injected[LeaveNodeDown] >= 1 }, LoseDisk, LeaveNodeDown)
 }
 
+// A process on an earlier image of a disk reaches nobody, and stays refused.
+func TestRolledBackDisksAreRefused(t *testing.T) {
+	runWithFaults(t, func(all *Report) bool { return all.Injected[RollBackDisk] >= 3 }, RollBackDisk, CrashNode)
+}
+
 // A directory that stays out of date fails the run, even if everything else has converged.
 func TestDirectoryThatLagsIsNoticed(t *testing.T) {
 	none := Faults(0)

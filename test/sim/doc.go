@@ -48,6 +48,7 @@
 //     keys with it (check_leases.go).
 //   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go),
 //     and the directory finally agrees (check_directory.go).
+//   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,
 //     check_versions.go).
 //

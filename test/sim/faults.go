@@ -41,6 +41,7 @@ const (
 	StutterNode   // the process stops for most of each second
 	FillDisks     // the disks of all nodes or of some are nearly full, and have space again later
 	UpgradeNodes  // nodes restart with newer or older binaries, and the upgrade is finalized
+	RollBackDisk  // a node starts on an earlier image of its disk, and is replaced
 	faultKinds
 )
 
@@ -88,6 +89,7 @@ var faultTable = [faultKinds]struct {
 	StutterNode:      {"stutter", 250, false, 8 * time.Second, (*Nemesis).stutterNode},
 	FillDisks:        {"fill-disks", 250, false, 8 * time.Second, (*Nemesis).fillDisks},
 	UpgradeNodes:     {"upgrade", 250, false, 700 * time.Millisecond, (*Nemesis).upgradeNodes},
+	RollBackDisk:     {"roll-back-disk", 250, false, 2 * time.Second, (*Nemesis).rollBackDisk},
 }
 
 func (k Fault) String() string { return faultTable[k].name }
@@ -110,7 +112,7 @@ func (f Faults) Has(k Fault) bool { return f>>k&1 != 0 }
 // needPlacement reports whether the faults give placement work after the start: requests, or dead
 // nodes to replace.
 func (f Faults) needPlacement() bool {
-	return f.Has(RequestPlacement) || f.Has(LoseDisk) || f.Has(CorruptDisk) || f.Has(LeaveNodeDown)
+	return f.Has(RequestPlacement) || f.Has(LoseDisk) || f.Has(RollBackDisk) || f.Has(CorruptDisk) || f.Has(LeaveNodeDown)
 }
 
 func (f Faults) String() string {

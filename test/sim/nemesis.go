@@ -18,9 +18,11 @@ type Nemesis struct {
 	lostNodes          []shard.NodeID // IDs that ended with a lost disk
 	corruptNode        *Node          // nil: no disk is corrupt
 	undoCorruption     func() error   // flips the bit back
+	outdated           *Node          // the process on an earlier image of a disk; nil: none runs
 	injected           FaultCounts
 
 	diskFailures  int // nodes that ended because of one
+	refusedImages int // that went back in time, and stayed refused
 	splitInterval time.Duration
 	activeSplits  int // splitters in progress
 	moves         int // completed ones
@@ -93,6 +95,7 @@ func (n *Nemesis) ChangesOnly() {
 func (n *Nemesis) Stop() {
 	n.stopped = true
 	n.repairCorruptDisk()
+	n.endOutdated()
 	if n.faults.Has(LeaveNodeDown) {
 		n.leaveNodeDown()
 	}

@@ -36,6 +36,7 @@ type Node struct {
 	binary      clusterversion.Version // its newest version; see binaries.go
 	seenMinimum clusterversion.Version // of its store, after its last step
 	fromImage   bool                   // its disk is an image from another time
+	outdated    bool                   // it runs on an earlier image of a lost disk, and is not among the cluster's nodes
 	refusal     error                  // why the cluster has refused its last incarnation; nil: it has not
 
 	incarnation    uint64 // the last durable one
@@ -43,11 +44,12 @@ type Node struct {
 	failure        atomic.Pointer[error]
 
 	// These belong to the incarnation. A crash resets them.
-	env    *Env
-	engine *storage.Engine
-	peers  *transport.Memory
-	book   *node.AddressBook
-	node   *node.Node // nil while it is starting
+	env     *Env
+	engine  *storage.Engine
+	peers   *transport.Memory
+	book    *node.AddressBook
+	witness *transport.Witness
+	node    *node.Node // nil while it is starting
 	// initializer is set while the node waits for a cluster.
 	initializer *node.Initializer
 	streams     []*serverStream
@@ -101,7 +103,9 @@ func (n *Node) Start() {
 	e, err := storage.Open(storage.Config{Dir: "store", FS: n.disk.FS(), MemoryBytes: 64 << 20, Env: n.env, NewestVersion: n.binary, Simulated: true, SyncsEarlyPerMille: n.cluster.syncsEarlyPerMille,
 		Logger: n.storeLogger(), Fatal: func(err error) { n.failure.CompareAndSwap(nil, &err) }})
 	if err != nil {
-		n.fail("opening the store", err)
+		if n.refusal = err; !n.outdated {
+			n.fail("opening the store", err)
+		}
 		n.env.Close()
 		n.env = nil
 		return
@@ -218,13 +222,23 @@ func (n *Node) serve(id storage.Identity) {
 		n.fail("joining the peers' network", err)
 		return
 	}
+	if n.witness, err = transport.NewWitness(n.engine, n.env); err != nil {
+		n.fail("reading the store's lineage", err)
+		return
+	}
 	n.peers.SetGate(n.engine.Gate())
+	n.peers.SetWitness(n.witness, n.refusedBy)
 	started, err := node.New(node.Config{
-		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n},
+		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n}, Witness: n.witness,
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
 		Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion,
 		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes,
-		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine { return c.checker.Observe(n, g, m) },
+		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
+			if n.outdated { // it must reach nobody, so what it does by itself does not matter
+				return m
+			}
+			return c.checker.Observe(n, g, m)
+		},
 	})
 	if err != nil {
 		n.fail("starting the node", err)
@@ -360,12 +374,18 @@ func (n *Node) closeEngine(e *storage.Engine) {
 }
 
 // Sync syncs the store although nothing requested it.
-func (n *Node) Sync() {
+func (n *Node) Sync() { n.syncThen(func() {}) }
+
+// syncThen is Sync. done is called when it is complete, unless the node ends before.
+func (n *Node) syncThen(done func()) {
 	if n.engine == nil || n.ID == 0 {
 		return
 	}
 	durable := n.cluster.checker.appliedIndexes(n.ID, n.engine)
-	err := n.engine.CommitSync(n.engine.NewBatch(), 0, func() { n.cluster.checker.recordDurable(durable) })
+	err := n.engine.CommitSync(n.engine.NewBatch(), 0, func() {
+		n.cluster.checker.recordDurable(durable)
+		done()
+	})
 	if err != nil && n.failure.Load() == nil {
 		n.fail("sync", err)
 	}

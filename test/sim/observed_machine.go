@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"fmt"
 	"hash/fnv"
 
@@ -190,6 +191,9 @@ func (m *observedMachine) Removed() {
 
 func (m *observedMachine) Stopped(err error) {
 	m.event("stopped: %v", err)
+	if errors.Is(err, raftgroup.ErrRaftPanicked) && m.node != m.checker.corruptNode {
+		m.checker.Fail("%s, shard %d: %v", m.node, m.shard, err)
+	}
 	m.Machine.Stopped(err)
 }
 

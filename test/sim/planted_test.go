@@ -91,6 +91,7 @@ var plantedBugs = []struct {
 	{planted.OldStoreAccepted, 1, "older nodes are refused", "the image is raised", "", "OldDiskImageReturns"},
 	{planted.RecoveryLowersVersion, 1, "no version falls", "until the record is back", "", "RecoverOlderRecord"},
 	{planted.JoinerAtNewest, 1, "every node can go back", "is raised to", "", "MixedFounders"},
+	{planted.OldStoreAdmitted, 1, "no vote of a store that went back", "went back in time", "", "DiskGoesBackAfterFinalize"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")

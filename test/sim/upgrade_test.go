@@ -46,6 +46,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"LeaderLostBetweenPhases":      {script: leaderLostBetweenPhases},
 	"CrashBeforeRatchet":           {script: crashBeforeRatchet},
 	"OldDiskImageReturns":          {script: oldDiskImageReturns},
+	"DiskGoesBackAfterFinalize":    {diskGoesBackAfterFinalize, func(cfg *Config) { cfg.Workload.ValueBytes, cfg.Workload.Concurrent = 8<<10, 3 }},
 	"RetryAcrossFinalize":          {script: retryAcrossFinalize},
 	"OldClientAfterFinalize":       {oldClientAfterFinalize, func(cfg *Config) { cfg.Workload.Keys = 24 }},
 	"RecoverOlderRecord":           {script: recoverOlderRecord},
@@ -266,6 +267,16 @@ func oldDiskImageReturns(u upgrade) {
 	n.disk.replace(own)
 	u.setIncarnation(n)
 	n.Start()
+}
+
+// diskGoesBackAfterFinalize rolls a store back whose running start is from before version 3, and so in no lineage.
+func diskGoesBackAfterFinalize(u upgrade) {
+	u.roll(newBinary, u.nodes...)
+	u.finalize()
+	u.setSetting(catalog.PlacementDeadAfter, "5s")
+	for nemesis := u.run.nemesis; nemesis.refusedImages == 0; u.Sleep(500 * time.Millisecond) {
+		nemesis.rollBackDisk()
+	}
 }
 
 // retryAcrossFinalize repeats a write after the finalization, which must get the answer from before it. The

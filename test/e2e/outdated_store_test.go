@@ -1,0 +1,89 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+func (c *cluster) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// copyStore copies the store of a node that runs, as a snapshot of its disk would.
+func (c *cluster) copyStore(p *process, name string) string {
+	c.t.Helper()
+	image := filepath.Join(c.dir, name)
+	c.must(p.cmd.Process.Signal(syscall.SIGSTOP))
+	time.Sleep(100 * time.Millisecond) // system calls that are under way end
+	c.must(os.CopyFS(image, os.DirFS(p.store)))
+	c.must(p.cmd.Process.Signal(syscall.SIGCONT))
+	return image
+}
+
+func (c *cluster) goBack(p *process, image string) {
+	c.t.Helper()
+	p.kill()
+	c.must(os.RemoveAll(p.store))
+	c.must(os.Rename(image, p.store))
+}
+
+func (c *cluster) awaitDoctor(texts ...string) {
+	c.t.Helper()
+	c.waitFor(30*time.Second, fmt.Sprintf("doctor says %q", texts), func() bool {
+		said := c.run("doctor", "-o", "json").stdout
+		for _, text := range texts {
+			if !strings.Contains(said, text) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func TestOutdatedStoresStayRefused(t *testing.T) {
+	c := startCluster(t, 3, 2)
+	p := c.nodes[2]
+	id := c.nodeID(p)
+
+	// The cluster is idle, so the copy lacks nothing, and it has the higher incarnation.
+	copied, address := c.copyStore(p, "copy"), freePorts(t, 1)[0]
+	for range 3 {
+		expectFailure(t, run(t, "", "start", "--insecure", "--http", "", "--store", copied, "--listen", address), 1, "copy", p.address, "--join")
+	}
+	c.awaitDoctor("copy of its store", p.address, address)
+	if n := c.node(id); !n.Live || n.Address != p.address {
+		t.Fatalf("the node is %+v", n)
+	}
+
+	image := c.copyStore(p, "image")
+	c.putKeys(4)
+	c.waitReplicated(4)
+	c.goBack(p, image)
+	for range 2 {
+		expectFailure(t, run(t, "", p.args...), 1, "went back in time", "--join", fmt.Sprint("kiloraft node decommission ", id))
+	}
+	c.awaitDoctor("went back in time")
+	c.mustHaveKeys(4)
+
+	// The other stores remember that across their restarts, until an operator accepts the loss.
+	c.signalAll(syscall.SIGTERM)
+	c.must(os.Remove(filepath.Join(p.store, "CONDEMNED")))
+	c.startAll()
+	p.waitExit()
+	c.signalAll(syscall.SIGTERM)
+	expectFailure(t, run(t, "", "debug", "accept-loss", "--store", p.store), 1, "not confirmed")
+	if o := run(t, "", "debug", "accept-loss", "--store", p.store, "--yes"); o.code != 0 {
+		t.Fatalf("%+v", o)
+	}
+	c.startAll()
+	c.waitHealthy()
+	c.mustHaveKeys(4)
+}
