@@ -62,6 +62,9 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 		b.DeleteSpan(d.Span)
 		return nil
 	}
+	if err := h.engine.InheritCollected(b, w.group.shard, d); err != nil {
+		return err
+	}
 	h.reservedChildren[d.ID] = !planted.On(planted.ChildIDNotReserved)
 	b.PutChildReplica(m.ID, state)
 	w.children = append(w.children, splitChild{id: d.ID, replica: m.ID, group: child})

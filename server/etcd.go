@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"sync"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -18,6 +19,11 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Member:     etcdMember{s},
 		MetaLeader: s.node.MetaLeader,
 		Stopping:   s.signals.ending,
+
+		RequestedCompaction: func(ctx context.Context) (client.Revision, error) {
+			cutoffs, err := await(ctx, s.node.ReadCutoffs)
+			return cutoffs.Requested, err
+		},
 
 		MemoryBytes: s.cfg.MemoryBytes,
 		OnMemory:    s.cfg.OnCallMemory,

@@ -12,13 +12,23 @@ import (
 // advanceTimeout is longer than an election takes.
 const advanceTimeout = 10 * time.Second
 
-// AdvanceRevision makes the newest and the compacted revision at least the given one.
+// cutoffsSpread is the time in which nodes read the cutoffs after a change of the meta shard.
+const cutoffsSpread = 1500 * time.Millisecond
+
+// AdvanceRevision makes the newest and the compacted revision at least the given one. When it returns, nodes that hear from the meta
+// shard refuse native reads and watches below it, too.
 func (s *adminService) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequest) (*pb.AdvanceRevisionResponse, error) {
 	_, err := awaitMetaWrite(ctx, func(done func(shard.Result, error)) {
 		s.cluster.node.Router().Do(shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}, advanceTimeout, done)
 	})
 	if err != nil {
 		return nil, api.Status(err)
+	}
+	if len(s.cluster.node.Addresses()) > 1 {
+		select {
+		case <-time.After(cutoffsSpread):
+		case <-ctx.Done():
+		}
 	}
 	return &pb.AdvanceRevisionResponse{}, nil
 }

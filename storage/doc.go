@@ -49,6 +49,7 @@
 //	0x01 'r' shard(8) 0x05 0x00                child: ID of the replica that a split created
 //	0x01 'r' shard(8) 0x06 attempt(24) 0x00    part of a transaction (transaction_records.go)
 //	0x01 'r' shard(8) 0x07 attempt(24) 0x00    decision of a transaction
+//	0x01 'r' shard(8) 0x09 0x00                summary of collected tombstones, from version 3 on (collected.go)
 //	0x01 'r' shard(8) 0x10 index(8) 0x00       raft log: an anchor, then entries
 //
 //	0x02 key 0x00                              system keyspace: unversioned value

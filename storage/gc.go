@@ -40,6 +40,8 @@ type Garbage struct {
 	keys []byte // the versions' keys in the engine, one after the other
 	ends []int  // of each key in keys
 
+	tombstones []collectedRange // that were the newest versions of their keys at the threshold
+
 	// Resume is the Start of the next part, or nil if the end of the span was reached.
 	Resume  []byte
 	Visited int // versions read; long runs of them above the threshold are skipped
@@ -50,6 +52,9 @@ type Garbage struct {
 
 // Deletes returns the number of versions to delete.
 func (g *Garbage) Deletes() int { return len(g.ends) }
+
+// HasTombstones reports whether g has the last trace of a deleted key. See Collected.
+func (g *Garbage) HasTombstones() bool { return len(g.tombstones) > 0 }
 
 // DeleteGarbage stages the deletion of g. The batch must be committed before a snapshot of the
 // shard is installed. The snapshot may hold older versions that were deleted here before,
@@ -132,6 +137,9 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 				shadowed, garbage = true, h.Tombstone
 				if !garbage {
 					live = rev
+				} else {
+					key := bytes.Clone(shortKey(s.current))
+					s.garbage.tombstones = append(s.garbage.tombstones, collectedRange{key, key, rev})
 				}
 			}
 			findValue, valueRevision = findValue && h.ValueRevision != 0, h.ValueRevision

@@ -51,6 +51,8 @@ const (
 	decisionRecords         recordKind = 0x07
 	afterTransactionRecords recordKind = 0x08
 
+	collectedRecord recordKind = 0x09 // summary of collected tombstones
+
 	logRecords      recordKind = 0x10
 	afterLogRecords recordKind = 0x11
 )

@@ -17,6 +17,7 @@ import (
 //
 //	record kind(1) value length(uvarint) value
 //
+// Next is a chunk with the summary of collected tombstones, if the replica has one.
 // Then come chunks with data, in key order. The last one holds totals. The payload of a data chunk is a
 // sequence of records:
 //
@@ -31,6 +32,8 @@ const (
 	chunkFinal chunkKind = 3
 	// chunkTransactions have the parts and decisions in the replicated state.
 	chunkTransactions chunkKind = 4
+	// chunkCollected has the record of Collected. Only a replica that has one sends it.
+	chunkCollected chunkKind = 5
 )
 
 const (
@@ -97,7 +100,7 @@ func decodeChunk(b []byte) (kind chunkKind, sequence uint64, payload []byte, crc
 	r := newReader(body)
 	r.Format(recordFormat)
 	kind, sequence = chunkKind(r.Byte()), r.Uvarint()
-	if kind < chunkState || kind > chunkTransactions {
+	if kind < chunkState || kind > chunkCollected {
 		r.Fail("a chunk of kind %d", kind)
 	}
 	return kind, sequence, r.Rest(), crc, r.Err()

@@ -90,6 +90,10 @@ func (s *Snapshot) Export(id shard.ID) (*Export, error) {
 	if !found {
 		return nil, fmt.Errorf("export of shard %d: it has no replicated state here", id)
 	}
+	collected, _, err := readRecord(s.pebble, recordKey(id, collectedRecord), decodeCollected)
+	if err != nil {
+		return nil, err
+	}
 	lower, upper := spanBounds(state.Descriptor.Span)
 	it, err := s.iterator(keyBounds{lower, upper})
 	if err != nil {
@@ -98,13 +102,14 @@ func (s *Snapshot) Export(id shard.ID) (*Export, error) {
 	if planted.On(planted.SnapshotWithoutParts) {
 		state.Parts = nil
 	}
-	return &Export{state: state, transactions: state.transactionRecords(), it: it}, nil
+	return &Export{state: state, transactions: state.transactionRecords(), collected: collected, it: it}, nil
 }
 
 // Export reads the chunks of one snapshot. Not safe for concurrent use.
 type Export struct {
 	state        ReplicaState
 	transactions []transactionRecord // that were not exported yet
+	collected    *Collected          // nil once it was exported
 	it           *pebble.Iterator
 	valid        bool // it is at a record
 	finished     bool
@@ -126,6 +131,9 @@ func (x *Export) Next() ([]byte, error) {
 	case len(x.transactions) > 0:
 		x.begin(chunkTransactions)
 		x.fillTransactions()
+	case x.collected != nil:
+		x.begin(chunkCollected)
+		x.buf, x.collected = appendCollected(x.buf, x.collected), nil
 	case x.valid:
 		x.begin(chunkData)
 		if err := x.fill(); err != nil {

@@ -28,7 +28,8 @@ type Import struct {
 
 	state     ReplicaState
 	counts    transactionCounts
-	sequence  uint64 // of the next chunk
+	collected *Collected // nil: the sender has none
+	sequence  uint64     // of the next chunk
 	totals    totals
 	finished  bool
 	failed    error // the first error; no chunk is accepted after it
@@ -86,6 +87,8 @@ func (i *Import) add(chunk []byte) error {
 		err = i.addState(payload)
 	case chunkTransactions:
 		err = i.addTransactions(payload)
+	case chunkCollected:
+		i.collected, err = decodeCollected(payload)
 	case chunkData:
 		err = i.addData(payload)
 	case chunkFinal:

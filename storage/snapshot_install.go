@@ -36,6 +36,7 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 	for _, r := range i.state.transactionRecords() {
 		b.set(r.key, r.value)
 	}
+	b.PutCollected(i.shard, i.collected)
 	b.PutReplicaState(i.shard, &i.state)
 	b.putAnchor(i.shard, i.state.Applied, i.state.AppliedTerm)
 	return nil
@@ -70,7 +71,7 @@ func (i *Import) Install(old shard.Span) error {
 			return i.failInstall(err)
 		}
 	}
-	if err := i.ssts.writeRecords(i.shard, &i.state); err != nil {
+	if err := i.ssts.writeRecords(i.shard, &i.state, i.collected); err != nil {
 		return i.failInstall(err)
 	}
 	// An ingest is durable when it returns, independently of the WAL. Without this sync a

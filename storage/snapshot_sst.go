@@ -98,7 +98,7 @@ func (w *sstWriter) deleteRange(lower, upper []byte) error {
 
 // writeRecords writes the file with the replica's records: its state, and an empty log that
 // begins at its applied index.
-func (w *sstWriter) writeRecords(id shard.ID, state *ReplicaState) error {
+func (w *sstWriter) writeRecords(id shard.ID, state *ReplicaState, collected *Collected) error {
 	if err := w.open(); err != nil {
 		return err
 	}
@@ -108,6 +108,11 @@ func (w *sstWriter) writeRecords(id shard.ID, state *ReplicaState) error {
 		w.writer.Set(recordKey(id, stateRecord), appendReplicaState(nil, state)))
 	for _, r := range state.transactionRecords() {
 		err = errors.Join(err, w.writer.Set(r.key, r.value))
+	}
+	if key := recordKey(id, collectedRecord); collected != nil {
+		err = errors.Join(err, w.writer.Set(key, appendCollected(nil, collected)))
+	} else {
+		err = errors.Join(err, w.writer.Delete(key))
 	}
 	return errors.Join(err, w.writer.Set(logKey(id, state.Applied), appendAnchor(nil, state.AppliedTerm)), w.close())
 }

@@ -29,6 +29,12 @@ const (
 // waitingMethods are the unary methods that wait for other clients.
 var waitingMethods = []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"}
 
+// lastingMethods are the streams that stay open as long as their client likes.
+var lastingMethods = []string{"/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", "/v3electionpb.Election/Observe"}
+
+// errNoRoom replaces "too many requests" on a lasting stream. etcd's clients open such a stream again only after Unavailable.
+var errNoRoom = status.Error(codes.Unavailable, "the node has no memory for this stream at the moment; open it again")
+
 // method is one RPC.
 type method struct {
 	name                 string // "/etcdserverpb.KV/Put"
@@ -57,8 +63,11 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
-			if m.guest {
+			switch {
+			case m.guest:
 				err = guestStatus(err)
+			case err == rpctypes.ErrGRPCRequestTooManyRequests && slices.Contains(lastingMethods, m.name):
+				err = errNoRoom
 			}
 			m.ended[status.Code(err)].Add(1)
 			return err

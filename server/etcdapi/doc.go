@@ -18,7 +18,7 @@
 //	message.go      counts the request against the budget (budget.go), then reads and decodes it
 //	call_stream.go  does so for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth.go
-//	                handle it
+//	                handle it; watch_resume.go lets quiet watches start below the compacted revision
 //	message.go      encodes the response, which counts until it has left
 //	errors.go       gives an error etcd's code and text
 //	metrics.go      reports the calls by method and code

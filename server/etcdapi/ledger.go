@@ -23,6 +23,9 @@ const ledgerBytesMax = 256 << 20
 // errUnread has a code after which etcd's clients resume their watches.
 var errUnread = status.Error(codes.Unavailable, "the node has no memory for the unread events of this stream; watch again after the last revision received")
 
+// errRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
+var errRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
+
 // ledger has the accounts of a node. It and they are safe for concurrent use, and never block.
 type ledger struct {
 	bytesMax int
@@ -69,6 +72,19 @@ func (a *account) add(bytes int) error {
 		l.largestLocked().evictLocked()
 	}
 	return a.err
+}
+
+// watchMeter returns the client.WatchOptions.Meter of one watch. A watch that nearly fills the ledger before its stream has
+// delivered anything waits for a revision that will never fit.
+func (a *account) watchMeter() func(bytes int) error {
+	held, counted := 0, 0
+	return func(bytes int) error {
+		if held += bytes; held > a.ledger.bytesMax/4*3 && !a.resumable.Load() {
+			return errRevisionTooLarge
+		}
+		bytes, counted = held-counted, held
+		return a.add(bytes)
+	}
 }
 
 func (a *account) release(bytes int) { _ = a.add(-bytes) }

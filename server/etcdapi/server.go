@@ -30,6 +30,9 @@ type Config struct {
 	OnMemory func(bytes int64)
 	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
 	Admit func(ctx context.Context, method string) error
+	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
+	// asked for every compaction.
+	RequestedCompaction func(ctx context.Context) (client.Revision, error)
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
 	// Stopping is closed when clients should leave the node.

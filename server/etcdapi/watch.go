@@ -69,6 +69,7 @@ type watchStream struct {
 	watches    map[int64]*watch
 	nextID     int64
 	known      client.Revisions // as of the last question
+	requested  client.Revision  // watches that start below it are refused
 	progress   streamProgress
 	halfClosed bool // no request follows; the stream lasts as long as its watches
 }
@@ -173,7 +174,7 @@ func (s *watchStream) refresh() bool {
 func (s *watchStream) serveRequests() {
 	requests, bytes := s.requests.take()
 	defer s.account.release(bytes)
-	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q != nil && q.GetCancelRequest() == nil }) && !s.refresh() {
+	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q != nil && q.GetCancelRequest() == nil }) && !s.refresh() || !s.refreshRequested(requests) {
 		return
 	}
 	for _, q := range requests {
@@ -210,7 +211,7 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 }
 
 // open opens the nth watch of the connection.
-func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (*client.Watcher, error) {
+func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	key := q.Key
 	if len(key) == 0 {
 		key = []byte{0} // the smallest
@@ -229,9 +230,12 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (*client.Watcher, 
 	start, end := keys.bounds()
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
 		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
-		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Meter: s.account.add}
+		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Meter: s.account.watchMeter()}
 	if o.From == 0 {
 		o.From = s.known.Newest + 1
+	}
+	if o.Previous && s.isBelowCompacted(q.StartRevision) {
+		return openResumed(s.ctx, s.clientForWatch(n), o)
 	}
 	return s.clientForWatch(n).Watch(s.ctx, o)
 }
@@ -263,7 +267,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	case w.start == 0:
 		w.closed = s.known.Newest
 		s.progress.told = max(s.progress.told, w.closed)
-	case w.start < s.known.Compacted:
+	case w.start < s.requested:
 		s.cancel(w, s.known.Compacted)
 		return
 	}
@@ -308,8 +312,12 @@ func (s *watchStream) deliver(d delivery) {
 		if s.refresh() {
 			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))
 		}
+	case errors.Is(d.err, errRevisionTooLarge):
+		s.fail(errRevisionTooLarge)
 	case d.err != nil:
 		s.fail(d.err)
+	case w.meetsCompacted(d.Events):
+		s.cancel(w, s.known.Compacted)
 	case s.progress.holds(d.Revision):
 		s.hold(d)
 		return

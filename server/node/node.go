@@ -110,6 +110,7 @@ type Node struct {
 	directoryUpdater *driver.DirectoryUpdater
 	oracle           *revision.Oracle
 	revisions        *revision.Client
+	cutoffs          *revision.CutoffKeeper
 	lessor           *lessor.Lessor
 	driver           *driver.Driver
 	prober           prober
@@ -141,16 +142,17 @@ func New(cfg Config) (*Node, error) {
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow})
 	// The oracle reads n.store, which is set before the first allocation.
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy})
-	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n)})
+	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate()})
+	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger})
 	n.store = replica.NewStore(replica.Config{
-		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.oracle,
+		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
 		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
 	n.disks = newDisks(n)
-	settings := &settingsReader{version: n.metaVersion, list: n.maintenance.catalog.ListSettings}
+	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
 	n.maintenance.settings = newSettings(n.store, &n.disks, cfg.Transport, n.driver, settings.changed, n.periodically, cfg.Logger)
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
@@ -233,6 +235,9 @@ func (n *Node) Host() *raftgroup.Host { return n.host }
 
 // Router returns the node's own router to the cluster.
 func (n *Node) Router() *router.Router { return n.router }
+
+// ReadCutoffs calls done once, with the compactions that somebody has asked for.
+func (n *Node) ReadCutoffs(done func(replica.Cutoffs, error)) { n.cutoffs.Read(done) }
 
 // Addresses returns the last known address of each node.
 func (n *Node) Addresses() map[shard.NodeID]string { return n.addresses.Addresses() }

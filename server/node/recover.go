@@ -228,5 +228,10 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 	}
 	last += recoveredRevisions
 	b.PutUnversioned(revision.RecordKey(), revision.Record{Bound: last, Compacted: last}.Encode())
+	if value, err := get(revision.CutoffsKey()); err == nil && len(value) > 0 { // without a record all that is compacted counts as requested
+		cutoffs, _ := revision.DecodeCutoffs(value)
+		cutoffs.Requested, cutoffs.Restored = last, min(cutoffs.Restored, last)
+		b.PutUnversioned(revision.CutoffsKey(), revision.EncodeCutoffs(cutoffs))
+	}
 	return nil
 }

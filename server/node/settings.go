@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // settingsInterval is the time between reads of the cluster's settings. A change reaches a
@@ -86,6 +87,16 @@ func newSettings(replicas replicaSettings, disks diskSettings, transport transpo
 		applied: make(map[string]int64),
 		invalid: make(map[string]string),
 	}
+}
+
+// listSettings also renews the node's copy of the cutoffs, which change with the meta shard as settings do.
+func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
+	n.cutoffs.Read(func(_ replica.Cutoffs, err error) {
+		if err != nil {
+			n.log.Debug("cutoffs not read", "err", err)
+		}
+	})
+	n.maintenance.catalog.ListSettings(done)
 }
 
 // settingsReader reads the cluster's settings, unless this node knows that they have not changed.

@@ -24,6 +24,14 @@ type Source interface {
 	Read(at shard.Revision, read func(*storage.View) error) error
 }
 
+// QuietSource is a Source that can serve a span from below its GC threshold, if the span has not changed there.
+type QuietSource interface {
+	Source
+	// ReadQuiet is Read with a view that has all events of a span from a revision on. It returns a
+	// shard.CompactedError if one may be missing, or a previous value that the flags ask for.
+	ReadQuiet(span shard.Span, start shard.Revision, flags shard.WatchFlags, read func(*storage.View) error) error
+}
+
 // Update is what a source has applied since its last one.
 type Update struct {
 	Events []shard.Event  // in any order; all are above the closed revisions of earlier updates

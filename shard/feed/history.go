@@ -2,6 +2,7 @@ package feed
 
 import (
 	"container/list"
+	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
@@ -46,6 +47,7 @@ type page struct {
 	listBytesMax int
 	history      storage.History
 	pieces       []piece // follow each other, and are read side by side
+	quiet        bool    // it was read from below the GC threshold, where markers may vanish from its list
 	unread       int     // pieces; owned by the hub's queue
 }
 
@@ -91,7 +93,7 @@ func (r *historyReader) read(p *page, x *piece) {
 	r.running++
 	p.unread++
 	r.pool.Submit(func() {
-		x.err = p.subscription.feed.source.Read(p.from.Revision-1, func(v *storage.View) error { return p.read(v, x) })
+		x.err = p.readPiece(x)
 		r.hub.queue.Submit(func() {
 			r.running--
 			if p.unread--; p.unread == 0 {
@@ -100,6 +102,16 @@ func (r *historyReader) read(p *page, x *piece) {
 			r.hub.finishStep()
 		})
 	})
+}
+
+func (p *page) readPiece(x *piece) error {
+	s, read := p.subscription, func(v *storage.View) error { return p.read(v, x) }
+	err := s.feed.source.Read(p.from.Revision-1, read)
+	if source, ok := s.feed.source.(QuietSource); ok && errors.Is(err, shard.ErrCompacted) && p.history.Len() == 0 { // the only piece
+		p.quiet = true
+		return source.ReadQuiet(s.span, p.from.Revision, s.flags, read)
+	}
+	return err
 }
 
 func (p *page) read(v *storage.View, x *piece) (err error) {
@@ -133,7 +145,7 @@ func (r *historyReader) deliver(p *page) {
 	}
 	s.eventSize, s.listReach = (credit-s.credit)/max(sent, 1), p.history.Reach
 	rest := p.history.From(sent)
-	if s.next = rest.First(); rest.Len() > 0 {
+	if s.next = rest.First(); rest.Len() > 0 && !p.quiet {
 		r.keep(s, rest)
 	}
 	s.send()

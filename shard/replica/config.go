@@ -58,6 +58,9 @@ type Config struct {
 	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority. nil: keys
 	// whose leases were lost in a recovery are not looked for.
 	MetaRecovered func() bool
+	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. It must not
+	// block. nil: every compaction counts as requested.
+	Cutoffs func() (Cutoffs, bool)
 	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
 	// or is ready to lead. It must not block.
 	MetaLeaderChanged func(raftgroup.Leadership)
@@ -102,6 +105,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.ReadConcurrency == 0 {
 		c.ReadConcurrency = 2
+	}
+	if c.Cutoffs == nil {
+		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{Requested: shard.MaxRevision}, true }
 	}
 	if c.Leases == nil {
 		c.Leases = noLeases{}

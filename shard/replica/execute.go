@@ -102,6 +102,9 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	if !matches && (l.Leading || t.EpochVersion <= d.Epoch.Version) {
 		return nil, s.wrongShard(t.Shard, r, c)
 	}
+	if err := s.checkRestored(r, c); err != nil {
+		return nil, err
+	}
 	if matches && c.AnyReplica {
 		return r, nil // a read at a revision, which needs no leader
 	}

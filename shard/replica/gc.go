@@ -261,6 +261,7 @@ func (w *collector) removeGarbage() {
 	s := run.r.store
 	b := s.cfg.Engine.NewBatch()
 	b.DeleteGarbage(&run.garbage)
+	run.r.stageCollected(b, &run.garbage)
 	if err := s.cfg.Engine.Commit(b); err != nil {
 		w.partEnded(partFailed)
 		return

@@ -115,6 +115,7 @@ func (m stateMachine) recordChanges() {
 // Published shows the state of the committed batch to other steps.
 func (m stateMachine) Published() {
 	m.machine.Published()
+	threshold := shard.Revision(m.gcThreshold.Load())
 	m.publish()
 	if checks := m.machine.TakeChecks(); len(checks) > 0 {
 		m.checksApplied(checks, m.machine.State().Applied)
@@ -124,6 +125,9 @@ func (m stateMachine) Published() {
 		m.childrenCreated()
 		m.publishDescriptor()
 		m.endWrite()
+	}
+	if m.machine.State().GCThreshold > threshold {
+		m.beginCollected(threshold)
 	}
 	m.updateFeed()
 }

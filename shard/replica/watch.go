@@ -34,7 +34,7 @@ type feedSource struct {
 	parts     []*shard.Part
 }
 
-var _ feed.Source = (*feedSource)(nil)
+var _ feed.QuietSource = (*feedSource)(nil)
 
 func (s *Store) newHub() *feed.Hub {
 	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision,
@@ -112,20 +112,37 @@ func (x *feedSource) CloseUpTo(revision shard.Revision) {
 }
 
 func (x *feedSource) Read(at shard.Revision, read func(*storage.View) error) error {
+	return x.withView(func(v *storage.View) error {
+		// The GC threshold is published before anything below it is removed.
+		if threshold := shard.Revision(x.r.gcThreshold.Load()); at < threshold {
+			return &shard.CompactedError{Threshold: threshold}
+		}
+		return read(v)
+	})
+}
+
+func (x *feedSource) ReadQuiet(span shard.Span, start shard.Revision, flags shard.WatchFlags, read func(*storage.View) error) error {
+	return x.withView(func(v *storage.View) error {
+		if err := x.r.checkHistory(v, span, start, flags); err != nil {
+			return err
+		}
+		return read(v)
+	})
+}
+
+func (x *feedSource) withView(read func(*storage.View) error) error {
 	r := x.r
 	sequence, ok := r.seq.begin()
 	if !ok || r.descriptor.Load().Epoch.Version != x.target.EpochVersion {
 		return shard.ErrDropped
 	}
 	v := r.store.cfg.Engine.NewView()
-	// The GC threshold is published before anything below it is removed.
-	if threshold := shard.Revision(r.gcThreshold.Load()); at < threshold {
-		_ = v.Close() // nothing was read
-		return &shard.CompactedError{Threshold: threshold}
-	}
-	switch err := errors.Join(read(v), v.Close()); {
+	readErr := read(v)
+	switch err := errors.Join(readErr, v.Close()); {
 	case r.seq.changed(sequence):
 		return shard.ErrDropped
+	case errors.Is(readErr, shard.ErrCompacted) || errors.Is(readErr, shard.ErrBusy):
+		return readErr
 	case err != nil:
 		return &shard.InternalError{Reason: "reading the store: " + err.Error()}
 	}

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -24,6 +25,8 @@ type ClientConfig struct {
 	KV        KV             // reaches the meta shard's leader, wherever it is
 	Oracle    *Oracle        // this node's
 	Datagrams DatagramSender // reaches the oracles of other nodes
+	// Gate says whether Compact may mark its commands as those of the retention. nil: it may not.
+	Gate *clusterversion.Gate
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
 	Timeout time.Duration
@@ -142,7 +145,8 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 		}
 		done(revisions.Compacted, err)
 	}
-	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r}, c.cfg.Timeout, func(res shard.Result, err error) {
+	marked := c.cfg.Gate != nil && c.cfg.Gate.IsActive(clusterversion.V3)
+	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, Remove: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if errors.Is(err, shard.ErrCompacted) {
 			c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate}, c.cfg.Timeout, answered)
 			return

@@ -1,0 +1,87 @@
+package replica
+
+// Nobody asks for most compactions: nodes advance the compacted revision and the GC thresholds as the retention passes. A watch of
+// keys that rarely change would resume below them after every restart, although it has missed nothing. So a leader serves such a
+// watch if it can prove that it still has all its events (storage/collected.go).
+//
+// The proof is about the data in the store. It says nothing of revisions from before that data was restored, so the cluster
+// records where these end.
+
+import (
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Cutoffs are the compactions that somebody has asked for. Neither ever decreases.
+type Cutoffs struct {
+	// Requested is the newest compaction by a client, an import or a recovery. No watch resumes below both it and a GC threshold.
+	Requested shard.Revision
+	// Restored is where the history of an imported cluster begins. Earlier revisions are those of another cluster, and are refused.
+	Restored shard.Revision
+}
+
+// checkRestored refuses a read or a watch at a revision from before an import.
+func (s *Store) checkRestored(r *Replica, c *shard.Command) error {
+	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan) {
+		return nil
+	}
+	switch cutoffs, _ := s.cfg.Cutoffs(); {
+	case c.Kind == shard.KindWatch && c.Revision+1 < cutoffs.Restored:
+		return &shard.CompactedError{Threshold: cutoffs.Restored - 1}
+	case c.Kind != shard.KindWatch && c.Revision < cutoffs.Restored && uint64(c.Revision) != r.lastRevision.Load():
+		return shard.ErrCompacted // a scan of the latest state goes on at the last revision, however old that is
+	}
+	return nil
+}
+
+// checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.
+func (r *Replica) checkHistory(v *storage.View, span shard.Span, start shard.Revision, flags shard.WatchFlags) error {
+	// What the view lacks was removed under this threshold, and is in this summary.
+	q := storage.HistoryQuery{Span: span, Start: start, Previous: flags&shard.WatchPrevious != 0, GCThreshold: shard.Revision(r.gcThreshold.Load())}
+	cutoffs, known := r.store.cfg.Cutoffs()
+	if !known {
+		return shard.ErrBusy // the node has just started
+	}
+	var complete bool
+	var err error
+	if start >= cutoffs.Requested {
+		if q.Collected, err = r.store.cfg.Engine.Collected(r.shardID); err == nil {
+			complete, err = v.HasHistory(q)
+		}
+	}
+	if err == nil && !complete {
+		return &shard.CompactedError{Threshold: q.GCThreshold}
+	}
+	return err
+}
+
+// beginCollected gives the replica a summary of collected tombstones when its GC threshold has risen from before, and nothing
+// above that is collected yet. It runs on the group's turn. A replica that gets none only serves fewer watches.
+func (r *Replica) beginCollected(before shard.Revision) {
+	engine := r.store.cfg.Engine
+	if _, stable := r.seq.begin(); !stable || !engine.Gate().IsActive(clusterversion.V3) {
+		return
+	}
+	if c, err := engine.Collected(r.shardID); c == nil && err == nil {
+		b := engine.NewBatch()
+		b.PutCollected(r.shardID, &storage.Collected{UnknownUpTo: before})
+		_ = engine.Commit(b) // a failure stops the engine
+	}
+}
+
+// stageCollected adds the tombstones of garbage to the replica's summary, if it has one. It runs on the group's turn.
+func (r *Replica) stageCollected(b *storage.Batch, g *storage.Garbage) {
+	if !g.HasTombstones() {
+		return
+	}
+	switch c, err := r.store.cfg.Engine.Collected(r.shardID); {
+	case err != nil:
+		r.store.cfg.Logger.Error("the summary of collected tombstones is unreadable, and is dropped", "shard", uint64(r.shardID), "error", err)
+		b.PutCollected(r.shardID, nil)
+	case c != nil:
+		c.Narrow(r.descriptor.Load().Span)
+		c.Add(g)
+		b.PutCollected(r.shardID, c)
+	}
+}

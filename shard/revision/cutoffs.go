@@ -1,0 +1,174 @@
+package revision
+
+// The compacted revision does not say who has advanced it. The record of cutoffs has the part that somebody asked for
+// (replica.Cutoffs). It exists from cluster version 3 on, and all that was compacted before it counts as requested.
+//
+// Invariant: a requested compaction is in the record before it is answered.
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
+
+const (
+	cutoffsFormat = 1
+	// cutoffsAttemptsMax bounds the attempts to change the record while others change it, too.
+	cutoffsAttemptsMax = 8
+)
+
+// CutoffsKey returns the full key of the record of cutoffs.
+func CutoffsKey() []byte { return append([]byte{shard.SystemKeyspace}, "rev/cutoffs"...) }
+
+// EncodeCutoffs returns the value of the record.
+func EncodeCutoffs(c replica.Cutoffs) []byte {
+	return codec.AppendUvarints([]byte{cutoffsFormat}, uint64(c.Requested), uint64(c.Restored))
+}
+
+// DecodeCutoffs decodes what EncodeCutoffs returned. The error is ErrMalformed.
+func DecodeCutoffs(b []byte) (replica.Cutoffs, error) {
+	r := codec.NewReader(b)
+	r.Format(cutoffsFormat)
+	c := replica.Cutoffs{Requested: shard.Revision(r.Uvarint()), Restored: shard.Revision(r.Uvarint())}
+	if c.Restored > c.Requested || c.Requested > shard.MaxRevision {
+		r.Fail("cutoffs %d and %d", c.Requested, c.Restored)
+	}
+	return c, r.Done()
+}
+
+// CutoffKeeper keeps the record of cutoffs, and this node's copy of it. It stands between the node's store and its oracle. It is safe
+// for concurrent use and never blocks.
+type CutoffKeeper struct {
+	oracle replica.RevisionOracle
+	kv     KV
+	gate   *clusterversion.Gate
+
+	mu    sync.Mutex // orders the changes of known
+	known atomic.Pointer[replica.Cutoffs]
+}
+
+var _ replica.RevisionOracle = (*CutoffKeeper)(nil)
+
+// NewCutoffKeeper returns a node's keeper.
+func NewCutoffKeeper(oracle replica.RevisionOracle, kv KV, gate *clusterversion.Gate) *CutoffKeeper {
+	return &CutoffKeeper{oracle: oracle, kv: kv, gate: gate}
+}
+
+// allRequested stands for the record before cluster version 3.
+var allRequested = replica.Cutoffs{Requested: shard.MaxRevision}
+
+// Known returns the newest cutoffs that this node has read, or false if it has not read any yet.
+func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
+	if c := k.known.Load(); c != nil {
+		return *c, true
+	}
+	return allRequested, !k.gate.IsActive(clusterversion.V3)
+}
+
+// Read calls done once, with cutoffs that include all that were answered before the call.
+func (k *CutoffKeeper) Read(done func(replica.Cutoffs, error)) {
+	if !k.gate.IsActive(clusterversion.V3) {
+		done(allRequested, nil)
+		return
+	}
+	k.raise(replica.Cutoffs{}, cutoffsAttemptsMax, done)
+}
+
+// Serve implements replica.RevisionOracle.
+func (k *CutoffKeeper) Serve(c shard.Command, done func(shard.Revisions, error)) {
+	switch {
+	case !c.Kind.Compacts() || !k.gate.IsActive(clusterversion.V3):
+		k.oracle.Serve(c, done)
+	case c.Kind != shard.KindCompact || !c.Remove:
+		k.serveRequested(c, done)
+	case k.known.Load() == nil: // a record that is created after this compaction would count it as requested
+		k.Read(func(replica.Cutoffs, error) { k.oracle.Serve(c, done) })
+	default:
+		k.oracle.Serve(c, done)
+	}
+}
+
+// serveRequested also records a compaction that the retention has carried out before.
+func (k *CutoffKeeper) serveRequested(c shard.Command, done func(shard.Revisions, error)) {
+	cutoffs := replica.Cutoffs{Requested: c.Revision}
+	if c.Kind == shard.KindAdvanceRevision {
+		cutoffs.Restored = c.Revision
+	}
+	k.oracle.Serve(c, func(revisions shard.Revisions, refusal error) {
+		if refusal != nil && refusal != shard.ErrCompacted {
+			done(revisions, refusal)
+			return
+		}
+		k.raise(cutoffs, cutoffsAttemptsMax, func(_ replica.Cutoffs, err error) {
+			if err != nil && refusal == nil {
+				refusal = shard.ErrUndetermined
+			}
+			done(revisions, refusal)
+		})
+	})
+}
+
+// raise makes the record at least as high as least, and creates it if there is none.
+func (k *CutoffKeeper) raise(least replica.Cutoffs, attempts int, done func(replica.Cutoffs, error)) {
+	if attempts == 0 {
+		done(replica.Cutoffs{}, fmt.Errorf("%w: the record of compactions keeps changing", shard.ErrBusy))
+		return
+	}
+	k.load(func(current replica.Cutoffs, stored []byte, err error) {
+		next := higherCutoffs(current, least)
+		if err != nil || stored != nil && next == current {
+			k.finish(current, err, done)
+			return
+		}
+		swap := shard.Command{Kind: shard.KindCompareAndPut, Key: CutoffsKey(), Expect: stored, ExpectAbsent: stored == nil, Value: EncodeCutoffs(next)}
+		k.kv.Do(swap, defaultTimeout, func(res shard.Result, err error) {
+			if err == nil && !res.Found {
+				k.raise(least, attempts-1, done)
+			} else {
+				k.finish(next, err, done)
+			}
+		})
+	})
+}
+
+// load reads the record. If there is none, stored is nil and the cutoffs are those of a new one.
+func (k *CutoffKeeper) load(done func(c replica.Cutoffs, stored []byte, err error)) {
+	k.kv.Do(shard.Command{Kind: shard.KindGet, Key: CutoffsKey()}, defaultTimeout, func(res shard.Result, err error) {
+		switch {
+		case err != nil:
+			done(replica.Cutoffs{}, nil, err)
+		case res.Found:
+			c, err := DecodeCutoffs(res.Value)
+			done(c, res.Value, err)
+		default:
+			k.kv.Do(shard.Command{Kind: shard.KindAllocate}, defaultTimeout, func(res shard.Result, err error) {
+				var revisions shard.Revisions
+				if err == nil {
+					revisions, err = res.Revisions()
+				}
+				done(replica.Cutoffs{Requested: revisions.Compacted}, nil, err)
+			})
+		}
+	})
+}
+
+func (k *CutoffKeeper) finish(c replica.Cutoffs, err error, done func(replica.Cutoffs, error)) {
+	if err == nil {
+		k.mu.Lock()
+		if known := k.known.Load(); known != nil {
+			c = higherCutoffs(c, *known)
+		}
+		k.known.Store(new(c))
+		k.mu.Unlock()
+	}
+	done(c, err)
+}
+
+func higherCutoffs(a, b replica.Cutoffs) replica.Cutoffs {
+	return replica.Cutoffs{Requested: max(a.Requested, b.Requested), Restored: max(a.Restored, b.Restored)}
+}
