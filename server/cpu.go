@@ -8,13 +8,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/kiloraft/kiloraft/internal/cgroup"
 	"github.com/kiloraft/kiloraft/server/node"
 )
 
 // processorTime returns the processor time of this process, user and system, and the idle time of the
 // machine.
 func processorTime() node.ProcessorTime {
-	t := node.ProcessorTime{Processors: min(float64(runtime.GOMAXPROCS(0)), cgroupProcessors(os.ReadFile)), Idle: machineIdleSeconds()}
+	t := node.ProcessorTime{Processors: min(float64(runtime.GOMAXPROCS(0)), cgroup.Processors(os.ReadFile)), Idle: machineIdleSeconds()}
 	var u unix.Rusage
 	if unix.Getrusage(unix.RUSAGE_SELF, &u) == nil {
 		seconds := func(t unix.Timeval) float64 { return float64(t.Sec) + float64(t.Usec)/1e6 }

@@ -26,6 +26,7 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		},
 
 		MemoryBytes: s.cfg.MemoryBytes,
+		BytesMax:    s.cfg.CallBytesMax,
 		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
 	})

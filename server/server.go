@@ -54,6 +54,8 @@ type Config struct {
 	InitialShards int
 	// Ready, if it is not nil, is called once, when the node serves.
 	Ready func(storage.Identity)
+	// CallBytesMax is etcdapi.Config.BytesMax.
+	CallBytesMax int64
 	// OnCallMemory is etcdapi.Config.OnMemory.
 	OnCallMemory func(bytes int64)
 

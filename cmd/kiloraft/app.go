@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/cgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
@@ -27,6 +28,9 @@ type app struct {
 	// openClient returns a client that gives up when the cluster does not answer for timeout.
 	openClient func(ctx context.Context, t target, timeout time.Duration) (kvClient, error)
 	runServer  func(ctx context.Context, c server.Config) error
+
+	memoryLimit func() int64 // of the container, in bytes; 0: none
+	setGoLimit  func(bytes int64) int64
 
 	global       globalFlags
 	flagsFromEnv []string // names of the flags that environment variables have set
@@ -45,7 +49,8 @@ type globalFlags struct {
 }
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, lookupEnv func(string) (string, bool)) *app {
-	return &app{stdin: stdin, stdout: stdout, stderr: stderr, lookupEnv: lookupEnv, isTerminal: isTerminal, openClient: openClient, runServer: server.Run}
+	return &app{stdin: stdin, stdout: stdout, stderr: stderr, lookupEnv: lookupEnv, isTerminal: isTerminal, openClient: openClient, runServer: server.Run,
+		memoryLimit: func() int64 { return cgroup.MemoryBytes(os.ReadFile) }, setGoLimit: debug.SetMemoryLimit}
 }
 
 // kvClient is the part of the client library that commands use.
@@ -87,18 +92,6 @@ func (c libraryClient) getAt(ctx context.Context, key []byte, r shard.Revision, 
 
 func (c libraryClient) deleteRange(ctx context.Context, start, end []byte, progress func(client.DeleteRangeResult)) (client.DeleteRangeResult, error) {
 	return c.DeleteRange(ctx, start, end, client.WithProgress(progress))
-}
-
-// relaxGC makes the garbage collector of this process run less often: GOGC is 400, and
-// memoryLimit, unless it is 0, is the memory limit in bytes. GOGC and GOMEMLIMIT in the
-// environment take precedence.
-func (a *app) relaxGC(memoryLimit int64) {
-	if _, set := a.lookupEnv("GOGC"); !set {
-		debug.SetGCPercent(400)
-	}
-	if _, set := a.lookupEnv("GOMEMLIMIT"); !set && memoryLimit > 0 {
-		debug.SetMemoryLimit(memoryLimit)
-	}
 }
 
 // isTerminal reports whether w is a terminal.

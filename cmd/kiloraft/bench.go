@@ -94,7 +94,7 @@ func (a *app) benchCommand() *cobra.Command {
 // bench runs a workload, prints the report, and removes the keys. It fails if any operation has
 // failed.
 func (a *app) bench(ctx context.Context, c *benchRun) error {
-	a.relaxGC(0) // the servers that are measured may share this machine
+	a.relaxGC(a.memoryLimit() / 2) // the servers that are measured may share this machine
 	t, err := a.target()
 	if err != nil {
 		return err

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/input"
 )
 
 // demoNode is a node of a demo, which is a process.
@@ -37,6 +38,9 @@ func (d *demo) startNode(number int, ports *reservedPorts) (*demoNode, error) {
 		args = append(args, "--certs-dir", d.certsDir())
 	} else {
 		args = append(args, "--insecure")
+	}
+	if limit := d.memoryLimit(); limit > 0 { // the nodes share it
+		args = append(args, "--memory", input.FormatSize(defaultStoreBytes(limit/int64(d.nodeCount))))
 	}
 	if number > 1 {
 		args = append(args, "--join", d.nodes[0].address)

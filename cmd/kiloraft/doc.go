@@ -8,6 +8,7 @@
 //   - flags.go: types of flags, environment variables, checks of arguments
 //   - arguments.go: values that begin with a dash; booleans, durations, numbers and lists as package input reads them
 //   - addresses.go, paths.go: addresses of nodes; files, folders and the store
+//   - memory.go: how a node divides the memory of its container
 //   - key_range.go: ranges of keys
 //   - confirm.go: questions on a terminal
 //   - connection.go: which nodes to talk to, and calls to them

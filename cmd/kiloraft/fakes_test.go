@@ -467,6 +467,7 @@ func (c command) runContext(t *testing.T, ctx context.Context, args ...string) r
 		return v, ok
 	})
 	a.isTerminal = func(any) bool { return c.terminal }
+	a.memoryLimit = func() int64 { return 0 }
 	a.openClient = func(ctx context.Context, _ target, timeout time.Duration) (kvClient, error) {
 		if c.cluster != nil {
 			library, err := client.Open(ctx, client.Options{Endpoints: []string{c.cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: c.cluster}, Timeout: timeout})

@@ -12,8 +12,6 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-const minMemory = 16 << 20
-
 func (a *app) startCommand() *cobra.Command {
 	c := server.Config{Version: versionText(), Listen: defaultEndpoint, HTTP: "127.0.0.1:7401"}
 	memory := bytesFlag(storage.DefaultMemoryBytes)
@@ -46,10 +44,7 @@ func (a *app) startCommand() *cobra.Command {
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
 			c.Logger = a.logger(level)
-			// Requests and messages in progress may take as much memory again as the store.
-			a.relaxGC(2 * c.MemoryBytes)
-			// Large responses come on top. With a limit below the live heap the collector would run all the time.
-			c.OnCallMemory = func(bytes int64) { a.relaxGC(2 * (c.MemoryBytes + bytes)) }
+			a.planMemory(cmd, &c)
 			err = a.runServer(cmd.Context(), c)
 			if cmd.Context().Err() != nil && (err == nil || err == context.Canceled) {
 				return nil // a signal has stopped the node
@@ -60,7 +55,8 @@ func (a *app) startCommand() *cobra.Command {
 	ignoreGlobalFlags(cmd, "endpoints", "client", "output", "timeout")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
-	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much, and more for large responses to etcd's clients")
+	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much, and more for large responses to etcd's clients; "+
+		"in a container the default is less than a quarter of its limit")
 	f.Var(wordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
 	f.Var(wordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
 	f.Var(wordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")

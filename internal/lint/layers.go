@@ -31,6 +31,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
+	// The limits of a container are in real files.
+	"internal/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "cmd"}},
 	// Snapshots of etcd need real files.

@@ -22,9 +22,20 @@ import (
 const (
 	// budgetBytesMin lets one connection list 10,000 objects of 10 KiB.
 	budgetBytesMin = 256 << 20
-	modestBytes    = 1 << 20
-	reserveBytes   = 32 << 20
+	// crampedBytesMin lets one connection make the largest request.
+	crampedBytesMin = 48 << 20
+	modestBytes     = 1 << 20
+	reserveBytes    = 32 << 20
 )
+
+// budgetBytes returns the size of the budget.
+func (c *Config) budgetBytes() int {
+	bytes := max(c.MemoryBytes, budgetBytesMin)
+	if c.BytesMax > 0 {
+		bytes = min(bytes, max(c.BytesMax, crampedBytesMin))
+	}
+	return int(bytes)
+}
 
 // Connection is the local address of a connection that tells of its end. The node's listener provides it. gRPC shows handlers
 // nothing else of a connection, except through a stats handler, which costs every call several allocations.

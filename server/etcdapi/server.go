@@ -26,6 +26,8 @@ type Config struct {
 	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that. Watches get half as much
 	// in addition, at most 256 MiB.
 	MemoryBytes int64
+	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
+	BytesMax int64
 	// OnMemory, if it is not nil, is told how much of the budget calls hold, in steps of 16 MiB and at most twice a second.
 	OnMemory func(bytes int64)
 	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
@@ -56,8 +58,8 @@ type Server struct {
 func New(cfg Config) *Server {
 	return &Server{
 		cfg: cfg, client: cfg.Client,
-		budget:  newBudget(int(max(cfg.MemoryBytes, budgetBytesMin))),
-		ledger:  newLedger(int(max(cfg.MemoryBytes, budgetBytesMin) / 2)),
+		budget:  newBudget(cfg.budgetBytes()),
+		ledger:  newLedger(cfg.budgetBytes() / 2),
 		monitor: monitor{calls: map[*call]time.Time{}},
 	}
 }

@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/server"
+)
+
+func TestMemoryFollowsTheContainer(t *testing.T) {
+	const mib = 1 << 20
+	for _, c := range []struct {
+		limit              int64
+		memory, goMemLimit string
+		wantStore          int64
+		warning            string
+	}{
+		{limit: 0, wantStore: 512 * mib},
+		{limit: 0, memory: "64GiB", wantStore: 64 << 30},
+		{limit: 64 << 30, wantStore: 512 * mib},
+		{limit: 1 << 30, wantStore: 224 * mib},
+		{limit: 256 * mib, wantStore: 32 * mib},
+		{limit: 256 * mib, memory: "48Mi", wantStore: 48 * mib},
+		{limit: 256 * mib, memory: "512Mi", wantStore: 512 * mib, warning: "or lower --memory to 32MiB"},
+		{limit: 128 * mib, wantStore: 16 * mib, warning: `raise the limit"`},
+		{limit: 1 * mib, wantStore: 16 * mib, warning: `raise the limit"`},
+		{limit: 256 * mib, goMemLimit: "100MiB", wantStore: 32 * mib},
+		{limit: 256 * mib, goMemLimit: "268435456", wantStore: 32 * mib, warning: "GOMEMLIMIT allows more memory"},
+	} {
+		env := map[string]string{"GOGC": "100", "GOMEMLIMIT": c.goMemLimit, "KILORAFT_MEMORY": c.memory}
+		var log strings.Builder
+		var got server.Config
+		var goLimit int64
+		a := newApp(nil, io.Discard, &log, func(name string) (string, bool) { return env[name], true })
+		a.memoryLimit = func() int64 { return c.limit }
+		a.setGoLimit = func(bytes int64) int64 { goLimit = bytes; return 0 }
+		a.runServer = func(_ context.Context, config server.Config) error { got = config; return nil }
+		if code := a.run(t.Context(), []string{"start", "--insecure", "--store", "d"}); code != exitDone {
+			t.Fatalf("%+v: %s", c, &log)
+		}
+		if got.MemoryBytes != c.wantStore || strings.Contains(log.String(), "WARN") != (c.warning != "") || !strings.Contains(log.String(), c.warning) {
+			t.Errorf("%+v: --memory is %d, and the log says %s", c, got.MemoryBytes, &log)
+		}
+		got.OnCallMemory(c.limit) // large responses must not lift Go's limit above the container's
+		fits := c.limit == 0 || c.warning != "" || goLimit+programBytes <= c.limit
+		if (goLimit == 0) != (c.goMemLimit != "") || !fits || (got.CallBytesMax > 0) != (c.limit > 0) {
+			t.Errorf("%+v: Go's limit is %d, and calls may hold %d", c, goLimit, got.CallBytesMax)
+		}
+	}
+}
+
+// The default fits wherever anything fits, and a plan that fits stays within the limit.
+func TestMemoryPlansFit(t *testing.T) {
+	for _, offHeap := range []bool{false, true} {
+		for limit := int64(192 << 20); limit < 8<<30; limit += 1 << 20 {
+			p := memoryPlan{limit, defaultStoreBytes(limit), offHeap}
+			if p.needs() > limit || p.outsideGo()+p.goLimit(limit) > limit || p.goLimit(0) < p.goBytesMin() || 2*p.callBytesMax() > p.goLimit(limit) {
+				t.Fatalf("%+v needs %d, and Go's limit is %d to %d", p, p.needs(), p.goLimit(0), p.goLimit(limit))
+			}
+		}
+	}
+}
