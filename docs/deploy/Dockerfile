@@ -1,10 +1,18 @@
-# From the project's folder: docker build -f docs/deploy/Dockerfile -t kiloraft .
+# From the project's folder: docker build -f docs/deploy/Dockerfile -t kiloraft:0.3.0 .
+# Give each build a tag of its own. A store belongs on a volume at /data; see ../operating/deploying.md.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
 RUN CGO_ENABLED=0 make build
+# COPY keeps the mode of a folder only if it is below the one that is named.
+RUN install -d -m 1777 /image/tmp && install -d -m 0700 /volume/data
 
 FROM scratch
+# `import etcd` sorts in /tmp, and trusts the public authorities unless it is given one.
+COPY --from=build /image/ /
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
+# Docker gives a new volume the owner of the folder that it covers.
+COPY --from=build --chown=1000:1000 /volume/ /
 COPY --from=build /src/bin/kiloraft /kiloraft
 USER 1000:1000
 EXPOSE 7400 7401

@@ -1,16 +1,20 @@
 # A cluster of three nodes. All have the same command line: they create the cluster together, and a
 # pod that has lost its volume joins the cluster that the others have.
 #
-# The nodes need certificates, in a secret:
+# The nodes share a certificate, in a secret. Its wildcards cover every pod, also those that are added later.
+# Put your namespace in place of "default". localhost and 127.0.0.1 are for kubectl port-forward.
 #
 #   kiloraft cert create-ca --certs-dir ca
-#   kiloraft cert create-node kiloraft-0.kiloraft kiloraft-1.kiloraft kiloraft-2.kiloraft --ca-dir ca --certs-dir node
+#   kiloraft cert create-node '*.kiloraft' '*.kiloraft.default.svc' '*.kiloraft.default.svc.cluster.local' \
+#     kiloraft kiloraft.default.svc kiloraft.default.svc.cluster.local localhost 127.0.0.1 --ca-dir ca --certs-dir node
+#   kiloraft cert create-client ops --admin --ca-dir ca --certs-dir ops
 #   kubectl create secret generic kiloraft-node --from-file=node
 #   kubectl apply -f kubernetes.yaml
 #
 # Clients in the same namespace use kiloraft-0.kiloraft:7400,kiloraft-1.kiloraft:7400,kiloraft-2.kiloraft:7400.
 # For more nodes raise replicas, and keep the list of --join as it is: three addresses are enough to find
-# the cluster. Before replicas are taken away, decommission their nodes (kiloraft node decommission).
+# the cluster. Each pod needs a machine of its own. Before replicas are taken away, decommission their nodes
+# (kiloraft node decommission). Afterwards delete their volume claims: such a store never joins again.
 apiVersion: v1
 kind: Service
 metadata:
@@ -54,10 +58,23 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: kiloraft}
-      securityContext: {runAsUser: 1000, runAsGroup: 1000, fsGroup: 1000}
+      automountServiceAccountToken: false
+      securityContext:
+        runAsUser: 1000
+        runAsGroup: 1000
+        runAsNonRoot: true
+        fsGroup: 1000 # lets the node write its volume and read its secret
+        fsGroupChangePolicy: OnRootMismatch # else every start changes the owner and mode of every file
+        seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kiloraft
-          image: kiloraft:latest # built with the Dockerfile beside this file
+          # Built with the Dockerfile beside this file. Put your registry in front, or load it onto the machines.
+          image: kiloraft:0.3.0
+          imagePullPolicy: IfNotPresent
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -81,16 +98,19 @@ spec:
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
           resources:
-            requests: {cpu: "1", memory: 2Gi}
+            requests: {cpu: "1", memory: 3Gi} # a pod above its request is evicted first
             limits: {memory: 3Gi}
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: certs, mountPath: /certs}
+            - {name: tmp, mountPath: /tmp}
       volumes:
         - name: certs
           secret:
             secretName: kiloraft-node
-            defaultMode: 0440
+            defaultMode: 0440 # a node refuses a key that others can read
+        - name: tmp
+          emptyDir: {}
   volumeClaimTemplates:
     - metadata:
         name: data

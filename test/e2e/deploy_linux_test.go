@@ -4,7 +4,6 @@ import (
 	"context"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"syscall"
 	"testing"
 	"time"
@@ -15,15 +14,10 @@ import (
 func TestKubernetesManifest(t *testing.T) {
 	dir := t.TempDir()
 	createCerts(t, "create-ca", "--certs-dir", filepath.Join(dir, "ca"))
-	createCerts(t, "create-node", "kiloraft-0.kiloraft", "kiloraft-1.kiloraft", "kiloraft-2.kiloraft", "--certs-dir", filepath.Join(dir, "certs"), "--ca-dir", filepath.Join(dir, "ca"))
+	createCerts(t, append([]string{"create-node", "--certs-dir", filepath.Join(dir, "certs"), "--ca-dir", filepath.Join(dir, "ca")}, manifestHosts(t)...)...)
 	createCerts(t, "create-client", "app", "--certs-dir", filepath.Join(dir, "client"), "--ca-dir", filepath.Join(dir, "ca"))
 	args := []string{"--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "testdata/statefulset.sh", binaryPath, dir}
-	for _, found := range regexp.MustCompile(`(?m)^            - (start|--\S+)$`).FindAllStringSubmatch(readFile(t, "../../docs/deploy/kubernetes.yaml"), -1) {
-		args = append(args, found[1])
-	}
-	if len(args) < 15 {
-		t.Fatalf("the manifest has the arguments %q", args)
-	}
+	args = append(args, readStatefulSet(t).Spec.Template.Spec.Containers[0].Args...)
 	if out, err := exec.Command("unshare", "--net", "--mount", "ip", "link", "add", "x", "type", "bridge").CombinedOutput(); err != nil {
 		t.Skipf("network namespaces cannot be made here (it takes root and iproute2): %v: %s", err, out) //lacking: network namespaces
 	}
