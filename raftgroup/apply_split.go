@@ -135,15 +135,18 @@ func (g *Group) loadSplitState(campaign bool) {
 	if err == nil && !found {
 		err = fmt.Errorf("%w: a split has written no state", shard.ErrMalformed)
 	}
+	var log *storage.Log
 	if err == nil {
-		g.log.Release()
-		g.log, err = g.host.engine.OpenLog(g.shard, g.replica)
+		log, err = g.host.engine.OpenLog(g.shard, g.replica)
 	}
 	if err != nil {
 		g.machine.InstallEnd(nil)
 		g.fail(err)
 		return
 	}
+	g.log.Release()
+	g.log = log
+	g.syncs.unsynced = true // the replica may acknowledge the state, and the split's batch has not been synced
 	g.applied = Position{Index: state.Applied, Term: state.AppliedTerm}
 	g.machine.InstallEnd(&state)
 	g.loadMembers()

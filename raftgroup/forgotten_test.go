@@ -94,3 +94,31 @@ func TestLogThatRaftRefusesIsAnError(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// A replica without a state has voted, so it has nothing to sync. Then a split writes its state, without a sync.
+func TestAcknowledgementOfASplitsStateIsDurable(t *testing.T) {
+	c := clusterToSplit(t, 390, 3)
+	c.mustAgree(5)
+	late := c.node(c.waitLeader(5).id%3 + 1)
+	c.filter = func(_, to shard.NodeID, e *envelope) bool {
+		return to != late.id || !e.isRaft() || e.shard == 5 && len(e.msg.Entries) > 0 || e.shard == 9 && e.msg.Type != raftpb.MsgApp
+	}
+	c.split(5, "m", 9)
+	leader := c.waitLeader(9)
+	c.runFor(100 * time.Millisecond)
+	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != late.id || e.shard != 9 }
+	c.until("the split is applied", func() bool { return late.machine(9).state != nil })
+
+	g, at, acknowledged := late.group(9), late.machine(9).Applied(), false
+	c.onSend = func(from *testNode, e *envelope) {
+		acknowledged = acknowledged || from == late && e.shard == 9 && e.msg.Type == raftpb.MsgAppResp && !e.msg.Reject
+	}
+	g.pushMessage(incomingMessage{node: leader.id, msg: raftpb.Message{Type: raftpb.MsgApp, From: uint64(leader.group(9).replica), To: uint64(g.replica),
+		Term: leader.machine(9).leadership.Term, Index: at.Index, LogTerm: at.Term}})
+	c.until("the replica acknowledges its state", func() bool { return acknowledged })
+	late.crash()
+	late.open()
+	if _, found, err := late.engine.ReplicaState(9); !found || err != nil {
+		t.Errorf("the state is gone after a crash: %v", err)
+	}
+}
