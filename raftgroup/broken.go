@@ -9,7 +9,7 @@ import (
 )
 
 // raft panics if its log cannot be read, or if the log or a message contradicts what it knows. That would end
-// thousands of sound groups, at every start. So all calls that change a RawNode pass through this file. After a panic
+// thousands of sound groups. So all calls that change a RawNode pass through this file. After a panic
 // the RawNode is broken: these calls do nothing, it has no Ready, and the replica stops before its turn ends.
 //
 // Invariant: nothing that raft has done in the call that panicked, or since the last Ready, leaves the RawNode.

@@ -79,7 +79,7 @@
 //     Term and vote are durable before the snapshot is installed.
 //   - Every MsgSnap of raft ends in a report to raft.
 //   - After a failed write to the engine no group makes another step.
-//   - A panic of raft stops one replica, and nothing else (broken.go).
+//   - A panic of raft stops one replica, and nothing else. A log that raft refuses makes Load fail (broken.go).
 //   - A store that is found to lack an acknowledged entry votes and acknowledges no more (forgotten.go).
 //
 // # Limits

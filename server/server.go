@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
@@ -270,6 +271,9 @@ func (s *server) startNode(ctx context.Context) error {
 		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: s.cfg.MemoryBytes / rowCacheDivisor,
 	})
+	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
+		return fmt.Errorf("store %s: %w: %w; empty it, start the node with --join, and run `kiloraft node decommission %d`", s.cfg.Store, storage.ErrDamaged, err, s.identity.Node)
+	}
 	if err != nil { // most likely something about the store's content
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
 )
 
 // copyReportedFor is how long doctor reports a copy of a store after its refusal. A refused copy does not
@@ -24,16 +23,11 @@ func (s *clusterState) refusedStore(node uint64) (latest *kiloraftpb.RefusedStor
 	return latest
 }
 
-// isOfCopy reports whether the refused process was another one than the node's own.
-func isOfCopy(r *kiloraftpb.RefusedStore, n *kiloraftpb.NodeInfo) bool {
-	return r.GetAddress() != n.GetAddress() || r.GetReason() == transport.CopiedStore.String()
-}
-
-// checkCopiedStores finds nodes of whose store a copy was started.
+// checkCopiedStores finds live nodes of whose store a copy was started.
 func checkCopiedStores(s *clusterState) (found []finding) {
 	for _, n := range s.now.status.GetNodeInfos() {
 		r := s.refusedStore(n.GetId())
-		if r == nil || !isOfCopy(r, n) || r.GetAgeSeconds() > uint64(copyReportedFor.Seconds()) {
+		if r == nil || !n.GetLive() || r.GetAgeSeconds() > uint64(copyReportedFor.Seconds()) {
 			continue
 		}
 		found = append(found, finding{Severity: severityWarning, About: nodeName(n.GetId()), SinceSeconds: r.GetAgeSeconds(), event: true,
@@ -44,10 +38,10 @@ func checkCopiedStores(s *clusterState) (found []finding) {
 	return found
 }
 
-// explainRefusedStore adds to the finding about a node that does not answer that its store went back in time, if it did.
+// explainRefusedStore adds to the finding about a node that does not answer that a store of it was refused.
 func (s *clusterState) explainRefusedStore(n *kiloraftpb.NodeInfo, f *finding) {
-	if r := s.refusedStore(n.GetId()); r != nil && !isOfCopy(r, n) {
-		f.What += "; its store went back in time, and was refused"
-		f.Todo = replaceNodeText(decimal(n.GetId()))
+	if r := s.refusedStore(n.GetId()); r != nil {
+		f.What += fmt.Sprintf("; a process at %s was refused, because its store is a copy or went back in time", r.GetAddress())
+		f.Todo = "start the node with its newest store; if that is lost, " + replaceNodeText(decimal(n.GetId()))
 	}
 }

@@ -185,7 +185,10 @@ func (t *TCP) handshake(in *inbound) error {
 	}
 	if refused != nil {
 		t.counters.refused.Add(1)
-		t.cfg.Witness.noteRefusal(h.Node, h.Address, refused)
+		// Behind a node that is connected, a handshake that it gave up earlier may arrive. That says nothing about its store.
+		if refused.Reason == CopiedStore || t.connectionOf(h.Node) == nil || h.Address != t.address(h.Node) {
+			t.cfg.Witness.noteRefusal(h.Node, h.Address, refused)
+		}
 		switch {
 		case refused.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
 			t.log.once(slog.LevelWarn, h.Node, "refused a node that names no cluster version; unless its binary is too old it connects again at once", refused)

@@ -11,7 +11,8 @@ import (
 //
 // Two processes cannot have one store open. If the earlier one answers a question that was asked after the later one
 // has connected, then there are two stores. Messages on the earlier one's connection do not prove that, because they
-// may have been on their way. They only make the later process wait.
+// may have been on their way. They only make the later process wait. At another address it waits until that
+// connection has ended, at most for Config.SilenceMax: the earlier process may be paused.
 
 const (
 	// runningTimeout bounds the question to the earlier process. It is below the timeout of the later one's handshake.
@@ -30,15 +31,12 @@ func (t *TCP) checkNoneRuns(h *handshakeRequest) *RefusedError {
 		return nil
 	}
 	deadline, frames := time.Now().Add(runningTimeout), earlier.framesSoFar()
-	if incarnation, answers := t.cfg.Running(address, h.Node, runningTimeout); answers {
-		if incarnation >= h.Incarnation {
-			return nil
-		}
+	if incarnation, answers := t.cfg.Running(address, h.Node, runningTimeout); answers && incarnation < h.Incarnation {
 		return refuse(CopiedStore, "node %d runs at %s, and the process at %s has a copy of its store", h.Node, address, h.Address)
 	}
 	for earlier != nil && t.connectionOf(h.Node) == earlier {
-		if earlier.framesSoFar() != frames {
-			return refuse(NotReady, "an earlier process of node %d still sends", h.Node)
+		if address != h.Address || earlier.framesSoFar() != frames {
+			return refuse(NotReady, "an earlier process of node %d is still connected", h.Node)
 		}
 		if time.Now().After(deadline) {
 			break

@@ -172,8 +172,10 @@ func TestRunningProcessIsNotReplaced(t *testing.T) {
 	})
 	b := startVersioned(f, 2, 1, clusterversion.Initial)
 	exchange(t, a, b, "before")
+	address := "elsewhere:7400"
 	copyConnects := func() error {
-		_, err := answer(t, dialRaw(t, a.cfg.Address).open(handshakeOf(2, 9, 99)))
+		h := handshakeRequest{Cluster: testCluster, Node: 2, Incarnation: 9, Process: 99, Target: 1, Address: address}
+		_, err := answer(t, dialRaw(t, a.cfg.Address).open(appendHandshakeRequest(nil, &h)))
 		return err
 	}
 	var refused *RefusedError
@@ -183,6 +185,11 @@ func TestRunningProcessIsNotReplaced(t *testing.T) {
 	}
 
 	answers.Store(false)
+	if err := copyConnects(); !errors.As(err, &refused) || refused.Reason != NotReady {
+		t.Errorf("while the node is paused: %v", err)
+	}
+
+	address = b.cfg.Address
 	var sending atomic.Bool
 	sent := make(chan struct{})
 	sending.Store(true)

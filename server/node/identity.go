@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -86,18 +87,24 @@ const forgottenStarts = 100_000
 // AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. done is called
 // once that is durable.
 func AcceptLoss(e *storage.Engine, done func(storage.Identity)) error {
-	id, ok, err := e.Identity()
+	b := e.NewBatch()
+	id, err := stageAcceptLoss(e, b)
 	if err != nil {
+		b.Close()
 		return err
 	}
-	if !ok {
-		return ErrNoIdentity
+	return e.CommitSync(b, 0, func() { done(id) })
+}
+
+func stageAcceptLoss(e *storage.Engine, b *storage.Batch) (storage.Identity, error) {
+	id, ok, err := e.Identity()
+	if err != nil || !ok {
+		return id, cmp.Or(err, ErrNoIdentity)
 	}
 	id.Incarnation += forgottenStarts
-	b := e.NewBatch()
 	b.PutIdentity(id)
 	b.DeleteLineage()
-	return e.CommitSync(b, 0, func() { done(id) })
+	return id, nil
 }
 
 // randomClusterID returns a random UUID (version 4).

@@ -173,6 +173,11 @@ func Recover(e *storage.Engine, plans []Recovery, done func()) error {
 		}
 	}
 	b := e.NewBatch()
+	// The store may be from a backup. A lost node that turns up must not refuse it.
+	if _, err := stageAcceptLoss(e, b); err != nil {
+		b.Close()
+		return err
+	}
 	for i := range plans {
 		p := &plans[i]
 		if err := e.StageRecovery(b, p.Old.ID, p.New, p.After); err != nil {

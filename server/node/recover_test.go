@@ -132,6 +132,9 @@ func TestRecover(t *testing.T) {
 		t.Fatal("the plan has changed the store")
 	}
 	waitDurable(t, func(done func()) error { return Recover(e, again, done) })
+	if id, _, err := e.Identity(); err != nil || id.Incarnation < forgottenStarts {
+		t.Errorf("nodes that have seen later starts would refuse %+v, %v", id, err)
+	}
 	for i, p := range again {
 		state, _, err := e.ReplicaState(p.Before.ID)
 		if err != nil {
