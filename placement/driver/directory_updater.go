@@ -277,6 +277,15 @@ func (u *DirectoryUpdater) sent(update *recordUpdate, value []byte, err error) {
 		delete(u.lastValues, id)
 		delete(u.pending, id)
 		u.log.warn("the directory has an record that cannot be updated", "shard", id, "err", err)
+	case errors.Is(err, catalog.ErrGivenUp):
+		// The refusal is final, and placement removes the shard. Only a newer descriptor is worth another attempt.
+		delete(u.lastValues, id)
+		if changed {
+			u.enqueue(update)
+		} else {
+			delete(u.pending, id)
+		}
+		u.log.warn("a recovery has given up a shard that this node leads; it gets no record in the directory", "shard", id)
 	case err != nil:
 		delete(u.lastValues, id)
 		u.enqueue(update)

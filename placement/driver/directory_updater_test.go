@@ -291,3 +291,19 @@ func TestDirectoryFollowsTheShards(t *testing.T) {
 		}
 	}
 }
+
+// The directory refuses a shard that a recovery has given up, for good. Its leader stops asking, and does not
+// pause the updates of its other shards.
+func TestUpdaterDropsAShardThatWasGivenUp(t *testing.T) {
+	f := newUpdaterTest(t, 3)
+	recovered := f.changed(1, shard.RecoveryJump+2)
+	recovered.Span.End = f.ds[2].Span.End
+	f.kv.Put(router.DirectoryKey(recovered.Span.Start), router.AppendDirectoryRecord(nil, &router.DirectoryRecord{Descriptor: recovered}))
+	given := f.changed(1, 2)
+	given.ID = 77
+	f.DescriptorChanged(given, true, 5)
+	f.finish()
+	if f.kv.Commands != 1 || f.entry(1).Descriptor.ID != recovered.ID {
+		t.Errorf("%d commands; the record is %+v", f.kv.Commands, f.entry(1))
+	}
+}
