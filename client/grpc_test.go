@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/clienttest"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
@@ -79,7 +80,7 @@ func serveCluster(t testing.TB, cluster *routertest.Cluster) []*stub {
 	t.Helper()
 	var stubs []*stub
 	for i := range cluster.Nodes {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", porttest.Reserve(t)) // tests stop stubs, and expect refusals
 		if err != nil {
 			t.Fatal(err)
 		}

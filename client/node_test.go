@@ -2,11 +2,11 @@ package client_test
 
 import (
 	"context"
-	"net"
 	"os"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,8 +25,9 @@ func must[T any](v T, err error) T {
 
 // startNode starts a real cluster of one node in this process, because that of package routertest has no watches.
 func startNode() (address string, stop func()) {
-	l := must(net.Listen("tcp", "127.0.0.1:0"))
-	address, dir := l.Addr().String(), must(os.MkdirTemp("", "kiloraft-client-"))
+	address, release, err := porttest.Hold()
+	check(err)
+	dir := must(os.MkdirTemp("", "kiloraft-client-"))
 	environment, done := prod.New(), make(chan struct{}, 1)
 	signal := func(storage.Identity) { done <- struct{}{} }
 	engine := must(storage.Open(storage.Config{Dir: dir, Env: environment, Logger: quiet(), Fatal: check}))
@@ -34,7 +35,6 @@ func startNode() (address string, stop func()) {
 	<-done
 	environment.Close()
 	check(engine.Close())
-	check(l.Close())
 	ctx, cancel := context.WithCancel(context.Background())
 	go func() {
 		check(server.Run(ctx, server.Config{Store: dir, Listen: address, Insecure: true, MemoryBytes: 32 << 20, Logger: quiet(), Ready: signal}))
@@ -44,6 +44,7 @@ func startNode() (address string, stop func()) {
 	return address, func() {
 		cancel()
 		<-done
+		release()
 		check(os.RemoveAll(dir))
 	}
 }

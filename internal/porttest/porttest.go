@@ -10,18 +10,30 @@ import (
 // descriptors, and fails the test if there is no port or descriptor left.
 func Reserve(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	address, release, err := Hold()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	hold := func(c net.Conn, err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = c.Close() })
+	t.Cleanup(release)
+	return address
+}
+
+// Hold is Reserve for examples and for the programs under test/. The address belongs to the caller
+// until it calls release, which it must keep: the garbage collector closes forgotten sockets.
+func Hold() (address string, release func(), err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", nil, err
 	}
-	hold(net.Dial("tcp", l.Addr().String()))
-	hold(l.Accept())
-	return l.Addr().String()
+	defer l.Close()
+	dialed, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		return "", nil, err
+	}
+	accepted, err := l.Accept()
+	if err != nil {
+		_ = dialed.Close()
+		return "", nil, err
+	}
+	return l.Addr().String(), func() { _, _ = dialed.Close(), accepted.Close() }, nil
 }

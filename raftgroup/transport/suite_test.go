@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -115,7 +116,7 @@ func (f *tcpFixture) address(node shard.NodeID) string {
 func (f *tcpFixture) listen(node shard.NodeID) net.Listener {
 	address := f.address(node)
 	if address == "" {
-		address = "127.0.0.1:0"
+		address = porttest.Reserve(f.t)
 	}
 	l, err := net.Listen("tcp", address)
 	if err != nil {

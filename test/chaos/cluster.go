@@ -10,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 const (
@@ -36,6 +37,8 @@ type cluster struct {
 	netns      *netnsNetwork // nil unless namespaced
 	starter    starter
 	failures   *failures
+
+	releasePorts []func() // of the nodes on loopback
 }
 
 // newCluster prepares the network and the certificates. It starts no node.
@@ -101,12 +104,11 @@ func (c *cluster) makeCerts() error {
 // other end shows which node it comes from.
 func (c *cluster) connectLoopback() error {
 	for _, n := range c.nodes {
-		own, err := net.Listen("tcp", "127.0.0.1:0")
+		own, release, err := porttest.Hold() // also while the node is down
 		if err != nil {
 			return err
 		}
-		defer own.Close() // ports stay open until all are known, so that they differ
-		n.listen = own.Addr().String()
+		n.listen, c.releasePorts = own, append(c.releasePorts, release)
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
 		if err != nil {
 			return err
@@ -153,6 +155,9 @@ func (c *cluster) close(keep bool) {
 	}
 	stopping.Wait()
 	c.proxy.close()
+	for _, release := range c.releasePorts {
+		release()
+	}
 	close(c.starter)
 	for _, n := range c.nodes {
 		if !n.smallDisk {

@@ -3,9 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 const (
@@ -26,8 +25,9 @@ const (
 
 // cluster is three processes with their data in a temporary folder.
 type cluster struct {
-	dir   string
-	nodes []*node
+	dir          string
+	nodes        []*node
+	releasePorts []func()
 }
 
 // node is a process.
@@ -127,18 +127,20 @@ func (c *cluster) stop() error {
 			<-n.exited
 		}
 	}
+	for _, release := range c.releasePorts {
+		release()
+	}
 	return os.RemoveAll(c.dir)
 }
 
-// freeAddresses returns loopback addresses on which nobody listens.
-func freeAddresses(count int) (list []string, err error) {
+// reserveAddresses returns loopback addresses that belong to the cluster until it is stopped.
+func (c *cluster) reserveAddresses(count int) (list []string, err error) {
 	for range count {
-		l, listenErr := net.Listen("tcp", "127.0.0.1:0")
-		if listenErr != nil {
-			return nil, listenErr
+		address, release, err := porttest.Hold()
+		if err != nil {
+			return nil, err
 		}
-		defer func() { err = errors.Join(err, l.Close()) }() // together, so that all differ
-		list = append(list, l.Addr().String())
+		list, c.releasePorts = append(list, address), append(c.releasePorts, release)
 	}
 	return list, nil
 }

@@ -47,7 +47,7 @@ func (c *config) kiloraftSystem(shards int) system {
 }
 
 func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.Duration) error {
-	addresses, err := freeAddresses(2 * clusterNodes)
+	addresses, err := cluster.reserveAddresses(2 * clusterNodes)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func answersOK(ctx context.Context, url string) bool {
 }
 
 func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int, timeout time.Duration) error {
-	addresses, err := freeAddresses(2 * clusterNodes)
+	addresses, err := cluster.reserveAddresses(2 * clusterNodes)
 	if err != nil {
 		return err
 	}

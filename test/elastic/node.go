@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // nodeStopTimeout is the time that the node has to stop before it is killed.
@@ -40,11 +40,10 @@ func startNode(endpoints []string) (*joiningNode, error) {
 }
 
 func (n *joiningNode) start(join string) error {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	address, release, err := porttest.Hold()
 	if err != nil {
 		return err
 	}
-	_ = free.Close() // the node takes it
 	log, err := os.Create(n.logPath())
 	if err != nil {
 		return err
@@ -52,7 +51,7 @@ func (n *joiningNode) start(join string) error {
 	defer log.Close() // the process has a copy
 	// The demo puts its own kiloraft first in PATH. The node stays in the process group of this
 	// command, so that the demo can kill both.
-	n.cmd = exec.Command("kiloraft", "start", "--insecure", "--store", filepath.Join(n.dir, "store"), "--listen", free.Addr().String(), "--http", "", "--join", join)
+	n.cmd = exec.Command("kiloraft", "start", "--insecure", "--store", filepath.Join(n.dir, "store"), "--listen", address, "--http", "", "--join", join)
 	n.cmd.Env = withoutFlagVariables()
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{}
@@ -62,6 +61,7 @@ func (n *joiningNode) start(join string) error {
 	}
 	go func() {
 		_ = n.cmd.Wait() // exitReason has the result
+		release()
 		close(n.exited)
 	}()
 	return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,17 +38,15 @@ type node struct {
 // create starts the nodes, and returns when all shards are replicated. Call stop after an error, too.
 func (c *cluster) create(ctx context.Context) error {
 	for id := 1; id <= clusterNodes; id++ {
-		// Outgoing connections use 127.0.0.1, so none takes the port while the node is down.
-		l, err := net.Listen("tcp", "127.0.0.2:0")
+		address, err := cli.ReservePort("127.0.0.2")
 		if err != nil {
 			return err
 		}
-		_ = l.Close() // only its address is needed
 		log, err := os.Create(fmt.Sprintf("%s.node%d.log", c.logPrefix, id))
 		if err != nil {
 			return err
 		}
-		n := &node{id: id, address: l.Addr().String(), log: log}
+		n := &node{id: id, address: address, log: log}
 		c.nodes = append(c.nodes, n)
 		if err := c.start(n); err != nil {
 			return err

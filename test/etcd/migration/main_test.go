@@ -20,6 +20,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
 func must[T any](v T, err error) T {
@@ -88,12 +90,8 @@ func (p *process) exits(code int, texts ...string) {
 	}
 }
 
-// freeAddress avoids 127.0.0.1, whose ports outgoing connections take.
-func freeAddress() string {
-	l := must(net.Listen("tcp", "127.0.0.3:0"))
-	defer l.Close()
-	return l.Addr().String()
-}
+// freeAddress returns an address that no other test gets.
+func freeAddress() string { return must(cli.ReservePort("127.0.0.3")) }
 
 // store is a running etcd or Kiloraft.
 type store struct {
