@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,6 +28,10 @@ type clusterService struct {
 	pb.UnimplementedClusterServer
 	node  *node.Node
 	peers node.Peers
+
+	introducer node.Introducer
+	join       []string // of --join
+	advertise  string
 }
 
 func (s *clusterService) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
@@ -75,10 +80,12 @@ func toNodeAddresses(list []*pb.NodeAddress) map[shard.NodeID]storage.NodeAddres
 }
 
 func (s *clusterService) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusResponse, error) {
+	joinAnswers := s.askJoinList()
 	v, err := s.view(ctx, allWithKeys)
 	if err != nil {
 		return nil, api.Status(err)
 	}
+	v.joining = v.findJoining(joinAnswers(), slices.Contains(s.join, s.advertise))
 	r := v.status()
 	if !v.metaSilent {
 		s.addRevisions(ctx, r)
@@ -134,7 +141,7 @@ func replicasOfShards(ids ...shard.ID) node.ReportQuery {
 // if the meta shard answers, those in its records. The directory is read only if it may add a shard to the
 // reports: with thousands of shards it takes many pages.
 func (s *clusterService) view(ctx context.Context, query node.ReportQuery) (*clusterView, error) {
-	v := &clusterView{cluster: s.node.Identity().Cluster, nodes: make(map[uint64]*pb.NodeAddress), states: make(map[uint64]shard.NodeState), reports: make(map[uint64]*pb.NodeReportResponse)}
+	v := &clusterView{cluster: s.node.Identity().Cluster, self: s.node.Identity().Node, nodes: make(map[uint64]*pb.NodeAddress), states: make(map[uint64]shard.NodeState), reports: make(map[uint64]*pb.NodeReportResponse)}
 	for id, address := range s.node.Addresses() {
 		v.nodes[uint64(id)] = &pb.NodeAddress{NodeId: uint64(id), Address: address}
 	}

@@ -20,10 +20,15 @@ const caughtUpEntries = 512
 // clusterView is the state of the cluster, as its nodes reported it at about the same time.
 type clusterView struct {
 	cluster shard.ClusterID
+	self    shard.NodeID // whose view it is
 	// nodes has all nodes of the cluster, whether they answer or not
 	nodes map[uint64]*pb.NodeAddress
 	// states has the states of the nodes whose records were read
 	states map[uint64]shard.NodeState
+	// removed has the nodes whose records say that they were decommissioned
+	removed []shard.NodeID
+	// joining has the addresses of nodes that are on their way into the cluster; see findJoining
+	joining []string
 	// reports has the reports of the nodes that answered
 	reports map[uint64]*pb.NodeReportResponse
 	// directory has the meta shard's descriptors; empty if the reports have all shards
@@ -202,6 +207,7 @@ func (v *clusterView) nodeInfos() []*pb.NodeInfo {
 func (v *clusterView) addNodeRecord(n *router.NodeRecord) {
 	id := uint64(n.ID)
 	if n.State == shard.Removed {
+		v.removed = append(v.removed, n.ID)
 		delete(v.nodes, id)
 		delete(v.reports, id) // it may still be running
 		return

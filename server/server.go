@@ -345,7 +345,7 @@ const callWorkers = 512
 
 func (s *server) newRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
-	cluster := &clusterService{node: s.node, peers: s.peers}
+	cluster := &clusterService{node: s.node, peers: s.peers, introducer: s.peers, join: s.cfg.Join, advertise: s.advertise}
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
 	pb.RegisterClusterServer(s.control, cluster)
 	pb.RegisterAdminServer(s.control, &adminService{cluster: cluster})

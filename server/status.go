@@ -24,6 +24,12 @@ func (v *clusterView) status() *pb.StatusResponse {
 	if incomplete {
 		s.Problems = append(s.Problems, "the meta shard has no leader: shards whose nodes are all silent are missing here")
 	}
+	if incomplete && 2*s.NodesLive <= s.Nodes {
+		s.Problems = append(s.Problems, fmt.Sprintf("this is what node %d sees; if the nodes that it does not reach are running, it is cut off, and they may serve: ask one of them", v.self))
+	}
+	if s.Joining = v.joining; len(s.Joining) > 0 {
+		s.Problems = append(s.Problems, joiningText(s.Joining))
+	}
 	different := differingReplicas(v.shards())
 	s.Problems = append(s.Problems, different...)
 	for _, n := range s.NodeInfos {
@@ -38,7 +44,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	if n := s.ShardsWithOldParts; n > 0 {
 		s.Problems = append(s.Problems, countShards(n, "has", "have")+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
 	}
-	s.Healthy = len(different) == 0 && !full && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
+	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !full && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
 	if s.Healthy && v.placement().GetPaused() {
 		s.Problems = append(s.Problems, "placement is paused: no automatic splits, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
 	}

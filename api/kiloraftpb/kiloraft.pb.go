@@ -833,6 +833,7 @@ type StatusResponse struct {
 	ShardInfos         []*ShardInfo           `protobuf:"bytes,14,rep,name=shard_infos,json=shardInfos,proto3" json:"shard_infos,omitempty"`                              // if requested: all shards, as ListShards returns them
 	ShardsWithOldParts uint64                 `protobuf:"varint,15,opt,name=shards_with_old_parts,json=shardsWithOldParts,proto3" json:"shards_with_old_parts,omitempty"` // shards that have ReplicaInfo.old_parts
 	CompactedRevision  *uint64                `protobuf:"varint,16,opt,name=compacted_revision,json=compactedRevision,proto3,oneof" json:"compacted_revision,omitempty"`  // missing if the meta shard does not answer
+	Joining            []string               `protobuf:"bytes,17,rep,name=joining,proto3" json:"joining,omitempty"`                                                      // addresses of the called node's --join whose nodes are expected, and have not joined yet
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -977,6 +978,13 @@ func (x *StatusResponse) GetCompactedRevision() uint64 {
 		return *x.CompactedRevision
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetJoining() []string {
+	if x != nil {
+		return x.Joining
+	}
+	return nil
 }
 
 type AdvanceRevisionRequest struct {
@@ -5445,7 +5453,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xd7\x04\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xf1\x04\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -5469,7 +5477,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\vshard_infos\x18\x0e \x03(\v2\x16.kiloraft.v1.ShardInfoR\n" +
 	"shardInfos\x121\n" +
 	"\x15shards_with_old_parts\x18\x0f \x01(\x04R\x12shardsWithOldParts\x122\n" +
-	"\x12compacted_revision\x18\x10 \x01(\x04H\x00R\x11compactedRevision\x88\x01\x01B\x15\n" +
+	"\x12compacted_revision\x18\x10 \x01(\x04H\x00R\x11compactedRevision\x88\x01\x01\x12\x18\n" +
+	"\ajoining\x18\x11 \x03(\tR\ajoiningB\x15\n" +
 	"\x13_compacted_revision\"4\n" +
 	"\x16AdvanceRevisionRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x19\n" +

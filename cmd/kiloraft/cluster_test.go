@@ -276,3 +276,13 @@ func TestInitOfANodeThatIsDown(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestStatusWaitsForNodesThatAreJoining(t *testing.T) {
+	address := serveFake(t, &fakeCluster{status: func() (*kiloraftpb.StatusResponse, error) {
+		return &kiloraftpb.StatusResponse{Nodes: 1, NodesLive: 1, Shards: 2, Joining: []string{"b:7400", "c:7400"}}, nil
+	}})
+	r := command{}.run(t, "status", "--wait", "--timeout", "1s", "--endpoints", address)
+	if r.code != exitFailed || !strings.HasPrefix(r.stdout, "degraded  1 of 1 nodes live, 2 still joining") || !strings.Contains(r.stderr, "not joined yet: b:7400, c:7400") {
+		t.Errorf("%+v", r)
+	}
+}

@@ -62,6 +62,7 @@ var checks = []func(*clusterState) []finding{
 	checkVoters,
 	checkNodesAnswer,
 	checkCopiedStores,
+	checkNodesJoining,
 	checkSlowNodes,
 	checkDiskSpace,
 	checkShortRetention,
@@ -340,6 +341,17 @@ func checkNodesAnswer(s *clusterState) (found []finding) {
 		}
 		s.explainRefusedStore(n, &f)
 		found = append(found, f)
+	}
+	return found
+}
+
+// checkNodesJoining finds nodes of the --join list that were outside the cluster in both samples.
+func checkNodesJoining(s *clusterState) (found []finding) {
+	for _, address := range s.now.status.GetJoining() {
+		if slices.Contains(s.before.status.GetJoining(), address) {
+			found = append(found, finding{Severity: severityWarning, About: "cluster", What: "the node at " + address + " is on the --join list, and has not joined",
+				Todo: "check that it runs; its log says what it waits for"})
+		}
 	}
 	return found
 }
@@ -652,7 +664,7 @@ func checkBalance(s *clusterState) (found []finding) {
 
 func checkNodeCount(s *clusterState) []finding {
 	f := finding{Severity: severityNote, About: "cluster"}
-	switch s.now.status.GetNodes() {
+	switch s.now.status.GetNodes() + uint64(len(s.now.status.GetJoining())) {
 	case 0, 1:
 		f.What, f.Todo = "there is only one node: if it is lost, all data is lost", "start two more nodes with --join"
 	case 2:

@@ -195,6 +195,9 @@ func (f *fakeCluster) TransferLeader(_ context.Context, q *kiloraftpb.TransferLe
 }
 
 func (f *fakeCluster) ListSettings(context.Context, *kiloraftpb.ListSettingsRequest) (*kiloraftpb.ListSettingsResponse, error) {
+	if f.settings == nil { // commands that move something ask whether it will stay
+		return &kiloraftpb.ListSettingsResponse{}, nil
+	}
 	r, err := f.settings()
 	return r, api.Status(err)
 }

@@ -15,7 +15,7 @@ func (a *app) shardMoveCommand() *cobra.Command {
 		Use:   "move [ID | --key KEY] --from NODE --to NODE",
 		Short: "Move a replica of a shard to another node",
 		Long: "Move a replica of a shard to another node. The new replica is added and caught up before the old one is removed. If " +
-			"the old one leads, leadership is transferred first. The shard serves all the time." + waitHelp,
+			"the old one leads, leadership is transferred first. The shard serves all the time. The replica is not pinned: " + replicasMoveText + "." + waitHelp,
 		Example: `  kiloraft shard move 2 --from 3 --to 4
   kiloraft shard move --key hello --from 1 --to 4 --dry-run`,
 	}, true, true)
@@ -74,7 +74,13 @@ func (a *app) changeReplicasCommand(cmd *cobra.Command, removes, adds bool) *cob
 		if err != nil {
 			return aboutShard(id, err)
 		}
-		return a.finishOperation(ctx, c, response, *dryRun, replicasChangedText(id, source, target))
+		if err := a.finishOperation(ctx, c, response, *dryRun, replicasChangedText(id, source, target)); err != nil || *dryRun || !removes || !adds {
+			return err
+		}
+		if _, replicas := c.rebalancing(ctx); replicas {
+			a.printMessage("note: %s", replicasMoveText)
+		}
+		return nil
 	})
 	return cmd
 }
@@ -102,7 +108,7 @@ func (a *app) shardTransferLeaderCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "transfer-leader [ID | --key KEY] --to NODE",
 		Short: "Transfer a shard's leadership to another node",
-		Long:  "Transfer a shard's leadership to its replica on another node, and wait until that leads.",
+		Long:  "Transfer a shard's leadership to its replica on another node, and wait until that leads. It is not pinned there: " + leadersMoveText + ".",
 		Example: `  kiloraft shard transfer-leader 2 --to 3
   kiloraft shard transfer-leader --key hello --to 1`,
 	}
@@ -125,11 +131,16 @@ func (a *app) shardTransferLeaderCommand() *cobra.Command {
 		case *dryRun:
 			return a.printForecast(response.GetForecast())
 		}
+		mayMove, _ := c.rebalancing(ctx)
+		if mayMove {
+			defer a.printMessage("note: %s", leadersMoveText)
+		}
 		record := struct {
-			ID     uint64 `json:"id"`
-			Leader uint64 `json:"leader"`
-			Term   uint64 `json:"term"`
-		}{id, response.GetLeaderNode(), response.GetTerm()}
+			ID      uint64 `json:"id"`
+			Leader  uint64 `json:"leader"`
+			Term    uint64 `json:"term"`
+			MayMove bool   `json:"may_move_again"` // placement balances leaders
+		}{id, response.GetLeaderNode(), response.GetTerm(), mayMove}
 		return a.printLine(record, "node %d leads shard %d in term %d", record.Leader, record.ID, record.Term)
 	})
 	return cmd

@@ -17,13 +17,14 @@ import (
 
 // statusRecord is the cluster's health as JSON.
 type statusRecord struct {
-	Healthy         bool   `json:"healthy"`
-	Cluster         string `json:"cluster"`
-	Nodes           uint64 `json:"nodes"`
-	NodesLive       uint64 `json:"nodes_live"`
-	Shards          uint64 `json:"shards"`
-	UnderReplicated uint64 `json:"under_replicated"` // shards with too few caught-up voters
-	Leaderless      uint64 `json:"leaderless"`       // shards without a leader
+	Healthy         bool     `json:"healthy"`
+	Cluster         string   `json:"cluster"`
+	Nodes           uint64   `json:"nodes"`
+	NodesLive       uint64   `json:"nodes_live"`
+	Joining         []string `json:"joining"` // addresses of --join whose nodes have not joined yet
+	Shards          uint64   `json:"shards"`
+	UnderReplicated uint64   `json:"under_replicated"` // shards with too few caught-up voters
+	Leaderless      uint64   `json:"leaderless"`       // shards without a leader
 	// ShardsWithOldParts are shards with keys that a transaction has blocked for 10 seconds or longer.
 	ShardsWithOldParts uint64                 `json:"shards_with_old_parts"`
 	Revision           uint64                 `json:"revision"`
@@ -38,7 +39,7 @@ type statusRecord struct {
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
 		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
-		Problems: append([]string{}, s.GetProblems()...), NodeDetails: convertAll(s.GetNodeInfos(), newNodeRecord)}
+		Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: convertAll(s.GetNodeInfos(), newNodeRecord)}
 	upgrade := newUpgradeState(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = upgrade.cluster.Active, append(r.Problems, upgrade.problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
@@ -52,7 +53,7 @@ func (a *app) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show the cluster's health on one screen",
 		Long: "Show the cluster's health on one screen: what is wrong, since when, and what to do. " +
-			"With --wait, wait until every shard has a leader and three caught-up voters, or as many as there are live nodes. " +
+			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and three caught-up voters, or as many as there are live nodes. " +
 			"The exit code is 1 if a shard has no leader and cannot serve. `kiloraft doctor` finds more problems.",
 		Example: `  kiloraft status
   kiloraft status --wait --timeout 1m`,
@@ -78,10 +79,10 @@ func (a *app) statusCommand() *cobra.Command {
 	return cmd
 }
 
-// fullyReplicated reports whether all shards that a new cluster was asked for exist, and every shard
-// has a leader, and as many caught-up voters as the live nodes allow.
+// fullyReplicated reports whether all shards that a new cluster was asked for exist, no node is
+// still joining, and every shard has a leader, and as many caught-up voters as the live nodes allow.
 func fullyReplicated(s *kiloraftpb.StatusResponse) bool {
-	return s.GetShards() > 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
+	return s.GetShards() > 0 && len(s.GetJoining()) == 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
 }
 
 func (a *app) waitAndPrintStatus(ctx context.Context, c *clusterConn) error {
@@ -158,6 +159,9 @@ func (c *clusterConn) waitForStatus(ctx context.Context, ready func(*kiloraftpb.
 func replicationText(s *kiloraftpb.StatusResponse) string {
 	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d have too few caught-up voters",
 		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), s.GetUnderReplicated())
+	if joining := s.GetJoining(); len(joining) > 0 {
+		text += ", not joined yet: " + strings.Join(joining, ", ")
+	}
 	if n := s.GetInitialShards(); n > 0 {
 		text += fmt.Sprintf(", %d shards are still to be created", n+1-min(s.GetShards(), n+1))
 	}
@@ -178,6 +182,9 @@ const messageIndent = 10
 func (a *app) writeHealth(w io.Writer, r *statusRecord) error {
 	var b strings.Builder
 	nodes := fmt.Sprintf("%d of %d nodes live", r.NodesLive, r.Nodes)
+	if len(r.Joining) > 0 {
+		nodes += fmt.Sprintf(", %d still joining", len(r.Joining))
+	}
 	switch {
 	case r.Healthy:
 		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", a.emphasis(w, true, "healthy"), nodes, commas(r.Shards))

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+func TestCommandsSayThatPlacementMayUndoThem(t *testing.T) {
+	for _, test := range []struct {
+		setting           *kiloraftpb.Setting
+		leaders, replicas bool
+	}{
+		{&kiloraftpb.Setting{Name: "placement.paused", Value: "false"}, true, true},
+		{&kiloraftpb.Setting{Name: "placement.rebalance", Value: "false"}, true, false},
+		{&kiloraftpb.Setting{Name: "placement.paused", Value: "true"}, false, false},
+	} {
+		address := serveFake(t, &fakeCluster{
+			settings: func() (*kiloraftpb.ListSettingsResponse, error) {
+				return &kiloraftpb.ListSettingsResponse{Settings: []*kiloraftpb.Setting{test.setting}}, nil
+			},
+			listShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+				return &kiloraftpb.ListShardsResponse{Shards: fakeShards()[1:2]}, nil
+			},
+			transfer: func(*kiloraftpb.TransferLeaderRequest) (*kiloraftpb.TransferLeaderResponse, error) {
+				return &kiloraftpb.TransferLeaderResponse{LeaderNode: 3}, nil
+			},
+			change: func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error) {
+				return &kiloraftpb.OperationResponse{Operation: &kiloraftpb.Operation{State: operationDone}}, nil
+			},
+		})
+		for arguments, want := range map[string]bool{"transfer-leader 2 --to 3": test.leaders, "move 2 --from 1 --to 4": test.replicas, "add-replica 2 --to 4": false} {
+			r := command{}.run(t, strings.Fields("shard "+arguments+" --endpoints "+address)...)
+			if r.code != exitDone || strings.Contains(r.stderr, "again within seconds") != want {
+				t.Errorf("%s with %v: %+v", arguments, test.setting, r)
+			}
+		}
+	}
+}
