@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -117,6 +118,9 @@ func (d *GRPCDialer) info(relay Relay, timeout time.Duration) (Info, error) {
 		m, err = kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{})
 		return api.Error(err)
 	})
+	if relay.Endpoint != "" && errors.Is(err, context.DeadlineExceeded) {
+		err = errNoAnswer // gRPC's words are about the tunnel
+	}
 	if err != nil {
 		return Info{}, err
 	}

@@ -51,7 +51,7 @@ func (r *Router) shardObstacle(route *Route) string {
 			continue
 		}
 		voters++
-		if n := r.nodes[m.Node]; n != nil && n.failures > 0 {
+		if n := r.nodes[m.Node]; n != nil && (n.failures > 0 || n.conn != nil && !n.conn.accepted) {
 			lost = append(lost, n.failureText())
 			leaderLost = leaderLost || m.Node == route.Leader.Node
 		}
@@ -75,6 +75,9 @@ func (r *Router) shardObstacle(route *Route) string {
 // failureText says why there is no connection to a node.
 func (n *node) failureText() string {
 	text := fmt.Sprintf("node %d (%s)", n.id, n.address)
+	if n.directError == nil && n.relayError == nil {
+		return text + ": no answer yet"
+	}
 	separator := ": "
 	for _, err := range []error{n.directError, n.relayError} {
 		if err != nil {

@@ -251,6 +251,12 @@ func TestGivingUpNamesTheNodesThatAreNotReached(t *testing.T) {
 			}
 		}, []string{"the meta shard", "leader"}},
 		"the leader alone": {func(w *relayHarness) { w.warm(); cutOff(w, w.leaderNode("\x01")) }, []string{"shard 2 has a leader that this client does not reach"}},
+		"nodes hang": {func(w *relayHarness) {
+			w.setAll(w.net.Silent, true)
+			for n := shard.NodeID(1); n <= 3; n++ {
+				w.net.Silent[pathTo(balancer, n)] = true
+			}
+		}, []string{"this client reaches 1", "did not complete the handshake", "no answer yet"}},
 		"relays refuse": {func(w *relayHarness) {
 			w.setAll(w.net.Down, true)
 			w.relays.refusal = errors.New("an earlier release")

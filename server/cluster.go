@@ -225,6 +225,15 @@ type adminService struct {
 	cluster *clusterService
 }
 
+// beforeDeadline returns the context for a change that is tried until it works. It ends shortly before the caller's
+// deadline, so that the caller learns why it has not, or after ten seconds if there is none.
+func beforeDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, limited := ctx.Deadline(); limited {
+		return context.WithTimeout(ctx, time.Until(deadline)*9/10)
+	}
+	return context.WithTimeout(ctx, 10*time.Second)
+}
+
 // TransferLeader transfers a shard's leadership to the replica on a node, and returns once that
 // replica leads.
 func (s *adminService) TransferLeader(ctx context.Context, q *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
@@ -236,17 +245,19 @@ func (s *adminService) TransferLeader(ctx context.Context, q *pb.TransferLeaderR
 }
 
 func (s *adminService) transfer(ctx context.Context, q *pb.TransferLeaderRequest) (*pb.TransferLeaderResponse, error) {
-	if _, limited := ctx.Deadline(); !limited {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-	}
+	ctx, cancel := beforeDeadline(ctx)
+	defer cancel()
+	var sh *pb.ShardInfo // as last seen
 	for first := true; ; first = false {
 		v, err := s.cluster.view(ctx, replicasOfShards(shard.ID(q.Shard)))
+		if ctx.Err() != nil && !first {
+			return nil, transferTimedOut(sh, q.TargetNode)
+		}
 		if err != nil {
 			return nil, err
 		}
-		sh, target, err := v.checkTransfer(q, first)
+		var target shard.ReplicaID
+		sh, target, err = v.checkTransfer(q, first)
 		switch {
 		case err != nil:
 			return nil, err
@@ -259,10 +270,18 @@ func (s *adminService) transfer(ctx context.Context, q *pb.TransferLeaderRequest
 		}
 		select {
 		case <-ctx.Done():
-			return nil, &shard.InternalError{Reason: "node " + shard.NodeID(q.TargetNode).String() + " did not take over in time; shard show names the leader"}
+			return nil, transferTimedOut(sh, q.TargetNode)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
+}
+
+// transferTimedOut says why a node does not lead a shard in the end.
+func transferTimedOut(sh *pb.ShardInfo, target uint64) error {
+	if sh.LeaderNode == 0 {
+		return &shard.NotLeaderError{Shard: shard.ID(sh.Descriptor_.Id)}
+	}
+	return &shard.InternalError{Reason: "node " + shard.NodeID(target).String() + " did not take over in time; shard show names the leader"}
 }
 
 // transferTarget returns the shard's voter on the given node.

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -63,6 +64,9 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	ctx, cancel := context.WithTimeout(s.Context(), relayDialTimeout)
 	conn, err := dialer.Context(ctx, address)
 	cancel()
+	if cause := (*net.OpError)(nil); errors.As(err, &cause) {
+		err = cause.Err // without the address, which the caller knows
+	}
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "node %d does not reach node %d: %v", r.self, target.Node, err)
 	}

@@ -25,11 +25,8 @@ const (
 
 // SplitShard splits shards at the given keys. It checks all keys first.
 func (s *adminService) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.SplitShardResponse, error) {
-	if _, limited := ctx.Deadline(); !limited {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, 10*time.Second)
-		defer cancel()
-	}
+	ctx, cancel := beforeDeadline(ctx)
+	defer cancel()
 	keys, err := splitKeys(q.Keys)
 	if err != nil {
 		return nil, api.Status(err)

@@ -69,3 +69,13 @@ func TestStatusWithoutTheMetaShard(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusOfAMinoritySaysWhoseViewItIs(t *testing.T) {
+	for silent, want := range map[int]bool{1: false, 2: true} {
+		v := newView(3, nil, []uint64{3, 2}[:silent], 1, 2, 3)
+		v.self, v.metaSilent = 1, true
+		if problems := v.status().Problems; strings.Contains(strings.Join(problems, "\n"), "this is what node 1 sees") != want {
+			t.Errorf("with %d silent nodes: %q", silent, problems)
+		}
+	}
+}

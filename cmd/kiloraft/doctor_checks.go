@@ -63,6 +63,7 @@ var checks = []func(*clusterState) []finding{
 	checkNodesAnswer,
 	checkCopiedStores,
 	checkNodesJoining,
+	checkMinorityView,
 	checkSlowNodes,
 	checkDiskSpace,
 	checkShortRetention,
@@ -343,6 +344,17 @@ func checkNodesAnswer(s *clusterState) (found []finding) {
 		found = append(found, f)
 	}
 	return found
+}
+
+// checkMinorityView warns that the other findings may be wrong. A node that is cut off sees the same as one whose
+// cluster is down, and a load balancer may have chosen it.
+func checkMinorityView(s *clusterState) []finding {
+	status := s.now.status
+	if s.metaShardServes() || 2*status.GetNodesLive() > status.GetNodes() {
+		return nil
+	}
+	return []finding{{Severity: severityNote, About: "cluster", What: fmt.Sprintf("all of this is the view of a node that reaches %d of %d nodes", status.GetNodesLive(), status.GetNodes()),
+		Todo: "if the others are running, this node is cut off, and they may serve: ask one of them with --endpoints"}}
 }
 
 // checkNodesJoining finds nodes of the --join list that were outside the cluster in both samples.

@@ -74,6 +74,12 @@ func TestChecks(t *testing.T) {
 			f.now.status.Leaderless, f.now.status.UnderReplicated, f.settings, f.placementRuns = 2, 2, nil, false
 			f.metaShardErrors = []string{"the meta shard has no known leader"}
 		}, []string{"critical shards 1, 2|no leader|elected as soon as a majority|start node 3", "warning node 3|nothing, because the meta shard has no leader"}},
+		{"the view of a minority", func(f *clusterState) {
+			f.now.status.NodesLive, f.now.shards[0].LeaderNode = 1, 0
+		}, []string{"note cluster|a node that reaches 1 of 3 nodes|cut off"}},
+		{"nodes that join", func(f *clusterState) {
+			f.before.status.Joining, f.now.status.Joining = []string{"n4:1"}, []string{"n4:1", "n5:1"}
+		}, []string{"warning cluster|the node at n4:1|has not joined"}},
 		{"a drained node", func(f *clusterState) { node(f, 1).State, node(f, 1).Leaders = "draining", 0 }, []string{"note node 1|drained: it leads no shard"}},
 		{"a silent node while placement is paused", func(f *clusterState) { silent(f, false); pause(f) }, []string{"warning node 3|nothing, because placement is paused", "warning placement|paused|kiloraft placement resume"}},
 		{"a shard without a leader", func(f *clusterState) {
