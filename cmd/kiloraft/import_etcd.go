@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // etcdImport is one run of `import etcd`.
@@ -50,13 +51,16 @@ Here --endpoints names etcd, which is only read, and --into names Kiloraft. --ce
 
 A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
 
-Revisions begin 1,000,000,000 above etcd's. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.`,
+Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.`,
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
   kiloraft import etcd --snapshot etcd.db`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := m.checkSource(cmd); err != nil {
 				return err
+			}
+			if m.config.MinRevision > shard.AdvanceRevisionMax {
+				return usagef("--min-revision is %d, the limit is %d", m.config.MinRevision, shard.AdvanceRevisionMax)
 			}
 			return m.run(cmd.Context())
 		},
@@ -71,7 +75,8 @@ Revisions begin 1,000,000,000 above etcd's. Keys get new revisions in the order 
 	groupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+defaultEndpoint+")")
 	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names")
-	groupFlags(cmd, "Target", "into", "replace")
+	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
+	groupFlags(cmd, "Target", "into", "replace", "min-revision")
 	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
 	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
 	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower")
@@ -219,6 +224,8 @@ func explainImportError(err error, targetChanged bool) error {
 		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
 	case errors.Is(err, etcdimport.ErrUnsupported):
 		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
+	case errors.Is(err, etcdimport.ErrClock):
+		err = fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
 		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
 	}

@@ -35,6 +35,7 @@ func TestWrongUsage(t *testing.T) {
 		{"kv", "a subcommand is missing: put, get, del, cas, scan or del-range"},
 		{"import etcd", "the source is missing"},
 		{"import etcd --snapshot f --endpoints a:1", "--into names Kiloraft"},
+		{"import etcd --snapshot f --min-revision 9000000000000000000", "--min-revision is 9000000000000000000, the limit is"},
 		{"import etcd --snapshot f --replace", "name it with --into"},
 		{"import etcd --snapshot f --into a:1", "--into: a:1 is not a loopback address"},
 		{"import etcd --endpoints a:1 --etcd-user u", "ETCDCTL_PASSWORD"},

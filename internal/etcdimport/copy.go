@@ -124,8 +124,8 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 	if err := m.checkEmpty(ctx); err != nil { // again: reading may have taken long
 		return err
 	}
-	if err := m.AdvanceRevision(ctx, client.Revision(revision+RevisionGap)); err != nil {
-		return fmt.Errorf("advance the target's revision: %w", err)
+	if _, err := m.advance(ctx, revision); err != nil {
+		return err
 	}
 	m.result.TargetChanged = true
 	var old []int64

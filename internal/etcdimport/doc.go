@@ -1,7 +1,7 @@
 // Package etcdimport copies the keys and leases of an etcd, the source, into a Kiloraft cluster, the target.
 //
 //	1  read all keys at one revision into a temporary file, and check them against the limits     copy.go
-//	2  advance the target's revision; grant the leases, and keep them alive from now on           leases.go
+//	2  advance the target's revision; grant the leases, and keep them alive from now on           revision.go, leases.go
 //	3  write the keys in order of their create revisions                                          batch.go
 //	4  watch the source and repeat its writes, until the caller says to finish                    follow.go
 //	5  apply all up to the source's revision of that moment; renew every lease a last time

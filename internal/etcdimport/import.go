@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// RevisionGap is how far above the source's revision that of the target begins.
+// RevisionGap is how far above the source's revision that of the target begins, at least. See firstRevision.
 const RevisionGap = 1_000_000_000
 
 var (
@@ -29,6 +29,8 @@ type Config struct {
 	Target *client.Client
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
 	AdvanceRevision func(context.Context, client.Revision) error
+
+	MinRevision client.Revision // at which the target begins at least
 
 	Replace         bool // delete all keys and leases of the target
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
@@ -123,8 +125,7 @@ func (m *importer) finish(ctx context.Context) (err error) {
 	}
 	m.result.Revision, err = m.Target.Revision(ctx)
 	if err == nil && int64(m.result.Revision) <= m.result.SourceRevision { // the source has used up the gap
-		m.result.Revision = client.Revision(m.result.SourceRevision + RevisionGap)
-		err = m.AdvanceRevision(ctx, m.result.Revision)
+		m.result.Revision, err = m.advance(ctx, m.result.SourceRevision)
 	}
 	return err
 }
