@@ -12,8 +12,8 @@ import (
 // accepts. It is much more than a raft message with an entry of the largest size.
 const PeerFrameBytesMax = 64 << 20
 
-// UnacknowledgedMax is how long a server waits for the acknowledgement of what it has sent,
-// before it closes the connection. It is as long as gRPC waits for a ping.
+// UnacknowledgedMax is how long one waits until a node acknowledges what it was sent, before
+// the connection is closed. It is as long as gRPC waits for a node's answer to a ping.
 const UnacknowledgedMax = keepaliveTimeout
 
 // SilenceMax is how long a node may send no sign of life on a connection that does not use gRPC. It
@@ -35,10 +35,13 @@ const (
 	// metadataBytesMax bounds the headers of a call.
 	metadataBytesMax = 16 << 10
 
-	// An idle connection gets a ping after keepaliveIdle, and is closed if there is no answer
+	// An idle connection to a node gets a ping after keepaliveIdle, and is closed if there is no answer
 	// for keepaliveTimeout. gRPC allows clients no less than 10 s.
 	keepaliveIdle    = 10 * time.Second
 	keepaliveTimeout = 5 * time.Second
+	// A server pings as etcd does, so that a client survives a pause. TCP notices a dead machine sooner.
+	serverKeepaliveIdle    = 2 * time.Hour
+	serverKeepaliveTimeout = 20 * time.Second
 	// Clients may ping this often. With gRPC's default of 5 minutes the server would close their
 	// connections.
 	keepaliveMinTime = 5 * time.Second
@@ -62,7 +65,7 @@ func ServerOptions() []grpc.ServerOption {
 		grpc.InitialConnWindowSize(connWindowBytes),
 		grpc.ReadBufferSize(ioBufferBytes),
 		grpc.WriteBufferSize(ioBufferBytes),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveIdle, Timeout: keepaliveTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: serverKeepaliveIdle, Timeout: serverKeepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinTime, PermitWithoutStream: true}),
 	}
 }

@@ -205,6 +205,9 @@ func (g *gate) options() []grpc.ServerOption {
 			if err := g.admit(s.Context(), info.FullMethod); err != nil {
 				return api.Status(err)
 			}
+			if accessTable[info.FullMethod] == nodes || info.FullMethod == api.OperationsStreamMethod && fromNode(s.Context()) {
+				expectNode(s.Context())
+			}
 			return serve(server, s)
 		}),
 	}

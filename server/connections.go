@@ -44,12 +44,15 @@ type connection struct {
 type localAddress struct {
 	net.Addr
 	closed context.Context
+	socket *net.TCPConn
 }
 
 func (a localAddress) Closed() context.Context { return a.closed }
 
 // LocalAddr implements net.Conn.
-func (c *connection) LocalAddr() net.Addr { return localAddress{c.TCPConn.LocalAddr(), c.closed} }
+func (c *connection) LocalAddr() net.Addr {
+	return localAddress{c.TCPConn.LocalAddr(), c.closed, c.TCPConn}
+}
 
 // Read implements net.Conn.
 func (c *connection) Read(p []byte) (int, error) {

@@ -13,7 +13,8 @@
 // Both ports use mutual TLS (package internal/certs), or plaintext on loopback addresses. A table
 // of every RPC and protocol says which role may use it (access.go). What the table does not list is
 // refused, and a server whose services and table differ does not start. The table is asked before a
-// request is read. Connections of callers without a role are closed after 10 seconds (strangers.go).
+// request is read. Connections of callers without a role are closed after 10 seconds (strangers.go). A
+// client may be paused for long, and a node may not (patience.go).
 //
 // Only the health checks of the HTTP port need no certificate (http.go, health.go). The gRPC port
 // has grpc.health.v1 for callers with one: without a certificate nobody gets past the handshake

@@ -1,11 +1,13 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -63,16 +65,17 @@ func TestEtcdSnapshotsComeOneAtATime(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 {
-		unread, err := c.SnapshotWithVersion(ctx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if _, err := c.SnapshotWithVersion(ctx); err == nil || !strings.Contains(err.Error(), "another snapshot") {
-			t.Fatalf("the second snapshot: %v", err)
-		}
-		if n, err := io.Copy(io.Discard, unread.Snapshot); err != nil || n < 20<<20 {
-			t.Fatalf("%d bytes, %v", n, err)
-		}
+	first := succeed(c.SnapshotWithVersion(ctx))
+	impatient, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if _, err := c.SnapshotWithVersion(impatient); err == nil || !strings.Contains(strings.ToLower(err.Error()), "deadline") {
+		t.Fatalf("beside an unread snapshot: %v", err)
+	}
+	second := succeed(etcdpb.NewMaintenanceClient(c.ActiveConnection()).Snapshot(ctx, &etcdpb.SnapshotRequest{}))
+	if n, err := io.Copy(io.Discard, first.Snapshot); err != nil || n < 20<<20 {
+		t.Fatalf("%d bytes, %v", n, err)
+	}
+	if res, err := second.Recv(); err != nil || res.RemainingBytes < 19<<20 {
+		t.Fatalf("the snapshot that has waited: %v", err)
 	}
 }

@@ -102,9 +102,9 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 		servePeer(conn)
 	}}
 	if s.source == nil {
-		return certs.ListenPlaintext(l, others, s.log)
+		return patientListener{certs.ListenPlaintext(l, others, s.log)}
 	}
-	return boundStrangers(s.source.ListenGRPC(l, others, s.log))
+	return boundStrangers(patientListener{s.source.ListenGRPC(l, others, s.log)})
 }
 
 func (s *security) httpPort(l net.Listener) net.Listener {

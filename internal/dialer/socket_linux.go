@@ -2,6 +2,7 @@ package dialer
 
 import (
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -13,9 +14,14 @@ import (
 // plain sockets, not on connections that are wrapped. It is for the field Control of net.Dialer and
 // net.ListenConfig.
 func SetUserTimeout(_, _ string, c syscall.RawConn) error {
+	return ChangeUserTimeout(c, api.UnacknowledgedMax)
+}
+
+// ChangeUserTimeout sets TCP_USER_TIMEOUT to another value. 0 leaves it to the system.
+func ChangeUserTimeout(c syscall.RawConn, timeout time.Duration) error {
 	var err error
 	if controlErr := c.Control(func(fd uintptr) {
-		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(api.UnacknowledgedMax.Milliseconds()))
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(timeout.Milliseconds()))
 	}); controlErr != nil {
 		return controlErr
 	}

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -64,6 +65,8 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
 			switch {
+			case r.control != nil && err == errMalformed: // has gRPC's own code
+				err = status.Error(codes.Internal, status.Convert(err).Message())
 			case m.guest:
 				err = guestStatus(err)
 			case err == rpctypes.ErrGRPCRequestTooManyRequests && slices.Contains(lastingMethods, m.name):
@@ -134,6 +137,9 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		Context: ctx, method: m, memory: claim{share: s.budgetOf(ctx).shareOf(connectionOf(ctx))},
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
+	}
+	if c.transport.RecvCompress() != "" {
+		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails only after a response
 	}
 	bytes := streamCallBytes
 	if m.unary {

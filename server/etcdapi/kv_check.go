@@ -7,11 +7,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
 	// txnListMax bounds each list of a transaction. A nested one has what the longest list around it leaves.
-	txnListMax = 128
+	txnListMax = shard.BatchOpsMax
 	// txnElementsMax bounds all compares and operations of a request. The cost of checkWrites is quadratic in it.
 	txnElementsMax = 4096
 )

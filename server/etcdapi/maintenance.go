@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -19,8 +18,26 @@ const (
 type maintenanceService struct {
 	*Server
 	pb.UnimplementedMaintenanceServer
-	hashing, snapshotting sync.Mutex
+	hashing, snapshotting exclusive
 }
+
+func newMaintenanceService(s *Server) *maintenanceService {
+	return &maintenanceService{Server: s, hashing: make(exclusive, 1), snapshotting: make(exclusive, 1)}
+}
+
+// exclusive is a lock for which callers wait in order of arrival, until their context ends. It has room for one element.
+type exclusive chan struct{}
+
+func (e exclusive) lock(ctx context.Context) error {
+	select {
+	case e <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (e exclusive) unlock() { <-e }
 
 // Status answers also without a majority, as etcd does: it then names no leader, and an error.
 // No log has all writes, so the newest revision stands in for the raft index.

@@ -34,16 +34,15 @@ const (
 	decodedFieldBytes = 128
 	// requestFieldsMax is far more than the largest transaction has.
 	requestFieldsMax = 100_000
-	// requestDepthMax is more than the 128 nested transactions that etcd takes, with two messages each.
+	// requestDepthMax is more than the 128 nested transactions that etcd takes by default, with two messages each.
 	requestDepthMax = 300
 	// uncountedBytesMax is the size up to which a request is decoded without counting its fields first.
 	uncountedBytesMax = 512
 )
 
 var (
-	errMalformed  = status.Error(codes.InvalidArgument, "the request is malformed: it is not a protobuf message of the method's type")
-	errNotOne     = status.Error(codes.InvalidArgument, "the method takes exactly one request")
-	errCompressed = status.Error(codes.Unimplemented, "requests cannot be compressed; turn compression off")
+	errMalformed = status.Error(codes.InvalidArgument, "the request is malformed: it is not a protobuf message of the method's type")
+	errNotOne    = status.Error(codes.InvalidArgument, "the method takes exactly one request")
 	// errResponseDropped is Unavailable because a write may have happened, and because clients then resume their watches.
 	errResponseDropped = status.Error(codes.Unavailable, "the request was carried out, but the node has no memory for its response; read earlier responses, or ask for less")
 )
@@ -53,6 +52,7 @@ var (
 type transportStream interface {
 	ReadMessageHeader(header []byte) error
 	Read(bytes int) (mem.BufferSlice, error)
+	RecvCompress() string
 }
 
 // readRequest returns the next request, or io.EOF. The call holds its length and queuedBytes.
@@ -61,10 +61,7 @@ func (c *call) readRequest() (mem.Buffer, error) {
 		return nil, err
 	}
 	size := binary.BigEndian.Uint32(c.prefix[1:])
-	switch {
-	case c.prefix[0] != 0:
-		return nil, errCompressed
-	case size > uint32(c.method.requestBytesMax):
+	if size > uint32(c.method.requestBytesMax) {
 		return nil, c.method.tooLarge()
 	}
 	if err := c.memory.grow(int(size) + queuedBytes); err != nil {
@@ -77,6 +74,10 @@ func (c *call) readRequest() (mem.Buffer, error) {
 		return nil, err
 	}
 	defer pieces.Free()
+	if c.prefix[0] != 0 {
+		defer c.memory.shrink(int(size))
+		return c.inflate(pieces)
+	}
 	if c.method.clientStreams { // it waits in a queue, where it must not keep a larger buffer
 		return mem.SliceBuffer(pieces.Materialize()), nil
 	}

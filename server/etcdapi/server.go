@@ -70,7 +70,7 @@ func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	kv := newKVService(s)
 	pb.RegisterKVServer(rpc, kv)
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
-	pb.RegisterMaintenanceServer(rpc, &maintenanceService{Server: s})
+	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
 	pb.RegisterAuthServer(rpc, &authService{Server: s})
 	pb.RegisterWatchServer(rpc, watchService{Server: s})
 	pb.RegisterLeaseServer(rpc, leaseService{Server: s})

@@ -2,7 +2,7 @@ package etcdapi
 
 // Snapshot and HashKV read all keys of the cluster at one revision.
 //
-// Invariants: a node serves one of each at a time. A snapshot is given up before its files make the disk count as full.
+// Invariants: a node serves one of each at a time, and others wait. A snapshot is given up before its files make the disk count as full.
 
 import (
 	"context"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -23,22 +22,21 @@ import (
 
 const (
 	snapshotChunkBytes = 256 << 10
-	// snapshotSendTimeout is how long a client may take for one chunk. It keeps others from their snapshots meanwhile.
+	// snapshotSendTimeout is how long a client may take for one chunk. Other snapshots wait meanwhile.
 	snapshotSendTimeout = time.Minute
 )
 
 var (
-	errSnapshotRuns    = status.Error(codes.ResourceExhausted, "kiloraft: this node is making another snapshot; wait, or ask another node")
 	errSnapshotNoSpace = status.Error(codes.ResourceExhausted, "kiloraft: this node's disk has no room for a snapshot, which needs up to three times the size of all keys and values; free some space, or ask another node")
 	errSnapshotNotRead = status.Error(codes.DeadlineExceeded, "kiloraft: the client has stopped reading its snapshot")
 )
 
 // HashKV hashes the keys as they are at a revision, without their history. So a compaction does not change the hash.
 func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	if !s.hashing.TryLock() {
-		return nil, rpctypes.ErrGRPCRequestTooManyRequests
+	if err := s.hashing.lock(ctx); err != nil {
+		return nil, err
 	}
-	defer s.hashing.Unlock()
+	defer s.hashing.unlock()
 	revisions, err := s.client.Revisions(ctx)
 	if err != nil {
 		return nil, err
@@ -63,11 +61,11 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 
 // Snapshot sends a file that etcd restores: the newest value of each key, and the leases.
 func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
-	if !s.snapshotting.TryLock() {
-		return errSnapshotRuns
-	}
-	defer s.snapshotting.Unlock()
 	ctx := stream.Context()
+	if err := s.snapshotting.lock(ctx); err != nil {
+		return err
+	}
+	defer s.snapshotting.unlock()
 	w, err := etcdsnapshot.NewWriter(s.cfg.Member.StoreDir(), func(bytes int) error {
 		if !s.cfg.Member.CanSpareDisk(uint64(bytes)) {
 			return errSnapshotNoSpace

@@ -16,8 +16,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// txnOperationsMax is etcd's limit of a list of operations.
-const txnOperationsMax = 128
+// txnOperationsMax is the limit of a list of operations.
+const txnOperationsMax = 1000
 
 func putOperation(key, value []byte) *etcdpb.RequestOp {
 	return &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: key, Value: value}}}
