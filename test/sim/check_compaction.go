@@ -12,6 +12,7 @@ type compactionLog struct {
 	record   revision.Record // the last one that any replica has applied
 	index    uint64          // of its entry
 	answered shard.Revisions // the largest that any client knows
+	advanced shard.Revision  // the largest advance that was sent; revisions below it may be refused at once
 }
 
 // checkRevisionRecord checks a record that a replica has stored: nothing in it decreases along the log.

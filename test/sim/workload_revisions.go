@@ -58,6 +58,7 @@ func (wc *workloadClient) compact(timeout time.Duration, then func()) {
 		return
 	case n.Serving(): // only nodes send an advance; this one may crash before it has the answer
 		cmd.Kind, cmd.Revision = shard.KindAdvanceRevision, cmd.Revision+1<<c.loop.rand.IntN(30)
+		c.checker.compaction.advanced = max(c.checker.compaction.advanced, cmd.Revision)
 		before := c.checker.compaction.answered
 		n.node.Router().Do(cmd, timeout, func(res shard.Result, err error) { c.checker.checkOracleAnswer(before, &cmd, &res, err) })
 	}
@@ -188,7 +189,7 @@ func (w *Workload) checkRefusedRead(rev shard.Revision, err error) {
 		checker.Fail("allocated revision %d was refused as a future one", rev)
 	case errors.Is(err, shard.ErrCompacted):
 		w.Compacted++
-		if rev >= checker.gcThresholdMax {
+		if rev >= checker.gcThresholdMax && rev >= checker.compaction.advanced {
 			checker.Fail("a read at revision %d was refused as compacted, and no GC threshold is above %d", rev, checker.gcThresholdMax)
 		}
 	}
