@@ -46,7 +46,7 @@ type Compare struct {
 }
 
 // Unchanged returns a condition on a range: no key of [start, end) was written or deleted after a
-// revision. Empty bounds are unbounded. The range has at most about 50,000 keys and tombstones, or the
+// revision. Empty bounds are unbounded. The range has at most about 50,000 keys with values, or the
 // call fails with ErrRangeTooWide. If the revision is older than the retention, it fails with
 // ErrCompacted.
 func Unchanged(start, end []byte, since Revision) Compare {

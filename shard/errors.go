@@ -41,8 +41,8 @@ var (
 	// was done. Look up the shards, and divide the command.
 	ErrSpansShards = errors.New("the keys of the command lie in several shards")
 	// ErrRangeTooWide: a delete-range, or the ranges of a batch, would read more than
-	// DeleteRangeVersionsMax versions. Nothing was done. Use smaller ranges, such as the pages of a scan.
-	ErrRangeTooWide = errors.New("the range holds too many versions and tombstones for one write; use smaller ranges, such as the pages of a scan")
+	// DeleteRangeVersionsMax keys. Nothing was done. Use smaller ranges, such as the pages of a scan.
+	ErrRangeTooWide = errors.New("the range holds too many keys or new versions for one write; use smaller ranges, such as the pages of a scan")
 	// ErrConflict: another transaction holds a key, and this one has to give way. Nothing was done. Begin
 	// anew. Nodes get it, and the callers of batches that do not wait (Command.NoWait).
 	ErrConflict = errors.New("another transaction holds a key; begin anew")

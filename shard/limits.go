@@ -13,7 +13,7 @@ const (
 	BatchOpsMax            = 1000    // compares and operations in one batch
 	TransactionShardsMax   = 64      // shards of one batch
 	DeleteRangeMax         = 1000    // keys that one KindDeleteRange deletes
-	DeleteRangeVersionsMax = 50_000  // versions of keys that one KindDeleteRange may read
+	DeleteRangeVersionsMax = 50_000  // keys with values in the ranges of one write; a retry adds newer versions
 	AllocateMax            = 1 << 20 // revisions in one allocation
 
 	// StartKeyBytesMax bounds the full key at which a shard may start. It is less than

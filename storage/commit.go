@@ -68,6 +68,9 @@ func (e *Engine) apply(p *pebble.Batch, sync bool) (position uint64, err error) 
 	}()
 	// Pebble writes the sequence number into repr, and takes repr away from a large batch.
 	repr, before := p.Repr(), e.position.written.Load()
+	if logged, hasData := e.dead.beginCommit(repr); hasData {
+		defer e.dead.endCommit(logged)
+	}
 	if sync {
 		err = e.db.ApplyNoSyncWait(p, pebble.Sync)
 	} else {

@@ -73,6 +73,11 @@
 // "incoming" for snapshots that are being received, and a folder "set-aside" for copies of the
 // store from before a recovery removed replicas (set_aside.go).
 //
+// # Deleted keys
+//
+// A tombstone stays until garbage collection removes it (gc.go). Reads of ranges jump over long runs of
+// deleted keys that an earlier read has passed (dead_spans.go), so they cost what the keys with values do.
+//
 // # The raft log
 //
 // Every log begins at index 10 and term 1, and its first record is an anchor: the index

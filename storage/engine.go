@@ -39,6 +39,7 @@ type Engine struct {
 	imports atomic.Uint64 // counts imports, to name their files
 	excises exciseTracker
 	leases  leaseIndex
+	dead    deadSpans
 	copies  atomic.Pointer[setAsideSize]
 
 	syncTimes interface{ Write(*dto.Metric) error } // Pebble's histogram; nil if simulated

@@ -23,13 +23,16 @@ import (
 // tombstone were deleted, an older version could be read again. So all garbage of a key is
 // deleted together. If a key has too much of it, markers that shadow nothing are deleted
 // first, or the oldest versions, and the tombstone last.
+//
+// The oldest versions of a key that has thousands are deleted as a range. Pebble would pass single
+// deletions one by one until it compacts them: in a get if the key is deleted, and in each reverse scan.
 
 // GarbageOptions define which versions View.Garbage reads, and how many.
 type GarbageOptions struct {
 	Span        shard.Span     // in the user keyspace
 	GCThreshold shard.Revision // the lowest revision that can still be read
 	VisitsMax   int            // versions to read before no further key is begun; at least 1
-	DeletesMax  int            // versions to collect; at least 1
+	DeletesMax  int            // versions to collect one by one; at least 1
 }
 
 // Garbage is the garbage of a part of a span.
@@ -42,6 +45,9 @@ type Garbage struct {
 
 	tombstones []collectedRange // that were the newest versions of their keys at the threshold
 
+	oldest         keyBounds // of the oldest versions of one key
+	oldestVersions int
+
 	// Resume is the Start of the next part, or nil if the end of the span was reached.
 	Resume  []byte
 	Visited int // versions read; long runs of them above the threshold are skipped
@@ -51,7 +57,7 @@ type Garbage struct {
 }
 
 // Deletes returns the number of versions to delete.
-func (g *Garbage) Deletes() int { return len(g.ends) }
+func (g *Garbage) Deletes() int { return len(g.ends) + g.oldestVersions }
 
 // HasTombstones reports whether g has the last trace of a deleted key. See Collected.
 func (g *Garbage) HasTombstones() bool { return len(g.tombstones) > 0 }
@@ -64,6 +70,9 @@ func (b *Batch) DeleteGarbage(g *Garbage) {
 	for _, end := range g.ends {
 		b.delete(g.keys[start:end])
 		start = end
+	}
+	if g.oldestVersions > 0 {
+		b.deleteRange(g.oldest.lower, g.oldest.upper)
 	}
 }
 
@@ -216,6 +225,9 @@ func (s *gcScan) endWithinKey(first int, shadowed bool, live shard.Revision) err
 	}
 	// The next key after the current one is a zero byte longer.
 	s.seekBuffer = appendDataKey(s.seekBuffer[:0], append(s.current, 0))
+	if s.options.DeletesMax >= rangeVersionsMin {
+		return s.collectOldest(bytes.Clone(s.seekBuffer), live)
+	}
 	it := s.view.it
 	for ok := it.SeekLT(s.seekBuffer); ok && len(s.garbage.ends) < s.options.DeletesMax; ok = it.Prev() {
 		_, rev, err := parseDataKey(it.Key())
@@ -229,6 +241,29 @@ func (s *gcScan) endWithinKey(first int, shadowed bool, live shard.Revision) err
 		s.add()
 	}
 	return it.Error()
+}
+
+// Bounds of the versions in one range deletion. Many short ranges would slow down all reads of the memtable.
+const (
+	rangeVersionsMin = 1000
+	rangeVersionsMax = 64 << 10
+)
+
+// collectOldest collects the oldest versions of the current key, which end at upper, as a range. They are
+// below the live one, and not above the threshold.
+func (s *gcScan) collectOldest(upper []byte, live shard.Revision) error {
+	g, it := &s.garbage, s.view.it
+	g.oldest.upper = upper
+	for s.valid = it.SeekLT(upper); g.oldestVersions < rangeVersionsMax; s.valid = it.Prev() {
+		same, rev, err := s.atCurrentKey()
+		if err != nil || !same || rev == live || rev > s.options.GCThreshold {
+			return err
+		}
+		g.oldest.lower = append(g.oldest.lower[:0], it.Key()...)
+		g.oldestVersions++
+		g.Visited++
+	}
+	return nil
 }
 
 // add adds the version at the iterator to the garbage.

@@ -271,3 +271,22 @@ func BenchmarkGC(b *testing.B) {
 		})
 	}
 }
+
+// The range with a key's oldest versions ends below what a read at the threshold needs, and at the key's neighbours.
+func TestOldestVersionsAreDeletedAsARange(t *testing.T) {
+	const threshold = 3 * rangeVersionsMin
+	for deleted, left := range map[bool]int{false: 2, true: 1} {
+		e := open(t, Config{})
+		commit(t, e, func(b *Batch) {
+			for rev := shard.Revision(1); rev <= threshold+1; rev++ {
+				b.PutVersion(userKey("k"), rev, VersionHeader{Tombstone: deleted && rev == threshold}, nil)
+			}
+			b.PutVersion(userKey("j"), 1, VersionHeader{}, nil)
+			b.PutVersion(userKey("k\x00"), 1, VersionHeader{}, nil)
+		})
+		g := collectGarbage(t, e, GarbageOptions{Span: shard.UserSpan(), GCThreshold: threshold, VisitsMax: 10, DeletesMax: rangeVersionsMin})
+		if k, others := versionsOf(t, e, "k"), versionsOf(t, e, "j", "k\x00"); len(k) != left || len(others) != 2 || g.Deletes() != threshold+1-left {
+			t.Errorf("deleted: %v; %d versions were collected, and %v and %v are left", deleted, g.Deletes(), k, others)
+		}
+	}
+}

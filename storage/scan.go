@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -71,12 +72,13 @@ const versionsSkipped = 4
 // the next page (the End with Reverse).
 //
 // A page has at least one row if the span has one. The exception is a very long run of
-// deleted keys: then the page may be empty and still have a resume key.
+// deleted keys that no read has passed before: then the page may be empty and still have a resume key.
 func (v *View) Scan(o ScanOptions) (rows []shard.Row, resume []byte, err error) {
-	if err := v.prepareSpan(o.Span); err != nil {
+	w, err := v.newWalk(o.Span, o.At, o.Reverse)
+	if err != nil {
 		return nil, nil, err
 	}
-	s := scan{view: v, options: o, versioned: versioned(o.Span.Start), visits: visitsMax}
+	s := scan{view: v, walk: w, options: o, versioned: versioned(o.Span.Start), visits: visitsMax}
 	if s.options.RowsMax <= 0 {
 		s.options.RowsMax = shard.PageRowsMax
 	}
@@ -102,10 +104,11 @@ func (v *View) Scan(o ScanOptions) (rows []shard.Row, resume []byte, err error) 
 // Count returns how many keys of a span have a value at a revision. It copies neither keys nor values. It visits as
 // many versions as a page of Scan. resume is the start of what it has not counted, or nil. The caller owns it.
 func (v *View) Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
-	if err := v.prepareSpan(span); err != nil {
+	w, err := v.newWalk(span, at, false)
+	if err != nil {
 		return 0, nil, err
 	}
-	s := scan{view: v, options: ScanOptions{At: at, RowsMax: shard.PageRowsMax}, versioned: versioned(span.Start), visits: visitsMax, countOnly: true}
+	s := scan{view: v, walk: w, options: ScanOptions{At: at, RowsMax: shard.PageRowsMax}, versioned: versioned(span.Start), visits: visitsMax, countOnly: true}
 	if err := s.forward(); err != nil {
 		return 0, nil, err
 	}
@@ -115,6 +118,7 @@ func (v *View) Count(span shard.Span, at shard.Revision) (keys uint64, resume []
 // scan collects one page.
 type scan struct {
 	view      *View
+	walk      walk
 	options   ScanOptions
 	versioned bool
 	countOnly bool
@@ -138,17 +142,19 @@ func (s *scan) full() bool { return len(s.rows) >= s.options.RowsMax || s.visits
 func (s *scan) forward() error {
 	it := s.view.it
 	hidden := 0 // number of successive versions above At
-	for ok := it.First(); ok; {
+	for ok := s.walk.first(); ok; ok = s.walk.next(ok) {
 		key, rev, err := parseDataKey(it.Key())
 		if err != nil {
 			return err
 		}
 		if s.full() {
+			s.walk.pass(key)
 			s.resume = bytes.Clone(key)
 			return nil
 		}
 		s.visits--
 		if rev > s.options.At {
+			s.walk.pass(key)
 			if hidden++; hidden <= versionsSkipped {
 				ok = it.Next()
 				continue
@@ -176,12 +182,13 @@ func (s *scan) forward() error {
 // rest.
 func (s *scan) backward() error {
 	it := s.view.it
-	for ok := it.Last(); ok; {
+	for ok := s.walk.first(); ok; ok = s.walk.next(ok) {
 		key, rev, err := parseDataKey(it.Key())
 		if err != nil {
 			return err
 		}
 		if s.full() { // never true at the first key
+			s.walk.pass(key)
 			s.resume = bytes.Clone(s.previous)
 			return nil
 		}
@@ -189,6 +196,7 @@ func (s *scan) backward() error {
 		s.current = append(s.current[:0], key...)
 		fits := true
 		if rev > s.options.At {
+			s.walk.pass(s.current)
 			ok = it.SeekLT(s.seekKey())
 		} else {
 			fits, ok, err = s.takeNewest(rev)
@@ -229,11 +237,7 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 		}
 		if bytes.Equal(above, s.current) {
 			s.arena = saved
-			s.seekBuffer = appendVersionKey(s.seekBuffer[:0], s.current, s.options.At)
-			if !it.SeekGE(s.seekBuffer) {
-				return false, false, it.Error()
-			}
-			if _, rev, err = parseDataKey(it.Key()); err != nil {
+			if rev, err = s.seekVisible(); err != nil {
 				return false, false, err
 			}
 			if h, value, err = s.read(s.current, rev); err != nil {
@@ -250,10 +254,25 @@ func (s *scan) takeNewest(rev shard.Revision) (fits, ok bool, err error) {
 		return false, false, fmt.Errorf("key %x at revision %d: %w", s.current, rev, malformed("a marker refers to a missing version"))
 	}
 	if h.Tombstone {
+		s.walk.passDead(s.current, rev)
 		s.arena = saved
 		return true, ok, nil
 	}
+	s.walk.pass(s.current)
 	return s.add(row), ok, nil
+}
+
+// seekVisible moves the iterator to the newest visible version of s.current, which has one, and returns its revision.
+func (s *scan) seekVisible() (shard.Revision, error) {
+	it := s.view.it
+	for target := s.seekKey(); it.SeekGE(target); target = appendVersionKey(s.seekBuffer[:0], s.current, s.options.At) {
+		_, rev, err := parseDataKey(it.Key())
+		if err != nil || rev <= s.options.At {
+			return rev, err
+		}
+		s.walk.pass(s.current) // it is not dead, whatever the visible version is
+	}
+	return 0, cmp.Or(it.Error(), malformed("key %x has lost its versions", s.current))
 }
 
 // seekKey returns the data key of s.current, which sorts before all of its versions.
@@ -266,9 +285,14 @@ func (s *scan) seekKey() []byte {
 // key if the row does not fit into the page.
 func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 	h, value, err := s.read(key, rev)
-	if err != nil || h.Tombstone {
+	if err != nil {
 		return nil, err
 	}
+	if h.Tombstone {
+		s.walk.passDead(key, rev)
+		return nil, nil
+	}
+	s.walk.pass(key)
 	if s.countOnly {
 		s.count++
 		return nil, nil

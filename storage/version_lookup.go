@@ -67,20 +67,25 @@ func (v *View) FindOp(key []byte, op shard.OpID, above shard.Revision) (rev shar
 
 // FindOpInSpan returns the newest revision above a given one at which op wrote keys of a
 // span in the user keyspace, and the number of these keys; 0 if there are none. It reads
-// every key of the span, and every version above that revision.
+// every key of the span that has a value, and every version above that revision.
 func (v *View) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision) (rev shard.Revision, keys int, err error) {
-	if err := v.prepareSpan(span); err != nil {
+	w, err := v.newWalk(span, above, false)
+	if err != nil {
 		return 0, 0, err
 	}
-	for ok := v.it.First(); ok; {
+	for ok := w.first(); ok; ok = w.next(ok) {
 		key, at, err := parseDataKey(v.it.Key())
 		if err != nil {
 			return 0, 0, err
 		}
 		if at <= above {
+			if _, err := w.passVersion(key, at); err != nil {
+				return 0, 0, err
+			}
 			ok = v.it.NextPrefix()
 			continue
 		}
+		w.pass(key)
 		h, _, _, err := v.version(key)
 		if err != nil {
 			return 0, 0, err
@@ -101,23 +106,30 @@ func (v *View) FindOpInSpan(span shard.Span, op shard.OpID, above shard.Revision
 // WrittenBetween reports whether a key of a span in the user keyspace was written or deleted above one
 // revision and not above another. Markers do not count.
 func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool, error) {
-	if err := v.prepareSpan(span); err != nil {
+	w, err := v.newWalk(span, above, false)
+	if err != nil || upTo <= above {
 		return false, err
 	}
-	for ok := v.it.First(); ok; {
+	for ok := w.first(); ok; ok = w.next(ok) {
 		key, rev, err := parseDataKey(v.it.Key())
 		if err != nil {
 			return false, err
 		}
 		if rev <= above {
+			if _, err := w.passVersion(key, rev); err != nil {
+				return false, err
+			}
 			ok = v.it.NextPrefix()
 			continue
 		}
-		if rev <= upTo {
-			h, _, _, err := v.version(key)
-			if err != nil || !h.Marker {
-				return err == nil, err
-			}
+		if w.pass(key); rev > upTo {
+			v.key = appendVersionKey(v.key[:0], key, upTo)
+			ok = v.it.SeekGE(v.key)
+			continue
+		}
+		h, _, _, err := v.version(key)
+		if err != nil || !h.Marker {
+			return err == nil, err
 		}
 		ok = v.it.Next()
 	}
@@ -125,22 +137,32 @@ func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool
 }
 
 // RangeCost counts the versions that an operation over a span in the user keyspace has to
-// read: all versions above a revision, and the newest one at or below it of each key. With
-// MaxRevision that is one version per key. It stops counting at max.
+// read: all versions above a revision, and the newest one at or below it of each key, unless that is a
+// tombstone. With MaxRevision that is the number of keys that have a value. It stops counting at max.
 func (v *View) RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error) {
-	if err := v.prepareSpan(span); err != nil {
+	w, err := v.newWalk(span, above, false)
+	if err != nil {
 		return 0, err
 	}
-	for ok := v.it.First(); ok && steps < max; steps++ {
-		_, rev, err := parseDataKey(v.it.Key())
+	for ok := w.first(); ok && steps < max; ok = w.next(ok) {
+		key, rev, err := parseDataKey(v.it.Key())
 		if err != nil {
 			return 0, err
 		}
 		if rev > above {
+			w.pass(key)
+			steps++
 			ok = v.it.Next()
-		} else {
-			ok = v.it.NextPrefix()
+			continue
 		}
+		tombstone, err := w.passVersion(key, rev)
+		if err != nil {
+			return 0, err
+		}
+		if !tombstone {
+			steps++
+		}
+		ok = v.it.NextPrefix()
 	}
 	return steps, v.it.Error()
 }

@@ -138,7 +138,7 @@ func TestWalk(t *testing.T) {
 		max        int
 		want       int
 	}{
-		{"", "", shard.MaxRevision, 99, 5}, {"", "", 99, 99, 5}, {"", "", 0, 99, 9}, {"", "", 12, 99, 8}, {"", "", 15, 99, 8},
+		{"", "", shard.MaxRevision, 99, 4}, {"", "", 99, 99, 4}, {"", "", 0, 99, 9}, {"", "", 12, 99, 7}, {"", "", 15, 99, 7},
 		{"", "", 0, 4, 4}, {"", "", 0, 0, 0}, {"a", "b", 0, 99, 4}, {"b", "b\x00", 0, 99, 2}, {"b", "c", 99, 99, 2}, {"e", "", 0, 99, 0},
 	} {
 		if steps, err := v.RangeCost(userSpan(c.start, c.end), c.above, c.max); err != nil || steps != c.want {

@@ -26,6 +26,10 @@ type View struct {
 	excised []keyBounds // spans that it may see without content; reads of them return ErrReplaced
 	bounded bool        // the iterator has the bounds of a span
 	key     []byte
+
+	dead     *deadSpans // nil if the iterator may lack versions
+	deadMark deadSpansMark
+	edge     []byte // memory for walks
 }
 
 var dataLower, dataUpper = dataBounds()
@@ -33,14 +37,14 @@ var dataLower, dataUpper = dataBounds()
 // NewView opens a view of all data as of now. If that fails, every read returns the error.
 func (e *Engine) NewView() *View {
 	for {
-		ended := e.excises.ended.Load()
+		ended, mark := e.excises.ended.Load(), e.dead.mark()
 		// Pebble skips the bloom filters of the last level by default. But every put of a new key looks for it.
 		it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: dataLower, UpperBound: dataUpper, UseL6Filters: true})
 		if err != nil {
 			return &View{openErr: err}
 		}
 		if spans, known := e.excises.excisedSince(ended); known {
-			return &View{it: it, excised: spans}
+			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark}
 		}
 		if err := it.Close(); err != nil {
 			return &View{openErr: err}

@@ -21,7 +21,7 @@ package etcdapi
 //
 // # Deletes that are too wide
 //
-// A batch refuses a range with too many shards or tombstones, however few keys it has. Then the plan names each key that the range has
+// A batch refuses a range with too many shards, however few keys it has. Then the plan names each key that the range has
 // at G. This is the one exception to the invariant: a key that is created between G and R stays.
 
 import (

@@ -216,7 +216,7 @@ func TestPartPublishedDuringALook(t *testing.T) {
 // The ranges of a transaction are walked before they are proposed, also those in the shard that decides.
 func TestTransactionWithAWideRange(t *testing.T) {
 	x := newTransactionStore(t)
-	x.putTombstones(shard.DeleteRangeVersionsMax + 1) // in the first shard
+	x.putOldKeys(shard.DeleteRangeVersionsMax+1, false) // in the first shard
 	wide := batchOf("\x02n")
 	wide.Then = append([]shard.BatchOp{{Kind: shard.KindDeleteRange, Key: []byte("\x02b"), End: []byte("\x02m")}}, wide.Then...)
 	elsewhere := batchOf("\x02n")

@@ -10,25 +10,47 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// putTombstones puts n tombstones of keys that were removed long ago into the store.
-func (h *testStore) putTombstones(n int) {
+// putOldKeys puts n keys that were written or removed long ago into the store.
+func (h *testStore) putOldKeys(n int, removed bool) {
 	h.t.Helper()
 	b := h.engine.NewBatch()
 	for i := range n {
-		b.PutVersion([]byte(fmt.Sprintf("\x02c%06d", i)), 1, storage.VersionHeader{Tombstone: true}, nil)
+		b.PutVersion([]byte(fmt.Sprintf("\x02c%06d", i)), 1, storage.VersionHeader{Tombstone: removed}, nil)
 	}
 	if err := h.engine.Commit(b); err != nil {
 		h.t.Fatal(err)
 	}
 }
 
-// A delete-range over too many tombstones is not proposed: each replica would walk them on its
-// group's turn.
-func TestDeleteRangeOverManyTombstonesIsNotProposed(t *testing.T) {
-	const tombstones = 100_000
+// Deleted keys make no range too wide.
+func TestRangesOverManyDeletedKeys(t *testing.T) {
 	h := newTestStore(t)
 	_, g := h.addShard(7, "\x02b", "\x02m")
-	h.putTombstones(tombstones)
+	h.putOldKeys(shard.DeleteRangeVersionsMax+1, true)
+	h.revisions.next = 5
+	start, end := []byte("\x02b"), []byte("\x02m")
+	first, last, compare := batchOf("\x02k"), batchOf("\x02k"), batchOf("\x02k")
+	first.Then = append(first.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 1})
+	last.Then = append(last.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 2, Reverse: true})
+	compare.Compares = []shard.Compare{{Kind: shard.CompareUnchanged, Key: start, End: []byte("\x02d"), Revision: 2}}
+	for i, c := range []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)} {
+		a := h.send(target(7), c)
+		h.env.run()
+		g.apply(t)
+		if p := a.response(t); p.Err != nil || p.Result.Revision == 0 {
+			t.Errorf("command %d: %+v", i, p)
+		}
+	}
+	h.checkIdle()
+}
+
+// A delete-range over too many keys is not proposed: each replica would walk them on its
+// group's turn.
+func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
+	const keys = shard.DeleteRangeVersionsMax
+	h := newTestStore(t)
+	_, g := h.addShard(7, "\x02b", "\x02m")
+	h.putOldKeys(keys, false)
 	h.revisions.next = 5
 	h.do(g, put("\x02b", "before"))
 	h.do(g, put("\x02d", "after"))
@@ -75,19 +97,19 @@ func TestDeleteRangeOverManyTombstonesIsNotProposed(t *testing.T) {
 			break
 		}
 	}
-	if deleted != 2 || pages < 5 {
+	if deleted != keys+2 || pages < keys/shard.DeleteRangeMax {
 		t.Errorf("%d keys were deleted in %d pages", deleted, pages)
 	}
 	h.checkIdle()
 }
 
-// A first attempt is bounded by the keys and tombstones that it passes, a later one by all
+// A first attempt is bounded by the keys of its range, a later one by all
 // versions since its start revision.
 func TestDeleteRangeWidthBound(t *testing.T) {
 	h := newTestStore(t)
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.revisions.next = 5
-	h.putTombstones(shard.DeleteRangeVersionsMax - 1) // the second attempt leaves a marker
+	h.putOldKeys(shard.DeleteRangeVersionsMax-1, false) // the second attempt also counts the tombstone of the first
 	try := func(c shard.Command) error {
 		t.Helper()
 		a := h.send(target(7), c)
@@ -95,15 +117,17 @@ func TestDeleteRangeWidthBound(t *testing.T) {
 		g.apply(t)
 		return a.response(t).Err
 	}
-	if err := try(deleteRange("\x02b", "\x02m", 9)); err != nil {
+	if err := try(deleteRange("\x02b", "\x02m", 1)); err != nil {
 		t.Error(err)
 	}
-	again := deleteRange("\x02b", "\x02m", 9)
+	again := deleteRange("\x02b", "\x02m", 1)
 	again.Retry, again.StartRevision = true, 5
 	if err := try(again); err != nil {
 		t.Error(err)
 	}
-	h.do(g, put("\x02d", "one more"))
+	for _, key := range []string{"\x02d", "\x02e", "\x02f", "\x02g"} {
+		h.do(g, put(key, "value"))
+	}
 	if err := try(deleteRange("\x02b", "\x02m", 9)); err != shard.ErrRangeTooWide {
 		t.Error(err)
 	}

@@ -13,9 +13,11 @@ import (
 // differ between replicas, because each replica collects garbage for itself. So the leader walks
 // the ranges first, from a view and on a step of its own.
 //
-// Invariant: before a write with ranges is proposed, the leader has walked them in at most
-// DeleteRangeVersionsMax steps. To apply it, the leader walks the same versions and those written
-// in the meantime. A follower also walks the garbage that it has not collected yet.
+// Invariant: before a write with ranges is proposed, the leader has found at most DeleteRangeVersionsMax
+// keys with values in them. A later attempt also counts the versions since its start revision.
+//
+// Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them
+// once, and jumps over them afterwards (storage/dead_spans.go).
 //
 // A range that is deleted counts whole, and not only the keys that are removed, because a later attempt
 // looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
@@ -74,7 +76,7 @@ func (k *widthCheck) command(c *shard.Command) {
 	}
 	for i := range c.Compares {
 		if x := &c.Compares[i]; x.End != nil {
-			k.walk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
+			k.walk(shard.Span{Start: x.Key, End: x.End}, shard.MaxRevision) // it ends at the first change
 		}
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
@@ -92,7 +94,7 @@ func (k *widthCheck) command(c *shard.Command) {
 	}
 }
 
-// walk counts the newest version of each key in span, and all versions above a revision.
+// walk counts the keys in span that have a value, and all versions above a revision.
 func (k *widthCheck) walk(span shard.Span, above shard.Revision) {
 	if k.err != nil || k.left < 0 {
 		return
@@ -102,16 +104,19 @@ func (k *widthCheck) walk(span shard.Span, above shard.Revision) {
 	k.left -= steps
 }
 
-// scan counts only the keys that a scan with a limit returns. A page that ends before has passed as many
-// tombstones as it may.
+// scan counts only the keys that a scan with a limit returns.
 func (k *widthCheck) scan(o *shard.BatchOp) {
-	if k.err != nil || k.left < 0 {
-		return
-	}
-	rows, resume, err := k.view.Scan(storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse, KeysOnly: true, RowsMax: int(o.Limit)})
-	k.err = err
-	k.left -= len(rows)
-	if resume != nil && uint64(len(rows)) < o.Limit {
-		k.left = -1
+	page := storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse, KeysOnly: true, RowsMax: int(o.Limit)}
+	for k.err == nil && k.left >= 0 && page.RowsMax > 0 {
+		rows, resume, err := k.view.Scan(page)
+		k.err, k.left, page.RowsMax = err, k.left-len(rows), page.RowsMax-len(rows)
+		switch {
+		case resume == nil:
+			return
+		case o.Reverse:
+			page.Span.End = resume
+		default:
+			page.Span.Start = resume
+		}
 	}
 }
