@@ -37,6 +37,18 @@ func (l Limits) DiskPressure(capacity, available uint64) float64 {
 	return (low - float64(available)) / (low - full)
 }
 
+// StorePressure is DiskPressure for a store of storeBytes, which may share its disk with other files. The store
+// can give back only what it takes. So it has no pressure while the disk has room for it once more beside
+// the reserve, however large a share the other files take.
+func (l Limits) StorePressure(capacity, available, storeBytes uint64) float64 {
+	pressure := l.DiskPressure(capacity, available)
+	if pressure <= 0 || pressure >= 1 {
+		return pressure
+	}
+	room := float64(available) - diskReserve(capacity, l.withDefaults().FullSpace)
+	return min(pressure, 1-room/float64(max(storeBytes, 1)))
+}
+
 // usedPercent returns how much of the node's disk is used; 0 if that is not known.
 func (n *nodeStats) usedPercent() float64 {
 	if n.capacity == 0 {

@@ -26,3 +26,23 @@ func TestDiskPressure(t *testing.T) {
 		}
 	}
 }
+
+func TestStorePressure(t *testing.T) {
+	const gib = 1 << 30
+	for _, c := range []struct {
+		name                       string
+		capacity, available, store uint64
+		from, upTo                 float64
+	}{
+		{"an empty store, and 81 % of other files", 1000 * gib, 190 * gib, 0, 0, 0},
+		{"a small store, and 99 % of other files", 1000 * gib, 10 * gib, gib, 0, 0},
+		{"room for half of the store", 1000 * gib, 10 * gib, 12 * gib, 0.5, 0.5},
+		{"the store fills the disk itself", 100 * gib, 12 * gib, 88 * gib, 0.5, 0.5},
+		{"a large store on a disk that is not low", 100 * gib, 25 * gib, 75 * gib, 0, 0},
+		{"an empty store on a full disk", 1000 * gib, gib, 0, 1, 1},
+	} {
+		if p := max(Limits{}.StorePressure(c.capacity, c.available, c.store), 0); p < c.from || p > c.upTo {
+			t.Errorf("%s: %v, want %v to %v", c.name, p, c.from, c.upTo)
+		}
+	}
+}

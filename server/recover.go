@@ -45,6 +45,9 @@ func openOffline(cfg storage.Config) (*Offline, error) {
 		if errors.Is(err, storage.ErrLocked) {
 			err = fmt.Errorf("%w; stop the node first", err)
 		}
+		if !cfg.AcceptLoss && !cfg.SetAside {
+			err = withReplaceAdvice(err)
+		}
 		return nil, fmt.Errorf("store %s: %w", dir, explainUnconverted(dir, err))
 	}
 	return o, nil
@@ -80,11 +83,12 @@ func (o *Offline) Recover(ctx context.Context, plans []node.Recovery) error {
 	return err
 }
 
-// AcceptLoss lets a node start again on the store in dir, which is refused because it has lost writes.
-func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, err error) {
+// AcceptLoss lets a node start again on the store in dir, which is refused because it has lost writes. damage
+// says which logs were cut off for that, if any.
+func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, damage string, err error) {
 	o, err := openOffline(storage.Config{Dir: dir, AcceptLoss: true})
 	if err != nil {
-		return id, err
+		return id, "", err
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
 	id, err = await(ctx, func(done func(storage.Identity, error)) {
@@ -93,7 +97,7 @@ func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, err error
 		}
 	})
 	if err != nil {
-		return id, fmt.Errorf("store %s: %w", dir, err)
+		return id, "", fmt.Errorf("store %s: %w", dir, err)
 	}
-	return id, o.engine.Pardon()
+	return id, o.engine.AcceptedDamage(), o.engine.Pardon()
 }

@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -60,6 +59,7 @@ type Config struct {
 	// OnCallMemory is etcdapi.Config.OnMemory.
 	OnCallMemory func(bytes int64)
 
+	disk    vfs.FS             // for tests: the file system of the store
 	observe func(*grpc.Server) // for tests: called with the server before it serves
 }
 
@@ -199,30 +199,6 @@ func (s *server) bindTo(flag, address string) (*boundedListener, error) {
 		return nil, err
 	}
 	return &boundedListener{l.(*net.TCPListener), s.connections}, nil
-}
-
-func (s *server) openStore(ctx context.Context) error {
-	if err := s.convertStore(ctx); err != nil {
-		return err
-	}
-	s.env = prod.New()
-	var once sync.Once
-	engine, err := storage.Open(storage.Config{
-		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
-		Fatal: func(err error) {
-			// After a failed write or sync, memory and disk no longer agree.
-			once.Do(func() {
-				s.log.Error("disk failed; the process ends", "store", s.cfg.Store, "err", err)
-				fmt.Fprintf(os.Stderr, "kiloraft: store %s: %v; the process ends\n", s.cfg.Store, err)
-				os.Exit(1)
-			})
-		},
-	})
-	if err != nil {
-		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
-	}
-	s.engine = engine
-	return nil
 }
 
 // identify determines the store's identity: the next incarnation of the one that it has, or what

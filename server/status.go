@@ -35,7 +35,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	for _, n := range s.NodeInfos {
 		s.Problems = append(s.Problems, nodeProblems(n, v.placement())...)
 	}
-	diskProblems, full := diskProblems(s.NodeInfos)
+	diskProblems, badDisk := diskProblems(s.NodeInfos)
 	s.Problems = append(s.Problems, diskProblems...)
 	s.Problems = append(s.Problems, v.shardProblems(s, lacking)...)
 	if s.InitialShards = v.placement().GetInitialShards(); s.InitialShards > 0 {
@@ -44,7 +44,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	if n := s.ShardsWithOldParts; n > 0 {
 		s.Problems = append(s.Problems, countShards(n, "has", "have")+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
 	}
-	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !full && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
+	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
 	if s.Healthy && v.placement().GetPaused() {
 		s.Problems = append(s.Problems, "placement is paused: no automatic splits, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
 	}

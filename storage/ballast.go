@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"encoding/binary"
 	"errors"
 	"log/slog"
 	"sync"
@@ -34,6 +35,9 @@ func withBallast(fs vfs.FS, dir string, log *slog.Logger) (vfs.FS, *ballast) {
 	b := &ballast{fs: fs, log: log, path: fs.PathJoin(dir, ballastFileName)}
 	if info, err := fs.Stat(b.path); err == nil {
 		b.bytes = info.Size()
+		if allocated, known := allocatedBytes(info); known {
+			b.bytes = min(b.bytes, allocated) // restore replaces a sparse file
+		}
 	}
 	return vfs.OnDiskFull(fs, b.release), b
 }
@@ -74,10 +78,42 @@ func (b *ballast) create(bytes int64) error {
 	if err != nil {
 		return err
 	}
-	// Preallocate reserves the blocks without writing them. The last byte sets the file's size.
-	err = f.Preallocate(0, bytes)
-	if err == nil {
-		_, err = f.WriteAt([]byte{0}, bytes-1)
+	if !reserveBlocks(f, bytes) {
+		err = writeNoise(f, bytes)
 	}
 	return errors.Join(err, f.Close())
+}
+
+// reserveBlocks gives a file a size without writing it, and reports whether it takes that much space. Outside
+// Linux Pebble's Preallocate does nothing, and some file systems refuse it or only pretend.
+func reserveBlocks(f vfs.File, bytes int64) bool {
+	if f.Preallocate(0, bytes) != nil {
+		return false
+	}
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	if allocated, _ := allocatedBytes(info); allocated < bytes {
+		return false
+	}
+	_, err = f.WriteAt([]byte{0}, bytes-1)
+	return err == nil
+}
+
+// writeNoise writes bytes that a file system cannot compress.
+func writeNoise(f vfs.File, bytes int64) error {
+	buffer, state := make([]byte, 1<<20), uint64(1)
+	for ; bytes > 0; bytes -= int64(len(buffer)) {
+		for i := 0; i < len(buffer); i += 8 { // xorshift
+			state ^= state << 13
+			state ^= state >> 7
+			state ^= state << 17
+			binary.LittleEndian.PutUint64(buffer[i:], state)
+		}
+		if _, err := f.Write(buffer[:min(bytes, int64(len(buffer)))]); err != nil {
+			return err
+		}
+	}
+	return nil
 }

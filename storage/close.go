@@ -28,6 +28,7 @@ func (e *Engine) Close() error {
 func (e *Engine) closeDatabase() error {
 	err := e.db.Close()
 	e.fs.recorder.close()
+	e.stalls.close()
 	return err
 }
 

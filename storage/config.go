@@ -28,7 +28,8 @@ type Config struct {
 	MemoryBytes int64
 	// SetAside: Dir is a copy that Engine.SetAside has made. No node may run on it.
 	SetAside bool
-	// AcceptLoss opens a store that is refused because it has lost writes. An operator has asked for that.
+	// AcceptLoss opens a store that is refused because it has lost writes, and cuts its logs off
+	// where they are damaged (accept_loss.go). An operator has asked for that.
 	AcceptLoss bool
 	// NewestVersion makes the engine act as that of a binary with this newest cluster version, for
 	// tests; default: clusterversion.Newest.
@@ -45,8 +46,9 @@ type Config struct {
 	SyncsEarlyPerMille int
 	// Logger is optional.
 	Logger *slog.Logger
-	// Fatal is called once, at the first failed write, sync or background work, from any
-	// goroutine. It should end the process; default: panic. Commits wait while it runs, so it
+	// Fatal is called once, at the first failed write, sync or background work, at the first corrupt
+	// table, or when the disk has hung for DiskStallMax. Any goroutine may call it.
+	// It should end the process; default: panic. Commits wait while it runs, so it
 	// must not use the engine. If it returns, they and all later ones are refused with the
 	// same error, and no done callback of a CommitSync is called any more.
 	Fatal func(error)

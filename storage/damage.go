@@ -1,7 +1,9 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
+	iofs "io/fs"
 	"slices"
 	"strconv"
 	"strings"
@@ -29,6 +31,8 @@ type logCheck struct {
 	// wals are the intact bytes of the WALs that are not flushed, up to and including the first
 	// damaged one. They hold the commits up to some point without a gap.
 	wals []logLength
+	// walsFollowManifest: no WAL can be missing unnoticed between the intact part of the manifest and wals.
+	walsFollowManifest bool
 	// damage describes the first damage in the manifest, and the first in the WALs.
 	damage []string
 }
@@ -44,7 +48,8 @@ func checkLogs(fs vfs.FS, dir string, isCopy bool) (logCheck, error) {
 		return c, err // pebble.Open reports a store without a manifest
 	}
 	m := &c.manifest
-	switch file, _ := manifestNumber(m.name); {
+	file, _ := manifestNumber(m.name)
+	switch {
 	case m.damage != nil:
 		c.damage = append(c.damage, m.damage.Error())
 	case file == synced.manifest.file && m.intact < synced.manifest.bytes:
@@ -52,6 +57,10 @@ func checkLogs(fs vfs.FS, dir string, isCopy bool) (logCheck, error) {
 	case file < synced.manifest.file:
 		c.damage = append(c.damage, fmt.Sprintf("%s is current, and had been replaced by manifest %d", m.name, synced.manifest.file))
 	}
+	// A lost record may be that of a flush whose WAL is deleted. SYNCED knows of that WAL if the same process has
+	// written it. Each process begins a manifest with two records: the state that it found, and its first flush.
+	c.walsFollowManifest = len(c.damage) == 0 || file == synced.manifest.file && m.records >= 2 &&
+		(len(synced.wals) < syncedWALsMax || synced.wals[0].file <= m.firstWAL)
 	damage, err := c.checkWALs(fs, dir, synced, isCopy)
 	if damage != "" {
 		c.damage = append(c.damage, damage)
@@ -112,6 +121,8 @@ func (c *logCheck) checkWALs(fs vfs.FS, dir string, synced syncedLengths, isCopy
 func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) error {
 	c, err := checkLogs(fs, dir, isCopy)
 	switch {
+	case errors.Is(err, iofs.ErrNotExist): // the manifest
+		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	case err != nil:
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	case len(c.damage) > 0:

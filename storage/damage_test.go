@@ -63,9 +63,9 @@ func (s storeFiles) flipped(name string, at, bit int) storeFiles {
 	return s.with(name, content)
 }
 
-// named returns the names that contain a text, oldest first.
+// named returns the names that begin or end with a text, oldest first.
 func (s storeFiles) named(text string) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool { return !strings.Contains(name, text) })
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s)), func(name string) bool { return !strings.HasPrefix(name, text) && !strings.HasSuffix(name, text) })
 }
 
 func (s storeFiles) newest(text string) string { return slices.Max(s.named(text)) }

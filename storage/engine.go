@@ -16,7 +16,7 @@ import (
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
 type Engine struct {
-	cfg         Config   // its FS is the caller's with the ballast
+	cfg         Config   // its FS is the caller's with health checks and the ballast
 	fs          *walFS   // cfg.FS with WAL files that are written ahead
 	ballast     *ballast // nil if simulated
 	compactions compactionScheduler
@@ -31,6 +31,10 @@ type Engine struct {
 
 	failed   atomic.Pointer[error] // the first failure; set once
 	reported chan struct{}         // closed when Config.Fatal has returned
+
+	stalls     stallDetector
+	condemning sync.Once
+	cut        string // see AcceptedDamage
 
 	position positions
 
@@ -53,7 +57,8 @@ type Engine struct {
 func newEngine(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, reported: make(chan struct{}), gate: clusterversion.NewGate(clusterversion.State{Newest: cfg.NewestVersion})}
 	if !cfg.Simulated {
-		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: cfg.FS, log: cfg.Logger}, cfg.Dir, cfg.Logger)
+		e.stalls.log, e.stalls.fail = cfg.Logger, e.failUnlogged
+		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: e.stalls.watch(cfg.FS), log: cfg.Logger}, cfg.Dir, cfg.Logger)
 	}
 	e.fs = &walFS{FS: e.cfg.FS, dir: cfg.Dir}
 	e.entryCache.budget = cfg.MemoryBytes / entryCacheDivisor
@@ -83,11 +88,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		BackgroundError: e.backgroundError,
 		ManifestCreated: e.fs.recorder.switchManifest,
 		TableIngested:   e.position.noteIngest,
-		// Corruption stops the replica whose read returns it. The other replicas of the
-		// node are sound.
-		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			e.cfg.Logger.Error("storage: corrupt data", slog.String("what", info.String()))
-		},
+		DataCorruption:  e.dataCorruption,
 	}
 	if e.cfg.Simulated {
 		e.listenToFlushes(o.EventListener)
@@ -103,6 +104,8 @@ func (e *Engine) backgroundError(err error) {
 		// cancelled compactions.
 	case errors.Is(err, errDiskNearlyFull):
 		e.cfg.Logger.Debug("storage: a compaction is postponed", slog.Any("error", err))
+	case pebble.IsCorruptionError(err) && !e.cfg.SetAside:
+		e.failCorrupt(err)
 	default:
 		e.fail(fmt.Errorf("background work: %w", err))
 	}
@@ -110,11 +113,16 @@ func (e *Engine) backgroundError(err error) {
 
 // fail records the first failure of the disk and calls Config.Fatal. It may run on any
 // goroutine.
-func (e *Engine) fail(err error) {
+func (e *Engine) fail(err error) { e.failWith(err, e.cfg.Logger) }
+
+// failUnlogged is fail for a disk that hangs. The log may lie on it, and would keep Config.Fatal waiting.
+func (e *Engine) failUnlogged(err error) { e.failWith(err, slog.New(slog.DiscardHandler)) }
+
+func (e *Engine) failWith(err error, log *slog.Logger) {
 	err = fmt.Errorf("storage of %s failed: %w", e.cfg.Dir, err)
 	if e.failed.CompareAndSwap(nil, &err) {
 		defer close(e.reported)
-		e.cfg.Logger.Error("storage: failed", slog.Any("error", err))
+		log.Error("storage: failed", slog.Any("error", err))
 		e.cfg.Fatal(err)
 		e.sim.signal()
 	}

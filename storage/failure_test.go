@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -229,15 +228,6 @@ func TestFatalComesBeforeTheError(t *testing.T) {
 			t.Errorf("the commit returned %v", err)
 		}
 	})
-}
-
-// Corrupt data stops the replica that reads it, not the process. The other replicas of the
-// node are sound.
-func TestCorruptionIsNotFatal(t *testing.T) {
-	cfg := quietConfig()
-	cfg.Fatal = func(err error) { t.Errorf("fatal: %v", err) }
-	e := newEngine(cfg)
-	e.pebbleOptions().EventListener.DataCorruption(pebble.DataCorruptionInfo{Path: "000001.sst", Details: errDisk})
 }
 
 // If the disk fails while a snapshot is received, the snapshot is refused and its files are

@@ -38,6 +38,7 @@ const (
 type manifestScan struct {
 	name     string // "": the store has no manifest
 	intact   uint64 // bytes up to the end of the last record before the first one that cannot be read
+	records  int    // in these bytes
 	firstWAL uint64 // by these records, the WALs with lower numbers are flushed
 	damage   error  // the manifest is corrupt before its last record
 }
@@ -70,7 +71,7 @@ func scanManifest(fs vfs.FS, dir string) (manifestScan, error) {
 		at, record = next, append(record, data...)
 		if kind == fullRecord || kind == lastOfRecord {
 			scan.intact, scan.firstWAL = uint64(at), max(scan.firstWAL, firstWALOf(record))
-			record = record[:0]
+			scan.records, record = scan.records+1, record[:0]
 		}
 	}
 	for p := at + 1; p < len(b) && scan.damage == nil; p++ {

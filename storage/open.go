@@ -61,6 +61,7 @@ func Open(cfg Config) (*Engine, error) {
 	}
 	if err != nil {
 		lock.Close()
+		e.stalls.close()
 		return nil, err
 	}
 	return e, nil
@@ -93,6 +94,11 @@ func (e *Engine) openLocked(format formatFile) error {
 	if status == storeReady {
 		if err := checkPebbleFormat(fs, dir); err != nil {
 			return err
+		}
+		if e.cfg.AcceptLoss {
+			if err := e.cutDamagedLogs(); err != nil {
+				return fmt.Errorf("%w, and its logs cannot be cut: %s: %w", ErrDamaged, dir, err)
+			}
 		}
 		if err := refuseDamagedLogs(fs, dir, e.cfg.SetAside); err != nil {
 			return err

@@ -21,6 +21,8 @@ func (a *app) debugAcceptLossCommand() *cobra.Command {
 		Short: "Let a node start again on a store that is refused because it has lost writes",
 		Long: "Let a node start again on a store that is refused because it has lost writes: an old snapshot of a disk, a copy, or a " +
 			"damaged store. " + acceptLossWarning + "\n\n" +
+			"A damaged WAL or manifest is cut off at the damage, with all later writes. The files as they were stay in the store's " +
+			"folder damaged-1. A corrupt table is not repaired: the node ends again when it reads it.\n\n" +
 			"It is the last resort, for a cluster that has nothing better: a single node, or all nodes restored from snapshots of their " +
 			"disks. Stop all nodes first, and start them together afterwards. A node that has run all the time finds the loss again.\n\n" +
 			"While the other nodes have a majority, replace the node instead, and nothing is lost: start it with an empty store and " +
@@ -44,12 +46,16 @@ func (a *app) acceptLoss(ctx context.Context, store string, yes bool) error {
 	if !yes && !a.confirmed(ctx, "accept", "to go on") {
 		return errors.New("nothing was done: it was not confirmed")
 	}
-	id, err := server.AcceptLoss(ctx, store)
+	id, damage, err := server.AcceptLoss(ctx, store)
 	if err != nil {
 		return err
 	}
+	if damage != "" {
+		fmt.Fprintf(a.stderr, "%s.\n\n", wrap(damage, helpWidth))
+	}
 	record := struct {
-		Node uint64 `json:"node"`
-	}{uint64(id.Node)}
+		Node   uint64 `json:"node"`
+		Damage string `json:"damage,omitempty"`
+	}{uint64(id.Node), damage}
 	return a.printLine(record, "the store is accepted as it is; start node %d", id.Node)
 }

@@ -65,6 +65,7 @@ var checks = []func(*clusterState) []finding{
 	checkNodesJoining,
 	checkMinorityView,
 	checkSlowNodes,
+	checkDiskStall,
 	checkDiskSpace,
 	checkShortRetention,
 	checkSetAside,

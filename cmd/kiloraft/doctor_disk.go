@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // checkDiskSpace finds disks that are low on space, and says what takes it.
@@ -17,7 +18,7 @@ func checkDiskSpace(s *clusterState) []finding {
 	return s.checkLiveNodes(func(n *kiloraftpb.NodeInfo) *finding {
 		pressure := n.GetGauges()["disk_pressure"]
 		if pressure <= 0 {
-			return nil
+			return s.crowdedDisk(n)
 		}
 		f := &finding{Severity: severityWarning,
 			What:  fmt.Sprintf("only %s of its disk of %s are free; %s", bytesText(n.GetAvailableBytes()), bytesText(n.GetCapacityBytes()), s.usageText(n)),
@@ -28,6 +29,33 @@ func checkDiskSpace(s *clusterState) []finding {
 			f.Doing = "its shards refuse values; reads and deletes work, and writes resume by themselves when there is free space"
 		}
 		return f
+	})
+}
+
+// crowdedDisk returns a note if a disk without pressure is above placement.low_space, which other files cause.
+func (s *clusterState) crowdedDisk(n *kiloraftpb.NodeInfo) *finding {
+	setting, _ := catalog.FindSetting(catalog.PlacementLowSpace)
+	low, err := setting.Parse(s.setting(catalog.PlacementLowSpace))
+	capacity := n.GetCapacityBytes()
+	if err != nil || capacity == 0 || 100*(capacity-n.GetAvailableBytes()) < uint64(low)*capacity {
+		return nil
+	}
+	return &finding{Severity: severityNote,
+		What:  fmt.Sprintf("only %s of its disk of %s are free, and its store takes %s", bytesText(n.GetAvailableBytes()), bytesText(capacity), bytesText(n.GetBytes())),
+		Doing: "replicas go to other nodes if these have space",
+		Todo:  "keep other files from filling the disk: on a full one its shards refuse values"}
+}
+
+// checkDiskStall finds disks that hang.
+func checkDiskStall(s *clusterState) []finding {
+	return s.checkLiveNodes(func(n *kiloraftpb.NodeInfo) *finding {
+		stall := time.Duration(n.GetGauges()["disk_stall_seconds"]) * time.Second
+		if stall <= 0 {
+			return nil
+		}
+		return &finding{Severity: severityCritical, What: "its disk has been hanging for " + durationText(stall),
+			Doing: "it gives up its leaders, and ends after " + durationText(storage.DiskStallMax),
+			Todo:  "check the disk and the kernel's log; the node's log names the file"}
 	})
 }
 

@@ -163,6 +163,11 @@ func TestChecks(t *testing.T) {
 			n.Gauges["retention_seconds"] = 300
 		}, []string{"warning node 2|only 19.0 GiB of its disk of 100 GiB are free|30.0 MiB of keys and values, and 40.0 MiB of old versions|largest shards are 2 (30.0 MiB)|big (20.0 MiB)|add a node",
 			"warning cluster|kept for 5m only|kv.retention (10m)"}},
+		{"a disk with many other files", func(f *clusterState) {
+			f.settings = append(f.settings, &kiloraftpb.Setting{Name: "placement.low_space", Value: "80"})
+			node(f, 2).AvailableBytes = 19 << 30
+		}, []string{"note node 2|only 19.0 GiB of its disk of 100 GiB are free|other files"}},
+		{"a disk that hangs", func(f *clusterState) { node(f, 2).Gauges["disk_stall_seconds"] = 7 }, []string{"critical node 2|hanging for 7|ends after 30"}},
 		{"a disk that is full", func(f *clusterState) { node(f, 2).AvailableBytes, node(f, 2).Gauges["disk_pressure"] = 4<<30, 100 }, []string{"critical node 2|refuse values"}},
 		{"one value that is overwritten", func(f *clusterState) {
 			node(f, 1).Gauges["table_bytes"] = 500 << 20

@@ -24,6 +24,8 @@ var Adapters = map[string]string{
 	"storage/yield_linux.go":               "offers the core of a compaction to other threads",
 	"storage/compaction_space.go":          "lets Pebble's compactions wait for disk space",
 	"storage/close.go":                     "waits for Pebble to flush",
+	"storage/disk_stall.go":                "times operations of the disk that hang",
+	"storage/allocated_unix.go":            "asks how many blocks the ballast has",
 	"storage/descriptors.go":               "waits for file descriptors",
 	"storage/sync_wait.go":                 "waits for Pebble to sync the WAL",
 }

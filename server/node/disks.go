@@ -11,8 +11,9 @@ import (
 )
 
 // disks keeps full disks from stopping the cluster. Every node tells all others the pressure of its
-// disk, in percent: 0 up to the setting placement.low_space, 100 when the disk is full. Who says nothing has
-// none. From the pressures each node derives what its leaders do:
+// disk, in percent: 0 up to the setting placement.low_space, 100 when the disk is full. A store that is small
+// beside the free space has none (placement.Limits.StorePressure), and neither has a node that says nothing.
+// From the pressures each node derives what its leaders do:
 //
 //   - Writes that store values are refused for shards with a replica on a full disk. Without that
 //     all replicas of a shard would fill up, and nobody could delete anything any more.
@@ -33,12 +34,13 @@ type disks struct {
 	// retention is the setting. The one that applies may be shorter.
 	retention time.Duration
 
-	own       atomic.Int32  // this node's pressure
-	fullSpace atomic.Int64  // that of limits
-	fullAt    time.Duration // when this node's disk was last full; 0: never
-	pressedAt time.Duration // when this node last had a pressure, or was started
-	sentAt    time.Duration // when own was last sent
-	peers     map[shard.NodeID]peerDisk
+	own         atomic.Int32  // this node's pressure
+	fullSpace   atomic.Int64  // that of limits
+	fullAt      time.Duration // when this node's disk was last full; 0: never
+	pressedAt   time.Duration // when this node last had a pressure, or was started
+	sentAt      time.Duration // when own was last sent
+	peers       map[shard.NodeID]peerDisk
+	handingOver bool // because the disk hangs
 }
 
 type peerDisk struct {
@@ -58,6 +60,8 @@ const (
 	diskFreeAfter = 5 * time.Second
 	// diskSilence is the time after which the last message of a node counts no more.
 	diskSilence = 10 * diskInterval
+	// stallHandOverTimeout bounds one attempt to transfer the leaders away from a disk that hangs.
+	stallHandOverTimeout = 2 * time.Second
 	// retentionFullMax bounds the retention while a disk is full.
 	retentionFullMax = time.Minute
 )
@@ -93,10 +97,11 @@ func canSpare(capacity, available, bytes uint64, fullSpace int) bool {
 // check looks at this node's disk, and repeats that.
 func (d *disks) check() {
 	n := d.node
+	d.leaveLeadersIfStalled()
 	n.cfg.Engine.RestoreBallast()
 	capacity, available := n.cfg.Engine.DiskSpace()
 	now, before := n.cfg.Env.Now(), d.own.Load()
-	pressure := int32(diskFull * max(d.limits.DiskPressure(capacity, available), 0))
+	pressure := d.pressure(capacity, available)
 	if pressure == diskFull {
 		d.fullAt = now
 	} else if d.fullAt > 0 && now-d.fullAt < diskFreeAfter {
@@ -117,6 +122,27 @@ func (d *disks) check() {
 		interval = diskIntervalNear
 	}
 	n.periodically(interval, d.check)
+}
+
+// pressure returns that of this node's disk, in percent.
+func (d *disks) pressure(capacity, available uint64) int32 {
+	pressure := d.limits.DiskPressure(capacity, available)
+	if pressure > 0 && pressure < 1 { // Stats takes Pebble's lock
+		pressure = d.limits.StorePressure(capacity, available, uint64(d.node.cfg.Engine.Stats().TableBytes))
+	}
+	return int32(diskFull * max(pressure, 0))
+}
+
+// leaveLeadersIfStalled transfers this node's leaders while its disk hangs. They can apply no write, and nobody
+// would take their place: the node still answers. A transfer needs nothing of the old leader's disk. Meanwhile
+// the node's reports say that it takes no leaders.
+func (d *disks) leaveLeadersIfStalled() {
+	n := d.node
+	if d.handingOver || n.stopping.Load() || n.cfg.Engine.DiskStall() == 0 {
+		return
+	}
+	d.handingOver = true
+	n.handOverLeaders(stallHandOverTimeout, func(int) { d.handingOver = false })
 }
 
 // isNews reports whether other nodes are to be told of this node's pressure now. A change is sent at once, and a

@@ -56,6 +56,11 @@ type handOver struct {
 // after timeout.
 func (n *Node) HandOver(timeout time.Duration, done func(remaining int)) {
 	n.stopping.Store(true)
+	n.handOverLeaders(timeout, done)
+}
+
+// handOverLeaders is HandOver for a node that may go on afterwards.
+func (n *Node) handOverLeaders(timeout time.Duration, done func(remaining int)) {
 	n.driver.NodeStops(n.cfg.Identity.Node)
 	h := &handOver{Node: n, done: done, failed: make(map[*replica.Replica][]shard.ReplicaID)}
 	n.cfg.Env.AfterFunc(timeout, n.queue, h.finish)

@@ -78,7 +78,8 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 		n.driver.NodeStops(q.Stopping)
 	}
 	id, engine := n.cfg.Identity, n.cfg.Engine.Stats()
-	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(), Stopping: n.stopping.Load()}
+	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
+		Stopping: n.stopping.Load() || n.cfg.Engine.DiskStall() > 0}
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
 	}

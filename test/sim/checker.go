@@ -115,7 +115,7 @@ func (ck *Checker) check(err error) {
 
 func isCorruption(arg any) bool {
 	err, ok := arg.(error)
-	return ok && (pebble.IsCorruptionError(err) || errors.Is(err, storage.ErrDamaged))
+	return ok && (pebble.IsCorruptionError(err) || errors.Is(err, storage.ErrDamaged) || errors.Is(err, storage.ErrCondemned))
 }
 
 // Err returns the first violation, or nil.

@@ -223,6 +223,10 @@ func (d *Disk) flipBit(l *Loop) (file string, undo func() error, err error) {
 			return err
 		}
 		content[bit/8] ^= 1 << (bit % 8)
+		// The store was condemned if the bit was read. rewrite syncs the folder.
+		if err := d.mem.Remove(d.mem.PathJoin(dir, "CONDEMNED")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 		return d.rewrite(dir, name, content)
 	}, d.rewrite(dir, name, content)
 }

@@ -1,0 +1,52 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// lastWordsTimeout bounds the messages of a process that ends because of its disk. The log may lie on a disk that hangs.
+const lastWordsTimeout = 2 * time.Second
+
+func (s *server) openStore(ctx context.Context) error {
+	if err := s.convertStore(ctx); err != nil {
+		return err
+	}
+	s.env = prod.New()
+	engine, err := storage.Open(storage.Config{
+		Dir: s.cfg.Store, MemoryBytes: s.cfg.MemoryBytes, TablesOpenMax: s.tablesOpenMax, Env: s.env, Logger: s.log,
+		FS: s.cfg.disk, Fatal: s.storeFailed,
+	})
+	if err != nil {
+		return fmt.Errorf("store %s: %w", s.cfg.Store, withReplaceAdvice(err))
+	}
+	s.engine = engine
+	return nil
+}
+
+// storeFailed ends the process. After a failed write or sync, memory and disk no longer agree.
+func (s *server) storeFailed(err error) {
+	time.AfterFunc(lastWordsTimeout, func() { os.Exit(1) })
+	s.log.Error("disk failed; the process ends", "store", s.cfg.Store, "err", err)
+	fmt.Fprintf(os.Stderr, "kiloraft: store %s: %v; the process ends\n", s.cfg.Store, err)
+	advice := "Repair the disk or free space on it, and start the node again. If the disk is beyond repair: "
+	if errors.Is(err, storage.ErrDamaged) {
+		advice = ""
+	}
+	fmt.Fprintf(os.Stderr, "kiloraft: %s%s\n", advice, storage.ReplaceAdvice)
+	os.Exit(1)
+}
+
+// withReplaceAdvice adds to the refusal of a damaged store what to do.
+func withReplaceAdvice(err error) error {
+	if errors.Is(err, storage.ErrDamaged) {
+		return fmt.Errorf("%w. %s", err, storage.ReplaceAdvice)
+	}
+	return err
+}

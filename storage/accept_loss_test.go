@@ -1,0 +1,89 @@
+package storage
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// requireCutAfter accepts the loss of a damaged store, which then has the first keys of putKey and no others.
+func requireCutAfter(t *testing.T, what string, files storeFiles, keys int) {
+	t.Helper()
+	requireRefused(t, what, files)
+	fs := files.disk(t)
+	e := open(t, Config{FS: fs, AcceptLoss: true})
+	if !strings.Contains(e.AcceptedDamage(), "damaged-1") {
+		t.Errorf("%s: %q", what, e.AcceptedDamage())
+	}
+	closeEngine(t, e)
+	if _, err := Open(Config{Dir: "store", FS: fs}); !errors.Is(err, ErrCondemned) {
+		t.Errorf("%s: before the pardon: %v", what, err)
+	}
+	e = open(t, Config{FS: fs, AcceptLoss: true})
+	if err := e.Pardon(); err != nil {
+		t.Fatal(err)
+	}
+	closeEngine(t, e)
+
+	rows := dump(t, open(t, Config{FS: fs}), shard.UserSpan())
+	if len(rows) != keys || keys > 0 && !strings.Contains(rows[keys-1], fmt.Sprintf("k%05d", keys-1)) {
+		t.Errorf("%s: want the first %d keys: %.10q", what, keys, rows)
+	}
+	for name, content := range files {
+		if kept, err := fs.UnsafeGetFileDataBuffer("store/damaged-1/" + name); err != nil || !bytes.Equal(kept, content) {
+			t.Errorf("%s: %s is not kept as it was: %v", what, name, err)
+		}
+	}
+}
+
+func TestAcceptLossKeepsTheCommitsBeforeTheDamage(t *testing.T) {
+	files, wals := killedWithThreeWALs(t, v3)
+	for n := 1; n < 6; n++ {
+		name := wals[n/2]
+		requireCutAfter(t, fmt.Sprint("a flip in put ", n), files.flipped(name, bytes.Index(files[name], fmt.Appendf(nil, "k%05d", n)), 0), n)
+	}
+	requireCutAfter(t, "no second WAL", files.with(wals[1], nil), 2)
+
+	// Pebble itself refuses this one.
+	files = killedAfterPuts(t, v2, 1, 100, 1000)
+	name := files.newest(".log")
+	requireCutAfter(t, "an early flip", files.flipped(name, bytes.Index(files[name], []byte("k00003")), 0), 3)
+}
+
+// The last record of the manifest is that of a flush.
+func TestAcceptLossOfTheManifestsEnd(t *testing.T) {
+	fs := vfs.NewCrashableMem()
+	e := open(t, Config{FS: fs})
+	raise(t, e, v3)
+	for n := range 3 {
+		if putKey(t, e, n, 10); n < 2 {
+			if err := e.flush(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	files := readStoreFiles(t, killed(fs))
+	manifest, wals := files.newest("MANIFEST"), e.fs.recorder.current().wals
+	files = files.flipped(manifest, len(files[manifest])-1, 0)
+	requireCutAfter(t, "its WAL is still there", files, 3)
+	requireCutAfter(t, "its WAL is gone", files.with(walName(wals[len(wals)-2].file), nil), 1)
+
+	fs = files.flipped(manifest, 10, 0).disk(t)
+	if _, err := Open(Config{Dir: "store", FS: fs, AcceptLoss: true}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "first record") {
+		t.Errorf("damage in the first record: %v", err)
+	}
+}
+
+func TestAcceptLossLeavesASoundStoreAlone(t *testing.T) {
+	fs := killedAfterPuts(t, v3, 1, 3, 10).disk(t)
+	e := open(t, Config{FS: fs, AcceptLoss: true})
+	if _, err := fs.Stat("store/damaged-1"); err == nil || e.AcceptedDamage() != "" || len(dump(t, e, shard.UserSpan())) != 3 {
+		t.Errorf("the store was cut: %q", e.AcceptedDamage())
+	}
+}

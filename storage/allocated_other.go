@@ -1,0 +1,8 @@
+//go:build !unix
+
+package storage
+
+import iofs "io/fs"
+
+// allocatedBytes returns the disk space that a file takes, if the file system tells.
+func allocatedBytes(iofs.FileInfo) (bytes int64, known bool) { return 0, false }

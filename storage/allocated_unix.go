@@ -1,0 +1,16 @@
+//go:build unix
+
+package storage
+
+import (
+	iofs "io/fs"
+	"syscall"
+)
+
+// allocatedBytes returns the disk space that a file takes, if the file system tells.
+func allocatedBytes(info iofs.FileInfo) (bytes int64, known bool) {
+	if stat, ok := info.Sys().(*syscall.Stat_t); ok {
+		return int64(stat.Blocks) * 512, true
+	}
+	return 0, false
+}

@@ -1,0 +1,40 @@
+package storage
+
+import (
+	"fmt"
+	"log/slog"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// A corrupt table ends the whole store. Stopping the replicas that read it would not be enough: a table holds the
+// keys of many shards, and the logs and votes of others. No compaction that includes it can succeed, so level
+// 0 would grow until all writes stop.
+//
+// The store is condemned first. Otherwise each start would serve until something reads the block again, and
+// take leaders with it when it ends.
+
+// dataCorruption is Pebble's DataCorruption event. It comes before the read returns its error.
+func (e *Engine) dataCorruption(info pebble.DataCorruptionInfo) {
+	if e.cfg.SetAside { // the rest of a copy is still of use
+		e.cfg.Logger.Error("storage: corrupt data", slog.String("what", info.String()))
+		return
+	}
+	e.failCorrupt(fmt.Errorf("%s is corrupt: %w", e.fs.PathBase(info.Path), info.Details))
+}
+
+// failCorrupt condemns the store, and fails the engine.
+func (e *Engine) failCorrupt(cause error) {
+	err := fmt.Errorf("%w: %w", ErrDamaged, cause)
+	e.condemning.Do(func() {
+		if noteErr := e.Condemn(fmt.Sprintf("%v. %s", err, ReplaceAdvice)); noteErr != nil {
+			e.cfg.Logger.Error("storage: the store could not be marked as out of service; do not start the node on it again", slog.Any("error", noteErr))
+		}
+	})
+	e.fail(err)
+}
+
+// ReplaceAdvice says what an operator does with a store that is damaged.
+const ReplaceAdvice = "Replace this store: move its folder away, start the node with an empty one and --join, and run " +
+	"`kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has the data, " +
+	"restore a backup, or see `kiloraft debug accept-loss --help`"
