@@ -16,7 +16,7 @@
 //
 //   - opens one Engine per store, and closes it when no step uses it any more;
 //   - ends the process in Config.Fatal, which is called once, at the first failed write,
-//     sync or background work;
+//     sync or background work, at the first corrupt table, or when the disk has hung for DiskStallMax;
 //   - collects writes in a Batch and hands it to Commit or CommitSync, which consume it;
 //   - lets nothing leave the node that depends on a commit before the done callback of
 //     that CommitSync or of a later one;
@@ -78,6 +78,9 @@
 // A tombstone stays until garbage collection removes it (gc.go). Reads of ranges jump over long runs of
 // deleted keys that an earlier read has passed (dead_spans.go), so they cost what the keys with values do.
 //
+// From cluster version 3 on the file SYNCED says how far the logs were synced (synced_lengths.go). Folders
+// "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go).
+//
 // # The raft log
 //
 // Every log begins at index 10 and term 1, and its first record is an anchor: the index
@@ -112,7 +115,9 @@
 //   - Nothing is retried after a failed write or sync, except a write that a full disk has
 //     refused (ballast.go). After a failed fsync the kernel may have discarded the pages, and a
 //     second one that succeeds proves nothing about them.
-//   - A store whose manifest is corrupt before its last record is not opened (manifest.go).
+//   - A store whose WAL or manifest ends before a point that is known to have been synced is not
+//     opened, and not changed (damage.go). A crash alone never causes that.
+//   - A store in which a corrupt table was read is not opened again (corruption.go).
 //   - A replica's term, vote and commit index are written only on that replica's own turn, or
 //     while no group runs it.
 //   - The done callback of a commit never runs within CommitSync.

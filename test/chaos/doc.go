@@ -6,7 +6,8 @@
 // etcd's on the same keys. Meanwhile the nemesis injects faults that follow from the seed:
 //
 //   - processes: SIGKILL of one node or all, pauses longer than every timeout, rolling restarts;
-//   - disks: one or all are full and have space again, a lost disk whose node joins again;
+//   - disks: one or all are full and have space again, a lost disk whose node joins again, a WAL or a
+//     manifest that is damaged after SIGKILL, whose node has all that it had synced or refuses to start;
 //   - network: partitions, links blocked in one direction, bridges, delay, loss, unplugged nodes;
 //   - operators: splits, moves, leadership transfers, drains.
 //

@@ -25,6 +25,7 @@ var processFaults = []fault{
 	{kind: "full-disk", durationMin: 3 * time.Second, durationMax: 5 * time.Second, needsNamespaces: true, inject: fillDisk},
 	{kind: "full-disks", durationMin: 3 * time.Second, durationMax: 8 * time.Second, needsNamespaces: true, inject: fillAllDisks},
 	{kind: "lost-disk", durationMin: 500 * time.Millisecond, durationMax: time.Second, background: true, inject: loseDisk},
+	{kind: "damaged-log", durationMin: 100 * time.Millisecond, durationMax: 500 * time.Millisecond, background: true, inject: damageLog},
 	{kind: "rolling", durationMin: 0, durationMax: 0, inject: restartInTurn},
 }
 

@@ -31,9 +31,12 @@ type writeResult struct {
 func uniqueKey(k, n int) string { return fmt.Sprintf("%sl/%d/%06d", rangePrefix(n%keyRanges), k, n) }
 
 // uniqueValue returns the value of a key. It has some hundred to some thousand bytes, so that
-// moving a replica takes some work.
+// moving a replica takes some work. A few are larger than a block of the WAL.
 func uniqueValue(key string, k, n int) []byte {
 	size := 256 + rand.New(rand.NewPCG(uint64(k), uint64(n))).IntN(4<<10)
+	if n%64 == 63 {
+		size = 32<<10 + 16*size
+	}
 	return bytes.Repeat([]byte(key+"|"), 1+size/len(key))
 }
 
