@@ -65,8 +65,8 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
 			switch {
-			case r.control != nil && err == errMalformed: // has gRPC's own code
-				err = status.Error(codes.Internal, status.Convert(err).Message())
+			case r.control != nil && err == errMalformed:
+				err = errControlMalformed
 			case m.guest:
 				err = guestStatus(err)
 			case err == rpctypes.ErrGRPCRequestTooManyRequests && slices.Contains(lastingMethods, m.name):

@@ -9,12 +9,17 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
 )
 
 // controlBudgetBytes lets one connection have the largest response that a caller accepts.
 const controlBudgetBytes = 2 * api.PeerFrameBytesMax
+
+// errControlMalformed has the code and the words that gRPC itself has for it.
+var errControlMalformed = status.Error(codes.Internal, "failed to unmarshal the request: it is not a protobuf message of the method's type")
 
 // ControlConfig configures a Control. Its functions are called concurrently.
 type ControlConfig struct {
