@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/router"
@@ -45,6 +46,30 @@ func (d *nodeDialer) Open(address string, handler router.StreamHandler) router.S
 	s.ctx, s.cancel = context.WithCancel(d.ctx)
 	d.streams.Go(func() { s.finish(d.serve(s)) })
 	return s
+}
+
+// Info implements router.Dialer. The node does not dial itself: its advertised address may be a forwarded port that
+// works only from outside.
+func (d *nodeDialer) Info(address string, timeout time.Duration, done func(router.Info, error)) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if address != d.server.advertise || d.ctx.Err() != nil {
+		d.GRPCDialer.Info(address, timeout, done)
+		return
+	}
+	d.streams.Go(func() {
+		ctx, cancel := context.WithTimeout(d.ctx, timeout)
+		defer cancel()
+		select {
+		case <-d.serving:
+			n := d.server.node
+			info := router.Info{Cluster: n.Identity().Cluster, Node: n.Identity().Node, Nodes: n.Addresses()}
+			info.Meta, info.MetaLeader, _ = n.Meta()
+			done(info, nil)
+		case <-ctx.Done():
+			done(router.Info{}, ctx.Err())
+		}
+	})
 }
 
 // serve returns why the stream has ended. The router is not asked to leave: etcd's clients may need this node's replicas until they

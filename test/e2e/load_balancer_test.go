@@ -100,6 +100,7 @@ func TestCommandsThroughAForwardedPort(t *testing.T) {
 		{"kv put hello world", "revision"},
 		{"kv get hello", "world"},
 		{"lease grant 10s", ""},
+		{"settings list", "placement.paused"},
 		{"debug key hello", "versions on node 1"},
 		{"debug check 2", "same"},
 	} {
