@@ -13,7 +13,8 @@ type WatchOptions struct {
 	// Key is one key to watch. If it is nil, the keys are those in [Start, End); an empty End means no end.
 	Key        []byte
 	Start, End []byte
-	// From is the first revision whose events are delivered. It must be within the retention, or in the future. To
+	// From is the first revision whose events are delivered. It must be within the retention, or in the future.
+	// An older one works if the keys are known not to have changed since, and nobody has called Compact above it. To
 	// follow a scan or an earlier watch, pass its revision plus one. 0: the writes that begin after Watch has returned,
 	// and none that was acknowledged before it was called.
 	From Revision
