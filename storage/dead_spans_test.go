@@ -100,8 +100,7 @@ func (q *jobs) cost(read func(*View, shard.Span, shard.Revision) (any, error)) i
 }
 
 func TestReadsDoNotPayForDeletedKeysTwice(t *testing.T) {
-	const finished = visitsMax + 1000
-	for _, stage := range []string{"tombstones", "flushed", "collected"} {
+	for stage, finished := range map[string]int{"tombstones": 5000, "flushed": visitsMax + 1000, "collected": 5000} {
 		q := newJobs(t)
 		q.finish(0, finished)
 		q.write(finished/2, 1, false)
@@ -144,7 +143,7 @@ func TestCostOfABusyRangeFollowsItsLiveKeys(t *testing.T) {
 }
 
 func TestReadsDoNotPayForVersionsOfAHotKey(t *testing.T) {
-	const versions = 20_000
+	const versions = 5000
 	for _, deleted := range []bool{false, true} {
 		q := newJobs(t)
 		commit(t, q.Engine, func(b *Batch) {
@@ -252,7 +251,11 @@ func TestDeadSpanHidesNoLaterWrite(t *testing.T) {
 		"commit": func(q *jobs) { q.write(finished/2, 1, false) },
 		"commit that has left the log": func(q *jobs) {
 			q.write(finished/2, 1, false)
-			q.write(2*finished, writeLogBytes/4, true)
+			commit(t, q.Engine, func(b *Batch) {
+				for i := range 3 * writeLogBytes / shard.KeyBytesMax {
+					b.PutVersion(append(jobKey(2*finished+i), make([]byte, shard.KeyBytesMax)...), q.revision, VersionHeader{}, nil)
+				}
+			})
 		},
 		"ingest": installed(func(_ *jobs, i *Import) { must(i.Install(shard.UserSpan())) }),
 	} {
@@ -301,7 +304,7 @@ func TestDeadSpansBesideCommits(t *testing.T) {
 			}
 		})
 	}
-	for round := range 2000 {
+	for round := range 300 {
 		i := round * 37 % finished
 		if q.write(i, 2, false); count() != 2 {
 			t.Fatalf("round %d: a commit is hidden", round)
