@@ -5,8 +5,8 @@ import (
 	"os"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,7 +25,7 @@ func must[T any](v T, err error) T {
 
 // startNode starts a real cluster of one node in this process, because that of package routertest has no watches.
 func startNode() (address string, stop func()) {
-	address, release, err := porttest.Hold()
+	address, release, err := child.HoldPort()
 	check(err)
 	dir := must(os.MkdirTemp("", "kiloraft-client-"))
 	environment, done := prod.New(), make(chan struct{}, 1)

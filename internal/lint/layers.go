@@ -39,15 +39,15 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},
 	"internal/lint":         {},
-	"internal/porttest":     {importers: []string{"test/chaos", "test/elastic", "test/compare"}},
+	"internal/porttest":     {imports: []string{"internal/child"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
 	// Programs that start nodes as their children.
-	"internal/child": {importers: []string{"cmd", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
+	"internal/child": {importers: []string{"cmd", "internal/porttest", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion", "internal/porttest"}},
-	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard", "internal/porttest"}},
-	"test/compare": {imports: []string{"internal/bench", "internal/child", "client", "internal/porttest"}},
+	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion"}},
+	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard"}},
+	"test/compare": {imports: []string{"internal/bench", "internal/child", "client"}},
 	// Tests against earlier releases, which they build from the git history.
 	"test/releases": {imports: []string{"api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
 }

@@ -10,7 +10,7 @@ import (
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/internal/child"
 )
 
 const (
@@ -104,7 +104,7 @@ func (c *cluster) makeCerts() error {
 // other end shows which node it comes from.
 func (c *cluster) connectLoopback() error {
 	for _, n := range c.nodes {
-		own, release, err := porttest.Hold() // also while the node is down
+		own, release, err := child.HoldPort() // also while the node is down
 		if err != nil {
 			return err
 		}

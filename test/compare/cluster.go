@@ -14,7 +14,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 const (
@@ -136,7 +135,7 @@ func (c *cluster) stop() error {
 // reserveAddresses returns loopback addresses that belong to the cluster until it is stopped.
 func (c *cluster) reserveAddresses(count int) (list []string, err error) {
 	for range count {
-		address, release, err := porttest.Hold()
+		address, release, err := child.HoldPort()
 		if err != nil {
 			return nil, err
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/child"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // nodeStopTimeout is the time that the node has to stop before it is killed.
@@ -40,7 +39,7 @@ func startNode(endpoints []string) (*joiningNode, error) {
 }
 
 func (n *joiningNode) start(join string) error {
-	address, release, err := porttest.Hold()
+	address, release, err := child.HoldPort()
 	if err != nil {
 		return err
 	}
