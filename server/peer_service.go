@@ -69,7 +69,7 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if err := coversAddress(ctx, q.Address); err != nil {
 		return nil, api.Status(err)
 	}
-	if q.Token == 0 && len(q.ProtoReflect().GetUnknown()) > 0 { // in commit f564b88 the field has bytes
+	if q.Token == 0 { // in commit f564b88 the field has bytes, which the decoder drops
 		return nil, api.Status(api.ErrFormat1Node)
 	}
 	m, err := awaitMeta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
