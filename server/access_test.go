@@ -278,7 +278,7 @@ func TestJoinNeedsACertificateForTheAddress(t *testing.T) {
 	peer := pb.NewPeerClient(n.connect(certs.Node))
 	for address, want := range map[string]string{"127.0.0.2:7400": "is for 127.0.0.1 and not for", "n9:7400": "is for 127.0.0.1 and not for",
 		n.address: "reaches another process"} {
-		if _, err := peer.Join(t.Context(), &pb.JoinRequest{Address: address}); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := peer.Join(t.Context(), &pb.JoinRequest{Address: address, Token: 1}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("joining at %s: %v", address, err)
 		}
 	}
