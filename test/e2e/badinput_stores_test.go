@@ -31,7 +31,7 @@ func damagedStores(t *testing.T) (cases []badInput) {
 	}
 	damaged("junk after its WAL", logged, starts, changeLog(func(b []byte) []byte { return append(b, bytes.Repeat([]byte("junk"), 100)...) }))
 	damaged("zeros after its WAL", logged, starts, changeLog(func(b []byte) []byte { return append(b, make([]byte, 64<<10)...) }))
-	damaged("a WAL whose last bytes are missing", logged, starts, changeLog(func(b []byte) []byte { return b[:len(b)-20] }))
+	damaged("a WAL whose last bytes are missing", logged, refuses, changeLog(func(b []byte) []byte { return b[:len(b)-20] }))
 	damaged("a flipped byte in the middle of its WAL", logged, refuses, changeLog(func(b []byte) []byte { b[len(b)/2] ^= 0x40; return b }))
 	damaged("a hole in the middle of its WAL", logged, refuses, changeLog(func(b []byte) []byte { clear(b[len(b)/2 : len(b)/2+8<<10]); return b }))
 	damaged("a flipped byte in its manifest", flushed, refuses, changeLast("MANIFEST-*", func(b []byte) []byte { b[20] ^= 0x40; return b }))
@@ -68,7 +68,7 @@ func createStores(t *testing.T) (logged, flushed string) {
 			t.Fatal(err)
 		}
 	}
-	for i := range 5 { // some of these are lost with the last bytes of the WAL
+	for i := range 5 { // the last bytes of the WAL are acknowledged writes
 		if _, err := cl.Put(t.Context(), fmt.Appendf(nil, "tail%d", i), nil); err != nil {
 			t.Fatal(err)
 		}
