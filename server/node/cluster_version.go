@@ -37,6 +37,7 @@ type versionFollower struct {
 
 	// These belong to the node's queue.
 	registering bool       // the node has begun to register
+	ahead       bool       // its store is raised above the record, so other nodes do not connect to it yet
 	activation  activation // while the node leads the meta shard
 
 	mu      sync.Mutex
@@ -88,6 +89,7 @@ func (n *Node) followVersion() {
 			n.cfg.Stop(fmt.Errorf("node %d: %w", n.cfg.Identity.Node, err))
 			return
 		}
+		n.versions.ahead = n.gate().State().Minimum > record.Minimum
 		n.registerOnce()
 		n.raiseTo(&record, func() { n.activate(&record, func() { n.followVersionLater(record.Active) }) })
 	})

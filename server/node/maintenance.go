@@ -108,9 +108,10 @@ func (n *Node) register() {
 
 // mayRegister reports whether this start may replace the node's record. A copy of a running node's store must not,
 // and only other nodes' transports can tell. So a restarted node waits until one of them has admitted it. It
-// does not wait if it leads the meta shard, perhaps as the only node that is left.
+// does not wait if it leads the meta shard, perhaps as the only node that is left, or if the others admit it
+// only after it has registered and raised the cluster version.
 func (n *Node) mayRegister() bool {
-	if n.cfg.Identity.Incarnation == 1 || n.cfg.Transport.Stats().Connects > 0 {
+	if n.cfg.Identity.Incarnation == 1 || n.versions.ahead || n.cfg.Transport.Stats().Connects > 0 {
 		return true
 	}
 	meta, here := n.store.Replica(shard.MetaID)
