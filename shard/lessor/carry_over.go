@@ -56,6 +56,25 @@ func (t *term) logClock(now time.Duration) {
 	})
 }
 
+// renewIfRecovered writes "renewed" into a page of records, and calls done. A recovered meta shard may have lost that write
+// for any lease. The recovery itself cannot repeat it: the entries that wait in the log would overwrite the records.
+func (t *term) renewIfRecovered(page []record, done func()) {
+	waiting := 1
+	applied := func() {
+		if waiting--; waiting == 0 {
+			done()
+		}
+	}
+	for i := range page {
+		if r := &page[i]; t.recovered && r.id != clockID && !r.renewed && !r.ending {
+			r.renewed = true
+			waiting++
+			t.write(r.put(), applied)
+		}
+	}
+	applied()
+}
+
 // takeOver takes over the leases of earlier terms.
 func (t *term) takeOver(records []record) {
 	var clock time.Duration
@@ -78,6 +97,7 @@ func (t *term) takeOver(records []record) {
 			l.keptAlive, l.inherited = true, true
 			t.schedule(l)
 		default:
+			l.keptAlive = r.checkpointed
 			l.deadline.at = deadlineAfter(now, withGrace(r.ttl-(clock-r.clock)))
 			t.schedule(l)
 		}

@@ -42,6 +42,9 @@
 // could not renew. A lease with less than 2 s left gets these from a new leader, and so do all leases from a leader that
 // has stood still.
 //
+// A meta shard that was recovered from a minority may have lost any write of "renewed". So its leader gives every lease the
+// whole TTL, in each term that it begins as the only voter.
+//
 // # Many leases at once
 //
 // About 1,000 leases are ending at a time. The others that are due wait, and not in order of deadline (overdue.go).

@@ -11,6 +11,7 @@ import (
 //
 // A leader that has lost its majority cannot answer keep-alives, but it could propose the end of their leases, and commit
 // that later. So leases expire only after a confirmation of the leadership, and after the requests that waited for it.
+// No lease becomes overdue while that confirmation is in flight: its keep-alive may be in time, and wait for the next one.
 //
 // Invariant: a lease in stateAlive is either in deadlines or in overdue. A keep-alive renews it in both cases.
 type expiry struct {
@@ -129,7 +130,7 @@ func (t *term) tick() {
 	}
 	t.noteStall(t.timerAt, now)
 	t.nextTickAt = now + tickInterval
-	for n := 0; n < alarmsPerTickMax && t.deadlines.next() <= now; n++ {
+	for n := 0; n < alarmsPerTickMax && t.confirmation != confirmationAsked && t.deadlines.next() <= now; n++ {
 		l := t.deadlines[0].lease
 		t.deadlines.clear(&l.deadline)
 		t.checkpoints.alarms.clear(&l.checkpoint)

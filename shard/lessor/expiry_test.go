@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -165,5 +166,61 @@ func TestDueLeaseDoesNotWaitBehindAMassExpiry(t *testing.T) {
 		if _, ended := w.markedAt[lock]; !ended || w.Stats().Leases < mass/2 {
 			t.Errorf("%s: ended: %v, %+v", name, ended, w.Stats())
 		}
+	}
+}
+
+// The keep-alive is in time, and waits behind the confirmation for another lease's expiry.
+func TestWaitingKeepAliveSavesItsLease(t *testing.T) {
+	const ttl = 10 * time.Second
+	w := newWorld(0)
+	w.grant(1, ttl)
+	w.grant(2, ttl+3*tickInterval)
+	w.confirmDelay = 6 * tickInterval
+	w.Advance(ttl + 2*tickInterval)
+	a := w.ask(shard.KindKeepAlive, 2)
+	w.Advance(3 * time.Second)
+	if _, ended := w.markedAt[1]; !ended || a.err != nil || a.Leases[0].TTL == 0 {
+		t.Errorf("the due lease has ended: %v; the other one's keep-alive: %+v", ended, a)
+	}
+}
+
+func TestRecoveryGivesEveryLeaseItsWholeTTL(t *testing.T) {
+	const ttl, leases = time.Minute, 1500
+	w := newWorld(0)
+	for id := range shard.LeaseID(leases) {
+		w.grant(id+1, ttl)
+	}
+	w.Advance(ttl - 10*time.Second) // the lost replicas may know of keep-alives
+	w.recovered = true
+	w.nextTerm()
+	w.recovered = false
+	w.nextTerm() // the shard has voters again
+	if w.Advance(ttl - 1); len(w.markedAt) > 0 {
+		t.Errorf("%d leases have ended early", len(w.markedAt))
+	}
+	if w.Advance(time.Second); len(w.markedAt) != leases {
+		t.Errorf("only %d leases have ended", len(w.markedAt))
+	}
+}
+
+func TestLockDoesNotWaitBehindAMassExpiryOfTheNextTerm(t *testing.T) {
+	const mass, lock, ttl = 6000, 1 << 40, time.Minute
+	w := newWorld(0)
+	w.gate.Raise(clusterversion.V3, clusterversion.V3)
+	for id := range shard.LeaseID(mass) {
+		if w.grant(id+1, ttl); id == mass/2 {
+			w.Advance(time.Millisecond)
+			w.grant(lock, ttl)
+			w.ask(shard.KindKeepAlive, lock)
+			w.Advance(time.Millisecond)
+		}
+	}
+	w.Advance(ttl - 10*time.Second) // past the checkpoint
+	w.nextTerm()
+	for w.Stats().Expired < 2*endingMax {
+		w.Advance(tickInterval)
+	}
+	if _, ended := w.markedAt[lock]; !ended {
+		t.Errorf("the lock waits: %+v", w.Stats())
 	}
 }

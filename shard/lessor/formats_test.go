@@ -1,6 +1,7 @@
 package lessor
 
 import (
+	"bytes"
 	"flag"
 	"testing"
 	"time"
@@ -24,6 +25,26 @@ func TestFormatOfRecords(t *testing.T) {
 	add("ending", record{id: 1, ttl: time.Minute, ending: true})
 	add("the clock", record{id: clockID, clock: time.Hour})
 	s.Check()
+}
+
+func TestFormatOfCheckpoints(t *testing.T) {
+	s := goldentest.NewSamples(t, "v3_lease_checkpoint", *update)
+	r := record{id: 300, ttl: time.Minute, clock: time.Hour, checkpointed: true}
+	if got, err := decodeRecord(r.put().Key, s.Bytes("value", r.put().Value)); got != r || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
+func TestCheckpointBeforeVersion3IsTheRecordOfALaterGrant(t *testing.T) {
+	w := newWorld(0)
+	w.grant(1, time.Hour)
+	w.Advance(time.Second)
+	w.ask(shard.KindKeepAlive, 1)
+	w.Advance(time.Minute)
+	if got, want := w.records[string(recordKey(1))], (&record{id: 1, ttl: time.Hour, clock: time.Second}).put().Value; !bytes.Equal(got, want) {
+		t.Errorf("the record is %x, want %x", got, want)
+	}
 }
 
 func TestAcceptedRecords(t *testing.T) {

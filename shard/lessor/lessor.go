@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -22,6 +23,7 @@ type KV interface {
 type Config struct {
 	Env       env.Env
 	Meta      func() (Meta, bool) // returns this node's replica of the meta shard, if it has one
+	Gate      *clusterversion.Gate
 	KV        KV
 	Nodes     func() []shard.NodeID // returns all nodes of the cluster, in order
 	Logger    *slog.Logger
@@ -121,7 +123,7 @@ func (l *Lessor) currentTerm() *term {
 		l.term = nil
 	}
 	if l.term == nil && number != 0 {
-		l.term = &term{lessor: l, cfg: &l.cfg, stats: &l.stats, meta: meta, number: number, leases: map[shard.LeaseID]*lease{}}
+		l.term = &term{lessor: l, cfg: &l.cfg, stats: &l.stats, meta: meta, number: number, recovered: meta.Recovered(), leases: map[shard.LeaseID]*lease{}}
 		l.term.load(clockID, nil)
 	}
 	return l.term
@@ -135,6 +137,8 @@ type term struct {
 	stats  *counters
 	meta   Meta
 	number uint64
+
+	recovered bool // Meta.Recovered at the beginning
 
 	leases map[shard.LeaseID]*lease
 
@@ -170,17 +174,20 @@ const loadPause = time.Second
 // load reads all records. Requests wait until then.
 func (t *term) load(first shard.LeaseID, records []record) {
 	t.readRecords(first, func(page []record, next shard.LeaseID, err error) {
-		switch {
-		case err != nil:
+		if err != nil {
 			t.cfg.Logger.Warn("the records of leases could not be read; trying again", "error", err)
 			t.after(loadPause, func() { t.load(first, records) })
-		case next != 0:
-			t.load(next, append(records, page...))
-		default:
+			return
+		}
+		t.renewIfRecovered(page, func() {
+			if next != 0 {
+				t.load(next, append(records, page...))
+				return
+			}
 			t.takeOver(append(records, page...))
 			t.mayConfirm = true
 			t.confirm()
-		}
+		})
 	})
 }
 

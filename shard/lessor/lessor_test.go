@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
@@ -23,6 +24,8 @@ type world struct {
 	*Lessor
 	number       uint64 // of the term
 	follows      bool
+	recovered    bool
+	gate         *clusterversion.Gate
 	paused       time.Duration // by which the clock is ahead of the timers
 	confirmDelay time.Duration
 
@@ -49,7 +52,8 @@ func (w *world) Now() time.Duration { return w.Env.Now() + w.paused }
 func newWorld(leasesMax int) *world {
 	w := &world{Env: routertest.NewEnv(1), number: 1, records: map[string][]byte{}, markedAt: map[shard.LeaseID]time.Duration{},
 		answering: shard.UserSpan(), pageKeys: 4096, revision: 1, onDelete: func() {}}
-	w.Lessor = New(Config{Env: w, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
+	w.gate = clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest, Minimum: clusterversion.V2, Active: clusterversion.V2})
+	w.Lessor = New(Config{Env: w, Gate: w.gate, Meta: func() (Meta, bool) { return w, true }, KV: w, Nodes: func() []shard.NodeID { return []shard.NodeID{1} },
 		Logger: slog.Default(), LeasesMax: leasesMax})
 	return w
 }
@@ -57,6 +61,8 @@ func newWorld(leasesMax int) *world {
 func (w *world) Leadership() raftgroup.Leadership {
 	return raftgroup.Leadership{Leading: !w.follows, Term: w.number}
 }
+
+func (w *world) Recovered() bool { return w.recovered }
 
 func (w *world) ConfirmLeadership(done func(uint64, error)) error {
 	if w.confirmDelay > 0 {

@@ -1,6 +1,8 @@
 package lessor
 
 import (
+	"slices"
+
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -10,6 +12,8 @@ import (
 type Meta interface {
 	// Leadership returns what the replica knows of the leader.
 	Leadership() raftgroup.Leadership
+	// Recovered reports whether the replica is the only voter of a shard that was recovered from a minority.
+	Recovered() bool
 	// ConfirmLeadership passes to done a term in which the replica led at some moment after
 	// the call. done is called once, unless an error is returned.
 	ConfirmLeadership(done func(term uint64, err error)) error
@@ -27,6 +31,12 @@ func MetaIn(s *replica.Store) (Meta, bool) {
 type metaReplica struct {
 	*replica.Replica
 	store *replica.Store
+}
+
+func (m metaReplica) Recovered() bool {
+	state, ok := m.State()
+	otherVoter := func(r shard.Replica) bool { return r.ID != m.Self() && r.Role != shard.Learner }
+	return ok && state.Descriptor.WasRecovered() && !slices.ContainsFunc(state.Descriptor.Replicas, otherVoter)
 }
 
 func (m metaReplica) Execute(term uint64, c *shard.Command, done func(shard.Result, error)) {

@@ -19,8 +19,9 @@ const (
 	recordPrefix = string(shard.SystemKeyspace) + "lease/"
 	recordFormat = 1
 
-	flagRenewed = 1 << 0
-	flagEnding  = 1 << 1
+	flagRenewed      = 1 << 0
+	flagEnding       = 1 << 1
+	flagCheckpointed = 1 << 2 // from cluster version 3 on
 
 	clockID shard.LeaseID = 0
 )
@@ -32,6 +33,8 @@ type record struct {
 	op      shard.OpID    // of the grant
 	renewed bool          // a keep-alive may have been answered after clock
 	ending  bool
+	// checkpointed tells the next leader that the lease was kept alive, which decides its class in the overdueQueue.
+	checkpointed bool
 }
 
 func recordKey(id shard.LeaseID) []byte {
@@ -47,6 +50,9 @@ func (r *record) put() *shard.Command {
 	if r.ending {
 		flags |= flagEnding
 	}
+	if r.checkpointed {
+		flags |= flagCheckpointed
+	}
 	value := codec.AppendUvarints([]byte{recordFormat, flags}, uint64(r.ttl), uint64(r.clock), uint64(r.op.Session), r.op.Sequence)
 	return &shard.Command{Kind: shard.KindPut, Key: recordKey(r.id), Value: value}
 }
@@ -56,14 +62,14 @@ func decodeRecord(key, value []byte) (record, error) {
 	r.Format(recordFormat)
 	flags, ttl, clock := r.Byte(), r.Uvarint(), r.Uvarint()
 	op := shard.OpID{Session: shard.Session(r.Uvarint()), Sequence: r.Uvarint()}
-	if len(key) != len(recordPrefix)+8 || flags&^(flagRenewed|flagEnding) != 0 || ttl > uint64(shard.LeaseTTLMax) || clock > math.MaxInt64 {
+	if len(key) != len(recordPrefix)+8 || flags&^(flagRenewed|flagEnding|flagCheckpointed) != 0 || ttl > uint64(shard.LeaseTTLMax) || clock > math.MaxInt64 {
 		r.Fail("key of %d bytes, flags %#x, TTL %d, clock %d", len(key), flags, ttl, clock)
 	}
 	if err := r.Done(); err != nil {
 		return record{}, fmt.Errorf("record %s: %w", shard.FormatKey(key), err)
 	}
 	return record{id: shard.LeaseID(binary.BigEndian.Uint64(key[len(recordPrefix):])), ttl: time.Duration(ttl), clock: time.Duration(clock), op: op,
-		renewed: flags&flagRenewed != 0, ending: flags&flagEnding != 0}, nil
+		renewed: flags&flagRenewed != 0, ending: flags&flagEnding != 0, checkpointed: flags&flagCheckpointed != 0}, nil
 }
 
 // readRecords reads a page of records, from an ID on. next is the first ID of the next page, or 0.
