@@ -11,7 +11,7 @@ import (
 )
 
 const acceptLossWarning = "The store may lack acknowledged writes and votes. If its node counts towards a majority, these writes may be lost " +
-	"in the whole cluster, and revisions may be used again."
+	"in the whole cluster, and a cluster of several nodes may use revisions again."
 
 func (a *app) debugAcceptLossCommand() *cobra.Command {
 	var store string

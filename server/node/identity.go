@@ -84,11 +84,15 @@ func Resume(e *storage.Engine, done func(storage.Identity)) error {
 // forgottenStarts is the jump of the incarnation when a loss is accepted: more starts than a store can have forgotten.
 const forgottenStarts = 100_000
 
-// AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. done is called
-// once that is durable.
+// AcceptLoss makes other nodes take a store for a later state of all that they have seen of it. If the store has the only
+// replica of the meta shard, no revision is used again. done is called once that is durable.
 func AcceptLoss(e *storage.Engine, done func(storage.Identity)) error {
 	b := e.NewBatch()
 	id, err := stageAcceptLoss(e, b)
+	meta, _, stateErr := e.ReplicaState(shard.MetaID)
+	if err = cmp.Or(err, stateErr); err == nil && len(meta.Descriptor.Replicas) == 1 { // several would differ afterwards
+		err = stageMetaRecovery(e, b)
+	}
 	if err != nil {
 		b.Close()
 		return err

@@ -175,6 +175,35 @@ func TestRecover(t *testing.T) {
 	}
 }
 
+func TestSingleNodeThatAcceptsALossUsesNoRevisionAgain(t *testing.T) {
+	e, _ := openTestStore(t)
+	accept := func() revision.Record {
+		waitDurable(t, func(done func()) error { return AcceptLoss(e, func(storage.Identity) { done() }) })
+		v := e.NewView()
+		defer v.Close()
+		value, _, _, _ := v.Get(revision.RecordKey(), shard.MaxRevision)
+		record, err := revision.DecodeRecord(value)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return record
+	}
+	if record := accept(); record != revision.InitialRecord() {
+		t.Errorf("one of three replicas has changed its record to %+v", record)
+	}
+	meta, _, err := e.ReplicaState(shard.MetaID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	meta.Descriptor.Replicas = meta.Descriptor.Replicas[1:2]
+	b := e.NewBatch()
+	b.PutReplicaState(shard.MetaID, &meta)
+	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
+	if record := accept(); record.Bound < recoveredRevisions || record.Compacted != record.Bound {
+		t.Errorf("%+v", record)
+	}
+}
+
 func attempt(counter uint64) shard.AttemptID {
 	return shard.AttemptID{Counter: counter, Node: 3, Incarnation: 1}
 }
