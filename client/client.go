@@ -55,13 +55,14 @@ type Client struct {
 	questions revisionQuestions
 	turns     turns // of transactions that are repeated
 	sessions  sessions
+	searches  chan struct{} // has an element for each lastDetached that reads events
 }
 
 // FromRouter returns a client that uses a router that the caller owns: Close does nothing. The
 // router's environment must run steps by itself, as the production one does, and keep running
 // until the router's Close has ended the calls that wait.
 func FromRouter(r *router.Router) *Client {
-	return &Client{router: r}
+	return &Client{router: r, searches: make(chan struct{}, searchesMax)}
 }
 
 // Open connects to a cluster. It fails with an UnreachableError if no endpoint answers within
@@ -78,7 +79,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.setDialer(); err != nil {
 		return nil, err
 	}
-	c := &Client{env: prod.New(), dialer: o.Dialer}
+	c := &Client{env: prod.New(), dialer: o.Dialer, searches: make(chan struct{}, searchesMax)}
 	c.router = router.New(router.Config{Env: c.env, Dialer: o.Dialer, Endpoints: o.Endpoints, Logger: o.Logger, CacheShards: o.CacheShards, MaxRetries: o.MaxRetries, Timeout: o.Timeout, DeniedIsFinal: true})
 	if err := c.waitOpened(ctx, o.DialTimeout); err != nil {
 		_ = c.Close()

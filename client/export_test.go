@@ -2,3 +2,11 @@ package client
 
 // LastDetached lets a test with a real node reach what only a fault leads to.
 var LastDetached = (*Client).lastDetached
+
+// OccupySearches leaves no room for LastDetached, until release makes room for one call.
+func OccupySearches(c *Client) (release func()) {
+	for range searchesMax {
+		c.searches <- struct{}{}
+	}
+	return func() { <-c.searches }
+}

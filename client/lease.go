@@ -71,7 +71,8 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 
 // RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
 // If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
-// none of the keys. It costs one or two more questions to the meta shard.
+// none of the keys. It costs one or two more questions to the meta shard. Before cluster version 3 it is always the
+// newest revision.
 func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
 	before, err := c.newestRevision(ctx)
 	if err != nil {
@@ -94,10 +95,22 @@ func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, 
 	return revision, nil
 }
 
+// Bounds of lastDetached. A change of leader sends all revokes in flight there at once, also on a node's own client.
+const (
+	searchesMax       = 4 // of one client at a time; the others wait
+	searchBufferBytes = 256 << 10
+)
+
 // lastDetached returns the last revision in (after, upTo] at which a key lost a lease, or after if there is none. It
 // reads all events of that time. The lessor needs this only after a fault: the revision of deletes is in no record.
 func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revision) (Revision, error) {
-	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true})
+	select {
+	case c.searches <- struct{}{}:
+		defer func() { <-c.searches }()
+	case <-ctx.Done():
+		return 0, ctx.Err()
+	}
+	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes})
 	if err != nil {
 		return 0, err
 	}

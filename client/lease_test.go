@@ -1,6 +1,8 @@
 package client_test
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -21,6 +23,13 @@ func TestRevisionOfARevokeIsFoundInTheHistory(t *testing.T) {
 	if want != before+2 || after != before+3 {
 		t.Errorf("after revision %d and a delete, two leases end at %d and %d", before, want, after)
 	}
+	release := client.OccupySearches(c)
+	short, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+	defer cancel()
+	if got, err := client.LastDetached(c, short, revoked, before, after); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("one search too many: revision %d, %v", got, err)
+	}
+	release()
 	for _, x := range []struct{ from, want client.Revision }{{before, want}, {want, want}} {
 		if got := must(client.LastDetached(c, ctx, revoked, x.from, after)); got != x.want {
 			t.Errorf("after %d: found revision %d, want %d", x.from, got, x.want)
