@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -27,12 +28,19 @@ func newQuietTest(t *testing.T) *quietTest {
 	t.Cleanup(cancel)
 	h := openWithShards(t, 1)
 	x := &quietTest{h, ctx, etcdClient(t, addressOf(h.conn)), pb.NewAdminClient(h.conn)}
-	x.until(func() bool {
-		_, _ = x.admin.FinalizeUpgrade(ctx, &pb.FinalizeUpgradeRequest{}) // fails until the node has registered
-		versions := succeed(pb.NewClusterClient(h.conn).Status(ctx, &pb.StatusRequest{})).NodeInfos[0].ClusterVersions
-		return versions.GetActive() > 1 && versions.GetActive() == versions.GetNewest()
-	})
+	finalizeSingleNode(ctx, h.conn)
 	return x
+}
+
+// finalizeSingleNode brings a cluster of one node to the newest version.
+func finalizeSingleNode(ctx context.Context, conn *grpc.ClientConn) {
+	for ; ; time.Sleep(20 * time.Millisecond) {
+		_, _ = pb.NewAdminClient(conn).FinalizeUpgrade(ctx, &pb.FinalizeUpgradeRequest{}) // fails until the node has registered
+		versions := succeed(pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})).NodeInfos[0].ClusterVersions
+		if versions.GetActive() > 1 && versions.GetActive() == versions.GetNewest() {
+			return
+		}
+	}
 }
 
 func (x *quietTest) until(reached func() bool) {
@@ -146,7 +154,7 @@ func TestRevisionsFromBeforeAnImportAreCompactedForAllClients(t *testing.T) {
 	x, key := newQuietTest(t), []byte("k")
 	const first = 1_000_000
 	x.put("a")
-	x.put("b")
+	last := x.put("b")
 	succeed(x.admin.AdvanceRevision(x.ctx, &pb.AdvanceRevisionRequest{Revision: first}))
 	rows := 0
 	for _, err := range x.Scan(x.ctx, client.ScanOptions{PageRows: 1}) { // in a shard that was not written since
@@ -154,6 +162,9 @@ func TestRevisionsFromBeforeAnImportAreCompactedForAllClients(t *testing.T) {
 	}
 	if rows != 2 {
 		t.Errorf("%d rows", rows)
+	}
+	if x.nativeCompacted("a", last+1) {
+		t.Error("a watch cannot follow a scan of the latest state")
 	}
 	end := x.put("k")
 	for revision, compacted := range map[client.Revision]bool{2: true, first - 1: true, first: false} {

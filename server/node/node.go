@@ -144,6 +144,7 @@ func New(cfg Config) (*Node, error) {
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate()})
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
+	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger})
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,

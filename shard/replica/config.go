@@ -58,8 +58,8 @@ type Config struct {
 	// MetaRecovered reports whether the meta shard was ever recovered after a lost majority. nil: keys
 	// whose leases were lost in a recovery are not looked for.
 	MetaRecovered func() bool
-	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. It must not
-	// block. nil: every compaction counts as requested.
+	// Cutoffs returns the cutoffs that the node has last read, or false if it has read none yet. Then revisions below
+	// Restored have to wait. It must not block. nil: every compaction counts as requested.
 	Cutoffs func() (Cutoffs, bool)
 	// MetaLeaderChanged is called when this node's replica of the meta shard follows another leader,
 	// or is ready to lead. It must not block.
@@ -144,5 +144,6 @@ type view interface {
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)
+	RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error)
 	Sizes(o storage.SizesOptions, each func(key []byte, bytes int)) (storage.Sizes, error)
 }

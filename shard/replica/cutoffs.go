@@ -26,13 +26,21 @@ func (s *Store) checkRestored(r *Replica, c *shard.Command) error {
 	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan) {
 		return nil
 	}
-	switch cutoffs, _ := s.cfg.Cutoffs(); {
-	case c.Kind == shard.KindWatch && c.Revision+1 < cutoffs.Restored:
-		return &shard.CompactedError{Threshold: cutoffs.Restored - 1}
-	case c.Kind != shard.KindWatch && c.Revision < cutoffs.Restored && uint64(c.Revision) != r.lastRevision.Load():
-		return shard.ErrCompacted // a scan of the latest state goes on at the last revision, however old that is
+	first := c.Revision
+	if c.Kind == shard.KindWatch {
+		first++
 	}
-	return nil
+	switch cutoffs, known := s.cfg.Cutoffs(); {
+	case first >= cutoffs.Restored:
+		return nil
+	case uint64(c.Revision) == r.lastRevision.Load():
+		return nil // a scan of the latest state reports the last revision, however old that is; pages and watches go on there
+	case !known:
+		return shard.ErrBusy // the node has just started
+	case c.Kind == shard.KindWatch:
+		return &shard.CompactedError{Threshold: cutoffs.Restored - 1}
+	}
+	return shard.ErrCompacted
 }
 
 // checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -22,7 +23,7 @@ func (h *testStore) putOldKeys(n int, removed bool) {
 	}
 }
 
-// Deleted keys make no range too wide.
+// Deleted keys make a range too wide only while a follower may have to pass them one by one.
 func TestRangesOverManyDeletedKeys(t *testing.T) {
 	h := newTestStore(t)
 	_, g := h.addShard(7, "\x02b", "\x02m")
@@ -33,7 +34,17 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 	first.Then = append(first.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 1})
 	last.Then = append(last.Then, shard.BatchOp{Kind: shard.KindScan, Key: start, End: end, Limit: 2, Reverse: true})
 	compare.Compares = []shard.Compare{{Kind: shard.CompareUnchanged, Key: start, End: []byte("\x02d"), Revision: 2}}
-	for i, c := range []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)} {
+	commands := []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)}
+	for i, c := range commands {
+		a := h.send(target(7), c)
+		h.env.run()
+		g.apply(t)
+		if p := a.response(t); p.Err != shard.ErrRangeTooWide {
+			t.Errorf("command %d before version 3: %+v", i, p)
+		}
+	}
+	h.store.gate.Raise(clusterversion.V3, clusterversion.V3)
+	for i, c := range commands {
 		a := h.send(target(7), c)
 		h.env.run()
 		g.apply(t)

@@ -1,6 +1,9 @@
 package replica
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 // Lessor keeps the leases on keys, on the node whose replica leads the meta shard; lessor.Lessor is one.
 type Lessor interface {
@@ -41,5 +44,9 @@ func (s *Store) replyLeases(id uint64, res *shard.LeaseResult, err error, reply 
 		s.fail(id, err, reply)
 		return
 	}
-	reply(shard.Response{ID: id, Result: shard.Result{Revision: res.Revision, Found: res.RevisionLost, Value: shard.AppendLeaseResult(nil, res)}})
+	result := shard.Result{Value: shard.AppendLeaseResult(nil, res)}
+	if s.gate.IsActive(clusterversion.V3) {
+		result.Revision, result.Found = res.Revision, res.RevisionLost
+	}
+	reply(shard.Response{ID: id, Result: result})
 }

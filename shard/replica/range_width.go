@@ -1,6 +1,9 @@
 package replica
 
 import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -17,7 +20,8 @@ import (
 // keys with values in them. A later attempt also counts the versions since its start revision.
 //
 // Deleted keys do not count: no caller could narrow a range that is empty. A replica passes each of them
-// once, and jumps over them afterwards (storage/dead_spans.go).
+// once, and jumps over them afterwards (storage/dead_spans.go). A binary from before cluster version 3 passes
+// them every time, so until that version is active they count.
 //
 // A range that is deleted counts whole, and not only the keys that are removed, because a later attempt
 // looks in all of it for what earlier ones wrote. And the leader refuses a wide range instead of
@@ -43,7 +47,7 @@ func (w *write) checkWidth(c *shard.Command) {
 
 func (s *Store) checkWidth(c *shard.Command) error {
 	v := s.openView()
-	k := widthCheck{view: v, left: shard.DeleteRangeVersionsMax}
+	k := widthCheck{view: v, left: shard.DeleteRangeVersionsMax, tombstones: !s.gate.IsActive(clusterversion.V3)}
 	k.command(c)
 	if err := v.Close(); k.err == nil {
 		k.err = err
@@ -63,6 +67,8 @@ type widthCheck struct {
 	view view
 	left int // steps; below 0: the ranges are too wide
 	err  error
+
+	tombstones bool // count, too
 }
 
 func (k *widthCheck) command(c *shard.Command) {
@@ -75,7 +81,11 @@ func (k *widthCheck) command(c *shard.Command) {
 		return
 	}
 	for i := range c.Compares {
-		if x := &c.Compares[i]; x.End != nil {
+		switch x := &c.Compares[i]; {
+		case x.End == nil:
+		case k.tombstones:
+			k.walk(shard.Span{Start: x.Key, End: x.End}, x.Revision)
+		default:
 			k.walk(shard.Span{Start: x.Key, End: x.End}, shard.MaxRevision) // it ends at the first change
 		}
 	}
@@ -99,17 +109,25 @@ func (k *widthCheck) walk(span shard.Span, above shard.Revision) {
 	if k.err != nil || k.left < 0 {
 		return
 	}
-	steps := 0
-	steps, k.err = k.view.RangeCost(span, above, k.left+1)
+	cost, steps := k.view.RangeCost, 0
+	if k.tombstones {
+		cost = k.view.RangeCostWithTombstones
+	}
+	steps, k.err = cost(span, above, k.left+1)
 	k.left -= steps
 }
 
-// scan counts only the keys that a scan with a limit returns.
+// scan counts only as far as a scan with a limit gets.
 func (k *widthCheck) scan(o *shard.BatchOp) {
 	page := storage.ScanOptions{Span: shard.Span{Start: o.Key, End: o.End}, At: shard.MaxRevision, Reverse: o.Reverse, KeysOnly: true, RowsMax: int(o.Limit)}
 	for k.err == nil && k.left >= 0 && page.RowsMax > 0 {
 		rows, resume, err := k.view.Scan(page)
-		k.err, k.left, page.RowsMax = err, k.left-len(rows), page.RowsMax-len(rows)
+		k.err, page.RowsMax = err, page.RowsMax-len(rows)
+		if k.tombstones {
+			k.walk(passedBy(&page, rows, resume), shard.MaxRevision)
+		} else {
+			k.left -= len(rows)
+		}
 		switch {
 		case resume == nil:
 			return
@@ -119,4 +137,20 @@ func (k *widthCheck) scan(o *shard.BatchOp) {
 			page.Span.Start = resume
 		}
 	}
+}
+
+// passedBy returns the span in which a page has found its rows. page.RowsMax is what remains of the limit.
+func passedBy(page *storage.ScanOptions, rows []shard.Row, resume []byte) shard.Span {
+	span := page.Span
+	switch {
+	case page.RowsMax == 0 && page.Reverse:
+		span.Start = rows[len(rows)-1].Key
+	case page.RowsMax == 0:
+		span.End = slices.Concat(rows[len(rows)-1].Key, []byte{0})
+	case resume != nil && page.Reverse:
+		span.Start = resume
+	case resume != nil:
+		span.End = resume
+	}
+	return span
 }

@@ -353,7 +353,10 @@ func (brokenView) Garbage(storage.GarbageOptions) (storage.Garbage, error) {
 func (brokenView) KeyMeta([]byte) (shard.KeyMeta, error) {
 	return shard.KeyMeta{}, errBroken
 }
-func (brokenView) Versions([]byte, int) ([]storage.Version, error)        { return nil, errBroken }
+func (brokenView) Versions([]byte, int) ([]storage.Version, error) { return nil, errBroken }
+func (brokenView) RangeCostWithTombstones(shard.Span, shard.Revision, int) (int, error) {
+	return 0, errBroken
+}
 func (brokenView) RangeCost(shard.Span, shard.Revision, int) (int, error) { return 0, errBroken }
 func (brokenView) Sizes(storage.SizesOptions, func([]byte, int)) (storage.Sizes, error) {
 	return storage.Sizes{}, errBroken

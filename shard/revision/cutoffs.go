@@ -6,6 +6,7 @@ package revision
 // Invariant: a requested compaction is in the record before it is answered.
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 const (
@@ -50,6 +52,10 @@ type CutoffKeeper struct {
 
 	mu    sync.Mutex // orders the changes of known
 	known atomic.Pointer[replica.Cutoffs]
+
+	// presumed stands for Restored until the record is read. MaxRevision lets all reads at revisions wait for the first
+	// attempt to read it, and for no further one: they must go on while the meta shard has no leader.
+	presumed atomic.Uint64
 }
 
 var _ replica.RevisionOracle = (*CutoffKeeper)(nil)
@@ -59,15 +65,38 @@ func NewCutoffKeeper(oracle replica.RevisionOracle, kv KV, gate *clusterversion.
 	return &CutoffKeeper{oracle: oracle, kv: kv, gate: gate}
 }
 
+// Presume sets what Known says of an import until the record is read: what the store's replica of the meta shard says,
+// if there is one. It is called before the node serves. A store from before cluster version 3 has seen no recorded import.
+func (k *CutoffKeeper) Presume(e *storage.Engine) {
+	if !k.gate.IsActive(clusterversion.V3) {
+		return
+	}
+	if _, here, err := e.ReplicaState(shard.MetaID); err != nil || !here {
+		k.presumed.Store(uint64(shard.MaxRevision))
+		return // a replica that is unreadable stops when it is loaded
+	}
+	v := e.NewView()
+	value, _, found, err := v.Get(CutoffsKey(), shard.MaxRevision)
+	if err == nil && found {
+		var c replica.Cutoffs
+		c, err = DecodeCutoffs(value)
+		k.presumed.Store(uint64(c.Restored))
+	}
+	if errors.Join(err, v.Close()) != nil {
+		k.presumed.Store(uint64(shard.MaxRevision))
+	}
+}
+
 // allRequested stands for the record before cluster version 3.
 var allRequested = replica.Cutoffs{Requested: shard.MaxRevision}
 
-// Known returns the newest cutoffs that this node has read, or false if it has not read any yet.
+// Known returns the newest cutoffs that this node has read, or false if it has not read any yet. Then Restored is the
+// revision below which it cannot rule out an import (Presume).
 func (k *CutoffKeeper) Known() (replica.Cutoffs, bool) {
 	if c := k.known.Load(); c != nil {
 		return *c, true
 	}
-	return allRequested, !k.gate.IsActive(clusterversion.V3)
+	return replica.Cutoffs{Requested: shard.MaxRevision, Restored: shard.Revision(k.presumed.Load())}, !k.gate.IsActive(clusterversion.V3)
 }
 
 // Read calls done once, with cutoffs that include all that were answered before the call.
@@ -165,6 +194,8 @@ func (k *CutoffKeeper) finish(c replica.Cutoffs, err error, done func(replica.Cu
 		}
 		k.known.Store(new(c))
 		k.mu.Unlock()
+	} else {
+		k.presumed.CompareAndSwap(uint64(shard.MaxRevision), 0)
 	}
 	done(c, err)
 }
