@@ -23,6 +23,9 @@ func (s *Store) ExecuteTrusted(q shard.Request, reply func(shard.Response)) {
 func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(shard.Response)) {
 	var c shard.Command
 	err := decode(q.Command, trusted, &c)
+	if err == nil && !trusted {
+		err = s.permitSession(c.Op.Session)
+	}
 	if err == nil && c.Kind == shard.KindFindLeased {
 		s.findLeased(q, c.Leases, reply)
 		return

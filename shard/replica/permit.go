@@ -30,6 +30,15 @@ func permitClient(c *shard.Command) error {
 	return nil
 }
 
+// permitSession refuses a client's operation under the session of a node that has a stream here. The node's retry would take it
+// for its own first attempt. The stream's session cannot be required instead: clients pass operations on to each other.
+func (s *Store) permitSession(session shard.Session) error {
+	if s.sessions.isOfNode(session) {
+		return &shard.DeniedError{Reason: "the operation's ID has the session of a node; use an ID that a client has made"}
+	}
+	return nil
+}
+
 // readsPrivateRecords looks at the whole range of a scan. Command.System would not do: a reverse scan is routed by its end, and the
 // end of the system keyspace is the start of the user keyspace.
 func readsPrivateRecords(c *shard.Command) bool {

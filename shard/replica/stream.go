@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -39,6 +40,29 @@ type Stream struct {
 type sessions struct {
 	mu      sync.Mutex
 	streams map[sessionKey]*Stream
+	// ofNodes has the sessions of the trusted streams, sorted. A change replaces the slice, so requests take no lock.
+	ofNodes atomic.Pointer[[]shard.Session]
+}
+
+// isOfNode reports whether a trusted stream has the session.
+func (x *sessions) isOfNode(session shard.Session) (found bool) {
+	if all := x.ofNodes.Load(); all != nil {
+		_, found = slices.BinarySearch(*all, session)
+	}
+	return found
+}
+
+// setOfNodeLocked adds a session to ofNodes, or removes it.
+func (x *sessions) setOfNodeLocked(session shard.Session, open bool) {
+	var all []shard.Session
+	if old := x.ofNodes.Load(); old != nil {
+		all = slices.DeleteFunc(slices.Clone(*old), func(s shard.Session) bool { return s == session })
+	}
+	if open {
+		all = append(all, session)
+		slices.Sort(all)
+	}
+	x.ofNodes.Store(&all)
 }
 
 type sessionKey struct {
@@ -85,6 +109,9 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 		s.sessions.streams = make(map[sessionKey]*Stream)
 	}
 	s.sessions.streams[st.key()] = st
+	if trusted {
+		s.sessions.setOfNodeLocked(session, true)
+	}
 	return st, nil
 }
 
@@ -224,6 +251,9 @@ func (st *Stream) forget() {
 	x.mu.Lock()
 	if x.streams[st.key()] == st {
 		delete(x.streams, st.key())
+		if st.trusted {
+			x.setOfNodeLocked(st.session, false)
+		}
 	}
 	x.mu.Unlock()
 }

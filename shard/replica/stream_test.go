@@ -201,6 +201,44 @@ func TestStreamNumbers(t *testing.T) {
 	h.checkIdle()
 }
 
+// The node's own retry would take a client's write with its operation's ID for its first attempt.
+func TestClientsCannotWriteUnderANodesSession(t *testing.T) {
+	h := newTestStore(t)
+	_, g := h.addShard(7, "\x02b", "\x02m")
+	const nodeSession, otherSession = 70, 71
+	open := func(session shard.Session, number uint64, trusted bool) *Stream {
+		st, err := h.store.OpenStream(session, number, trusted)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return st
+	}
+	var sequence uint64
+	expect := func(what string, st *Stream, session shard.Session, refused bool) {
+		t.Helper()
+		sequence++
+		c := put("\x02k", "v")
+		c.Op = shard.OpID{Session: session, Sequence: sequence}
+		a := st.send(t, target(7), c)
+		if a.times == 0 {
+			g.apply(t)
+		}
+		var denied *shard.DeniedError
+		if err := a.response(t).Err; errors.As(err, &denied) != refused || !refused && err != nil {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	client, namesake, older := h.stream(1), open(nodeSession, 1, false), open(nodeSession, 1, true)
+	node := open(nodeSession, 2, true)
+	older.Close()
+	expect("a client", client, nodeSession, true)
+	expect("a client whose stream has the node's session", namesake, nodeSession, true)
+	expect("a client with another client's operation", client, otherSession, false)
+	expect("the node", node, nodeSession, false)
+	node.Close()
+	expect("a client after the node has left", client, nodeSession, false)
+}
+
 // While streams are opened, writes arrive on older ones and are proposed. No unmarked attempt may
 // follow a marked one into the log.
 func TestStreamsAreSupersededUnderLoad(t *testing.T) {
