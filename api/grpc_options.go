@@ -39,9 +39,11 @@ const (
 	// for keepaliveTimeout. gRPC allows clients no less than 10 s.
 	keepaliveIdle    = 10 * time.Second
 	keepaliveTimeout = 5 * time.Second
-	// A server pings as etcd does, so that a client survives a pause. TCP notices a dead machine sooner.
-	serverKeepaliveIdle    = 2 * time.Hour
-	serverKeepaliveTimeout = 20 * time.Second
+	// A server's pings keep an idle connection open through a load balancer. It waits long for the answer, so that a client
+	// survives a pause. gRPC makes that timeout the TCP_USER_TIMEOUT of a bare *net.TCPConn only. A node's connections are
+	// wrapped, and keep the one that package server gives them.
+	serverKeepaliveIdle    = 20 * time.Second
+	serverKeepaliveTimeout = 2 * time.Hour
 	// Clients may ping this often. With gRPC's default of 5 minutes the server would close their
 	// connections.
 	keepaliveMinTime = 5 * time.Second

@@ -1,7 +1,7 @@
 package server
 
-// A client may be paused for long: by a debugger, a frozen container, a laptop's lid. Its kernel still answers, so TCP's own
-// keepalive tells it from a dead machine, and the node waits. A node that does not answer is given up after seconds.
+// A client may be paused for long: by a debugger, a frozen container, a laptop's lid. Its kernel still answers, so TCP
+// tells it from a dead machine, and the node waits. A node that does not answer is given up after seconds.
 //
 // Connections of gRPC begin as those of clients. One becomes a node's with its first stream that shows it.
 
@@ -17,7 +17,8 @@ import (
 )
 
 var (
-	// clientKeepAlive notices a dead machine after 150 s.
+	// clientKeepAlive notices a dead machine after 150 s, unless data is unacknowledged. Mostly a ping of gRPC is, and then the
+	// limit on retransmissions applies: about 15 minutes on Linux.
 	clientKeepAlive = net.KeepAliveConfig{Enable: true, Idle: 15 * time.Second, Interval: 15 * time.Second, Count: 9}
 	nodeKeepAlive   = net.KeepAliveConfig{Enable: true, Idle: api.SilenceMax - api.UnacknowledgedMax, Interval: api.UnacknowledgedMax, Count: 1}
 )
