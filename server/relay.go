@@ -22,6 +22,9 @@ const (
 	// connection, and one chunk in each direction. While its target does not read, gRPC also buffers the
 	// window of one stream, as it does for every call.
 	relaysMax = 4096
+	// relaysPerConnectionMax bounds those of one caller's connection, and so their windows to 128 MiB. A router opens a
+	// connection for each relay. The command line asks all replicas of one shard at once.
+	relaysPerConnectionMax = 16
 	// relayDialTimeout is below the time that clients give a relayed connection, so that they learn the reason.
 	relayDialTimeout = 1500 * time.Millisecond
 )
@@ -39,6 +42,9 @@ type relayService struct {
 	port    *boundedListener          // counts the connections to targets, too
 	slots   chan struct{}             // has an element for each relayed connection
 	stop    *stopSignals
+
+	mu       sync.Mutex
+	byCaller map[*net.TCPConn]int // relayed connections, by the caller's own
 }
 
 func (s *server) newRelayService() *relayService {
@@ -54,6 +60,11 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	address, err := r.addressOf(s.Context(), target)
 	if err != nil {
 		return err
+	}
+	caller := callerSocket(s.Context())
+	defer r.count(caller, -1)
+	if r.count(caller, 1) > relaysPerConnectionMax {
+		return status.Errorf(codes.ResourceExhausted, "node %d relays at most %d connections for one caller's connection; open another one", r.self, relaysPerConnectionMax)
 	}
 	select {
 	case r.slots <- struct{}{}:
@@ -73,6 +84,29 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	conn = r.port.add(conn.(*net.TCPConn))
 	defer conn.Close()
 	return (&relayedConn{caller: s, target: conn}).serve(r.stop)
+}
+
+// callerSocket returns the connection on which a call has arrived.
+func callerSocket(ctx context.Context) *net.TCPConn {
+	if p, ok := peer.FromContext(ctx); ok {
+		if a, ok := p.LocalAddr.(localAddress); ok {
+			return a.socket
+		}
+	}
+	return nil
+}
+
+// count adds to the relays of a caller's connection, and returns their number.
+func (r *relayService) count(caller *net.TCPConn, delta int) int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.byCaller == nil {
+		r.byCaller = make(map[*net.TCPConn]int)
+	}
+	if r.byCaller[caller] += delta; r.byCaller[caller] == 0 {
+		delete(r.byCaller, caller)
+	}
+	return r.byCaller[caller]
 }
 
 // addressOf returns the address to dial for a target. For this node it is the one at which the call has

@@ -51,6 +51,14 @@ var relayCluster = shard.ClusterID{1}
 // startRelay serves the relay of node 1, with two slots. Node 2 echoes, and node 3 is down. A nil stop is a
 // node without relays.
 func startRelay(t *testing.T, stop *stopSignals) (open func(api.RelayTarget, dialer.TunnelEvents) (*dialer.Tunnel, error)) {
+	conn := serveRelay(t, stop, 2)()
+	return func(target api.RelayTarget, events dialer.TunnelEvents) (*dialer.Tunnel, error) {
+		return dialer.OpenTunnel(t.Context(), conn, target, events)
+	}
+}
+
+// serveRelay is startRelay for any number of slots and of connections.
+func serveRelay(t *testing.T, stop *stopSignals, slots int) (connect func() *grpc.ClientConn) {
 	echo := listenAnywhere(t)
 	go func() {
 		for {
@@ -65,18 +73,42 @@ func startRelay(t *testing.T, stop *stopSignals) (open func(api.RelayTarget, dia
 		}
 	}()
 	addresses := map[shard.NodeID]string{2: echo.Addr().String(), 3: porttest.Reserve(t)}
-	port := &boundedListener{succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})), newConnections(16, slog.New(slog.DiscardHandler))}
+	port := &boundedListener{succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})), newConnections(8*slots, slog.New(slog.DiscardHandler))}
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	if stop != nil {
 		api.RegisterRelay(rpc, &relayService{cluster: relayCluster, self: 1, address: func(n shard.NodeID) string { return addresses[n] },
-			port: port, slots: make(chan struct{}, 2), stop: stop})
+			port: port, slots: make(chan struct{}, slots), stop: stop})
 	}
 	go func() { _ = rpc.Serve(port) }()
 	t.Cleanup(rpc.Stop)
-	conn := succeed(grpc.NewClient("passthrough:///"+port.Addr().String(), append(dialer.Options(), grpc.WithTransportCredentials(certs.Plaintext()))...))
-	t.Cleanup(func() { _ = conn.Close() })
-	return func(target api.RelayTarget, events dialer.TunnelEvents) (*dialer.Tunnel, error) {
-		return dialer.OpenTunnel(t.Context(), conn, target, events)
+	return func() *grpc.ClientConn {
+		conn := succeed(grpc.NewClient("passthrough:///"+port.Addr().String(), append(dialer.Options(), grpc.WithTransportCredentials(certs.Plaintext()))...))
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn
+	}
+}
+
+func TestOneConnectionLeavesRelaysForOthers(t *testing.T) {
+	connect := serveRelay(t, newStopSignals(), 2*relaysPerConnectionMax)
+	open := func(conn *grpc.ClientConn) (*dialer.Tunnel, error) {
+		return dialer.OpenTunnel(t.Context(), conn, api.RelayTarget{Cluster: relayCluster, Node: 2}, dialer.TunnelEvents{})
+	}
+	greedy := connect()
+	var last *dialer.Tunnel
+	for range relaysPerConnectionMax {
+		last = succeed(open(greedy))
+	}
+	if _, err := open(greedy); status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "for one caller's connection") {
+		t.Fatalf("one more: %v", err)
+	}
+	succeed(open(connect()))
+	_ = last.Close()
+	_, err := open(greedy)
+	for status.Code(err) == codes.ResourceExhausted { // until the relay has seen the end
+		_, err = open(greedy)
+	}
+	if err != nil {
+		t.Error(err)
 	}
 }
 
