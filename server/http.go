@@ -33,7 +33,7 @@ func httpHandler(reg *prometheus.Registry, h *health, g *gate) http.Handler {
 	mux.Handle("GET /readyz", answerCheck(h.ready))
 	mux.Handle("GET /healthz", answerCheck(h.ready))
 	mux.Handle("/", g.http(clients, gated))
-	return closeAnonymous(g.secure, mux)
+	return closeStrangers(g.secure, mux)
 }
 
 // answerCheck answers 200, or 503 with the reason.
@@ -49,11 +49,11 @@ func answerCheck(check func(context.Context) error) http.Handler {
 	})
 }
 
-// closeAnonymous closes the connection of a caller without a certificate after one answer, so that
-// strangers do not hold connections.
-func closeAnonymous(secure bool, h http.Handler) http.Handler {
+// closeStrangers closes the connection of a caller without a role after one answer. Otherwise
+// strangerBound would close it later, perhaps in the middle of a health check.
+func closeStrangers(secure bool, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, shown := certs.CallerFromTLS(r.TLS); secure && !shown {
+		if caller, _ := certs.CallerFromTLS(r.TLS); secure && !clients.admits(caller.Identity.Role) {
 			w.Header().Set("Connection", "close")
 		}
 		h.ServeHTTP(w, r)
