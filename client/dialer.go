@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -22,11 +24,7 @@ func (o *Options) setDialer() error {
 		return err
 	}
 	if o.CertsDir != "" {
-		log := o.Logger
-		if log == nil {
-			log = slog.Default()
-		}
-		source, err := certs.OpenClient(o.CertsDir, o.CertName, log)
+		source, err := certs.OpenClient(o.CertsDir, o.CertName, o.log())
 		if err != nil {
 			return err
 		}
@@ -42,14 +40,33 @@ func (o *Options) setDialer() error {
 	return nil
 }
 
-// cleanEndpoints spells each endpoint as host:port, in a slice of its own.
+func (o *Options) log() *slog.Logger { return cmp.Or(o.Logger, slog.Default()) }
+
+// cleanEndpoints spells each endpoint as host:port, in a slice of its own. It skips malformed ones, unless there are no others.
 func (o *Options) cleanEndpoints() error {
-	parsed, err := address.ParseList(o.Endpoints...)
+	var valid []string
+	var malformed []error
+	for _, list := range o.Endpoints {
+		for _, text := range input.Split(list) {
+			if _, err := address.Parse(text); err != nil {
+				malformed = append(malformed, err)
+			} else {
+				valid = append(valid, text)
+			}
+		}
+	}
+	parsed, err := address.ParseList(valid...)
+	if len(valid) == 0 && len(malformed) > 0 {
+		err = malformed[0]
+	}
 	if err != nil {
 		return &shard.InvalidError{Field: "endpoint", Reason: err.Error()}
 	}
 	if len(parsed) == 0 {
 		return errNoEndpoints()
+	}
+	for _, err := range malformed {
+		o.log().Warn("a malformed endpoint is skipped", "err", err)
 	}
 	o.Endpoints = nil
 	for _, a := range parsed {

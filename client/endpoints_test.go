@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -21,5 +22,16 @@ func TestEndpointsAsPeopleTypeThem(t *testing.T) {
 		if _, err := Open(t.Context(), Options{Endpoints: []string{text}}); !errors.As(err, &invalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
+	}
+}
+
+func TestMalformedEndpointsAreSkipped(t *testing.T) {
+	var log strings.Builder
+	o := Options{Endpoints: []string{"nowhere", "127.0.0.1:1,127.0.0.1:port"}, Logger: slog.New(slog.NewTextHandler(&log, nil))}
+	if err := o.setDialer(); err != nil || !slices.Equal(o.Endpoints, []string{"127.0.0.1:1"}) {
+		t.Errorf("%q, %v", o.Endpoints, err)
+	}
+	if got := log.String(); !strings.Contains(got, "nowhere") || !strings.Contains(got, "127.0.0.1:port") {
+		t.Errorf("the log: %q", got)
 	}
 }
