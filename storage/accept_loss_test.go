@@ -87,3 +87,35 @@ func TestAcceptLossLeavesASoundStoreAlone(t *testing.T) {
 		t.Errorf("the store was cut: %q", e.AcceptedDamage())
 	}
 }
+
+// Work that Pebble begins by itself would meet the corrupt table, and end the process before the pardon.
+func TestAcceptLossReadsNoTableByItself(t *testing.T) {
+	e := open(t, Config{AcceptLoss: true})
+	const tables = 60 // more than level 0 takes before a node's writes stop
+	for n := range tables {
+		b := e.NewBatch()
+		b.PutVersion(userKey("k"), shard.Revision(n+1), VersionHeader{}, nil)
+		b.PutVersion(userKey("a"), 1, VersionHeader{}, nil) // so that the tables overlap
+		if err := errors.Join(e.Commit(b), e.flush()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := e.Stats(); got.Compactions != 0 || got.L0Sublevels != tables {
+		t.Fatalf("%d compactions, %d sublevels", got.Compactions, got.L0Sublevels)
+	}
+	closeEngine(t, e)
+	files := readStoreFiles(t, e.cfg.FS)
+	for _, table := range files.named(".sst") {
+		files = files.flipped(table, len(files[table])-3, 0)
+	}
+	files = files.with(condemnedFileName, []byte("a table is corrupt"))
+	e = open(t, Config{FS: files.disk(t), AcceptLoss: true})
+	putKey(t, e, 1, 10)
+	if err := e.Pardon(); err != nil {
+		t.Fatal(err)
+	}
+	closeEngine(t, e)
+	if err := checkCondemned(e.cfg.FS, "store"); err != nil {
+		t.Error(err)
+	}
+}

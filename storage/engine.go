@@ -82,6 +82,11 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
 	}
+	if e.cfg.AcceptLoss {
+		// Pebble must read no table by itself: a corrupt one would end the process before the pardon. So writes cannot
+		// wait for compactions either.
+		o.DisableAutomaticCompactions, o.DisableTableStats, o.L0StopWritesThreshold = true, true, 1<<20
+	}
 	e.memtableBytes = o.MemTableSize
 	o.Logger = pebbleLogger{e}
 	o.EventListener = &pebble.EventListener{

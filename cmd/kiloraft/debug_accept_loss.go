@@ -22,7 +22,8 @@ func (a *app) debugAcceptLossCommand() *cobra.Command {
 		Long: "Let a node start again on a store that is refused because it has lost writes: an old snapshot of a disk, a copy, or a " +
 			"damaged store. " + acceptLossWarning + "\n\n" +
 			"A damaged WAL or manifest is cut off at the damage, with all later writes. The files as they were stay in the store's " +
-			"folder damaged-1. A corrupt table is not repaired: the node ends again when it reads it.\n\n" +
+			"folder damaged-1. A corrupt table is not repaired: the node ends again when a request or a compaction reads it, " +
+			"which may be right after its start.\n\n" +
 			"It is the last resort, for a cluster that has nothing better: a single node, or all nodes restored from snapshots of their " +
 			"disks. Stop all nodes first, and start them together afterwards. A node that has run all the time finds the loss again.\n\n" +
 			"While the other nodes have a majority, replace the node instead, and nothing is lost: start it with an empty store and " +
@@ -39,6 +40,10 @@ func (a *app) debugAcceptLossCommand() *cobra.Command {
 }
 
 func (a *app) acceptLoss(ctx context.Context, store string, yes bool) error {
+	store, err := a.storePath(store)
+	if err != nil {
+		return err
+	}
 	if store == "" {
 		return usagef("--store is missing: the folder of the stopped node's data")
 	}

@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -124,6 +126,17 @@ func TestStoreUnderANameWithCR(t *testing.T) {
 		if got.Store != c.want || (r.code == exitDone) != (c.want != "") || !strings.Contains(r.stderr, c.says) || c.says == "" && r.stderr != "" {
 			t.Errorf("%q with the stores %q: the node gets %q, %+v; want %q and %q", c.typed, c.stores, got.Store, r, c.want, c.says)
 		}
+	}
+}
+
+func TestAcceptLossFindsTheStoreAsStartDoes(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.Mkdir("n1\r", 0o700), os.WriteFile("n1\r/KILORAFT", nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	a := &app{stderr: io.Discard}
+	if err := a.acceptLoss(t.Context(), "n1", true); err == nil || !strings.Contains(err.Error(), `"n1\r" has one`) {
+		t.Error(err)
 	}
 }
 
