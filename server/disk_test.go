@@ -20,7 +20,9 @@ import (
 func awaitStatus(t *testing.T, cluster pb.ClusterClient, what string, wanted func(*pb.StatusResponse) bool) *pb.StatusResponse {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		s, err := cluster.Status(t.Context(), &pb.StatusRequest{})
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // a call waits for a disk that is not known to hang yet
+		s, err := cluster.Status(ctx, &pb.StatusRequest{})
+		cancel()
 		if err == nil && wanted(s) {
 			return s
 		}
@@ -30,7 +32,7 @@ func awaitStatus(t *testing.T, cluster pb.ClusterClient, what string, wanted fun
 	}
 }
 
-// hangingFS is a disk whose syncs of the WAL wait while hanging is locked.
+// hangingFS is a disk whose syncs of the WAL and questions about free space wait while hanging is locked.
 type hangingFS struct {
 	vfs.FS
 	hanging sync.RWMutex
@@ -44,6 +46,12 @@ func (fs *hangingFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 func (fs *hangingFS) ReuseForWrite(old, name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.ReuseForWrite(old, name, c)
 	return &hangingFile{f, fs}, err
+}
+
+func (fs *hangingFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	fs.hanging.RLock()
+	defer fs.hanging.RUnlock()
+	return fs.FS.GetDiskUsage(path)
 }
 
 type hangingFile struct {

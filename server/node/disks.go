@@ -1,13 +1,16 @@
 package node
 
 import (
+	"cmp"
 	"log/slog"
 	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // disks keeps full disks from stopping the cluster. Every node tells all others the pressure of its
@@ -27,20 +30,32 @@ import (
 // placement covers what is written in the meantime, and the ballast of package storage what the
 // reserve does not. The pressure of a silent node is forgotten: it receives no writes.
 //
-// The node's queue owns the fields, except own and fullSpace.
+// A disk that hangs blocks whoever asks it or Pebble for figures. So the disk is read on a queue of its own, and
+// reports repeat the last figures while it hangs.
+//
+// The node's queue owns the fields, except the atomic ones.
 type disks struct {
 	node   *Node
 	limits placement.Limits // LowSpace and FullSpace are settings
 	// retention is the setting. The one that applies may be shorter.
 	retention time.Duration
 
-	own         atomic.Int32  // this node's pressure
-	fullSpace   atomic.Int64  // that of limits
-	fullAt      time.Duration // when this node's disk was last full; 0: never
-	pressedAt   time.Duration // when this node last had a pressure, or was started
-	sentAt      time.Duration // when own was last sent
-	peers       map[shard.NodeID]peerDisk
-	handingOver bool // because the disk hangs
+	own       atomic.Int32  // this node's pressure
+	fullSpace atomic.Int64  // that of limits
+	fullAt    time.Duration // when this node's disk was last full; 0: never
+	pressedAt time.Duration // when this node last had a pressure, or was started
+	sentAt    time.Duration // when own was last sent
+	peers     map[shard.NodeID]peerDisk
+
+	lastFigures atomic.Pointer[diskFigures]
+}
+
+// diskFigures is what reports and metrics say of the store and its disk.
+type diskFigures struct {
+	storage.Stats
+	capacity, available uint64
+	copies              int // that were set aside
+	copyBytes           uint64
 }
 
 type peerDisk struct {
@@ -94,14 +109,34 @@ func canSpare(capacity, available, bytes uint64, fullSpace int) bool {
 	return placement.Limits{FullSpace: fullSpace}.DiskPressure(capacity, (available-min(bytes, available))/2) < 1
 }
 
+// figures returns current figures, or the last ones while the disk is known to hang. It is safe for concurrent use.
+func (d *disks) figures() *diskFigures {
+	e := d.node.cfg.Engine
+	if e.DiskStall() > 0 {
+		return cmp.Or(d.lastFigures.Load(), new(diskFigures))
+	}
+	f := &diskFigures{Stats: e.Stats()}
+	f.capacity, f.available = e.DiskSpace()
+	f.copies, f.copyBytes = e.SetAsideCopies()
+	d.lastFigures.Store(f)
+	return f
+}
+
 // check looks at this node's disk, and repeats that.
 func (d *disks) check() {
+	n, limits := d.node, d.limits
+	n.diskQueue.Submit(func() {
+		n.cfg.Engine.RestoreBallast()
+		capacity, available := n.cfg.Engine.DiskSpace()
+		pressure := readPressure(n.cfg.Engine, limits, capacity, available)
+		n.queue.Submit(func() { d.checked(pressure, capacity, available) })
+	})
+}
+
+// checked acts on what check has found.
+func (d *disks) checked(pressure int32, capacity, available uint64) {
 	n := d.node
-	d.leaveLeadersIfStalled()
-	n.cfg.Engine.RestoreBallast()
-	capacity, available := n.cfg.Engine.DiskSpace()
 	now, before := n.cfg.Env.Now(), d.own.Load()
-	pressure := d.pressure(capacity, available)
 	if pressure == diskFull {
 		d.fullAt = now
 	} else if d.fullAt > 0 && now-d.fullAt < diskFreeAfter {
@@ -124,25 +159,25 @@ func (d *disks) check() {
 	n.periodically(interval, d.check)
 }
 
-// pressure returns that of this node's disk, in percent.
-func (d *disks) pressure(capacity, available uint64) int32 {
-	pressure := d.limits.DiskPressure(capacity, available)
+// readPressure returns the pressure of an engine's disk, in percent.
+func readPressure(e *storage.Engine, limits placement.Limits, capacity, available uint64) int32 {
+	pressure := limits.DiskPressure(capacity, available)
 	if pressure > 0 && pressure < 1 { // Stats takes Pebble's lock
-		pressure = d.limits.StorePressure(capacity, available, uint64(d.node.cfg.Engine.Stats().TableBytes))
+		pressure = limits.StorePressure(capacity, available, uint64(e.Stats().TableBytes))
 	}
 	return int32(diskFull * max(pressure, 0))
 }
 
-// leaveLeadersIfStalled transfers this node's leaders while its disk hangs. They can apply no write, and nobody
-// would take their place: the node still answers. A transfer needs nothing of the old leader's disk. Meanwhile
-// the node's reports say that it takes no leaders.
-func (d *disks) leaveLeadersIfStalled() {
-	n := d.node
-	if d.handingOver || n.stopping.Load() || n.cfg.Engine.DiskStall() == 0 {
+// leaveLeadersIfStalled transfers this node's leaders while its disk hangs, and repeats that. They can apply no
+// write, and nobody would take their place: the node still answers. A transfer needs nothing of the old leader's
+// disk. Meanwhile the node's reports say that it takes no leaders. It runs on the queue of hand-overs.
+func (n *Node) leaveLeadersIfStalled() {
+	again := func(int) { n.afterOn(n.handOverQueue, env.UntilNext(n.cfg.Env, diskInterval), n.leaveLeadersIfStalled) }
+	if n.stopping.Load() || n.cfg.Engine.DiskStall() == 0 {
+		again(0)
 		return
 	}
-	d.handingOver = true
-	n.handOverLeaders(stallHandOverTimeout, func(int) { d.handingOver = false })
+	n.handOverLeaders(stallHandOverTimeout, again)
 }
 
 // isNews reports whether other nodes are to be told of this node's pressure now. A change is sent at once, and a

@@ -39,7 +39,7 @@ const (
 // At the end it waits until the successors are known here, so that this node can name them to its
 // clients. The meta shard is last, because every write needs its leader. It does not wait for
 // shards that cannot move. A stopping node gets no leaders, so nodes that stop at the same time do not pass
-// them to and fro. All steps run on the node's own queue.
+// them to and fro. All steps run on the node's handOverQueue.
 type handOver struct {
 	*Node
 	done  func(remaining int)
@@ -63,8 +63,8 @@ func (n *Node) HandOver(timeout time.Duration, done func(remaining int)) {
 func (n *Node) handOverLeaders(timeout time.Duration, done func(remaining int)) {
 	n.driver.NodeStops(n.cfg.Identity.Node)
 	h := &handOver{Node: n, done: done, failed: make(map[*replica.Replica][]shard.ReplicaID)}
-	n.cfg.Env.AfterFunc(timeout, n.queue, h.finish)
-	n.queue.Submit(h.round)
+	n.cfg.Env.AfterFunc(timeout, n.handOverQueue, h.finish)
+	n.handOverQueue.Submit(h.round)
 }
 
 func (h *handOver) finish() {
@@ -91,7 +91,7 @@ func (h *handOver) round() {
 		h.awaitSuccessors()
 	default:
 		h.findTargets(func(leaders map[shard.NodeID]uint64, late bool) {
-			h.queue.Submit(func() { h.transferAll(leaders, late) })
+			h.handOverQueue.Submit(func() { h.transferAll(leaders, late) })
 		})
 	}
 }
@@ -99,14 +99,14 @@ func (h *handOver) round() {
 // awaitSuccessors finishes when every shard that was transferred has a leader, or after
 // successorTimeout.
 func (h *handOver) awaitSuccessors() {
-	h.cfg.Env.AfterFunc(successorTimeout, h.queue, h.finish)
+	h.cfg.Env.AfterFunc(successorTimeout, h.handOverQueue, h.finish)
 	h.lookForSuccessors()
 }
 
 func (h *handOver) lookForSuccessors() {
 	for _, r := range h.moved {
 		if !h.over && r.Leadership().Leader == 0 {
-			h.cfg.Env.AfterFunc(successorPause, h.queue, h.lookForSuccessors)
+			h.cfg.Env.AfterFunc(successorPause, h.handOverQueue, h.lookForSuccessors)
 			return
 		}
 	}
@@ -176,7 +176,7 @@ func (h *handOver) transferAll(leaders map[shard.NodeID]uint64, late bool) {
 	transfers := h.plan(leaders)
 	switch {
 	case len(transfers) == 0 && late:
-		h.cfg.Env.AfterFunc(handOverPause, h.queue, h.round)
+		h.cfg.Env.AfterFunc(handOverPause, h.handOverQueue, h.round)
 		return
 	case len(transfers) == 0:
 		h.awaitSuccessors() // no other node can lead any of the rest
@@ -186,7 +186,7 @@ func (h *handOver) transferAll(leaders map[shard.NodeID]uint64, late bool) {
 	h.stuck = true
 	for _, t := range transfers {
 		t.replica.Group().TransferLeader(t.target, func(err error) {
-			h.queue.Submit(func() {
+			h.handOverQueue.Submit(func() {
 				waiting--
 				if err == nil {
 					h.stuck, h.moved = false, append(h.moved, t.replica)
@@ -197,7 +197,7 @@ func (h *handOver) transferAll(leaders map[shard.NodeID]uint64, late bool) {
 					return
 				}
 				if h.stuck {
-					h.cfg.Env.AfterFunc(handOverPause, h.queue, h.round)
+					h.cfg.Env.AfterFunc(handOverPause, h.handOverQueue, h.round)
 					return
 				}
 				h.round()

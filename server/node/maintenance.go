@@ -53,6 +53,7 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.probeNodes)
 	n.queue.Submit(n.maintenance.settings.refresh)
 	n.queue.Submit(n.disks.check)
+	n.handOverQueue.Submit(n.leaveLeadersIfStalled)
 	if n.cfg.ProcessorTime != nil {
 		n.queue.Submit(n.measureProcessors)
 	}
@@ -65,11 +66,14 @@ func (n *Node) stopMaintenance() {
 }
 
 // after runs a step after a delay, unless the node is closed by then.
-func (n *Node) after(d time.Duration, step func()) {
+func (n *Node) after(d time.Duration, step func()) { n.afterOn(n.queue, d, step) }
+
+// afterOn is after for another queue than the node's.
+func (n *Node) afterOn(queue env.Queue, d time.Duration, step func()) {
 	n.maintenance.mu.Lock()
 	defer n.maintenance.mu.Unlock()
 	if !n.maintenance.stopped {
-		n.cfg.Env.AfterFunc(d, n.queue, step)
+		n.cfg.Env.AfterFunc(d, queue, step)
 	}
 }
 

@@ -7,7 +7,6 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // Gauge is a metric that goes up and down, with its current value.
@@ -19,22 +18,20 @@ type Gauge struct {
 // Gauges returns the gauges of the engine, the host, the transport and the replicas.
 func (n *Node) Gauges() []Gauge {
 	replicas := n.store.Stats()
-	return n.gauges(n.cfg.Engine.Stats(), n.host.Stats(), n.cfg.Transport.Stats(), &replicas)
+	return n.gauges(n.disks.figures(), n.host.Stats(), n.cfg.Transport.Stats(), &replicas)
 }
 
-func (n *Node) gauges(engine storage.Stats, host raftgroup.HostStats, peers transport.Stats, replicas *replica.Stats) []Gauge {
-	capacity, available := n.cfg.Engine.DiskSpace()
-	copies, copyBytes := n.cfg.Engine.SetAsideCopies()
+func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers transport.Stats, replicas *replica.Stats) []Gauge {
 	leases := n.lessor.Stats()
 	versions := n.ClusterVersions()
 	all := []Gauge{
 		{"cluster_version_newest", "Newest cluster version that the node's binary supports.", float64(versions.Newest)},
 		{"cluster_version_minimum", "Cluster version that the node's store is raised to. Binaries that do not support it refuse the store.", float64(versions.Minimum)},
 		{"cluster_version_active", "Cluster version whose formats the node writes. Below the newest one, an upgrade is not finalized.", float64(versions.Active)},
-		{"capacity_bytes", "Size of the disk that holds the store. 0: unknown.", float64(capacity)},
-		{"available_bytes", "Free bytes on the disk that holds the store.", float64(available)},
-		{"set_aside_copies", "Copies of the store from before a recovery removed replicas.", float64(copies)},
-		{"set_aside_bytes", "Bytes of these copies. What the store still has in common with them takes no space of its own.", float64(copyBytes)},
+		{"capacity_bytes", "Size of the disk that holds the store. 0: unknown.", float64(engine.capacity)},
+		{"available_bytes", "Free bytes on the disk that holds the store.", float64(engine.available)},
+		{"set_aside_copies", "Copies of the store from before a recovery removed replicas.", float64(engine.copies)},
+		{"set_aside_bytes", "Bytes of these copies. What the store still has in common with them takes no space of its own.", float64(engine.copyBytes)},
 		{"disk_pressure", "Percent of the way from placement.low_space to a full disk. At 100 writes are refused. 0 while the disk has room for the store once more.", float64(n.disks.own.Load())},
 		{"disk_stall_seconds", "How long a write or a sync has been hanging. 0: none for more than a few seconds. At 30 the process ends.", n.cfg.Engine.DiskStall().Seconds()},
 		{"retention_seconds", "How long old versions are kept now: kv.retention, or less while a disk is nearly full.", n.store.Retention().Seconds()},

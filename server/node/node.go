@@ -103,6 +103,8 @@ type Node struct {
 	log              *slog.Logger
 	started          time.Duration
 	queue            env.Queue // of the node's maintenance
+	diskQueue        env.Queue // of the looks at the disk, which may hang
+	handOverQueue    env.Queue // of hand-overs; no step on it waits for the disk
 	addresses        *AddressBook
 	store            *replica.Store
 	host             *raftgroup.Host
@@ -126,6 +128,7 @@ type Node struct {
 // cluster as soon as the meta shard answers.
 func New(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, started: cfg.Env.Now(), queue: cfg.Env.NewQueue("node"), addresses: cfg.Addresses}
+	n.diskQueue, n.handOverQueue = cfg.Env.NewQueue("disk"), cfg.Env.NewQueue("hand-over")
 	self := storage.NodeAddress{Address: cfg.Advertise, Incarnation: cfg.Identity.Incarnation}
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err

@@ -9,7 +9,6 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // ReportQuery selects what a report contains besides the node itself.
@@ -77,9 +76,9 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
 	}
-	id, engine := n.cfg.Identity, n.cfg.Engine.Stats()
+	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
-		Stopping: n.stopping.Load() || n.cfg.Engine.DiskStall() > 0}
+		Stopping: n.stopping.Load() || stalled}
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
 	}
@@ -95,7 +94,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 			report.Node.Leaders++
 		}
 		if wanted(r, &status) {
-			if q.Count && counted < countedReplicasMax && r.Count() {
+			if q.Count && !stalled && counted < countedReplicasMax && r.Count() {
 				counted++
 			}
 			info := describeReplica(r, &status)
@@ -161,7 +160,7 @@ func describePlacement(s *driver.Summary) *pb.PlacementReport {
 	return r
 }
 
-func (n *Node) nodeInfo(engine storage.Stats) *pb.NodeInfo {
+func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 	id := n.cfg.Identity
 	info := &pb.NodeInfo{
 		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
@@ -169,7 +168,7 @@ func (n *Node) nodeInfo(engine storage.Stats) *pb.NodeInfo {
 		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), ClusterVersions: api.FromClusterVersions(n.ClusterVersions()),
 		RefusedStores: n.refusedStores(),
 	}
-	info.CapacityBytes, info.AvailableBytes = n.cfg.Engine.DiskSpace()
+	info.CapacityBytes, info.AvailableBytes = engine.capacity, engine.available
 	if p := n.processors.current(); p.Count > 0 {
 		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker}
 	}
@@ -177,7 +176,7 @@ func (n *Node) nodeInfo(engine storage.Stats) *pb.NodeInfo {
 }
 
 // addMetrics sets the counters and gauges of info.
-func (n *Node) addMetrics(info *pb.NodeInfo, engine storage.Stats) {
+func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	host := n.host.Stats()
 	peers := n.cfg.Transport.Stats()
 	replicas := n.store.Stats()
