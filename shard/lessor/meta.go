@@ -35,8 +35,11 @@ type metaReplica struct {
 
 func (m metaReplica) Recovered() bool {
 	state, ok := m.State()
-	otherVoter := func(r shard.Replica) bool { return r.ID != m.Self() && r.Role != shard.Learner }
-	return ok && state.Descriptor.WasRecovered() && !slices.ContainsFunc(state.Descriptor.Replicas, otherVoter)
+	return ok && recoveredAlone(&state.Descriptor, m.Self())
+}
+
+func recoveredAlone(d *shard.Descriptor, self shard.ReplicaID) bool {
+	return d.WasRecovered() && !slices.ContainsFunc(d.Replicas, func(r shard.Replica) bool { return r.ID != self && r.Role != shard.Learner })
 }
 
 func (m metaReplica) Execute(term uint64, c *shard.Command, done func(shard.Result, error)) {

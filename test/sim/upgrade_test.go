@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"encoding/binary"
 	"errors"
 	"maps"
 	"slices"
@@ -38,6 +39,11 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"AgedStoreOpens": {agedStoreOpens, func(cfg *Config) {
 		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 		cfg.Workload.ValueBytes, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.LeaseInterval = 2<<10, 24, 20, 100*time.Millisecond
+	}},
+	"CheckpointsAndQuietWatches": {checkpointsAndQuietWatches, func(cfg *Config) {
+		cfg.Binaries, cfg.GC = []clusterversion.Version{clusterversion.V2}, &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
+		cfg.UserShards, cfg.Workload.LeaseInterval, cfg.Workload.Watchers = 1, 500*time.Millisecond, 1
+		cfg.Workload.BasicOpsOnly, cfg.Workload.Concurrent = true, 1 // no client asks for a compaction
 	}},
 	"GoesBackDuringFinalize": {script: goesBackDuringFinalize},
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
@@ -145,6 +151,66 @@ func snapshotBothWays(u upgrade) {
 		u.Require(sender.node.Host().Stats().SnapshotsSent+uint64(sender.peers.Stats().SendingSnapshots) > 0, "%s has not sent the snapshot", sender.Name)
 		u.Sleep(time.Second)
 	}
+	u.setPaused("false")
+}
+
+// checkpointsAndQuietWatches passes a lease's checkpoint and a snapshot to a node of version 2, and to the same node after the
+// finalization. Only then do the stores have records of version 3, and a watch of a quiet key begins below the GC threshold.
+func checkpointsAndQuietWatches(u upgrade) {
+	const id, lease, ttl, flagOfVersion3 = shard.MetaID + 1, 1 << 40, time.Hour, 1 << 2
+	late, sender, k := u.nodes[0], u.nodes[1], u.run.workload.clients[0]
+	ask := func(kind shard.Kind) []shard.Lease {
+		var res shard.LeaseResult
+		err := shard.ErrUndetermined
+		k.core.Do(shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: lease, IDs: []shard.LeaseID{lease}, TTL: ttl}}, scriptTimeout, func(r shard.Result, e error) {
+			if err = e; e == nil {
+				res, err = shard.DecodeLeaseResult(r.Value)
+			}
+		})
+		u.Until("the lessor answers", func() bool { return err == nil })
+		return res.Leases
+	}
+	u.roll(newBinary, u.nodes[1:]...)
+	u.setPaused("true")
+	ask(shard.KindGrant)
+	for _, finalized := range []bool{false, true} {
+		if finalized {
+			u.roll(newBinary, late)
+			u.finalize()
+		}
+		u.leadAll(sender)
+		ask(shard.KindKeepAlive)
+		u.Sleep(7 * time.Second)
+		quiet := router.WatchOptions{Span: shard.Span{Start: shard.UserKey([]byte("\x00a")), End: shard.UserKey([]byte("\x00b"))}, After: u.run.workload.observed.newestRevision()}
+
+		r, _ := u.replica(late, id)
+		had := r.Group().Status().Last
+		late.Crash(true, 0)
+		u.Until("the log is truncated, and the revision collected", func() bool {
+			r, _ := u.replica(sender, id)
+			state, _ := r.State()
+			return r.Group().Status().First > had+2 && state.GCThreshold > quiet.After+1
+		})
+		late.Start()
+		u.Until("a snapshot is installed", func() bool { return late.Serving() && late.node.Host().Stats().SnapshotsInstalled > 0 })
+		u.leadAll(late)
+
+		remaining := ask(shard.KindTimeToLive)[0].Remaining
+		u.Require(remaining < ttl-6*time.Second && remaining > ttl-time.Minute, "the lease has %v left", remaining)
+		for _, n := range u.nodes {
+			v := n.engine.NewView()
+			record, _, found, err := v.Get(binary.BigEndian.AppendUint64([]byte("\x01lease/"), lease), shard.MaxRevision)
+			u.Require(found && (record[1]&flagOfVersion3 != 0) == finalized, "%s has the lease's record %x: %v", n.Name, record, err)
+			collected, err := n.engine.Collected(id)
+			u.Require(errors.Join(err, v.Close()) == nil && (collected != nil) == finalized, "%s has the summary %+v: %v", n.Name, collected, err)
+		}
+		x := k.watch(quiet, func() {})
+		x.requestProgress(u.run.workload.observed.newestRevision())
+		u.Until("the watch is answered", func() bool { return x.ended || x.closed >= x.progress })
+		u.Require(x.ended != finalized, "finalized: %v; the quiet watch has ended: %v", finalized, x.ended)
+	}
+	u.run.checker.writes.leases.revokes[lease]++
+	ask(shard.KindRevoke)
 	u.setPaused("false")
 }
 
