@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -43,10 +44,14 @@ type earlier struct {
 	binary string
 }
 
-// forEarlierVersions runs a test for each earlier cluster version, in parallel with other tests.
+// forEarlierVersions runs a test for each earlier cluster version, in parallel with other tests. With -short it
+// leaves out the versions that no release has.
 func forEarlierVersions(t *testing.T, test func(t *testing.T, old earlier)) {
 	t.Parallel()
 	for _, e := range history.EarlierVersions {
+		if testing.Short() && !slices.Contains(history.Releases, e.Commit) {
+			continue
+		}
 		t.Run(e.Commit, func(t *testing.T) { test(t, earlier{e, binaryOf(t, e.Commit)}) })
 	}
 }
