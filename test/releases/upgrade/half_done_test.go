@@ -26,7 +26,11 @@ func TestHalfDoneUpgrade(t *testing.T) {
 		c.awaitVersion("mixed", old.Version)
 		for _, n := range []*node{first, last} { // an old node passes on what it does not know
 			c.through(n).expectAdvice("warning", "an upgrade is half done", "restart node 3 with the new binary", "`kiloraft upgrade finalize`")
-			c.through(n).run("upgrade", "finalize").expectRefusal(t, unchanged, fmt.Sprint("supports cluster versions up to ", uint32(old.Version)), "a binary that supports version "+newVersion)
+			needed := newVersion
+			if n == last && old.Version > clusterversion.V1 { // it answers itself, and does not know the later release
+				needed = fmt.Sprint(uint32(clusterversion.Newest))
+			}
+			c.through(n).run("upgrade", "finalize").expectRefusal(t, unchanged, fmt.Sprint("supports cluster versions up to ", uint32(old.Version)), "a binary that supports version "+needed)
 		}
 		c.through(first).run("upgrade", "finalize", "--dry-run").expectRefusal(t, unchanged, "node 3 ("+last.address+") runs Kiloraft")
 

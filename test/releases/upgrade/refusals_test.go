@@ -68,11 +68,15 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 	})
 }
 
-// expectOldBinaryIsolated starts an old binary on an image from before the finalization. The binary cannot know that
-// it should end. It must log why it is refused, and take no part in the cluster.
+// expectOldBinaryIsolated starts an old binary on an image from before the finalization. It must end. The binary
+// of version 1 cannot know that. It must log why it is refused, and take no part in the cluster.
 func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
 	t := others.t
 	t.Helper()
+	if old.Version > clusterversion.V1 {
+		image.start(old.binary).wait().expectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
+		return
+	}
 	image.start(old.binary).awaitLog(tooOld(old)...)
 	eventually(t, func() error {
 		return lacks(others.run("status", "-o", "json").stdout, append(tooOld(old), "node 3 is refused")...)
