@@ -9,7 +9,7 @@ const (
 	V3 Version = 3
 
 	// Newest is the newest version that this binary supports.
-	Newest = V2
+	Newest = V3
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -42,6 +42,19 @@ var All = []Entry{
 			"the meta shard has a record with the minimum and the active version",
 			"operation format 5: a logged operation carries its leader's active version",
 			"peer handshake 5: nodes name their versions, and refuse older nodes",
+		},
+	},
+	{
+		Version: V3, Release: "0.3.0", PebbleFormat: 24,
+		Changes: []string{
+			"store format 6: the file SYNCED says how far the logs were synced",
+			"a store records its last starts, and how far it has seen other stores come",
+			"peer handshake 5 carries the store's past, and frames its position; a store that went back in time is refused",
+			"a replica records where it has collected tombstones, and snapshots carry that",
+			"the meta shard records the compactions that clients and imports have asked for",
+			"deleted keys do not count towards the limit of a range in a compare or a delete",
+			"the record of a lease may be flagged as a checkpoint, and a revoke answers with the revision of its deletes",
+			"the service Relay, which needs no finalization",
 		},
 	},
 }

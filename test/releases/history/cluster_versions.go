@@ -5,12 +5,13 @@ import "github.com/kiloraft/kiloraft/internal/clusterversion"
 // EarlierVersion is a cluster version before the newest one.
 type EarlierVersion struct {
 	Version clusterversion.Version
-	// Commit is the last commit whose newest cluster version was Version.
+	// Commit is the last commit before the work on the next cluster version.
 	Commit string
 }
 
 // EarlierVersions lists all cluster versions but the newest, the oldest first. The tests of upgrades run the
-// binary of each beside today's. A commit that adds a cluster version adds its parent here.
+// binary of each beside today's. The commit that adds a cluster version adds an entry here.
 var EarlierVersions = []EarlierVersion{
 	{clusterversion.V1, Release6e50a5b},
+	{clusterversion.V2, "c974d6a"},
 }
