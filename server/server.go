@@ -248,7 +248,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: s.cfg.MemoryBytes / rowCacheDivisor,
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
-		return fmt.Errorf("store %s: %w: %w; empty it, start the node with --join, and run `kiloraft node decommission %d`", s.cfg.Store, storage.ErrDamaged, err, s.identity.Node)
+		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))
 	}
 	if err != nil { // most likely something about the store's content
 		return fmt.Errorf("store %s: %w", s.cfg.Store, err)
