@@ -7,6 +7,7 @@ const (
 	V1 Version = 1
 	V2 Version = 2
 	V3 Version = 3
+	V4 Version = 4
 
 	// Newest is the newest version that this binary supports.
 	Newest = V3
