@@ -8,6 +8,8 @@ VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kilor
 # Absent outside a git checkout; the binary then reports its version alone.
 COMMIT    ?= $(shell git rev-parse --short HEAD 2>/dev/null)
 LDFLAGS   := -X main.version=$(VERSION) -X main.commit=$(COMMIT)
+# What releases ship, and what `make compare` measures.
+RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -ldflags '-s -w $(LDFLAGS)'
 GOTOOL    := $(GO) tool -modfile=internal/tools/go.mod
 # Options of one run, e.g. make demo ARGS='--nodes 5', make test ARGS='-run Key'.
 ARGS      ?=
@@ -30,7 +32,7 @@ build: ## build bin/kiloraft
 release: ## build bin/release: the binary for PLATFORMS, named with VERSION, and their checksums
 	rm -rf bin/release
 	for platform in $(PLATFORMS); do \
-	  CGO_ENABLED=0 GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build -ldflags '-s -w $(LDFLAGS)' \
+	  GOOS=$${platform%/*} GOARCH=$${platform#*/} $(RELEASE_BUILD) \
 	    -o bin/release/kiloraft-$(VERSION)-$${platform%/*}-$${platform#*/} ./cmd/kiloraft || exit 1; \
 	done
 	cd bin/release && sha256sum kiloraft-* > SHA256SUMS
@@ -96,10 +98,11 @@ bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spre
 	@bin/elastic $(if $(PART),-part $(PART)) $(if $(DURATION),-duration $(DURATION)) $(if $(SIZE),-size $(SIZE)) $(ARGS)
 
 # etcd's server is in a module of its own, whose go.mod follows this one's.
-compare: build ## compare Kiloraft with etcd on this machine (45 minutes; ARGS='-parts put -rounds 1': a minute)
+compare: ## compare Kiloraft with etcd on this machine (45 minutes; ARGS='-parts put -rounds 1': a minute)
+	$(RELEASE_BUILD) -o bin/compare-kiloraft ./cmd/kiloraft
 	cd test/compare/etcd && $(GO) vet -mod=mod . && $(GO) build -mod=mod -o $(CURDIR)/bin/compare-etcd .
 	$(GO) build -o bin/compare ./test/compare
-	@bin/compare $(ARGS)
+	@bin/compare -kiloraft bin/compare-kiloraft $(ARGS)
 
 fuzz: ## run every fuzz test: DURATION together, or FUZZTIME (10s) each
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/fuzz ./fuzz

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -25,12 +26,16 @@ const (
 	idlePart     = "idle"
 )
 
+// workloadClients is the default of -clients.
+const workloadClients = "1,64,256,1024"
+
 // config holds the flags.
 type config struct {
 	self           string // path of this program
 	kiloraft, etcd string // paths of the binaries under test
 	workloads      []bench.Workload
 	overload, idle bool
+	guarded        guardedConfig
 	watchSteps     []string // empty without the part watch
 	watchEvents    uint64   // of its step catch-up
 	clients        []int
@@ -72,7 +77,7 @@ func run(ctx context.Context, args []string) int {
 		logf("this takes about %v", c.expectedTime().Round(time.Minute))
 		err = c.measure(ctx, r)
 	}
-	if r != nil && len(r.Figures)+len(r.Watch)+len(r.Overload)+len(r.Idle) > 0 {
+	if r != nil && len(r.tables()) > 0 {
 		err = errors.Join(err, r.write(os.Stdout, c.json)) // after an interrupt, what there is
 	}
 	if err != nil {
@@ -93,10 +98,11 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts")
+	parts := f.String("parts", "put,get,reads,scan,guarded,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
-	clients := f.String("clients", "1,64,256,1024", "measure with these `NUMBERS` of clients")
+	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the part guarded "+guardedClients+")")
+	f.Uint64Var(&c.guarded.keys, "guarded-keys", 10_000, "the part guarded updates `N` different keys")
 	shards := f.String("shards", "1,48", "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	idleShards := f.String("idle-shards", "1,100,1000,10000", "measure idle clusters with these `NUMBERS` of shards")
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
@@ -110,7 +116,7 @@ func readFlags(args []string) (*config, error) {
 	if c.self, err = os.Executable(); err != nil {
 		return nil, err
 	}
-	if c.clients, err = splitNumbers(*clients, 100_000); err != nil {
+	if c.clients, err = splitNumbers(cmp.Or(*clients, workloadClients), 100_000); err != nil {
 		return nil, fmt.Errorf("-clients: %w", err)
 	}
 	if c.shards, err = splitNumbers(*shards, 10_000); err != nil {
@@ -125,6 +131,8 @@ func readFlags(args []string) (*config, error) {
 			c.overload = true
 		case name == idlePart:
 			c.idle = true
+		case w == load.Guarded:
+			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
 		case w == bench.Watch:
 			c.watchSteps = strings.Split(*steps, ",")
 		case slices.Contains(bench.Workloads, w):
@@ -147,6 +155,8 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("-rounds: it is %d and must be between 1 and 100", c.rounds)
 	case c.duration < 100*time.Millisecond || c.duration > time.Hour:
 		return nil, fmt.Errorf("-seconds: it is %g and must be between 0.1 and 3600", *seconds)
+	case c.guarded.keys < 1000 || c.guarded.keys > 1_000_000:
+		return nil, fmt.Errorf("-guarded-keys: it is %d and must be between 1000 and 1000000", c.guarded.keys)
 	case c.keys < 1000 || c.keys > 100_000_000:
 		return nil, fmt.Errorf("-keys: it is %d and must be between 1000 and 100000000", c.keys)
 	}

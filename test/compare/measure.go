@@ -52,6 +52,9 @@ func (c *config) expectedTime() time.Duration {
 			total += time.Duration(c.rounds) * turn
 		}
 	}
+	if n := len(c.guarded.clients); n > 0 {
+		total += time.Duration(c.rounds*len(c.systems())) * (startAndStop/2 + time.Duration(n)*(c.warmup()+c.duration))
+	}
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
@@ -64,18 +67,14 @@ func (c *config) expectedTime() time.Duration {
 
 // measure fills the report. After an error the report has what was measured before.
 func (c *config) measure(ctx context.Context, r *report) error {
-	for round := range c.rounds {
-		if len(c.workloads) == 0 {
-			break
+	if len(c.workloads) > 0 {
+		if err := c.inTurns(c.systems(), func(s system, round int) error { return c.turn(ctx, r, s, round) }); err != nil {
+			return err
 		}
-		order := c.systems()
-		if round%2 == 1 {
-			slices.Reverse(order)
-		}
-		for _, s := range order {
-			if err := c.turn(ctx, r, s, round); err != nil {
-				return fmt.Errorf("%s: %w", s.name, err)
-			}
+	}
+	if len(c.guarded.clients) > 0 {
+		if err := c.inTurns(c.systems(), func(s system, round int) error { return c.measureGuarded(ctx, r, s, round) }); err != nil {
+			return fmt.Errorf("guarded, %w", err)
 		}
 	}
 	for _, s := range c.systems() {
@@ -98,6 +97,33 @@ func (c *config) measure(ctx context.Context, r *report) error {
 		}
 	}
 	return nil
+}
+
+// inTurns measures each system once in each round. Every other round has the opposite order.
+func (c *config) inTurns(systems []system, measure func(s system, round int) error) error {
+	order := slices.Clone(systems)
+	for round := range c.rounds {
+		for _, s := range order {
+			if err := measure(s, round); err != nil {
+				return fmt.Errorf("%s: %w", s.name, err)
+			}
+		}
+		slices.Reverse(order)
+	}
+	return nil
+}
+
+// withCluster calls use with a new cluster of a system, and removes the cluster.
+func withCluster(ctx context.Context, s system, use func(*cluster) error) (err error) {
+	cluster, err := newCluster()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, cluster.stop()) }()
+	if err := s.start(ctx, cluster, readyTimeout); err != nil {
+		return err
+	}
+	return use(cluster)
 }
 
 // measurement is one figure of a turn.

@@ -141,17 +141,8 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 		return e.Encode(r)
 	}
 	b := bufio.NewWriter(w)
-	if len(r.Figures) > 0 {
-		writeTable(b, r.loadTable())
-	}
-	if len(r.Watch) > 0 {
-		writeTable(b, r.watchTable())
-	}
-	if len(r.Overload) > 0 {
-		writeTable(b, r.overloadTable())
-	}
-	if len(r.Idle) > 0 {
-		writeTable(b, r.idleTable())
+	for _, rows := range r.tables() {
+		writeTable(b, rows)
 	}
 	m := r.Machine
 	fmt.Fprintf(b, "etcd %s, %s; %d cores (%s), %s %s; an fsync of 4 KiB takes %.2f ms; %g s for each figure\n", r.Etcd, m.Kiloraft,
@@ -165,6 +156,12 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 		}
 	}
 	return b.Flush()
+}
+
+// tables returns the tables that have more than their heading.
+func (r *report) tables() [][][]string {
+	all := [][][]string{r.loadTable(), r.guardedTable(), r.watchTable(), r.overloadTable(), r.idleTable()}
+	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 
 // loadTable returns the rows of the table with loads. The first one is the heading.
@@ -189,7 +186,7 @@ func (r *report) loadTable() [][]string {
 	}
 	var keys []rowKey
 	for _, f := range r.Figures {
-		if k := (rowKey{f.Workload, f.Clients}); !slices.Contains(keys, k) {
+		if k := (rowKey{f.Workload, f.Clients}); f.Workload != load.Guarded && !slices.Contains(keys, k) {
 			keys = append(keys, k)
 		}
 	}
@@ -297,6 +294,14 @@ func ratioText(v float64) string {
 		return "–"
 	}
 	return fmt.Sprintf("%.1f", v)
+}
+
+// fineRatioText has two decimals, for ratios that are mostly below 1.
+func fineRatioText(v float64) string {
+	if math.IsNaN(v) || math.IsInf(v, 0) {
+		return "–"
+	}
+	return fmt.Sprintf("%.2f", v)
 }
 
 // writeTable writes rows as a table in Markdown, with columns that are even as plain text, too. The

@@ -108,6 +108,16 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 	return ctx.Err()
 }
 
+// pausePlacement keeps a Kiloraft from splitting, for figures that are about a number of shards.
+func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
+	pause := exec.CommandContext(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
+	pause.Env = withoutFlagVariables()
+	if text, err := pause.CombinedOutput(); err != nil {
+		return fmt.Errorf("kiloraft placement pause: %w: %s", err, text)
+	}
+	return nil
+}
+
 // status is a part of what `kiloraft status -o json` prints.
 type status struct {
 	NodesLive       int `json:"nodes_live"`

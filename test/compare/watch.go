@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -84,11 +83,9 @@ func (c *config) measureWatches(ctx context.Context, r *report, s system) (err e
 	if err := s.start(ctx, cluster, readyTimeout); err != nil {
 		return err
 	}
-	if s.name != etcdSystem { // the figures are for a fixed number of shards
-		pause := exec.CommandContext(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
-		pause.Env = withoutFlagVariables()
-		if text, err := pause.CombinedOutput(); err != nil {
-			return fmt.Errorf("kiloraft placement pause: %w: %s", err, text)
+	if s.name != etcdSystem {
+		if err := c.pausePlacement(ctx, cluster); err != nil {
+			return err
 		}
 	}
 	for _, step := range steps {

@@ -82,18 +82,25 @@ func runTask(ctx context.Context, open Open, in io.Reader, out io.Writer) error 
 	if err := json.NewDecoder(in).Decode(&t); err != nil {
 		return fmt.Errorf("reading the task: %w", err)
 	}
-	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
-	defer cancel()
-	store, err := open(openCtx, &t)
-	if err != nil {
-		return err
-	}
-	defer store.Close()
-	result, err := t.measure(ctx, store)
+	result, err := t.run(ctx, open)
 	if err != nil {
 		return err
 	}
 	return json.NewEncoder(out).Encode(result)
+}
+
+func (t *Task) run(ctx context.Context, open Open) (*Result, error) {
+	if t.Workload == Guarded {
+		return t.measureGuarded(ctx)
+	}
+	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
+	defer cancel()
+	store, err := open(openCtx, t)
+	if err != nil {
+		return nil, err
+	}
+	defer store.Close()
+	return t.measure(ctx, store)
 }
 
 // measure runs the load to fill the store, to warm up, and to measure. The processes' costs are read
