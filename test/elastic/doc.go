@@ -2,7 +2,7 @@
 //
 //	make bench-elastic PART=churn DURATION=60s
 //
-// There are five parts:
+// There are six parts:
 //
 //   - churn: a steady load at half the peak, first alone, then while shards are split and replicas
 //     are moved at even intervals. No operation may fail, and p99 may at most double. Placement is
@@ -12,13 +12,15 @@
 //   - join: a node joins three others that have data, until it has its share of bytes and leaders.
 //   - death: a node is killed that leads a third of 10,000 idle shards, until all answer again.
 //   - leases: one client keeps 100,000 leases alive, each every 5 s, with at most 10 % of a core.
+//   - scale: the most writes that 3, 6 and 9 nodes take, each limited to the same CPU by a control group.
+//     Nine must take 2.2 times the writes of three. docs/operating/scaling.md explains the figures.
 //
-// Each part has a cluster of its own, which `kiloraft demo --exec` runs. The command that the demo
+// Each part has clusters of its own, which `kiloraft demo --exec` runs. The command that the demo
 // executes is this program again: it finds its task in the environment, measures, and prints a
 // report, which the first process reads.
 //
-// Package bench generates the load, as an open loop: latency counts from the time an operation was
-// due. gapClient measures the longest time without an answer, for all keys and for those of the
+// Except for scale, package bench generates the load, as an open loop: latency counts from the time an
+// operation was due. gapClient measures the longest time without an answer, for all keys and for those of the
 // shard that is split or moved.
 //
 // The generator shares its machine with the servers, so figures are comparable only on the same

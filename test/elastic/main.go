@@ -38,6 +38,8 @@ type scale struct {
 	Keys     uint64        `json:"keys"`   // churn, spread and leases
 	Bytes    uint64        `json:"bytes"`  // join: of values
 	Settings settings      `json:"settings"`
+	// ScaleOut is for the part "scale".
+	ScaleOut scaleOutConfig `json:"scale_out"`
 	// Strict: being too slow is a failure. A failed operation always is.
 	Strict bool `json:"judged"`
 }
@@ -47,10 +49,10 @@ type settings []string
 
 var (
 	fullScale = scale{Peak: 10 * time.Second, Quiet: 20 * time.Second, Busy: time.Minute, Splits: 20, Moves: 10,
-		Spread: 5 * time.Minute, Join: 4 * time.Minute, Keys: 100_000, Bytes: 2 << 30, Strict: true}
+		Spread: 5 * time.Minute, Join: 4 * time.Minute, Keys: 100_000, Bytes: 2 << 30, ScaleOut: scaleOutConfig{Window: 10 * time.Second}, Strict: true}
 	// quickScale tests that everything works. Its figures mean nothing.
 	quickScale = scale{Peak: 2 * time.Second, Quiet: 5 * time.Second, Busy: 10 * time.Second, Splits: 4, Moves: 2,
-		Spread: 40 * time.Second, Join: time.Minute, Keys: 10_000, Bytes: 64 << 20}
+		Spread: 40 * time.Second, Join: time.Minute, Keys: 10_000, Bytes: 64 << 20, ScaleOut: scaleOutConfig{Window: time.Second}}
 )
 
 func main() {
@@ -92,6 +94,9 @@ func readFlags(args []string) (config, error) {
 	tiny := f.Bool("quick", false, "only test that everything works: little data, short times, and no limits on latency")
 	duration := f.Duration("duration", 0, "churn: time with splits and moves; leases: time with keep-alives; 0 is 1m")
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
+	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
+	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
+	window := f.Duration("window", 0, "scale: time for which each load is measured on each cluster; 0 is 10s")
 	var set settings
 	f.Func("set", "change a setting of the cluster first, `NAME=VALUE`; may be repeated", func(text string) error {
 		if !strings.Contains(text, "=") {
@@ -119,6 +124,9 @@ func readFlags(args []string) (config, error) {
 			return c, fmt.Errorf("-part: %q is not one of %s", name, strings.Join(names, ", "))
 		}
 	}
+	if err := c.scale.ScaleOut.setFlags(*nodes, *loads, *window); err != nil {
+		return c, err
+	}
 	switch {
 	case f.NArg() > 0:
 		return c, fmt.Errorf("unexpected argument %q", f.Arg(0))
@@ -144,7 +152,12 @@ func runParts(ctx context.Context, cfg config) int {
 		if !slices.Contains(cfg.parts, p.name) {
 			continue
 		}
-		r := p.runInDemo(ctx, cfg)
+		var r *report
+		if p.run != nil {
+			r = p.run(ctx, p, cfg)
+		} else {
+			r = p.runInDemo(ctx, cfg)
+		}
 		if reports = append(reports, r); !r.OK {
 			code = 1
 		}

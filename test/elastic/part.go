@@ -17,14 +17,17 @@ type part struct {
 	name          string
 	nodes, shards int
 	measure       func(context.Context, *testCluster, *report) error
+	// run starts the demos of a part that needs several. nil: one demo, with nodes and shards.
+	run func(context.Context, part, config) *report
 }
 
 var parts = []part{
-	{"churn", 4, 6, churn}, // a move needs a node without a replica
-	{"spread", 4, 1, spread},
-	{"join", 3, 16, join},
-	{"death", 3, 10_000, death},
-	{"leases", 3, 48, leases},
+	{name: "churn", nodes: 4, shards: 6, measure: churn}, // a move needs a node without a replica
+	{name: "spread", nodes: 4, shards: 1, measure: spread},
+	{name: "join", nodes: 3, shards: 16, measure: join},
+	{name: "death", nodes: 3, shards: 10_000, measure: death},
+	{name: "leases", nodes: 3, shards: 48, measure: leases},
+	{name: "scale", measure: scaleOut, run: runScaleOut},
 }
 
 // task is what the process within the demo has to measure.

@@ -72,6 +72,26 @@ func (l *processorLimit) add(pid string, quota int) error {
 	return os.WriteFile(filepath.Join(folder, "cgroup.procs"), []byte(pid), 0o644)
 }
 
+// quotaPeriods counts the periods in which a node has run, and those in which it has used up its quota.
+type quotaPeriods struct{ all, throttled uint64 }
+
+// periods returns the counts of each node so far, in the order of the addresses.
+func (l *processorLimit) periods() (counts []quotaPeriods, err error) {
+	for _, folder := range l.folders {
+		text, err := os.ReadFile(filepath.Join(folder, "cpu.stat"))
+		if err != nil {
+			return nil, err
+		}
+		var p quotaPeriods
+		_, rest, _ := bytes.Cut(text, []byte("nr_periods"))
+		if _, err := fmt.Sscanf(string(rest), " %d\nnr_throttled %d", &p.all, &p.throttled); err != nil {
+			return nil, fmt.Errorf("cpu.stat of %s: %w", folder, err)
+		}
+		counts = append(counts, p)
+	}
+	return counts, nil
+}
+
 // remove ends the limits. A group without processes can be removed.
 func (l *processorLimit) remove() {
 	for i, folder := range l.folders {
