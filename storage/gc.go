@@ -52,7 +52,7 @@ type Garbage struct {
 	Resume  []byte
 	Visited int // versions read; long runs of them above the threshold are skipped
 	Kept    int // versions read that are not garbage
-	// Keys counts the keys that have a value, Bytes their size and that of the newest values.
+	// Keys counts the keys that have a value, Bytes their size and that of the newest values, as View.Sizes does.
 	Keys, Bytes uint64
 }
 
@@ -131,19 +131,19 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 		s.garbage.Visited++
 		garbage := shadowed
 		if findValue || !shadowed && rev <= threshold {
-			h, value, _, err := s.view.version(s.current)
+			o, err := s.view.outline(s.current, rev)
 			if err != nil {
 				return err
 			}
-			if findValue && !h.Tombstone {
-				liveBytes = len(s.current) + len(value)
+			if findValue && !o.tombstone {
+				liveBytes = len(s.current) + o.valueBytes
 			}
 			switch {
 			case rev > threshold:
-			case h.Marker:
+			case o.marker:
 				garbage = true
 			default:
-				shadowed, garbage = true, h.Tombstone
+				shadowed, garbage = true, o.tombstone
 				if !garbage {
 					live = rev
 				} else {
@@ -151,7 +151,7 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 					s.garbage.tombstones = append(s.garbage.tombstones, collectedRange{key, key, rev})
 				}
 			}
-			findValue, valueRevision = findValue && h.ValueRevision != 0, h.ValueRevision
+			findValue, valueRevision = findValue && o.valueRevision != 0, o.valueRevision
 		}
 		switch {
 		case !garbage:

@@ -101,7 +101,7 @@ func (v *View) Scan(o ScanOptions) (rows []shard.Row, resume []byte, err error) 
 	return s.rows, s.resume, nil
 }
 
-// Count returns how many keys of a span have a value at a revision. It copies neither keys nor values. It visits as
+// Count returns how many keys of a span have a value at a revision. It copies no key and fetches no value. It visits as
 // many versions as a page of Scan. resume is the start of what it has not counted, or nil. The caller owns it.
 func (v *View) Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
 	w, err := v.newWalk(span, at, false)
@@ -284,6 +284,9 @@ func (s *scan) seekKey() []byte {
 // take adds the version at the iterator as a row, unless it is a tombstone. It returns the
 // key if the row does not fit into the page.
 func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
+	if s.countOnly {
+		return nil, s.countKey(key, rev)
+	}
 	h, value, err := s.read(key, rev)
 	if err != nil {
 		return nil, err
@@ -293,10 +296,6 @@ func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 		return nil, nil
 	}
 	s.walk.pass(key)
-	if s.countOnly {
-		s.count++
-		return nil, nil
-	}
 	if h.ValueRevision != 0 {
 		s.current = append(s.current[:0], key...) // key aliases the iterator, which is about to move
 		key = s.current
@@ -308,6 +307,20 @@ func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 		return key, nil
 	}
 	return nil, nil
+}
+
+// countKey counts the key of the version at the iterator, unless that is a tombstone.
+func (s *scan) countKey(key []byte, rev shard.Revision) (err error) {
+	tombstone := false
+	if s.versioned {
+		tombstone, err = s.walk.passVersion(key, rev)
+	} else {
+		s.walk.pass(key)
+	}
+	if !tombstone {
+		s.count++
+	}
+	return err
 }
 
 func (s *scan) read(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {

@@ -24,8 +24,8 @@ type Sizes struct {
 }
 
 // Sizes calls each for every key of a span that has a value, in order, with the size of the
-// key and its newest value in bytes. key is valid during the call. It panics if the options
-// are out of their bounds.
+// key and its newest value in bytes. key is valid during the call. It fetches no value, so the size of
+// a large one may be some bytes too high (versionOutline). It panics if the options are out of their bounds.
 func (v *View) Sizes(o SizesOptions, each func(key []byte, bytes int)) (part Sizes, err error) {
 	if !versioned(o.Span.Start) || o.KeysMax < 1 || o.BytesMax < 1 {
 		panic(fmt.Sprintf("storage: sizes of %+v", o))
@@ -45,16 +45,18 @@ func (v *View) Sizes(o SizesOptions, each func(key []byte, bytes int)) (part Siz
 		}
 		user = append(user[:0], key...)
 		part.Visited++
-		h, value, err := v.read(true)
-		if err == nil && h.ValueRevision != 0 {
-			_, value, err = v.markedValue(user, h.ValueRevision)
-		}
+		version, err := v.outline(user, rev)
 		if err != nil {
-			return part, fmt.Errorf("key %x at revision %d: %w", user, rev, err)
+			return part, err
 		}
-		size := len(user) + len(value)
+		if version.valueRevision != 0 {
+			if version, err = v.seekMarked(user, version.valueRevision); err != nil {
+				return part, fmt.Errorf("key %x at revision %d: %w", user, rev, err)
+			}
+		}
+		size := len(user) + version.valueBytes
 		part.Bytes += size
-		if !h.Tombstone {
+		if !version.tombstone {
 			each(user, size)
 		}
 	}

@@ -127,8 +127,8 @@ func (v *View) WrittenBetween(span shard.Span, above, upTo shard.Revision) (bool
 			ok = v.it.SeekGE(v.key)
 			continue
 		}
-		h, _, _, err := v.version(key)
-		if err != nil || !h.Marker {
+		o, err := v.outline(key, rev)
+		if err != nil || !o.marker {
 			return err == nil, err
 		}
 		ok = v.it.Next()

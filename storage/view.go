@@ -2,6 +2,7 @@ package storage
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -133,18 +134,23 @@ func (v *View) read(versioned bool) (h VersionHeader, value []byte, err error) {
 // markedValue returns the version that a marker of key refers to, and leaves the iterator
 // there. value aliases the iterator's record.
 func (v *View) markedValue(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {
+	if _, err := v.seekMarked(key, rev); err != nil {
+		return h, nil, err
+	}
+	return v.read(true)
+}
+
+// seekMarked moves the iterator to the version that a marker of key refers to.
+func (v *View) seekMarked(key []byte, rev shard.Revision) (versionOutline, error) {
 	v.key = appendVersionKey(v.key[:0], key, rev)
 	if !v.it.SeekGE(v.key) || !bytes.Equal(v.it.Key(), v.key) {
-		if err := v.it.Error(); err != nil {
-			return h, nil, err
-		}
-		return h, nil, malformed("a marker refers to a missing version")
+		return versionOutline{}, cmp.Or(v.it.Error(), malformed("a marker refers to a missing version"))
 	}
-	h, value, err = v.read(true)
-	if err == nil && (h.Tombstone || h.Marker) {
+	o, err := v.outline(key, rev)
+	if err == nil && (o.tombstone || o.marker) {
 		err = malformed("a marker refers to a tombstone or marker")
 	}
-	return h, value, err
+	return o, err
 }
 
 // prepareKey prepares the iterator for reading one key.

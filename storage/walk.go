@@ -162,8 +162,8 @@ func (w *walk) endRun(edge []byte, kind edgeKind) {
 
 // passVersion passes the key of the version at the iterator, and reports whether that is a tombstone.
 func (w *walk) passVersion(key []byte, rev shard.Revision) (tombstone bool, err error) {
-	h, _, _, err := w.view.version(key)
-	if err == nil && h.Tombstone {
+	o, err := w.view.outline(key, rev)
+	if err == nil && o.tombstone {
 		w.passDead(key, rev)
 		return true, nil
 	}

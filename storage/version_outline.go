@@ -1,0 +1,39 @@
+package storage
+
+import (
+	"encoding/binary"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Pebble keeps some records apart from their keys: large ones in blob files, and a key's older versions in the value blocks of
+// a table. To fetch one costs a read of another block, and its length is known without that. Only a version with a value is longer
+// than a header. So a walk that needs no value and no header fetches no long record.
+
+// Bounds of the length of a header with a value.
+const (
+	versionHeaderBytesMin = 2 + 8 + 3
+	versionHeaderBytesMax = 2 + 8 + 4*binary.MaxVarintLen64
+)
+
+// versionOutline is what is known of a version without its value. See VersionHeader.
+type versionOutline struct {
+	tombstone, marker bool
+	valueRevision     shard.Revision
+	// valueBytes is the length of the value. If the record was not fetched, it is too large by what the header has above
+	// versionHeaderBytesMin.
+	valueBytes int
+}
+
+// outline returns the outline of the version at the iterator's position. key and rev are for the error.
+func (v *View) outline(key []byte, rev shard.Revision) (versionOutline, error) {
+	if record := v.it.LazyValue(); record.Fetcher != nil && record.Len() > versionHeaderBytesMax {
+		return versionOutline{valueBytes: record.Len() - versionHeaderBytesMin}, nil
+	}
+	h, value, err := v.read(true)
+	if err != nil {
+		return versionOutline{}, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
+	}
+	return versionOutline{tombstone: h.Tombstone, marker: h.Marker, valueRevision: h.ValueRevision, valueBytes: len(value)}, nil
+}
