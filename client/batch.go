@@ -108,6 +108,9 @@ type BatchResult struct {
 	Revision Revision
 	// Results has one element for each operation of the list that was carried out, in its order.
 	Results []OpResult
+	// FailedAt is a revision at which a compare has failed and Results were read. It is not below any write that
+	// was acknowledged before the call. Only a batch about one key that then writes nothing has it, and not always: else it is 0.
+	FailedAt Revision
 }
 
 // OpResult is the result of one operation of a batch.
@@ -180,6 +183,7 @@ func (c *Client) batch(ctx context.Context, b *BatchRequest, opts []CallOption) 
 		return BatchResult{}, fmt.Errorf("%w: %d results of a list of %d operations", shard.ErrMalformed, len(res.Results), len(executed))
 	}
 	out := BatchResult{Held: res.Found, Revision: res.Revision, Results: make([]OpResult, len(executed))}
+	out.FailedAt = Revision(res.Count)
 	for i := range executed {
 		r := &res.Results[i]
 		out.Results[i] = OpResult{KeyValue: KeyValue{Key: executed[i].Key, Value: r.Value, Revision: r.Revision, KeyMeta: r.KeyMeta}, More: r.Resume != nil, Deleted: int(r.Count)}

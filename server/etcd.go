@@ -17,6 +17,7 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
+		Gate:       s.engine.Gate(),
 		MetaLeader: s.node.MetaLeader,
 		Stopping:   s.signals.ending,
 

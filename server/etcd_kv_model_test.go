@@ -237,7 +237,30 @@ func (g kvRequests) op(depth int) *etcdpb.RequestOp {
 	return &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestRange{RequestRange: r}}
 }
 
+// guarded returns a transaction about one key, like those of Kubernetes.
+func (g kvRequests) guarded() *etcdpb.TxnRequest {
+	r, key := &etcdpb.TxnRequest{}, g.oneOf(modelKeys...)
+	for range 1 + g.number(2) {
+		c := g.compare()
+		c.Key, c.RangeEnd = key, nil
+		r.Compare = append(r.Compare, c)
+	}
+	put := &etcdpb.PutRequest{Key: key, Value: g.oneOf("", "v", "w"), Lease: g.lease * int64(g.number(2))}
+	r.Success = []*etcdpb.RequestOp{{Request: &etcdpb.RequestOp_RequestPut{RequestPut: put}}}
+	if g.oneIn(3) {
+		r.Success[0].Request = &etcdpb.RequestOp_RequestDeleteRange{RequestDeleteRange: &etcdpb.DeleteRangeRequest{Key: key}}
+	}
+	for range g.number(3) {
+		get := &etcdpb.RangeRequest{Key: key, KeysOnly: g.oneIn(4), CountOnly: g.oneIn(4), MinModRevision: g.revision(6)}
+		r.Failure = append(r.Failure, &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestRange{RequestRange: get}})
+	}
+	return r
+}
+
 func (g kvRequests) txn(depth int) *etcdpb.TxnRequest {
+	if g.oneIn(3) {
+		return g.guarded()
+	}
 	r := &etcdpb.TxnRequest{}
 	for range g.number(3) {
 		r.Compare = append(r.Compare, g.compare())

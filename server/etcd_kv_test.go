@@ -113,7 +113,7 @@ func TestEtcdDeletesBeyondABatch(t *testing.T) {
 	}
 }
 
-// An attempt that fails takes a revision. So revisions count the attempts.
+// An attempt that would write several keys takes a revision if it fails. So revisions count the attempts.
 func TestEtcdTxnsOnAHotKey(t *testing.T) {
 	const callers, each = 16, 8
 	c, ctx := startEtcd(t, 1), t.Context()
@@ -128,7 +128,8 @@ func TestEtcdTxnsOnAHotKey(t *testing.T) {
 			wg.Go(func() {
 				for range each {
 					put := clientv3.OpPut("k", fmt.Sprint(values.Add(1)), clientv3.WithIgnoreLease(), clientv3.WithPrevKV())
-					if _, err := c.Txn(ctx).If(compare).Then(put, clientv3.OpGet("", clientv3.WithFirstCreate()...)).Else(put).Commit(); err != nil {
+					other := clientv3.OpPut("l", "")
+					if _, err := c.Txn(ctx).If(compare).Then(put, other, clientv3.OpGet("", clientv3.WithFirstCreate()...)).Else(put, other).Commit(); err != nil {
 						t.Error(err)
 					}
 				}
@@ -207,5 +208,40 @@ func TestEtcdTxnWhoseAnswerExceedsTheBudget(t *testing.T) {
 	}
 	if _, err := c.Txn(ctx).Then(append(gets, clientv3.OpPut("k", ""))...).Commit(); !errors.Is(err, rpctypes.ErrTimeout) {
 		t.Errorf("after a write, which a refusal would deny: %v", err)
+	}
+}
+
+// Callers race to update one key, as Kubernetes does. Only the updates that succeed take a revision.
+func TestEtcdGuardedUpdatesThatRace(t *testing.T) {
+	const callers, each = 8, 10
+	c, ctx := startEtcd(t, 2), t.Context()
+	first, err := c.Put(ctx, "k", "v")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var wg sync.WaitGroup
+	for range callers {
+		wg.Go(func() {
+			for revision, done := first.Header.Revision, 0; done < each; {
+				res, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision("k"), "=", revision)).Then(clientv3.OpPut("k", "v")).Else(clientv3.OpGet("k")).Commit()
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				if revision = res.Header.Revision; res.Succeeded {
+					done++
+				} else if revision = res.Responses[0].GetResponseRange().Kvs[0].ModRevision; revision > res.Header.Revision {
+					t.Errorf("a key of revision %d under a header with %d", revision, res.Header.Revision)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	last, err := c.Get(ctx, "k")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if revisions := last.Header.Revision - first.Header.Revision; revisions != callers*each || last.Kvs[0].Version != 1+callers*each {
+		t.Errorf("%d updates took %d revisions, and the key has version %d", callers*each, revisions, last.Kvs[0].Version)
 	}
 }

@@ -32,7 +32,8 @@ type Result struct {
 	// Resume is the Start of the next page of a scan, the End if it is in reverse, or the Start
 	// of the next KindDeleteRange. It is nil at the end of the range.
 	Resume []byte
-	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions.
+	// Count is the number of keys that a delete-range deleted or a scan counted, or of allocated revisions. From
+	// cluster version 4 on, a guarded write that its leader has answered as a read has the revision of that read here.
 	Count uint64
 	// Results has one element for each operation of the executed list of a batch, in its order. They
 	// have no Results themselves.

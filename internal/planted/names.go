@@ -28,6 +28,9 @@ const (
 	ProposedInLaterTerm         Bug = "proposed in a later term than the allocation's"
 	TombstoneCollectedFirst     Bug = "tombstone collected before what it shadows"
 	NoMarkerForNoOp             Bug = "no marker for an operation that changed nothing"
+	RetryGuardedByLeader        Bug = "guard-retry: the leader evaluates a marked attempt"
+	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
+	PreviousKeptOverEntries     Bug = "guard-stale: key not read again after an entry"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	BlindDelete                 Bug = "blind-delete: whatever lease the key has now"
 	ClosedWithoutConfirming     Bug = "lease-first: closed by an earlier confirmation"
@@ -123,6 +126,7 @@ func Bugs() []Bug {
 		ReadBeforeOwnTerm, UninitializedReplicaAppends, ReadDuringInstall, RetryWithoutLookup, RevisionAllocatedAhead, AllocateWithoutConfirming, UpperBoundNotApplied, ReadFromViewBelow, ReadIndexBySuccessor,
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
+		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
 		LeaseAtStart, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
@@ -35,6 +36,8 @@ type Config struct {
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)
+	// Gate is the node's cluster version. If it is nil, no version above 1 is active.
+	Gate *clusterversion.Gate
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
 	// Stopping is closed when clients should leave the node.

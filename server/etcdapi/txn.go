@@ -13,6 +13,8 @@ package etcdapi
 // All writes of the cluster are in one order, so the state at R-1 is the one on which the guards held. That is why gets need no
 // guards, hold no keys, and are not bound by the limits of a batch.
 //
+// A transaction that compares and writes one key needs no plan (txn_guarded.go).
+//
 // # Planning on the latest state
 //
 // A read at G waits for all writes of its shard up to G. But by the invariant it does not matter where a plan comes from. So the first
@@ -91,6 +93,12 @@ func (s *kvService) runOp(ctx context.Context, op *pb.RequestOp) (*pb.ResponseOp
 // runTxn carries out a valid transaction.
 func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	mode := firstPlanMode(r)
+	if write, ok := s.guardedWrite(r); ok {
+		if response, err := s.runGuarded(ctx, r, write); !errors.Is(err, errPlanAgain) {
+			return response, err
+		}
+		mode = atNewest
+	}
 	for attempt := 1; attempt <= txnAttemptsMax; attempt++ {
 		t := txn{mode: mode, view: kvView{s: s}, header: s.header(0)}
 		response, err := t.run(ctx, r)

@@ -85,18 +85,7 @@ func (m *Machine) holds(x *shard.Compare, at shard.Revision) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	switch value, rev := v.value, v.rev; x.Kind {
-	case shard.ComparePredicate:
-		return x.Predicate.Holds(shard.Row{Value: value, Revision: rev, KeyMeta: v.header.KeyMeta}), nil
-	case shard.CompareValue:
-		return rev != 0 && bytes.Equal(value, x.Value), nil
-	case shard.CompareRevision:
-		return rev != 0 && rev == x.Revision, nil
-	case shard.CompareAbsent:
-		return rev == 0, nil
-	default:
-		return rev != 0, nil
-	}
+	return x.Holds(v.row()), nil
 }
 
 // evaluateDeleteRange finds the first Limit keys of the range that have a value. Unlike a

@@ -6,14 +6,17 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-type mapCache map[string]shard.KeyMeta
+type mapCache map[string]shard.Row
 
-func (c mapCache) Set(key []byte, meta shard.KeyMeta) { c[string(key)] = meta }
-func (c mapCache) Clear()                             { clear(c) }
+func (c mapCache) Clear() { clear(c) }
 
-func (c mapCache) Get(key []byte) (shard.KeyMeta, bool) {
-	meta, known := c[string(key)]
-	return meta, known
+func (c mapCache) Set(key []byte, revision shard.Revision, meta shard.KeyMeta) {
+	c[string(key)] = shard.Row{Revision: revision, KeyMeta: meta}
+}
+
+func (c mapCache) Get(key []byte) (shard.Revision, shard.KeyMeta, bool) {
+	row, known := c[string(key)]
+	return row.Revision, row.KeyMeta, known
 }
 
 // The cache has the writes of the turn, may lose them, and keeps none that is rolled back.
@@ -29,7 +32,7 @@ func TestKeyCacheWithinATurn(t *testing.T) {
 	}
 	cache.Clear()
 	b.must(operation(103, 2, put))
-	if got := cache["\x02m"]; got != (shard.KeyMeta{CreateRevision: 101, Version: 3}) {
+	if got := cache["\x02m"]; got.Revision != 103 || got.KeyMeta != (shard.KeyMeta{CreateRevision: 101, Version: 3}) {
 		t.Errorf("after three puts: %+v", got)
 	}
 	if _, err := b.more([]byte("nonsense")); err == nil || len(cache) != 0 {

@@ -35,9 +35,9 @@ type Reader interface {
 // KeyCache remembers what a machine has written, and may forget any of it.
 type KeyCache interface {
 	// Get returns what the last Set of key has passed, if that is still known.
-	Get(key []byte) (meta shard.KeyMeta, known bool)
-	// Set does not keep key. meta is zero if the key was deleted.
-	Set(key []byte, meta shard.KeyMeta)
+	Get(key []byte) (revision shard.Revision, meta shard.KeyMeta, known bool)
+	// Set does not keep key. revision and meta are zero if the key was deleted.
+	Set(key []byte, revision shard.Revision, meta shard.KeyMeta)
 	Clear()
 }
 
@@ -344,16 +344,16 @@ func (m *Machine) writeAll(b *storage.Batch, rev shard.Revision, op shard.OpID, 
 // that it replaces, or zero.
 func (m *Machine) write(b *storage.Batch, rev shard.Revision, op shard.OpID, o *shard.BatchOp, previous shard.KeyMeta) {
 	h := storage.VersionHeader{Op: op, Tombstone: o.Kind == shard.KindDelete}
-	var current shard.KeyMeta
+	var current shard.Row
 	if h.Tombstone {
 		h.Version = min(previous.Version, 1)
 	} else {
-		current = previous.AfterPut(rev, o.Lease)
-		h.KeyMeta = current
+		h.KeyMeta = previous.AfterPut(rev, o.Lease)
+		current = shard.Row{Revision: rev, KeyMeta: h.KeyMeta}
 	}
 	m.writeVersion(b, rev, o.Key, h, o.Value)
 	if m.Recent != nil {
-		m.Recent.Set(o.Key, current)
+		m.Recent.Set(o.Key, current.Revision, current.KeyMeta)
 	}
 }
 

@@ -131,7 +131,7 @@ func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error)
 // keyMeta returns what the newest value of a key records about it; zero if it has none.
 func (m *Machine) keyMeta(key []byte) (shard.KeyMeta, error) {
 	if m.Recent != nil {
-		if meta, known := m.Recent.Get(key); known {
+		if _, meta, known := m.Recent.Get(key); known {
 			return meta, nil
 		}
 	}
@@ -173,4 +173,8 @@ type version struct {
 	key, value []byte
 	rev        shard.Revision
 	header     storage.VersionHeader
+}
+
+func (v *version) row() shard.Row {
+	return shard.Row{Value: v.value, Revision: v.rev, KeyMeta: v.header.KeyMeta}
 }

@@ -22,8 +22,9 @@ import (
 // One step at a time sends allocations and proposes, so that writes enter the log in the order
 // of their revisions. That step owns batch; state says where it is.
 //
-// Between the allocation and the proposal the leader checks the leases that the writes name (put_leases.go),
-// and reads the keys that they replace (previous.go).
+// Before the allocation the leader takes out the guarded writes that would fail (guard.go). Between the allocation
+// and the proposal it checks the leases that the writes name (put_leases.go), and reads the keys that they
+// replace (previous.go).
 //
 // Reads at a revision wait here for the writes whose revision may not be above it
 // (read_at_revision.go).
@@ -41,9 +42,9 @@ type revisionAllocator struct {
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
-	batch  []*write       // the writes of the allocation in flight
-	unread []*write       // those of batch that wait for previousReader
-	first  shard.Revision // of batch[0], once it is allocated
+	batch []*write       // the writes of the allocation in flight
+	first shard.Revision // of batch[0], once it is allocated
+	previousRead
 }
 
 // noWrites is above every revision that a read may have.
@@ -54,8 +55,8 @@ type allocatorState int
 const (
 	allocatorIdle     allocatorState = iota
 	allocatorRunning                 // a step prepares an allocation, or proposes its writes
-	allocatorCalling                 // Allocate was called and has not returned
-	allocatorInFlight                // Allocate has returned; endBatch will be called
+	allocatorCalling                 // screen was called and has not returned
+	allocatorInFlight                // screen has returned; endBatch will be called
 )
 
 // spareMax is the number of writes up to which an idle replica keeps its buffers.
@@ -220,31 +221,21 @@ func (a *revisionAllocator) allocate() bool {
 	// Each write is proposed in the term in which its allocation was sent, or never. All entries
 	// of earlier leaders of the shard are applied here by now, so their revisions are smaller than
 	// the ones allocated from now on.
-	l, now := a.r.leadership.Load(), a.r.store.slow.now()
+	l := a.r.leadership.Load()
 	kept := a.batch[:0]
 	for _, w := range a.batch {
 		if !l.Leading || w.term != l.Term {
 			w.finish(shard.Response{Err: a.r.notLeader()})
 			continue
 		}
-		w.allocations++
-		w.allocatingAt, w.proposedAt, w.appliedAt = now, 0, 0
 		kept = append(kept, w)
 	}
 	clear(a.batch[len(kept):])
 	a.batch = kept
-	if len(kept) == 0 {
-		a.recycle()
-		return true
-	}
 	a.mu.Lock()
-	a.state, a.lowest = allocatorCalling, a.r.store.NewestRevision()+1
+	a.state = allocatorCalling
 	a.mu.Unlock()
-	if planted.On(planted.LeaseAtStart) {
-		a.checkLeases(func(a *revisionAllocator) { a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated) })
-	} else {
-		a.r.store.cfg.Revisions.Allocate(len(kept), a.onAllocated)
-	}
+	a.screen()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.state == allocatorCalling {
@@ -252,6 +243,27 @@ func (a *revisionAllocator) allocate() bool {
 		return false
 	}
 	return true
+}
+
+// request sends the allocation for batch.
+func (a *revisionAllocator) request() {
+	if len(a.batch) == 0 {
+		a.endBatch()
+		return
+	}
+	now := a.r.store.slow.now()
+	for _, w := range a.batch {
+		w.allocations++
+		w.allocatingAt, w.proposedAt, w.appliedAt = now, 0, 0
+	}
+	a.mu.Lock()
+	a.lowest = a.r.store.NewestRevision() + 1
+	a.mu.Unlock()
+	if planted.On(planted.LeaseAtStart) {
+		a.checkLeases(func(a *revisionAllocator) { a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated) })
+	} else {
+		a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+	}
 }
 
 // allocated takes the revisions for batch. It is called once, before Allocate returns or later.
@@ -270,14 +282,17 @@ func (a *revisionAllocator) allocated(first shard.Revision, err error) {
 		refuse(a.batch, nil, err)
 		a.endBatch()
 	case planted.On(planted.LeaseAtStart):
-		a.readPrevious()
+		a.readAndPropose()
 	default:
-		a.checkLeases((*revisionAllocator).readPrevious)
+		a.checkLeases((*revisionAllocator).readAndPropose)
 	}
 }
 
+func (a *revisionAllocator) readAndPropose() { a.readPrevious((*revisionAllocator).proposeBatch) }
+
 // proposeBatch proposes the writes of batch, in the order of their revisions.
 func (a *revisionAllocator) proposeBatch() {
+	a.setPrevious()
 	now := a.r.store.slow.now()
 	for i, w := range a.batch {
 		w.hasRevision = true
@@ -294,6 +309,7 @@ func (a *revisionAllocator) proposeBatch() {
 // endBatch is called when all writes of batch are proposed or refused.
 func (a *revisionAllocator) endBatch() {
 	clear(a.batch)
+	a.previousRead.reset()
 	a.recycle()
 	a.mu.Lock()
 	inFlight := a.state == allocatorInFlight

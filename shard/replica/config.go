@@ -140,7 +140,6 @@ type view interface {
 	machine.Reader
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
-	KeyMeta(key []byte) (shard.KeyMeta, error)
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)

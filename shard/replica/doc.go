@@ -36,6 +36,9 @@
 // revisions. A revision is stale if the shard has applied a larger one before it. Such a write
 // gets a new revision and is proposed again.
 //
+// The leader evaluates a batch that compares and writes one key. If its compares hold, the log gets a
+// plain write. If not, it is answered as a read, and takes no revision (guard.go).
+//
 // A write to the system keyspace has no revision, and skips the allocation. The width of a
 // delete-range is checked before the allocation, because every replica must read the whole range
 // when it applies the command.

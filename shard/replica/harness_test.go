@@ -432,9 +432,10 @@ func (h *testStore) send(t shard.Target, c shard.Command) *answer {
 // write, which changes nothing, is in the log.
 func (h *testStore) sendTogether(g *fakeGroup, send func()) {
 	h.t.Helper()
+	start := g.machine.(stateMachine).descriptor.Load().Span.Start
 	first := h.send(target(g.id), shard.Command{Kind: shard.KindBatch,
-		Compares: []shard.Compare{{Kind: shard.CompareValue, Key: g.machine.(stateMachine).descriptor.Load().Span.Start, Value: []byte("nothing has it")}},
-		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: g.machine.(stateMachine).descriptor.Load().Span.Start}}})
+		Compares: []shard.Compare{{Kind: shard.CompareValue, Key: append(slices.Clone(start), 0), Value: []byte("nothing has it")}},
+		Then:     []shard.BatchOp{{Kind: shard.KindDelete, Key: start}}})
 	send()
 	if g.apply(h.t) != 1 {
 		h.t.Error("a write is proposed while another one is in the log")

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -26,7 +27,8 @@ import (
 //     refused, as blocked or as stale, unless it precedes the part in the log.
 //   - A later leader. Its entries follow the write, or the write is never applied.
 //
-// recentKeys stands in for the view where it has the key.
+// recentKeys stands in for the view where it has the key. So does what was read before the allocation (guard.go), if the
+// replica has published no entry since.
 //
 // One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for scans.
 // Each replica is in the queue at most once.
@@ -50,10 +52,59 @@ func (p *previousReader) init(s *Store) {
 	p.store, p.pool, p.onStep = s, s.cfg.Env.NewPool("previous values", previousStepsMax), p.step
 }
 
-// readPrevious reads what the writes of batch replace, and proposes them.
-func (a *revisionAllocator) readPrevious() {
-	if a.unread = a.r.setRecent(a.batch); len(a.unread) == 0 {
-		a.proposeBatch()
+// previousValue is what the leader has found out about the key of a write.
+type previousValue struct {
+	known   bool
+	meta    shard.KeyMeta // zero if the key has no value
+	applied uint64        // the published index before the key was read
+}
+
+// previousRead is the state of an allocator's readPrevious.
+type previousRead struct {
+	byKey   []*write // the writes of single keys at the start of batch, by key, and then in the order of batch
+	unread  []*write // those that wait for previousReader
+	applied uint64   // the published index when readPrevious was called
+	parts   []*shard.Part
+	next    func(*revisionAllocator)
+}
+
+// reset keeps the buffer of a few writes, so that a replica with few does not allocate.
+func (p *previousRead) reset() {
+	byKey := p.byKey[:0]
+	if clear(byKey[:cap(byKey)]); cap(byKey) > 16 {
+		byKey = nil
+	}
+	*p = previousRead{byKey: byKey}
+}
+
+// readPrevious finds out what the writes of single keys at the start of batch replace, and calls next. A write of another kind is
+// taken to write any key.
+func (a *revisionAllocator) readPrevious(next func(*revisionAllocator)) {
+	a.next, a.unread = next, nil
+	a.applied, a.parts = a.r.appliedAndParts()
+	singles := a.batch
+	if other := slices.IndexFunc(singles, func(w *write) bool { return w.key == nil }); other >= 0 {
+		singles = singles[:other]
+	}
+	a.byKey = append(a.byKey[:0], singles...)
+	// Descending: before a seek forward Pebble tries a few steps, which rarely reach the key.
+	slices.SortStableFunc(a.byKey, func(a, b *write) int { return bytes.Compare(b.key, a.key) })
+	for i, w := range a.byKey {
+		if w.previous.known && (w.previous.applied == a.applied || planted.On(planted.PreviousKeptOverEntries)) {
+			continue
+		}
+		w.previous.known = false
+		if !w.isGuarded() && a.followsSameKey(i) {
+			continue
+		}
+		if revision, meta, known := a.r.recent.Get(w.key); known && !w.guard.needsValue() {
+			w.learn(shard.Row{Revision: revision, KeyMeta: meta}, a.applied)
+		} else {
+			a.unread = append(a.unread, w)
+		}
+	}
+	if len(a.unread) == 0 {
+		next(a)
 		return
 	}
 	p := &a.r.store.previous
@@ -89,8 +140,13 @@ func (p *previousReader) serve(taken []*revisionAllocator) {
 	v := p.store.openView()
 	for _, a := range taken {
 		for _, w := range a.unread {
-			previous, err := v.KeyMeta(w.key) // an error is left to the machine, which reads the key again
-			w.header.Previous, w.header.HasPrevious = previous, err == nil
+			switch row, found, err := v.Row(w.key, shard.MaxRevision); {
+			case err != nil: // it is left to the machine, which reads the key again
+			case found:
+				w.learn(row, a.applied)
+			default:
+				w.learn(shard.Row{}, a.applied)
+			}
 		}
 		a.unread = nil
 	}
@@ -99,7 +155,7 @@ func (p *previousReader) serve(taken []*revisionAllocator) {
 	}
 	// Proposals that arrive together share a round of the workers, its sync and its messages.
 	for _, a := range taken {
-		a.proposeBatch()
+		a.next(a)
 	}
 }
 
@@ -117,25 +173,36 @@ func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
 	return taken
 }
 
-// setRecent fills in the headers of the puts and deletes at the start of batch from recentKeys, and returns those that need
-// a view. A write of another kind is taken to write any key.
-func (r *Replica) setRecent(batch []*write) (unread []*write) {
-	parts := r.parts.Load()
-	if other := slices.IndexFunc(batch, func(w *write) bool { return w.key == nil }); other >= 0 {
-		batch = batch[:other]
-	}
-	byKey := append(make([]*write, 0, getsPerView), batch...)
-	// Descending: before a seek forward Pebble tries a few steps, which rarely reach the key.
-	slices.SortStableFunc(byKey, func(a, b *write) int { return bytes.Compare(b.key, a.key) })
-	for i, w := range byKey {
-		if i > 0 && bytes.Equal(w.key, byKey[i-1].key) || parts != nil && anyMayWrite(*parts, w.key) {
-			continue
+func (p *previousRead) followsSameKey(i int) bool {
+	return i > 0 && bytes.Equal(p.byKey[i].key, p.byKey[i-1].key)
+}
+
+// learn notes the value that a write replaces. The row's Revision is 0 if there is none.
+func (w *write) learn(row shard.Row, applied uint64) {
+	w.previous = previousValue{known: true, meta: row.KeyMeta, applied: applied}
+	w.guard.evaluate(row)
+}
+
+// setPrevious fills in the headers for which the invariant holds. It follows readPrevious after the allocation. A guarded write
+// with such a header is proposed as a plain one.
+func (a *revisionAllocator) setPrevious() {
+	for i, w := range a.byKey {
+		switch {
+		case !w.previous.known:
+		case a.followsSameKey(i) && !(w.isGuarded() && planted.On(planted.GuardIgnoresEarlierWrite)):
+		case len(a.parts) > 0 && anyMayWrite(a.parts, w.key):
+		case w.isGuarded() && (!w.guard.holds || len(w.guard.then) > 1):
+		default:
+			w.header.Previous, w.header.HasPrevious = w.previous.meta, true
 		}
-		if w.header.Previous, w.header.HasPrevious = r.recent.Get(w.key); !w.header.HasPrevious {
-			unread = append(unread, w)
-		}
 	}
-	return unread
+}
+
+// appliedAndParts returns both of one published state.
+func (r *Replica) appliedAndParts() (applied uint64, parts []*shard.Part) {
+	r.publishedMu.Lock()
+	defer r.publishedMu.Unlock()
+	return r.published.Applied, r.published.Parts
 }
 
 func anyMayWrite(parts []*shard.Part, key []byte) bool {

@@ -8,7 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// recentKeys caches the KeyMeta of the keys that this node's replicas have written last. To read it from the store
+// recentKeys caches the revision and KeyMeta of the keys that this node's replicas have written last. To read it from the store
 // (previous.go) costs a quarter of a put: a key that is written often has versions in every level.
 //
 // A snapshot brings versions that the cache does not see. So an entry counts only for the generation in which it was written:
@@ -28,10 +28,11 @@ type keyDigest [16]byte
 
 type recentKey struct {
 	generation uint64
-	meta       shard.KeyMeta // zero after a delete
+	revision   shard.Revision // zero after a delete, like meta
+	meta       shard.KeyMeta
 }
 
-// recentKeysMax bounds each of the two maps, to about 12 MiB.
+// recentKeysMax bounds each of the two maps, to about 14 MiB.
 const recentKeysMax = 200_000
 
 func digestOf(key []byte) keyDigest {
@@ -49,9 +50,11 @@ type keyCache struct {
 func (c *keyCache) Clear() { c.generation.Store(c.all.generations.Add(1)) }
 
 // Get implements machine.KeyCache.
-func (c *keyCache) Get(key []byte) (meta shard.KeyMeta, known bool) { return c.lookUp(digestOf(key)) }
+func (c *keyCache) Get(key []byte) (revision shard.Revision, meta shard.KeyMeta, known bool) {
+	return c.lookUp(digestOf(key))
+}
 
-func (c *keyCache) lookUp(d keyDigest) (meta shard.KeyMeta, known bool) {
+func (c *keyCache) lookUp(d keyDigest) (revision shard.Revision, meta shard.KeyMeta, known bool) {
 	all, generation := c.all, c.generation.Load()
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -59,16 +62,16 @@ func (c *keyCache) lookUp(d keyDigest) (meta shard.KeyMeta, known bool) {
 	if !ok {
 		e, ok = all.older[d]
 	}
-	return e.meta, ok && e.generation == generation
+	return e.revision, e.meta, ok && e.generation == generation
 }
 
 // Set implements machine.KeyCache.
-func (c *keyCache) Set(key []byte, meta shard.KeyMeta) {
+func (c *keyCache) Set(key []byte, revision shard.Revision, meta shard.KeyMeta) {
 	all, d := c.all, digestOf(key)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if all.newer == nil || len(all.newer) == recentKeysMax {
 		all.newer, all.older = map[keyDigest]recentKey{}, all.newer
 	}
-	all.newer[d] = recentKey{c.generation.Load(), meta}
+	all.newer[d] = recentKey{c.generation.Load(), revision, meta}
 }

@@ -48,7 +48,7 @@ type rowLookup struct {
 // get looks for the row of a key at a revision; 0: the newest one. recent belongs to the replica that serves the get.
 func (c *rowCache) get(recent *keyCache, key []byte, at shard.Revision) (l rowLookup) {
 	l.digest = digestOf(key)
-	meta, known := recent.lookUp(l.digest)
+	_, meta, known := recent.lookUp(l.digest)
 	if !known || meta.Version == 0 {
 		return l
 	}

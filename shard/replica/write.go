@@ -14,6 +14,9 @@ import (
 // ones were stale when they were applied. After that its caller gets ErrDropped.
 const allocationsMax = 8
 
+// plainHeadBytes is room for the plain write of a guarded one without its value, if the key has a usual length.
+const plainHeadBytes = 128
+
 // write is one write between Execute and its reply. The memory is reused after that, so no pointer
 // to it may be kept.
 type write struct {
@@ -21,7 +24,10 @@ type write struct {
 	id           uint64
 	reply        func(shard.Response)
 	command      []byte
-	key          []byte     // of a put or a delete, in command; nil for other writes
+	key          []byte // of a put, a delete or a guarded write, in command; nil for other writes
+	previous     previousValue
+	guard        guard
+	leaving      bool       // its allocation; see removeFailing
 	leases       *putLeases // nil if no put names a lease
 	op           shard.OpID
 	bytes        int    // taken from the budget
@@ -42,7 +48,7 @@ type write struct {
 	prev, next *write  // on the stream; under its lock
 
 	header      machine.Header // for the next proposal
-	headerBytes [machine.HeaderBytesMax]byte
+	headerBytes [machine.HeaderBytesMax + plainHeadBytes]byte
 	proposal    raftgroup.Proposal
 }
 
@@ -74,6 +80,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
 		w.key = c.Key
 	}
+	w.setGuard(c)
 	w.arrivedAt, w.waitedAt, w.preparingAt, w.allocatingAt, w.proposedAt, w.appliedAt = s.slow.now(), 0, 0, 0, 0, 0
 	w.proposal.Cancelled.Store(false)
 	if st != nil && !st.add(w, c.Retry) {
@@ -182,8 +189,11 @@ func (w *write) propose(rev shard.Revision) {
 	w.revision = rev
 	w.header.Revision, w.header.EpochVersion = rev, w.epochVersion
 	w.proposal.Header = w.r.store.appendHeader(w.headerBytes[:0], w.header)
-	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Body = w.command
+	if w.guard.plain = w.isGuarded() && w.header.HasPrevious; w.guard.plain {
+		w.proposal.Header, w.proposal.Body = w.appendPlain(w.proposal.Header)
+	}
+	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Term = w.term
 	if planted.On(planted.ProposedInLaterTerm) {
 		w.proposal.Term = w.r.Leadership().Term
@@ -215,6 +225,8 @@ func (w *write) done(res raftgroup.Result, err error) {
 		w.transaction.decided(&res)
 	case res.Err != nil:
 		w.finish(shard.Response{Err: w.redirect(res.Err)})
+	case w.guard.plain:
+		w.finish(shard.Response{Result: heldResult(res.Revision)})
 	default:
 		w.finish(shard.Response{Result: resultOf(&res)})
 	}
@@ -293,6 +305,7 @@ func (w *write) finish(p shard.Response) {
 	}
 	w.r, w.reply, w.command, w.hasRevision = nil, nil, nil, false
 	w.key, w.leases, w.header = nil, nil, machine.Header{}
+	w.previous, w.guard = previousValue{}, guard{}
 	w.proposal.Header, w.proposal.Body = nil, nil
 	s.writePool.Put(w)
 	if hadRevision {

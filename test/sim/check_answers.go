@@ -77,7 +77,24 @@ func (ck *Checker) checkMultiOp(c *MultiOp) {
 				return
 			}
 		}
+		if c.Command.GuardedKey() != nil && !c.Result.Found {
+			ck.checkFailedGuard(c)
+			return
+		}
 		ck.Fail("a result is none of the %d in the log: %v", len(idle), c)
+	}
+}
+
+// checkFailedGuard checks a guarded write that its leader has answered as a read. Before cluster version 4 the result does not
+// name the revision of that read. It is true at the revision of the value that it has found, too.
+func (ck *Checker) checkFailedGuard(c *MultiOp) {
+	at := shard.Revision(c.Result.Count)
+	if at == 0 && len(c.Result.Results) == 1 {
+		at = c.Result.Results[0].Revision
+	}
+	want := ck.writes.model.batch(&c.Command, at+1).result
+	if want.Found || !sameResult(&shard.Result{Results: want.Results}, &shard.Result{Results: c.Result.Results}) {
+		ck.Fail("a guarded write that failed at revision %d contradicts the logs, which have %s: %v", at, formatResult(&want), c)
 	}
 }
 

@@ -69,6 +69,8 @@ var plantedBugs = []struct {
 	{planted.PartsIgnoredAtApply, 20, "transactions are in one order", "has wrong versions|" + wrongResult, "", ""},
 	{planted.ReadsIgnoreParts, 40, "histories are linearizable", wrongResult, "", ""},
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
+	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult, "", ""},
+	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
 	{planted.LeaseAtStart, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.StaleScan, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.BlindDelete, 5, "a lease deletes only its own keys", "was never written|" + wrongResult, "", "LeasesEndUnderLoad"},
@@ -158,6 +160,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.PartsNotedAfterView:        replicaTests,
 	planted.ScanWaitsForPageOnly:       replicaTests,
 	planted.DigestPassesParts:          replicaTests,
+	planted.RetryGuardedByLeader:       replicaTests,
 	planted.NobodyGivesWay:             replicaTests,
 }
 

@@ -70,9 +70,11 @@ func (wc *workloadClient) randomCompare(key []byte) shard.Compare {
 // compareAndSwap returns a compare-and-swap of one key. If the compare does not hold, it reads
 // the key.
 func (wc *workloadClient) compareAndSwap(key []byte) shard.Command {
-	return shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{wc.randomCompare(key)},
+	cmd := shard.Command{Kind: shard.KindBatch, Compares: []shard.Compare{wc.randomCompare(key)},
 		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: key, Value: []byte(wc.workload.value(wc.id)), Lease: wc.workload.randomLease()}},
 		Else: []shard.BatchOp{{Kind: shard.KindGet, Key: key}}}
+	wc.workload.cluster.checker.writes.guarded[multiOpName(&cmd)] = &cmd
+	return cmd
 }
 
 // batch returns a batch on some keys of a key's shard, or on keys of any shard.

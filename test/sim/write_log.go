@@ -25,6 +25,7 @@ type writeLog struct {
 	// that wrote nothing, noOps has the result of every attempt.
 	multiOps map[string]*loggedWrite
 	noOps    map[string][]*loggedResult
+	guarded  map[string]*shard.Command // that clients have sent, by multiOpName
 
 	lastApplied  map[shard.ID]opPosition         // newest position of each log that any replica has applied
 	lastRevision map[shard.ID]shard.Revision     // of each log
@@ -36,7 +37,7 @@ type writeLog struct {
 
 func newWriteLog() writeLog {
 	return writeLog{model: newModel(), byOp: make(map[shard.OpID]*loggedWrite), byValue: make(map[keyValue]*loggedWrite), deletes: make(map[string][]shard.Revision),
-		multiOps: make(map[string]*loggedWrite), noOps: make(map[string][]*loggedResult), lastApplied: make(map[shard.ID]opPosition), lastRevision: make(map[shard.ID]shard.Revision),
+		guarded: make(map[string]*shard.Command), multiOps: make(map[string]*loggedWrite), noOps: make(map[string][]*loggedResult), lastApplied: make(map[shard.ID]opPosition), lastRevision: make(map[shard.ID]shard.Revision),
 		byRevision: make(map[shard.Revision]*loggedWrite), answers: make(map[loggedOpPosition]string), transactions: newLoggedTransactions(), leases: newLeaseLog()}
 }
 
@@ -165,7 +166,9 @@ func (l *writeLog) apply(position loggedOpPosition, h *machine.Header, c *shard.
 		return l.applyTransaction(position, h, c, res)
 	}
 	got := &shard.Result{Revision: res.Revision}
-	if c.Kind == shard.KindBatch || c.Kind == shard.KindDeleteRange {
+	if sent := l.guardedOf(c); sent != nil {
+		c, got.Found, got.Results = sent, true, []shard.Result{{Revision: res.Revision}}
+	} else if c.Kind == shard.KindBatch || c.Kind == shard.KindDeleteRange {
 		d, _ := res.Detail.(*shard.Result)
 		if d == nil {
 			return fmt.Errorf("a command of kind %d was applied and has no result: %+v", c.Kind, res)
@@ -191,6 +194,21 @@ func (l *writeLog) apply(position loggedOpPosition, h *machine.Header, c *shard.
 		l.multiOps[multiOpName(c)] = write
 	}
 	return l.add(write, c, want.changes)
+}
+
+// guardedOf returns the guarded write that a leader has proposed as a plain put, or nil. The model then evaluates its compares
+// at the put's place in the log.
+func (l *writeLog) guardedOf(put *shard.Command) *shard.Command {
+	if put.Kind != shard.KindPut {
+		return nil
+	}
+	sent := l.guarded["value "+string(put.Value)]
+	if sent == nil {
+		return nil
+	}
+	batch := *sent
+	batch.Op, batch.Retry = put.Op, put.Retry
+	return &batch
 }
 
 // checkRetry checks a further attempt of an operation that took effect. It must return the first
