@@ -88,21 +88,6 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (rows []KeyValue, 
 	return rows, s.unread.Start[1:], nil
 }
 
-// Count returns how many keys of [start, end) have a value at a revision; 0: the latest. Empty bounds are unbounded.
-// Several shards count at the same time, and send no keys. The cost grows with the keys of the range that have a
-// value; a node passes a long run of deleted keys once, and jumps over it afterwards. Errors are those of Scan.
-func (c *Client) Count(ctx context.Context, start, end []byte, at Revision) (int64, error) {
-	s, err := c.newScan(&ScanOptions{Start: start, End: end, Revision: at, PageRows: shard.PageRowsMax})
-	if err == nil {
-		s.countOnly = true
-		err = s.run(ctx, func([]shard.Row) bool { return true })
-	}
-	if err != nil {
-		return 0, &OpError{Op: "count", Key: start, Err: err}
-	}
-	return s.count, nil
-}
-
 // scan is the state of one scan.
 type scan struct {
 	c        *Client

@@ -30,7 +30,7 @@ const (
 	// prefetchPages is how many full pages may be under way, or wait to be read.
 	prefetchPages = 4
 	prefetchBytes = prefetchPages * shard.PageBytesMax
-	// segmentsMax bounds the pages under way if shards are nearly empty. Together they may have
+	// segmentsMax bounds the pages under way of a count, or if shards are nearly empty. Together they may have
 	// prefetchBytes, and one value each.
 	segmentsMax = 64
 )
@@ -53,6 +53,9 @@ func (s *scan) run(ctx context.Context, yield func([]shard.Row) bool) error {
 		}
 	}
 	s.reportRevision()
+	if s.countOnly {
+		return s.countSegments(ctx)
+	}
 	return s.readSegments(ctx, yield)
 }
 
@@ -155,7 +158,7 @@ func (s *scan) take(res *shard.Result, span shard.Span) (more bool) {
 
 // countEmpty counts shards in a row that had next to nothing.
 func (s *scan) countEmpty(p *segment, res *shard.Result) {
-	p.found += len(res.Rows) + int(res.Count)
+	p.found += len(res.Rows)
 	if isEmpty(p.span) && p.found <= p.rows/8 {
 		s.emptyShards++
 	} else {
@@ -165,6 +168,9 @@ func (s *scan) countEmpty(p *segment, res *shard.Result) {
 
 // segmentsWanted returns how many pages may be under way.
 func (s *scan) segmentsWanted() int {
+	if s.countOnly {
+		return segmentsMax
+	}
 	pages := prefetchPages
 	if s.rowsLeft < prefetchPages*s.pageRows {
 		pages = (s.rowsLeft + s.pageRows - 1) / s.pageRows

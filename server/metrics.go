@@ -69,6 +69,8 @@ var counterHelp = map[string]string{
 	"parts_recovered_total":         "Parts of transactions whose outcome this node had to ask for, because nobody brought it.",
 	"blocked_reads_total":           "Times that a read waited for the end of a transaction's part.",
 	"blocked_writes_total":          "Times that a write waited for the end of a transaction's part.",
+	"count_keys_walked_total":       "Keys that counts have read because the index could not count them.",
+	"count_keys_indexed_total":      "Keys read to build the index of counts.",
 	"watch_events_total":            "Events sent to watches.",
 	"watch_disk_reads_total":        "Pages of events read from the disk, for watches that were behind the rings.",
 	"leases_granted_total":          "Leases on keys granted by this node as the leader of the meta shard.",

@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -246,6 +247,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: s.cfg.MemoryBytes / rowCacheDivisor,
+		Counts: replica.CountConfig{Bytes: s.cfg.MemoryBytes / countIndexDivisor},
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))
@@ -315,6 +317,9 @@ func (s *server) serve(ctx context.Context) error {
 
 // rowCacheDivisor: the row cache may take this fraction of the engine's memory, in addition to it.
 const rowCacheDivisor = 16
+
+// countIndexDivisor: so may the indexes that count keys.
+const countIndexDivisor = 32
 
 // callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
 const callWorkers = 512

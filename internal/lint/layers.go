@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"shard", "internal/env"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router"},
-	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/feed"},
+	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},

@@ -105,6 +105,10 @@ const (
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"
 	DigestPassesParts           Bug = "digest covers what a part may still write"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
+	SplitKeepsCutSegment        Bug = "count: a split keeps the segment that it cuts"
+	LatePartNotCounted          Bug = "count: a part below the last revision is not recorded"
+	SnapshotKeepsCounts         Bug = "count: a snapshot leaves the index as it is"
+	BuildForgetsChanges         Bug = "count: changes during a build are lost"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
 	ClientPassesGate            Bug = "client-passes-gate: commands are not gated"
 	ApplyReadsGate              Bug = "apply-reads-gate: the node's version is applied"
@@ -135,6 +139,7 @@ func Bugs() []Bug {
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
+		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted}
 }

@@ -11,9 +11,9 @@ import (
 
 // countCache remembers how many keys a paginated list has left.
 //
-// Every page reports the number of keys up to the end of the range. If each page counted them, the cost of a list would be
-// quadratic. So the first page counts, and later ones subtract. Clients spread their pages over the nodes: a node counts the keys
-// that others have served since its own last page.
+// Every page reports the number of keys up to the end of the range. A count asks every shard of its range, so a list
+// whose pages all counted would cost pages times shards. So the first page counts, and later ones subtract. Clients spread their pages
+// over the nodes: a node counts the keys that others have served since its own last page.
 //
 // An entry never becomes wrong, because the state at a revision does not change.
 type countCache = *lru.Cache[listID, listRest]

@@ -38,6 +38,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"table_bytes", "Bytes in tables: keys, values, old versions, raft logs, and deleted data that is not compacted yet.", float64(engine.TableBytes)},
 		{"memtable_bytes", "Bytes in memtables.", float64(engine.MemtableBytes)},
 		{"block_cache_bytes", "Bytes in the block cache.", float64(engine.CacheBytes)},
+		{"count_index_bytes", "Memory of the index of counts, at most a 32nd of --memory.", float64(replicas.CountIndexBytes)},
 		{"l0_sublevels", "Sublevels of level 0. Many of them mean that compactions lag behind.", float64(engine.L0Sublevels)},
 		{"proposal_bytes", "Bytes of proposals that are not applied yet.", float64(host.ProposalBytes)},
 		{"snapshots_queued", "Snapshots that wait to be sent.", float64(peers.QueuedSnapshots)},

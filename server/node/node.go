@@ -22,14 +22,14 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// readWorkers is the number of reads that may wait for the disk at the same time.
+// readWorkers is the number of reads that may wait for the disk at the same time, and again that of pages of scans.
 const readWorkers = 2
 
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. Witness, HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, CommandVersion and WrapMachine are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, CommandVersion and WrapMachine are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -59,6 +59,8 @@ type Config struct {
 	FeedBytes int
 	// RowCacheBytes is replica.Config.RowCacheBytes.
 	RowCacheBytes int64
+	// Counts is replica.Config.Counts.
+	Counts replica.CountConfig
 	// CommandVersion is replica.Config.CommandVersion.
 	CommandVersion func(shard.Command) clusterversion.Version
 	// WrapMachine, if it is not nil, wraps each replica's state machine. A simulation observes the
@@ -152,6 +154,7 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
+		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts,
 		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})

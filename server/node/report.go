@@ -210,6 +210,9 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 		"blocked_reads_total":         float64(replicas.BlockedReads),
 		"blocked_writes_total":        float64(replicas.BlockedWrites),
 
+		"count_keys_walked_total":  float64(replicas.KeysWalked),
+		"count_keys_indexed_total": float64(replicas.KeysIndexed),
+
 		"watch_events_total":     float64(watches.Events),
 		"watch_disk_reads_total": float64(watches.DiskReads),
 

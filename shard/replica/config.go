@@ -49,6 +49,7 @@ type Config struct {
 	Shards      Shards         // carries out the commands of transactions, on this node, too
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
+	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
 	// Address returns the address at which clients reach a node, "" if unknown. It must be
 	// safe for concurrent use.
 	Address func(shard.NodeID) string
@@ -81,6 +82,7 @@ type Config struct {
 
 	FeedBytes     int   // see feed.Config.MemoryBytes
 	RowCacheBytes int64 // for the values that gets have read; default 32 MiB
+	Counts        CountConfig
 
 	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
 	Retention     time.Duration // default 10 minutes
@@ -100,6 +102,10 @@ func (c *Config) setDefaults() {
 	orInt(&c.WriteBytesMax, 128<<20)
 	orInt(&c.RowCacheBytes, 32<<20)
 	orInt(&c.GCRate, 50_000)
+	c.Counts.setDefaults()
+	if c.ScanPool == nil {
+		c.ScanPool = c.DiskPool
+	}
 	if c.Retention == 0 {
 		c.Retention = 10 * time.Minute
 	}
@@ -140,6 +146,7 @@ type view interface {
 	machine.Reader
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
+	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)

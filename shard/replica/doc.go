@@ -65,6 +65,15 @@
 // client reads later pages at it. For a scan over several shards the client asks for the newest
 // revision first, and reads all of them at it.
 //
+// # A count
+//
+// A count is a scan that returns a number. Each replica of some size keeps an index in memory (package keycount), from which it
+// counts at any retained revision. Only the segments at the two ends of the range are walked.
+//
+//	count_index.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
+//	count_build.go:   countBuilder               builds indexes after a start, a snapshot or a split
+//	read_count.go:    read.count                 adds segments, walks gaps, or waits for a build
+//
 // # A transaction
 //
 // A batch whose keys lie in several shards is coordinated by the leader of one of them. The comment of

@@ -112,6 +112,7 @@ func (m *maintenance) tick() {
 	m.reclaimer.startAny()
 	m.measurer.startAny()
 	m.leaseSweeper.start()
+	m.store.trimCountIndexes()
 	m.store.NotifyStreams()
 	m.store.feeds.Tick()
 	m.store.checker.startDue()

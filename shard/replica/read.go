@@ -23,6 +23,7 @@ type read struct {
 	command      shard.Command
 	memory       *storage.PageMemory // of a scan's rows, until the reply
 	confirmed    bool                // the leadership, and the commit index of then is applied
+	awaitedBuild bool                // of a count; see countBuilder
 	blockedUntil time.Duration       // see blockedQueue
 
 	// When the read came to each stage, for slowRequests.
@@ -170,6 +171,10 @@ func (rd *read) serve(v view) {
 		rd.retry()
 		return
 	}
+	if err == errIndexNotBuilt {
+		r.store.countBuilder.await(rd)
+		return
+	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased {
 		r.load.read(&rd.command, res.Resume)
 	}
@@ -228,7 +233,7 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 		if rd.memory == nil {
 			rd.memory = rd.r.store.pagePool.Get().(*storage.PageMemory)
 		}
-		return scanPage(v, c, d.Span, at, rd.memory)
+		return rd.scanPage(v, d.Span, at)
 	}
 	return rd.get(v, at)
 }
@@ -280,7 +285,8 @@ func (rd *read) revision() (shard.Revision, error) {
 // range does, Resume is the shard's bound, and the next page is the neighbour's. The result's
 // revision is the one that was read at, at which the caller reads later pages. It is 0 in the
 // system keyspace.
-func scanPage(v view, c *shard.Command, span shard.Span, at shard.Revision, memory *storage.PageMemory) (res shard.Result, err error) {
+func (rd *read) scanPage(v view, span shard.Span, at shard.Revision) (res shard.Result, err error) {
+	c := &rd.command
 	o := storage.ScanOptions{
 		Span:     shard.Span{Start: shard.MaxKey(c.Start, span.Start), End: shard.MinKey(c.End, span.End)},
 		At:       at,
@@ -288,12 +294,15 @@ func scanPage(v view, c *shard.Command, span shard.Span, at shard.Revision, memo
 		KeysOnly: c.KeysOnly,
 		RowsMax:  pageLimit(c.Limit, shard.PageRowsMax),
 		BytesMax: pageLimit(c.Bytes, shard.PageBytesMax),
-		Memory:   memory,
+		Memory:   rd.memory,
 	}
 	if c.CountOnly {
-		res.Count, res.Resume, err = v.Count(o.Span, at)
+		res.Count, res.Resume, err = rd.count(v, o.Span, at)
 	} else {
 		res.Rows, res.Resume, err = v.Scan(o)
+	}
+	if err == errIndexNotBuilt {
+		return shard.Result{}, err
 	}
 	if err != nil {
 		return shard.Result{}, &shard.InternalError{Reason: "reading the store: " + err.Error()}

@@ -14,68 +14,76 @@ const getsPerView = 128
 
 // readQueue collects the reads of all replicas that can be served from a new view. A view
 // covers the whole engine, so one view serves gets of many shards. A scan may take a thousand
-// times as long, and has a step and a view of its own.
+// times as long, and has a step and a view of its own. Pages of scans have their own pool, so that
+// no get or batch waits behind the pages of many large lists.
 //
 // The queue is bounded by the store's budget for reads.
 type readQueue struct {
-	store     *Store
-	serveGets func() // getStep and scanStep, bound once
-	serveScan func()
+	store      *Store
+	serveGets  func() // the steps, bound once
+	serveBatch func()
+	serveScan  func()
 
 	mu       sync.Mutex
 	gets     fifo
-	scans    fifo // a step is submitted for each
+	batches  fifo // and all else that is neither a get nor a scan; a step is submitted for each
+	scans    fifo // likewise
 	getSteps int  // steps for gets that are submitted or running
 }
 
 func (q *readQueue) init(s *Store) {
 	q.store = s
-	q.serveGets, q.serveScan = q.getStep, q.scanStep
+	q.serveGets = q.getStep
+	q.serveBatch = func() { q.serveFirst(&q.batches) }
+	q.serveScan = func() { q.serveFirst(&q.scans) }
 }
+
+// newSteps counts the reads that were queued and need a step of their own.
+type newSteps struct{ batches, scans int }
 
 // addConfirmed queues reads that their group has confirmed. The slice stays the group's. Once
 // the lock is released, the reads may be served and their memory reused.
 func (q *readQueue) addConfirmed(confirmed []raftgroup.ReadRequest) {
-	scans, now := 0, q.store.slow.now()
+	steps, now := newSteps{}, q.store.slow.now()
 	q.mu.Lock()
 	for _, x := range confirmed {
 		rd := x.(*read)
 		rd.confirmed = true
-		scans += q.push(rd, now)
+		q.push(rd, now, &steps)
 	}
-	q.unlockAndSubmit(scans)
+	q.unlockAndSubmit(steps)
 }
 
 func (q *readQueue) addAll(reads []*read) {
 	if len(reads) == 0 {
 		return
 	}
-	scans, now := 0, q.store.slow.now()
+	steps, now := newSteps{}, q.store.slow.now()
 	q.mu.Lock()
 	for _, rd := range reads {
-		scans += q.push(rd, now)
+		q.push(rd, now, &steps)
 	}
-	q.unlockAndSubmit(scans)
+	q.unlockAndSubmit(steps)
 }
 
-func (q *readQueue) add(rd *read) {
-	now := q.store.slow.now()
-	q.mu.Lock()
-	q.unlockAndSubmit(q.push(rd, now))
-}
+func (q *readQueue) add(rd *read) { q.addAll([]*read{rd}) }
 
-func (q *readQueue) push(rd *read, now time.Duration) (scans int) {
+func (q *readQueue) push(rd *read, now time.Duration, steps *newSteps) {
 	rd.queuedAt, rd.servedAt = now, 0
-	if k := rd.command.Kind; k != shard.KindGet && k != shard.KindFindLeased {
+	switch rd.command.Kind {
+	case shard.KindGet, shard.KindFindLeased:
+		q.gets.push(rd)
+	case shard.KindScan:
 		q.scans.push(rd)
-		return 1
+		steps.scans++
+	default:
+		q.batches.push(rd)
+		steps.batches++
 	}
-	q.gets.push(rd)
-	return 0
 }
 
-// unlockAndSubmit submits a step for each new scan, and as many steps as the gets call for.
-func (q *readQueue) unlockAndSubmit(scans int) {
+// unlockAndSubmit submits the new steps, and as many as the gets call for.
+func (q *readQueue) unlockAndSubmit(steps newSteps) {
 	gets := 0
 	want := min((q.gets.len()+getsPerView-1)/getsPerView, q.store.cfg.ReadConcurrency)
 	for q.getSteps < want {
@@ -87,8 +95,11 @@ func (q *readQueue) unlockAndSubmit(scans int) {
 	for range gets {
 		pool.Submit(q.serveGets)
 	}
-	for range scans {
-		pool.Submit(q.serveScan)
+	for range steps.batches {
+		pool.Submit(q.serveBatch)
+	}
+	for range steps.scans {
+		q.store.cfg.ScanPool.Submit(q.serveScan)
 	}
 }
 
@@ -110,10 +121,11 @@ func (q *readQueue) getStep() {
 	}
 }
 
-func (q *readQueue) scanStep() {
+// serveFirst serves the first read of one of the queues.
+func (q *readQueue) serveFirst(queue *fifo) {
 	var reads [1]*read
 	q.mu.Lock()
-	n := q.scans.take(reads[:])
+	n := queue.take(reads[:])
 	q.mu.Unlock()
 	q.serve(reads[:n])
 }

@@ -346,7 +346,10 @@ func (brokenView) Row([]byte, shard.Revision) (shard.Row, bool, error) {
 	return shard.Row{}, false, errBroken
 }
 func (brokenView) Count(shard.Span, shard.Revision) (uint64, []byte, error) { return 0, nil, errBroken }
-func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error)    { return nil, nil, errBroken }
+func (brokenView) KeyHistories(storage.KeyHistoryOptions, func(*storage.KeyHistory)) ([]byte, error) {
+	return nil, errBroken
+}
+func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error) { return nil, nil, errBroken }
 func (brokenView) Garbage(storage.GarbageOptions) (storage.Garbage, error) {
 	return storage.Garbage{}, errBroken
 }

@@ -15,6 +15,7 @@ import (
 // Replica is a shard's replica on this node. Its methods are safe for concurrent use.
 //
 // Lock order: spanReservations.mu and registry.mu before the locks of the registry's parts.
+// countBuilder.mu before that of a keycount.Index.
 // All others are leaves (those of revisionAllocator, blockedQueue, resolver, seqlock and readQueue,
 // and publishedMu). None is held while a callback runs.
 type Replica struct {
@@ -52,6 +53,7 @@ type Replica struct {
 	splitting atomic.Bool                // a split waits for the end of transactions, and none may begin
 
 	history  revisionHistory
+	counts   countState
 	gc       gcState
 	check    checkState
 	load     loadCounters

@@ -93,6 +93,7 @@ func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Posit
 // EndApply stages the replicated state.
 func (m stateMachine) EndApply(b *storage.Batch, position raftgroup.Position) {
 	m.recordChanges()
+	m.recordCounts()
 	if err := m.machine.EndApply(b, position); err != nil {
 		panic(fmt.Sprintf("shard %d, replica %d: %v", m.shardID, m.replicaID, err))
 	}
@@ -123,18 +124,23 @@ func (m stateMachine) Published() {
 	if m.descriptorChanging {
 		m.descriptorChanging = false
 		m.childrenCreated()
+		m.narrowCountIndex()
 		m.publishDescriptor()
 		m.endWrite()
 	}
 	if m.machine.State().GCThreshold > threshold {
 		m.beginCollected(threshold)
 	}
+	m.indexIfLarge()
 	m.updateFeed()
 }
 
 // InstallBegin is called before the installation of a snapshot changes any data.
 func (m stateMachine) InstallBegin() {
 	m.seq.beginWrite()
+	if !planted.On(planted.SnapshotKeepsCounts) {
+		m.closeCountIndex()
+	}
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrUnavailable) // a snapshot brings versions without events
 	}
@@ -143,6 +149,7 @@ func (m stateMachine) InstallBegin() {
 // InstallEnd takes over the state of the installed snapshot. The state is nil if the installation
 // was abandoned.
 func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
+	defer m.indexIfLarge()
 	if state == nil {
 		m.endWrite()
 		return
@@ -164,6 +171,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.allocator.leaderChanged(&l)
 	m.blocked.leaderChanged(&l)
 	m.updateFeed()
+	m.indexIfLarge()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
 	}
@@ -183,6 +191,7 @@ func (m stateMachine) Stopped(err error) {
 	}
 	m.seq.beginWrite()
 	m.recent.Clear() // the group may have rolled back an entry
+	m.closeCountIndex()
 	l := *m.leadership.Load()
 	l.Leading = false
 	if l.Leader == m.replicaID {

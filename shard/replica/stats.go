@@ -16,6 +16,7 @@ type Stats struct {
 	Gets, Scans                 uint64
 	Reallocations               uint64 // of revisions that were stale when they were applied
 	ReadRetries                 uint64 // because a descriptor changed or a snapshot was installed
+	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that
 	GCThresholdsProposed        uint64
 	GCRuns                      uint64 // that went through a whole replica
 	VersionsCollected           uint64 // versions of keys that GC has removed
@@ -28,6 +29,7 @@ type Stats struct {
 
 	// Requests that are outstanding now, and their bytes:
 	Reads, ReadBytes, Writes, WriteBytes int64
+	CountIndexBytes                      int64 // memory of the indexes of counts
 	// Transactions that this node coordinates now, parts that its leaders hold, operations that wait
 	// for them, and the age of the oldest part.
 	TransactionsRunning, PartsHeld, Blocked int64
@@ -41,6 +43,7 @@ type ErrorStats struct {
 
 type counters struct {
 	puts, deletes, systemWrites, gets, scans, reallocations, readRetries atomic.Uint64
+	keysWalked, keysIndexed                                              atomic.Uint64
 	batches, rangeDeletes                                                atomic.Uint64
 	gcThresholdsProposed, gcRuns, versionsCollected                      atomic.Uint64
 	digests, checksSame, checksDiffer                                    atomic.Uint64
@@ -132,6 +135,7 @@ func (s *Store) Stats() Stats {
 		GCThresholdsProposed: c.gcThresholdsProposed.Load(), GCRuns: c.gcRuns.Load(), VersionsCollected: c.versionsCollected.Load(),
 		Transactions: c.transactions.Load(), TransactionConflicts: c.transactionConflicts.Load(), PartsRecovered: c.partsRecovered.Load(),
 		BlockedReads: c.blockedReads.Load(), BlockedWrites: c.blockedWrites.Load(), TransactionsRunning: c.transactionsRunning.Load(),
+		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
 		Digests: c.digests.Load(), ChecksSame: c.checksSame.Load(), ChecksDiffer: c.checksDiffer.Load(),
 		Errors: ErrorStats{
 			Invalid: failed(errorInvalid), NotLeader: failed(errorNotLeader), WrongShard: failed(errorWrongShard),

@@ -22,6 +22,7 @@ type Store struct {
 	sessions      sessions
 	reads         readQueue
 	rows          rowCache
+	countBuilder  countBuilder
 	previous      previousReader
 	stats         counters
 	slow          slowRequests
@@ -53,6 +54,7 @@ func NewStore(cfg Config) *Store {
 	s.writePool.New = newWrite
 	s.reads.init(s)
 	s.rows.init(int(cfg.RowCacheBytes))
+	s.countBuilder.init(s)
 	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
@@ -68,6 +70,7 @@ func NewStore(cfg Config) *Store {
 func (s *Store) Close() {
 	s.maintenance.close()
 	s.checker.close()
+	s.countBuilder.close()
 }
 
 // NewMachine is the raft host's Config.NewMachine. It replaces an earlier replica of the

@@ -28,14 +28,15 @@ func (wc *workloadClient) readRandomRevision(key []byte, timeout time.Duration, 
 				then()
 				return
 			}
-			cmd := shard.Command{Kind: shard.KindScan, Start: key, End: shard.UserSpan().End, Revision: rev, AnyReplica: anyReplica, CountOnly: true}
-			wc.scanAtRevision(cmd, timeout, func(shard.Result, error) { then() })
+			wc.countAtRevision(rev, anyReplica, timeout, then)
 		})
 	default:
 		rev := wc.workload.observed.randomRevision()
 		switch {
 		case rev == 0:
 			then()
+		case l.rand.IntN(4) == 0:
+			wc.countAtRevision(rev, anyReplica, timeout, then)
 		case l.rand.IntN(3) == 0:
 			cmd := shard.Command{Kind: shard.KindScan, Start: key, End: shard.UserSpan().End, Revision: rev, AnyReplica: anyReplica, Limit: uint64(l.rand.IntN(5))}
 			wc.scanAtRevision(cmd, timeout, func(shard.Result, error) { then() })

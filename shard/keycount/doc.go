@@ -1,0 +1,51 @@
+// Package keycount counts the keys of a replica at any retained revision without reading them. An [Index] is in memory, and is
+// built from the store after each start. Replicas need not agree on it.
+//
+//	x := keycount.New(span, segmentKeys, budget)
+//
+//	x.Record(key, revision, created)   // for each create and delete, before a read can see it
+//
+//	b := x.BeginBuild(nil, gcThreshold) // and open a view at the same moment
+//	resume, err := view.KeyHistories(storage.KeyHistoryOptions{Span: b.Span, Floor: b.Floor, …}, b.Add)
+//	x.EndBuild(b, resume)
+//
+//	keys, gap := x.Count(span, revision) // the caller walks the gap, and goes on behind it
+//
+// # Segments
+//
+// The span is divided into segments of a few thousand keys. In the simple case a count is of the latest state. Each segment knows
+// how many of its keys have a value, and a count adds these numbers. Only the two segments that the range's bounds cut are walked.
+//
+// A count at revision R must leave out what has happened since. So a segment also lists the revisions of its creates and deletes,
+// and contributes its number without the changes above R. Updates are not listed. A part of a transaction may be resolved after
+// writes with higher revisions; its changes take their place in the list like any other.
+//
+// Old changes are dropped: those up to the GC threshold, and more if memory is short. That raises the segment's floor. A count
+// below the floor walks the segment.
+//
+// # Builds
+//
+// A new index has one segment, which is not built. A build reads a bounded number of keys from a view, with their retained
+// versions, and divides them into segments. Changes that are recorded meanwhile are not in the view. They are kept with their
+// keys, and added when the build ends. A segment that has doubled is built again, and so is one that a split cuts. Small neighbours
+// are merged.
+//
+// # Duties of the caller
+//
+//  1. Record every create and delete in the span exactly once, before a count may depend on it.
+//  2. Open the view of a build when BeginBuild is called: it has all changes that were recorded before, and none of the later ones.
+//  3. Count only at a revision up to which the range will get no further change.
+//  4. Close the index before data changes in another way, as by a snapshot. Garbage collection is no change: it leaves every
+//     state from the GC threshold on as it was.
+//
+// # Invariant
+//
+// For a built segment and every revision R from its floor on: the keys of the segment that have a value at R, by the changes that
+// were recorded so far, are its number of keys without its listed changes above R.
+//
+// # Memory
+//
+// All indexes of a node share a [Budget]. A segment takes about 100 bytes and its first key, a change 8 bytes. What does not fit
+// makes counts slower, never wrong. Beyond the budget an index may have one segment that is not built, and a build holds 8 bytes
+// for each version that it reads and up to 4 MiB of changes.
+package keycount

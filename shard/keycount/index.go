@@ -1,0 +1,170 @@
+package keycount
+
+import (
+	"bytes"
+	"slices"
+	"sort"
+	"sync"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Index counts the keys of one span. It is safe for concurrent use.
+type Index struct {
+	segmentKeys int
+	budget      *Budget
+
+	mu       sync.Mutex
+	segments []segment // in order; nil once the index is closed
+	end      []byte    // of the last segment
+	build    *Build    // nil while none is under way; segments keep their places until it ends
+	stalled  bool      // a build has failed, and none begins until Trim
+}
+
+// New returns an index in which nothing is built. A build makes segments of segmentKeys keys, at least 1. The index keeps the span's
+// bounds. The caller closes it.
+func New(span shard.Span, segmentKeys int, budget *Budget) *Index {
+	x := &Index{segmentKeys: segmentKeys, budget: budget, segments: []segment{{start: span.Start}}, end: span.End}
+	budget.bytes.Add(int64(x.segments[0].bytes()))
+	return x
+}
+
+// Close gives the memory back. Afterwards every count has to walk.
+func (x *Index) Close() {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.truncate(0)
+	x.segments, x.build = nil, nil
+}
+
+// truncate keeps the first n segments.
+func (x *Index) truncate(n int) {
+	for i := n; i < len(x.segments); i++ {
+		x.budget.release(x.segments[i].bytes())
+	}
+	x.segments = slices.Clone(x.segments[:n])
+}
+
+// find returns the place of the segment that has a key, or -1.
+func (x *Index) find(key []byte) int {
+	if bytes.Compare(key, x.end) >= 0 {
+		return -1
+	}
+	return sort.Search(len(x.segments), func(i int) bool { return bytes.Compare(x.segments[i].start, key) > 0 }) - 1
+}
+
+func (x *Index) endOf(i int) []byte {
+	if i+1 < len(x.segments) {
+		return x.segments[i+1].start
+	}
+	return x.end
+}
+
+// Record records that a key was created or deleted. It does not keep key. It reports whether the change has made a segment so large
+// that the index needs a build.
+func (x *Index) Record(key []byte, rev shard.Revision, created bool) (needsBuild bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	c := newChange(rev, created)
+	if x.build != nil && !x.build.remember(key, c) {
+		x.build, x.stalled = nil, true
+	}
+	i := x.find(key)
+	if i < 0 || !x.segments[i].built {
+		return false
+	}
+	s := &x.segments[i]
+	before := x.needsBuild(s)
+	s.record(c, x.budget)
+	return !before && x.needsBuild(s)
+}
+
+// Gap is a part of a counted span that the index cannot count.
+type Gap struct {
+	shard.Span
+	// Unbuilt says that a build would let the index count from the gap's start.
+	Unbuilt bool
+}
+
+// Count returns how many keys have a value at a revision, from the start of a span up to the first gap. The gap is nil if the whole
+// span is counted. The caller does not modify its bounds.
+func (x *Index) Count(span shard.Span, at shard.Revision) (keys uint64, gap *Gap) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	i := x.find(span.Start)
+	if i < 0 || bytes.Compare(span.End, x.end) > 0 {
+		return 0, &Gap{Span: span}
+	}
+	for ; bytes.Compare(span.Start, span.End) < 0; i++ {
+		s, end := &x.segments[i], x.endOf(i)
+		if !s.serves(at) || !bytes.Equal(s.start, span.Start) || bytes.Compare(end, span.End) > 0 {
+			return keys, x.gapAt(i, span, at)
+		}
+		keys, span.Start = keys+uint64(s.keysAt(at)), end
+	}
+	return keys, nil
+}
+
+// gapAt returns the gap at the start of a span, which lies in segment i. It extends over the next segments that the revision is too
+// old for.
+func (x *Index) gapAt(i int, span shard.Span, at shard.Revision) *Gap {
+	unbuilt := !x.segments[i].built && !x.stalled
+	for i+1 < len(x.segments) && x.segments[i+1].built && !x.segments[i+1].serves(at) {
+		i++
+	}
+	return &Gap{Span: shard.Span{Start: span.Start, End: shard.MinKey(span.End, x.endOf(i))}, Unbuilt: unbuilt}
+}
+
+// Narrow ends the span at a key within it, after a split. The index keeps end. Any other key changes nothing.
+func (x *Index) Narrow(end []byte) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	i := x.find(end)
+	if i < 0 {
+		return
+	}
+	x.end, x.build = end, nil
+	if bytes.Equal(x.segments[i].start, end) {
+		x.truncate(i)
+		return
+	}
+	x.truncate(i + 1)
+	if cut := &x.segments[i]; !planted.On(planted.SplitKeepsCutSegment) {
+		x.budget.release(cut.bytes() - cut.fixedBytes())
+		*cut = segment{start: cut.start}
+	}
+}
+
+// Trim drops the changes up to the GC threshold, and with shed the older half of each long list. It merges small segments, and lets
+// builds begin again after a failure. Call it periodically.
+func (x *Index) Trim(gcThreshold shard.Revision, shed bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.stalled = false
+	for i := range x.segments {
+		s := &x.segments[i]
+		if s.dropUpTo(gcThreshold); shed && len(s.changes) > changesMin {
+			s.dropOldest((len(s.changes) + 1) / 2)
+		}
+		s.shrink(x.budget)
+	}
+	if x.build == nil && len(x.segments) > 1 {
+		x.mergeSmallSegments()
+	}
+}
+
+// mergeSmallSegments keeps a queue, whose keys move through the key space, from leaving empty segments behind.
+func (x *Index) mergeSmallSegments() {
+	merged := x.segments[:1]
+	for _, s := range x.segments[1:] {
+		if last := &merged[len(merged)-1]; last.built && s.built && last.weight()+s.weight() <= x.segmentKeys/2 {
+			last.absorb(&s, x.budget)
+		} else {
+			merged = append(merged, s)
+		}
+	}
+	if len(merged) < len(x.segments) {
+		x.segments = slices.Clone(merged)
+	}
+}

@@ -1,0 +1,117 @@
+package replica
+
+import (
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/keycount"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// CountConfig configures the indexes that count keys (package keycount). Fields that are 0 take their defaults.
+type CountConfig struct {
+	Bytes       int64 // of all indexes of the node; default 16 MiB
+	SegmentKeys int   // default 2,048
+	// Mismatch is for tests. If it is not nil, every count is repeated by a walk, and Mismatch is called if the two differ.
+	Mismatch func(error)
+}
+
+func (c *CountConfig) setDefaults() {
+	if c.Bytes == 0 {
+		c.Bytes = 16 << 20
+	}
+	if c.SegmentKeys == 0 {
+		c.SegmentKeys = 2048
+	}
+}
+
+// indexedKeysMin is the size from which a replica has an index. Fewer keys are walked in about the time of a request.
+func (c *CountConfig) indexedKeysMin() uint64 { return uint64(c.SegmentKeys / 8) }
+
+// buildVisitsMax bounds one build, by default to some 20 ms.
+func (c *CountConfig) buildVisitsMax() int { return 32 * c.SegmentKeys }
+
+// countState is a replica's index of counts. Followers keep one, too, so that a new leader has it.
+//
+// The child of a split begins without segments, like a replica after a start or a snapshot. A build sees all retained versions,
+// so nothing is lost but the time of one walk.
+type countState struct {
+	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn
+
+	// Guarded by countBuilder.mu:
+	priority buildPriority
+	waiting  []*read // for the end of the next build
+}
+
+// indexIfLarge gives the replica an index if enough was written to it. It runs on the group's turn.
+func (r *Replica) indexIfLarge() {
+	if r.machine.State().Versions >= r.store.cfg.Counts.indexedKeysMin() {
+		r.openCountIndex()
+	}
+}
+
+// openCountIndex gives the replica an index, unless it has one or cannot have one yet. It runs on the group's turn.
+//
+// The index trusts version numbers. The log of a converted store may end with puts that say version 1 whatever they replace (package
+// format1). They precede all entries of the current leader's term, so the index waits for one of those.
+func (r *Replica) openCountIndex() {
+	if r.counts.index.Load() != nil || r.shardID == shard.MetaID || !r.machine.Initialized() {
+		return
+	}
+	s, l := r.machine.State(), r.leadership.Load()
+	if _, stable := r.seq.begin(); !stable || l.Leader == 0 || s.AppliedTerm != l.Term || s.Descriptor.Span.Start[0] != shard.UserKeyspace {
+		return
+	}
+	builder := &r.store.countBuilder
+	r.counts.index.Store(keycount.New(s.Descriptor.Span, r.store.cfg.Counts.SegmentKeys, builder.budget))
+	builder.request(r)
+}
+
+// closeCountIndex is called on the group's turn, before the replica's data is replaced or removed.
+func (r *Replica) closeCountIndex() {
+	if x := r.counts.index.Swap(nil); x != nil {
+		x.Close()
+	}
+}
+
+// narrowCountIndex follows a change of the descriptor, within the write of the seqlock.
+func (r *Replica) narrowCountIndex() {
+	if x := r.counts.index.Load(); x != nil {
+		x.Narrow(r.machine.State().Descriptor.Span.End)
+	}
+}
+
+// recordCounts passes the creates and deletes of a turn to the index. It reads them from the batch, so it sees every version whichever
+// command has written it, and none of an entry that was rolled back.
+func (m stateMachine) recordCounts() {
+	x := m.counts.index.Load()
+	if x == nil || m.batch == nil {
+		return
+	}
+	needsBuild := false
+	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, _ []byte) {
+		if planted.On(planted.LatePartNotCounted) && rev <= shard.Revision(m.lastRevision.Load()) {
+			return
+		}
+		// Version 1 is a key's first value, or a tombstone that deletes a value. Markers have 0.
+		if h.Version == 1 && x.Record(key, rev, !h.Tombstone) {
+			needsBuild = true
+		}
+	})
+	if needsBuild {
+		m.store.countBuilder.request(m.Replica)
+	}
+}
+
+// trimCountIndexes is a part of the maintenance.
+func (s *Store) trimCountIndexes() {
+	crowded := s.countBuilder.budget.Crowded()
+	for _, r := range s.replicas.all() {
+		if x := r.counts.index.Load(); x != nil {
+			if x.Trim(shard.Revision(r.gcThreshold.Load()), crowded); x.NeedsBuild() {
+				s.countBuilder.request(r)
+			}
+		}
+	}
+}

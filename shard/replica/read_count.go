@@ -1,0 +1,85 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/keycount"
+)
+
+// A page of a count ends after it has walked this many gaps or keys, so that it takes no longer than a page of rows.
+const (
+	pageGapsMax       = 16
+	pageWalkedKeysMax = 16 << 10
+)
+
+var errIndexNotBuilt = errors.New("the count waits for a build of the index")
+
+// count counts keys from the start of a span within the shard. resume is the start of what it has not counted, or nil.
+//
+// The index may be ahead of the view. That does no harm: a read at a revision is served only when its range can get no further
+// change up to that revision, and the index has each change before the view does.
+func (rd *read) count(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+	r := rd.r
+	x := r.counts.index.Load()
+	if x == nil {
+		keys, resume, err = r.store.walkKeys(v, span, at)
+		// The child of a split has only an estimate of what was written to it.
+		if least := r.store.cfg.Counts.indexedKeysMin(); keys > least && r.shardID != shard.MetaID {
+			r.group.RunOnTurn(r.openCountIndex, func(error) {})
+		}
+		return keys, resume, err
+	}
+	keys, resume, err = rd.countWithIndex(x, v, span, at)
+	if mismatch := r.store.cfg.Counts.Mismatch; mismatch != nil && err == nil {
+		if resume != nil {
+			span.End = resume
+		}
+		if walked, err := walkAllKeys(v, span, at); err == nil && walked != keys && !r.seq.changed(rd.sequence) {
+			mismatch(fmt.Errorf("a count differs from a walk: shard %d has %d keys in %v at revision %d, not %d", r.shardID, walked, span, at, keys))
+		}
+	}
+	return keys, resume, err
+}
+
+// countWithIndex takes from the index what it has, and walks the gaps. A page waits for one build at most, and only if it could count
+// nothing without it.
+func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+	rest, walked := span, uint64(0)
+	for gaps := 0; bytes.Compare(rest.Start, rest.End) < 0; gaps++ {
+		indexed, gap := x.Count(rest, at)
+		keys += indexed
+		switch {
+		case gap == nil:
+			return keys, nil, nil
+		case gaps == pageGapsMax || walked >= pageWalkedKeysMax || gap.Unbuilt && !bytes.Equal(gap.Start, span.Start):
+			return keys, gap.Start, nil
+		case gap.Unbuilt && !rd.awaitedBuild:
+			return 0, nil, errIndexNotBuilt
+		}
+		n, resume, err := rd.r.store.walkKeys(v, gap.Span, at)
+		if err != nil || resume != nil {
+			return keys + n, resume, err
+		}
+		keys, walked, rest.Start = keys+n, walked+n, gap.End
+	}
+	return keys, nil, nil
+}
+
+// walkKeys counts one page of keys by reading them.
+func (s *Store) walkKeys(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
+	keys, resume, err = v.Count(span, at)
+	s.stats.keysWalked.Add(keys)
+	return keys, resume, err
+}
+
+func walkAllKeys(v view, span shard.Span, at shard.Revision) (keys uint64, err error) {
+	for span.Start != nil && err == nil {
+		var n uint64
+		n, span.Start, err = v.Count(span, at)
+		keys += n
+	}
+	return keys, err
+}

@@ -1,0 +1,249 @@
+package replica
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+const (
+	countedShard = 7
+	segmentKeys  = 16
+)
+
+// countTest is a shard over all user keys, with small segments.
+type countTest struct {
+	*testStore
+	r *Replica
+	g *fakeGroup
+}
+
+func newCountTest(t *testing.T) *countTest {
+	h := &countTest{testStore: newTestStore(t, func(c *Config) {
+		c.Counts = CountConfig{SegmentKeys: segmentKeys, Mismatch: func(err error) { t.Error(err) }}
+	})}
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
+	return h
+}
+
+func countedKey(i int) string { return fmt.Sprintf("\x02%04d", i) }
+
+// do applies commands in one entry, and returns the last revision.
+func (h *countTest) do(commands ...shard.Command) shard.Revision {
+	for _, c := range commands {
+		h.send(h.target(), c)
+	}
+	h.env.run()
+	h.g.applyAll(h.t)
+	return shard.Revision(h.r.lastRevision.Load())
+}
+
+func (h *countTest) fill(start, end int) shard.Revision {
+	var puts []shard.Command
+	for i := start; i < end; i++ {
+		puts = append(puts, put(countedKey(i), "v"))
+	}
+	return h.do(puts...)
+}
+
+func (h *countTest) target() shard.Target {
+	t := target(countedShard)
+	t.EpochVersion = h.r.descriptor.Load().Epoch.Version
+	return t
+}
+
+// settle runs steps and turns until there are none.
+func (h *countTest) settle() {
+	for h.env.run()+h.g.runTurns() > 0 {
+	}
+}
+
+// restart replaces the replica by one that has only its state.
+func (h *countTest) restart() {
+	state, _ := h.r.State()
+	h.g.machine.Stopped(nil)
+	h.r, h.g = h.addReplica(countedShard, &state)
+	h.g.index = state.Applied
+}
+
+func (h *countTest) sendCount(start, end string, at shard.Revision) *answer {
+	a := h.send(h.target(), shard.Command{Kind: shard.KindScan, Start: []byte(start), End: []byte(end), Revision: at, CountOnly: true})
+	h.g.confirm(nil)
+	return a
+}
+
+// expect counts page by page, and compares the keys and how many of them were walked.
+func (h *countTest) expect(start, end string, at shard.Revision, want, walkedMax uint64) {
+	h.t.Helper()
+	before, got := h.store.Stats().KeysWalked, uint64(0)
+	for page := start; page != ""; {
+		a := h.sendCount(page, end, at)
+		h.settle()
+		p := a.response(h.t)
+		if p.Err != nil {
+			h.t.Fatal(p.Err)
+		}
+		got, page = got+p.Result.Count, string(p.Result.Resume)
+	}
+	if walked := h.store.Stats().KeysWalked - before; got != want || walked > walkedMax {
+		h.t.Errorf("[%q, %q) at revision %d: %d keys, %d walked; want %d, at most %d walked", start, end, at, got, walked, want, walkedMax)
+	}
+	h.checkIdle()
+}
+
+func TestCountWalksOnlyItsEdges(t *testing.T) {
+	h := newCountTest(t)
+	filled := h.fill(0, 1000)
+	h.settle()
+	deleteKey := shard.Command{Kind: shard.KindDelete, Op: shard.OpID{Session: 1, Sequence: 2}, Key: []byte(countedKey(500))}
+	h.do(put(countedKey(1), "update"), deleteKey, deleteKey, put(countedKey(2000), "new"))
+	h.do(shard.Command{Kind: shard.KindDeleteRange, Op: shard.OpID{Session: 1, Sequence: 3}, Start: []byte(countedKey(100)), End: []byte(countedKey(200)), Limit: 1000})
+	h.expect("\x02", "\x03", 0, 900, 0)
+	h.expect("\x02", "\x03", filled, 1000, 0)
+	h.expect("\x02", "\x03", filled-300, 700, 0)
+	h.expect(countedKey(55), countedKey(955), 0, 799, 2*segmentKeys)
+}
+
+func TestCountsAfterAStartShareOneWalk(t *testing.T) {
+	h := newCountTest(t)
+	filled := h.fill(0, 2000)
+	h.settle()
+	h.restart()
+	h.g.lead(term)
+	before := h.store.Stats()
+	var answers []*answer
+	for range 10 {
+		answers = append(answers, h.sendCount("\x02", "\x03", filled))
+	}
+	h.settle()
+	for _, a := range answers {
+		if p := a.response(t); p.Err != nil || p.Result.Count == 0 {
+			t.Errorf("a first page: %+v", p)
+		}
+	}
+	h.expect("\x02", "\x03", filled-500, 1500, 0)
+	if after := h.store.Stats(); after.KeysIndexed-before.KeysIndexed != 2000 || after.KeysWalked != before.KeysWalked {
+		t.Errorf("%d keys were indexed, and %d walked", after.KeysIndexed-before.KeysIndexed, after.KeysWalked-before.KeysWalked)
+	}
+}
+
+// Before an entry of the leader's term, the log may have converted puts, whose version numbers say nothing.
+func TestFollowerIndexesOnceItHasAnEntryOfItsLeader(t *testing.T) {
+	h := newCountTest(t)
+	h.fill(0, 100)
+	h.restart()
+	h.g.term = term + 1
+	h.g.machine.LeaderChanged(raftgroup.Leadership{Term: term + 1, Leader: 2, Node: 2})
+	if h.settle(); h.r.counts.index.Load() != nil {
+		t.Fatal("the index has begun before the log of the earlier term has ended")
+	}
+	h.g.apply(t)
+	h.settle()
+	if s := h.store.Stats(); s.KeysIndexed != 100 {
+		t.Errorf("the follower has indexed %d keys", s.KeysIndexed)
+	}
+}
+
+func TestCountHasWritesDuringABuild(t *testing.T) {
+	h := newCountTest(t)
+	h.fill(0, 100)
+	h.env.run()
+	h.g.runTurns() // the view is open, and the walk is queued
+	h.write(h.g, countedKey(2000), "v")
+	h.expect("\x02", "\x03", 0, 101, 0)
+}
+
+func TestCountAfterASplit(t *testing.T) {
+	h := newCountTest(t)
+	filled := h.fill(0, 200)
+	h.settle()
+	if _, err := h.splitAt(h.r, h.g, -1, countedKey(100)); err != nil {
+		t.Fatal(err)
+	}
+	h.expect("\x02", countedKey(100), filled, 100, 0)
+}
+
+func TestCountAfterASnapshot(t *testing.T) {
+	h := newCountTest(t)
+	h.fill(0, 100)
+	h.settle()
+	state, _ := h.r.State()
+	h.g.machine.InstallBegin()
+	if s := h.store.Stats(); s.CountIndexBytes != 0 {
+		t.Errorf("the index keeps %d bytes", s.CountIndexBytes)
+	}
+	state.LastRevision++
+	b := h.engine.NewBatch()
+	b.PutVersion([]byte(countedKey(2000)), state.LastRevision, storage.VersionHeader{}, nil)
+	if err := h.engine.Commit(b); err != nil {
+		t.Fatal(err)
+	}
+	h.g.machine.InstallEnd(&state)
+	h.expect("\x02", "\x03", 0, 101, 0)
+}
+
+func TestCountThatWaitsEndsWithItsReplica(t *testing.T) {
+	h := newCountTest(t)
+	a := h.sendCount("\x02", "\x03", h.fill(0, 100))
+	h.env.run()
+	a.pending(t)
+	h.g.machine.Stopped(raftgroup.ErrRemoved)
+	h.g.turnRequests[0].abandoned(raftgroup.ErrRemoved)
+	h.env.run()
+	if err := a.response(t).Err; !errors.Is(err, shard.ErrUnavailable) {
+		t.Error(err)
+	}
+	h.checkIdle()
+}
+
+func TestCountWalksWhatTheBudgetCannotIndex(t *testing.T) {
+	h := &countTest{testStore: newTestStore(t, func(c *Config) { c.Counts = CountConfig{SegmentKeys: segmentKeys, Bytes: 200} })}
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
+	h.fill(0, 100)
+	h.expect("\x02", "\x03", 0, 100, 100)
+	h.expect("\x02", "\x03", 0, 100, 100)
+	if s := h.store.Stats(); s.CountIndexBytes > 200 || s.KeysIndexed != 100 {
+		t.Errorf("the index has %d bytes, after %d keys were read for it", s.CountIndexBytes, s.KeysIndexed)
+	}
+}
+
+func TestSmallShardHasNoIndex(t *testing.T) {
+	h := &countTest{testStore: newTestStore(t)}
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
+	h.fill(0, 100)
+	h.expect("\x02", "\x03", 0, 100, 100)
+	h.env.pass(time.Minute)
+	if h.r.counts.index.Load() != nil {
+		t.Error("it has one")
+	}
+}
+
+// The engine refuses to close with an open view.
+func TestCloseEndsABuild(t *testing.T) {
+	h := newCountTest(t)
+	h.fill(0, 100)
+	h.env.run()
+	h.g.runTurns()
+	h.store.Close()
+	if h.env.run(); h.store.Stats().KeysIndexed != 0 {
+		t.Error("the build has gone on")
+	}
+}
+
+func TestGetDoesNotWaitBehindScans(t *testing.T) {
+	scans := &fakeEnv{}
+	h := newTestStore(t, func(c *Config) { c.ScanPool = scans })
+	_, g := h.addShard(countedShard, "\x02", "\x03")
+	page := h.send(target(countedShard), scan("\x02", "\x03"))
+	if p := h.read(g, get("\x02k")); p.Err != nil {
+		t.Error(p.Err)
+	}
+	page.pending(t)
+	scans.run()
+	page.response(t)
+}

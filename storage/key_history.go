@@ -1,0 +1,138 @@
+package storage
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// KeyHistory says at which revisions a key has a value, from Floor on.
+type KeyHistory struct {
+	Key   []byte
+	Live  bool // the key has a value now
+	Floor shard.Revision
+	// Flips are the revisions above Floor at which the key was created or deleted, newest first. The two alternate.
+	Flips []shard.Revision
+}
+
+// KeyHistoryOptions define what View.KeyHistories reads.
+type KeyHistoryOptions struct {
+	Span  shard.Span     // in the user keyspace
+	Floor shard.Revision // not below the GC threshold
+	// VisitsMax is the number of versions after which no further key is begun; at least 1. A value that lies among the keys
+	// counts as one more version for each bytesPerVisit.
+	VisitsMax int
+}
+
+const (
+	bytesPerVisit = 512
+	// keyVersionsMax bounds the versions that are read of one key. A key with more gets a higher floor.
+	keyVersionsMax = 128
+)
+
+// KeyHistories calls each for every key of a span that has a version, in order. h is valid during the call. resume is the start of
+// what was not read, or nil; the caller owns it. No large value is fetched. It panics if the options are out of their bounds.
+func (v *View) KeyHistories(o KeyHistoryOptions, each func(h *KeyHistory)) (resume []byte, err error) {
+	if !versioned(o.Span.Start) || o.VisitsMax < 1 {
+		panic(fmt.Sprintf("storage: key histories of %+v", o))
+	}
+	if err := v.prepareSpan(o.Span); err != nil {
+		return nil, err
+	}
+	s := keyHistoryScan{view: v, visits: o.VisitsMax}
+	for err = s.moved(v.it.First()); err == nil && s.key != nil; {
+		if s.visits <= 0 {
+			return bytes.Clone(s.key), nil
+		}
+		if err = s.readKey(o.Floor); err == nil {
+			each(&s.history)
+		}
+	}
+	return nil, err
+}
+
+// keyHistoryScan reads one KeyHistory after the other.
+type keyHistoryScan struct {
+	view    *View
+	visits  int // left
+	history KeyHistory
+
+	// The version at the iterator. key aliases it, and is nil at the end of the span.
+	key []byte
+	rev shard.Revision
+}
+
+// moved is called with the result of each move of the iterator.
+func (s *keyHistoryScan) moved(valid bool) (err error) {
+	if !valid {
+		s.key = nil
+		return s.view.it.Error()
+	}
+	s.key, s.rev, err = parseDataKey(s.view.it.Key())
+	return err
+}
+
+// readKey reads the history of the key at the iterator, and moves on to the next key.
+//
+// A flip is found by comparing two neighbouring versions. Version numbers would not do: all values of a converted store have
+// version 1. A create revision is only trusted to say that the key has had a value since then.
+func (s *keyHistoryScan) readKey(floor shard.Revision) error {
+	h, it := &s.history, s.view.it
+	h.Key, h.Floor, h.Flips = append(h.Key[:0], s.key...), floor, h.Flips[:0]
+	live, since, err := s.readState()
+	h.Live = live
+	for versions := 1; err == nil; versions++ {
+		if versions == keyVersionsMax {
+			h.Floor = max(h.Floor, since)
+		}
+		if since <= h.Floor {
+			return s.moved(it.NextPrefix())
+		}
+		if err := s.moveBelow(since); err != nil {
+			return err
+		}
+		if !bytes.Equal(s.key, h.Key) {
+			if live {
+				h.Flips = append(h.Flips, since)
+			}
+			return nil
+		}
+		newerLive, newerSince := live, since
+		if live, since, err = s.readState(); live != newerLive {
+			h.Flips = append(h.Flips, newerSince)
+		}
+	}
+	return err
+}
+
+// moveBelow moves to the current key's newest version below a revision, or to the next key.
+func (s *keyHistoryScan) moveBelow(rev shard.Revision) error {
+	v := s.view
+	switch rev {
+	case s.rev:
+		return s.moved(v.it.Next())
+	case 1: // no version has revision 0, and its key has no place among theirs
+		return s.moved(v.it.NextPrefix())
+	}
+	v.key = appendVersionKey(v.key[:0], s.history.Key, rev-1)
+	return s.moved(v.it.SeekGE(v.key))
+}
+
+// readState returns whether the key has a value at the version at the iterator, and a revision since which that is so.
+func (s *keyHistoryScan) readState() (live bool, since shard.Revision, err error) {
+	s.visits--
+	record := s.view.it.LazyValue()
+	if record.Fetcher != nil && record.Len() > versionHeaderBytesMax { // see versionOutline
+		return true, s.rev, nil
+	}
+	s.visits -= record.Len() / bytesPerVisit
+	h, _, err := s.view.read(true)
+	if err != nil {
+		return false, 0, fmt.Errorf("key %x at revision %d: %w", s.key, s.rev, err)
+	}
+	if h.CreateRevision != 0 {
+		return true, min(h.CreateRevision, s.rev), nil
+	}
+	return !h.Tombstone, s.rev, nil
+}
