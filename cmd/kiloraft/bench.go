@@ -58,7 +58,7 @@ func (a *app) benchCommand() *cobra.Command {
 			c.ValueBytes = int(valueSize)
 			c.Workload = bench.Workload(input.Clean(args[0]))
 			if !slices.Contains(bench.Workloads, c.Workload) {
-				return usagef("there is no workload %q; there are %s", args[0], strings.Join(names, ", "))
+				return usagef("there is no workload %q; there are %s", args[0], strings.Join(names, ", ")+", kubernetes")
 			}
 			c.Distribution, c.Timeout = bench.Distribution(distribution), a.global.timeout
 			if err := c.Check(); err != nil {
@@ -88,6 +88,7 @@ func (a *app) benchCommand() *cobra.Command {
 	groupFlags(cmd, "Load", "clients", "duration", "warmup", "rate")
 	groupFlags(cmd, "Data", "keys", "value-size", "distribution", "load", "keep", "shards", "seed")
 	groupFlags(cmd, "Watch", "watchers", "watch-keys")
+	cmd.AddCommand(a.benchKubernetesCommand())
 	return cmd
 }
 

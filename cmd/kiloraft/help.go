@@ -51,7 +51,10 @@ func (a *app) help(cmd *cobra.Command, _ []string) {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", foldCommands(cmd.Example, width))
 	}
 	usage := cmd.UseLine()
-	if cmd.HasAvailableSubCommands() {
+	switch {
+	case cmd.HasAvailableSubCommands() && len(cmd.ValidArgs) > 0:
+		usage += "\n  " + cmd.CommandPath() + " COMMAND"
+	case cmd.HasAvailableSubCommands():
 		usage = cmd.CommandPath() + " COMMAND"
 	}
 	fmt.Fprintf(&b, "\nUsage:\n  %s\n", usage)

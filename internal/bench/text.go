@@ -58,12 +58,12 @@ func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%-9s %s in %.1f s   %s/s   %s errors\n", r.Workload, Count(r.Ops), r.Seconds, Count(uint64(r.OpsPerSec)), Count(r.Errors))
 	if r.Ops > 0 {
-		fmt.Fprintf(&b, "%-9s %s\n", "latency", r.Latency.text())
+		fmt.Fprintf(&b, "%-9s %s\n", "latency", r.Latency.Text())
 	}
 	if f := r.Watch; f != nil {
 		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", Count(f.Events), Count(uint64(f.EventsPerSec)), Count(f.BeforeAnswer))
-		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.text())
-		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.text())
+		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.Text())
+		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.Text())
 	}
 	if r.Rate > 0 {
 		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", Count(uint64(r.Rate+0.5)), Count(r.NeverBegun))
@@ -92,7 +92,8 @@ func (r *Report) WriteText(w io.Writer) error {
 	return err
 }
 
-func (l Latency) text() string {
+// Text returns the percentiles on one line.
+func (l Latency) Text() string {
 	return fmt.Sprintf("p50 %s   p95 %s   p99 %s   p99.9 %s   max %s ms", threeDigits(l.P50), threeDigits(l.P95), threeDigits(l.P99), threeDigits(l.P999), threeDigits(l.Max))
 }
 

@@ -1,6 +1,9 @@
 package kubernetes
 
-import pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
 
 // GuardedPut returns the transaction by which kube-apiserver updates an object: it puts the key if its mod_revision is
 // the given one, and gets it otherwise.
@@ -22,4 +25,16 @@ func putOp(key, value []byte, lease int64) *pb.RequestOp {
 
 func getOp(key []byte) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}
+}
+
+func deleteOp(key []byte) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
+}
+
+// currentKeyValue returns what the get of a failed transaction has found, or nil.
+func currentKeyValue(answer *pb.TxnResponse) *mvccpb.KeyValue {
+	if len(answer.Responses) == 0 || len(answer.Responses[0].GetResponseRange().GetKvs()) == 0 {
+		return nil
+	}
+	return answer.Responses[0].GetResponseRange().Kvs[0]
 }

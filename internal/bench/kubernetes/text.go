@@ -2,51 +2,103 @@ package kubernetes
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"strings"
-	"sync"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/bench"
 )
 
-const (
-	// MaxObjectBytes is the size of the largest value, below etcd's limit for a request.
-	MaxObjectBytes = 1 << 20
-	// textBytes is far more than a compressor's window, so that values share only their phrases.
-	textBytes = 8 << 20
-)
-
-// phrases are what all objects have in common.
-var phrases = strings.Fields(`
-	{"f:metadata":{"f:ownerReferences":{".":{},"k:{\"uid\":\"
-	"f:spec":{"f:holderIdentity":{},"f:leaseDurationSeconds":{},"f:renewTime":{}}
-	{".":{},"f:lastProbeTime":{},"f:lastTransitionTime":{},"f:status":{},"f:type":{}}
-	"f:terminationMessagePath":{},"f:terminationMessagePolicy":{}
-	/var/run/secrets/kubernetes.io/serviceaccount/kube-api-access-
-	registry.example.com/platform/service@sha256:
-	node.kubernetes.io/not-ready,Exists,NoExecute
-	app.kubernetes.io/instance,pod-template-hash=`)
-
-// text returns phrases with random identifiers between them. It is the same in every run.
-var text = sync.OnceValue(func() []byte {
-	random := rand.New(rand.NewPCG(1, 1))
-	b := make([]byte, 0, textBytes+MaxObjectBytes+128)
-	for len(b) < textBytes+MaxObjectBytes {
-		b = append(b, phrases[random.IntN(len(phrases))]...)
-		b = fmt.Appendf(b, "%016x", random.Uint64())
+// Intro returns two lines that say what will run, and what becomes of the keys.
+func (c *Config) Intro() string {
+	writes := newSchedule(0, c.Interval, c.Nodes).total
+	load := fmt.Sprintf("%s nodes, %s writes/s", bench.Count(uint64(c.Nodes)), bench.Count(uint64(float64(writes)/c.Interval.Seconds())))
+	if c.FindLimit {
+		load = fmt.Sprintf("the most nodes with both p99 below %v, in steps of %v from %s on", c.Threshold, c.Warmup+c.Duration, bench.Count(uint64(c.Nodes)))
 	}
-	return b
-})
-
-// Content returns size bytes, at most MaxObjectBytes, that are about as compressible as Kubernetes' objects. The same
-// seed gives the same bytes. The caller must not change them.
-func Content(seed uint64, size int) []byte {
-	start := int(mix(seed) % textBytes)
-	return text()[start : start+size : start+size]
+	keys := "are removed in the end"
+	if c.Keep {
+		keys = "remain until a run without --keep"
+	}
+	return fmt.Sprintf("%s; apiservers: %d; open loop\nall keys begin with %s, and %s", load, c.APIServers, c.Prefix, keys)
 }
 
-// mix is the finalizer of SplitMix64.
-func mix(x uint64) uint64 {
-	x += 0x9e3779b97f4a7c15
-	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
-	x = (x ^ x>>27) * 0x94d049bb133111eb
-	return x ^ x>>31
+// String returns a line of text.
+func (p Progress) String() string {
+	elapsed, nodes := fmt.Sprintf("%4.0fs", p.Elapsed.Seconds()), bench.Count(uint64(p.Nodes))
+	rate := bench.Count(uint64(float64(p.Done) / max(p.Elapsed, time.Millisecond).Seconds()))
+	switch p.Phase {
+	case Loading:
+		return fmt.Sprintf("%s  loading %s of %s objects  %s/s", elapsed, bench.Count(p.Done), bench.Count(p.Total), rate)
+	case Removing:
+		return fmt.Sprintf("%s  removing the keys: %s  %s/s", elapsed, bench.Count(p.Done), rate)
+	case Measuring:
+		_, writes := p.step.writes.Summary()
+		_, lag := p.step.lag.Summary()
+		return fmt.Sprintf("%s  %s nodes  %s/s  write p99 %.1f ms  watch lag p99 %.1f ms  errors %s", elapsed, nodes, rate, writes.P99, lag.P99, bench.Count(p.Problems))
+	case StepEnded:
+		return p.Step.text()
+	}
+	return fmt.Sprintf("%s  %s nodes  %s", elapsed, nodes, p.Phase)
+}
+
+func (s *LimitStep) text() string {
+	verdict := "passed"
+	switch {
+	case s.Errors > 0:
+		verdict = "failed with errors: " + bench.Count(s.Errors)
+	case !s.Passed && s.NeverBegun > 0:
+		verdict = "failed; never begun: " + bench.Count(s.NeverBegun)
+	case !s.Passed:
+		verdict = "failed"
+	}
+	return fmt.Sprintf("%7s nodes  %6s/s  p99 %6.1f ms, of watch lag %6.1f ms  %s", bench.Count(uint64(s.Nodes)), bench.Count(uint64(s.OpsPerSec)),
+		s.WriteP99Millis, s.LagP99Millis, verdict)
+}
+
+// Text returns the report as lines of text.
+func (r *Report) Text() string {
+	var b strings.Builder
+	line := func(label, format string, args ...any) {
+		fmt.Fprintf(&b, "%-9s %s\n", label, fmt.Sprintf(format, args...))
+	}
+	n := bench.Count
+	if l := r.Limit; l != nil {
+		line("limit", "%s nodes with both p99 below %g ms, after %d steps", n(uint64(l.Nodes)), l.ThresholdMillis, len(l.Steps))
+	}
+	line("cluster", "%s nodes, %s leases and pods; apiservers: %d", n(uint64(r.Nodes)), n(uint64(r.Objects)), r.APIServers)
+	line("writes", "%s in %.1f s   %s/s   %s errors   %s retries", n(r.Ops), r.Seconds, n(uint64(r.OpsPerSec)), n(r.Errors), n(r.Retries))
+	if r.NeverBegun > 0 {
+		line("", "%s more were due, but never begun: the store does not keep up", n(r.NeverBegun))
+	}
+	line("latency", "%s", r.Latency.Text())
+	line("leases", "%s", r.LeaseLatency.Text())
+	line("watch lag", "%s", r.WatchLag.Text())
+	line("events", "%s   watches resumed: %s, compacted: %s", n(r.Events), n(r.WatchesResumed), n(r.WatchesCompacted))
+	line("check", "%s", r.checkText())
+	line("lists", "%s   p99 %.1f ms   %s fell back to the store", n(r.Lists), r.ListLatency.P99, n(r.ListsFellBack))
+	line("counts", "%s   p99 %.1f ms", n(r.Counts), r.CountLatency.P99)
+	line("pages", "%s   p99 %.1f ms", n(r.Pages), r.PageLatency.P99)
+	if r.BulkReads+r.BulkRefused > 0 {
+		line("bulk", "%s counts and lists of everything   p99 %.1f ms   %s refused", n(r.BulkReads), r.BulkLatency.P99, n(r.BulkRefused))
+	}
+	if r.CompactionsSkipped > 0 {
+		line("compacted", "%s times, and not %s times: the store has other keys (--compact)", n(r.Compactions), n(r.CompactionsSkipped))
+	} else {
+		line("compacted", "%s times", n(r.Compactions))
+	}
+	e := r.Environment
+	line("machine", "%d cores, %s, %s, kiloraft %s", e.Cores, strings.TrimSpace(e.OS+" "+e.Kernel), e.Go, e.Kiloraft)
+	for _, text := range r.FirstErrors {
+		line("error", "%s", text)
+	}
+	if r.Interrupted {
+		line("note", "the run was interrupted; its last events were not checked")
+	}
+	return b.String()
+}
+
+func (r *Report) checkText() string {
+	n := bench.Count
+	return fmt.Sprintf("%s events lost, %s repeated, %s reordered, %s wrong; %s wrong answers",
+		n(r.LostEvents), n(r.RepeatedEvents), n(r.ReorderedEvents), n(r.WrongEvents), n(r.WrongAnswers))
 }

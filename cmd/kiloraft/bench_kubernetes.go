@@ -1,0 +1,144 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/input/address"
+)
+
+// etcdTLS names the files of a client in the manner of etcdctl.
+type etcdTLS struct{ ca, cert, key string }
+
+func (a *app) benchKubernetesCommand() *cobra.Command {
+	c := kubernetes.DefaultConfig()
+	var files etcdTLS
+	podSize, standingSize, compaction := bytesFlag(c.PodBytes), bytesFlag(0), string(c.Compaction)
+	cmd := &cobra.Command{
+		Use:   "kubernetes",
+		Short: "Measure Kiloraft or etcd under the requests of Kubernetes",
+		Long: `Measure Kiloraft or etcd under the requests of Kubernetes, through etcd's API.
+
+Each node updates a lease of 570 B every 10 s, and starts a pod every 200 s: four writes of the pod, and four events that share leases. Every write is a transaction on mod_revision, and its latency counts from the time it was due. Each apiserver watches every type with prev_kv, makes consistent lists, counts, reads pages and compacts. Requests and watches go on at another endpoint if theirs fails.
+
+The exit code is 1 if an event is lost, repeated, reordered or wrong, or if a request fails in all its attempts.
+
+All keys begin with --prefix, which must have no other keys. They are removed in the end, unless --keep is given. Compacting removes the history of all keys, so a store with other keys is compacted only with --compact always.`,
+		Example: `  kiloraft bench kubernetes --nodes 5000
+  kiloraft bench kubernetes --find-limit -o json`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c.PodBytes, c.StandingBytes = int(podSize), int(standingSize)
+			c.Compaction, c.Timeout = kubernetes.Compaction(compaction), a.global.timeout
+			if c.FindLimit && !cmd.Flags().Changed("duration") {
+				c.Duration = kubernetes.StepDuration
+			}
+			t, err := a.etcdTarget(files)
+			if err != nil {
+				return err
+			}
+			c.Endpoints, c.Credentials = t.endpoints, t.creds
+			if err := c.Check(); err != nil {
+				return usagef("%v", err)
+			}
+			return a.benchKubernetes(cmd.Context(), c)
+		},
+	}
+	f := cmd.Flags()
+	f.IntVar(&c.Nodes, "nodes", c.Nodes, "make the load of `N` nodes of Kubernetes")
+	f.IntVar(&c.APIServers, "apiservers", c.APIServers, "run `N` apiservers")
+	f.DurationVar(&c.Duration, "duration", c.Duration, "measure for `DURATION`; with --find-limit each step, by default for "+kubernetes.StepDuration.String())
+	f.DurationVar(&c.Warmup, "warmup", c.Warmup, "run for `DURATION` before measuring")
+	f.DurationVar(&c.Interval, "lease-interval", c.Interval, "update each lease once in `DURATION`; the other rates follow")
+	f.BoolVar(&c.FindLimit, "find-limit", false, "search, from --nodes on, for the most nodes at which nothing fails and the p99 of writes and of watch lag stay below --threshold")
+	f.DurationVar(&c.Threshold, "threshold", c.Threshold, "the `DURATION` for --find-limit")
+	groupFlags(cmd, "Load", "nodes", "apiservers", "duration", "warmup", "lease-interval", "find-limit", "threshold")
+	f.StringVar(&c.Prefix, "prefix", c.Prefix, "`PREFIX` of all keys; it ends with a slash")
+	f.Var(&podSize, "pod-size", "write pods of `BYTES`")
+	f.IntVar(&c.PodsPerNode, "pods-per-node", 0, "load `N` standing pods for each node first, unless an earlier run has kept them")
+	f.Var(&standingSize, "standing-size", "`BYTES` of a standing pod; 0: --pod-size")
+	f.BoolVar(&c.Keep, "keep", false, "leave the keys in the store, for a later run")
+	f.Var(&choiceFlag{value: &compaction, choices: []string{string(kubernetes.CompactAuto), string(kubernetes.CompactAlways), string(kubernetes.CompactNever)}},
+		"compact", "`WHEN` to compact: always, never, or auto: while the store has no other keys")
+	f.DurationVar(&c.CompactInterval, "compact-interval", c.CompactInterval, "compact once in `DURATION`, up to the revision of the last time")
+	groupFlags(cmd, "Data", "prefix", "pod-size", "pods-per-node", "standing-size", "keep", "compact", "compact-interval")
+	f.IntVar(&c.StalledAPIServers, "stalled-apiservers", 0, "add `N` apiservers that read their watches only after the load")
+	f.IntVar(&c.CountsAtOnce, "counts-at-once", 0, "add `N` clients that count all keys of the prefix without a pause")
+	f.IntVar(&c.ListsAtOnce, "lists-at-once", 0, "add `N` clients that list all keys of the prefix without pages or a pause")
+	groupFlags(cmd, "Bad clients", "stalled-apiservers", "counts-at-once", "lists-at-once")
+	f.Var(a.pathFlag(&files.ca), "etcd-cacert", "`FILE` with the CA of the store's certificates, instead of --certs-dir")
+	f.Var(a.pathFlag(&files.cert), "etcd-cert", "`FILE` with a client certificate")
+	f.Var(a.pathFlag(&files.key), "etcd-key", "`FILE` with the key of --etcd-cert")
+	groupFlags(cmd, "TLS of etcd", "etcd-cacert", "etcd-cert", "etcd-key")
+	return cmd
+}
+
+// etcdTarget returns the target that the global flags name, with the certificates in files if there are any.
+func (a *app) etcdTarget(files etcdTLS) (target, error) {
+	switch {
+	case files == etcdTLS{}:
+		return a.target()
+	case (files.cert == "") != (files.key == ""):
+		return target{}, usagef("--etcd-cert and --etcd-key need each other")
+	case a.global.certsDir != "":
+		return target{}, usagef("--certs-dir excludes --etcd-cacert, --etcd-cert and --etcd-key")
+	}
+	addresses, err := address.ParseList(a.global.endpoints...)
+	if err != nil {
+		return target{}, usagef("--endpoints: %v", err)
+	}
+	config, err := certs.ForeignClientConfig(files.ca, files.cert, files.key)
+	if err != nil {
+		return target{}, fmt.Errorf("the certificates for etcd: %w", err)
+	}
+	t := target{creds: credentials.NewTLS(config)}
+	for _, p := range addresses {
+		t.endpoints = append(t.endpoints, p.String())
+	}
+	return t, nil
+}
+
+// benchKubernetes runs the benchmark and prints its report.
+func (a *app) benchKubernetes(ctx context.Context, c kubernetes.Config) error {
+	a.relaxGC(a.memoryLimit() / 2) // the servers that are measured may share this machine
+	fmt.Fprintln(a.stderr, c.Intro())
+	line := newProgressLine(a.stderr)
+	c.Progress = kubernetesProgress(line)
+	report, err := kubernetes.Run(ctx, c)
+	line.end()
+	if report == nil {
+		return err
+	}
+	report.Environment.Kiloraft = versionText()
+	printErr := a.print(report, func(w io.Writer) error {
+		_, err := io.WriteString(w, fold(report.Text(), terminalWidth(w), messageIndent))
+		return err
+	})
+	if err := errors.Join(report.Err(), err, printErr); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+// kubernetesProgress returns a function that shows progress on a line. Each step of a search keeps a line.
+func kubernetesProgress(line *progressLine) func(kubernetes.Progress) {
+	return func(p kubernetes.Progress) {
+		if p.Elapsed < line.lastShown { // the next phase
+			line.lastShown = 0
+		}
+		switch {
+		case p.Phase == kubernetes.StepEnded:
+			line.write(p.String())
+			line.end()
+		case p.Elapsed-line.lastShown >= line.interval():
+			line.show(p.Elapsed, p.String())
+		}
+	}
+}

@@ -1,0 +1,131 @@
+package kubernetes
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kiloraft/kiloraft/internal/bench"
+)
+
+// Bounds of a Config.
+const (
+	maxNodes        = 5_000_000
+	maxStandingPods = 1_000_000_000
+	maxAPIServers   = 32
+	maxBulkReaders  = 1000
+	maxPrefixBytes  = 256
+	minObjectBytes  = 2 * stampBytes
+)
+
+// Compaction says when a run compacts the store. That removes the history of all keys, also outside the prefix.
+type Compaction string
+
+// The values of Compaction.
+const (
+	CompactAuto   Compaction = "auto" // while the store has no keys outside the prefix
+	CompactAlways Compaction = "always"
+	CompactNever  Compaction = "never"
+)
+
+// Config describes a run. Its errors name the flags of `kiloraft bench kubernetes`.
+type Config struct {
+	Endpoints   []string // host:port
+	Credentials credentials.TransportCredentials
+	// Timeout bounds a request with all its attempts, and the silence of a watch that is behind in the end.
+	Timeout time.Duration
+
+	Nodes      int // with FindLimit, of the first step
+	APIServers int
+	// Interval is the time between two updates of a node's lease. The rates of all other writes, of counts and of
+	// lists follow from it.
+	Interval         time.Duration
+	Warmup, Duration time.Duration // with FindLimit, of each step
+	FindLimit        bool
+	// Threshold is what the p99 of writes and of watch lag must stay below in a step of FindLimit.
+	Threshold time.Duration
+
+	Prefix          string // of all keys; ends with a slash
+	PodBytes        int
+	PodsPerNode     int // standing pods: they are loaded before the run, and only counted and listed
+	StandingBytes   int // of a standing pod; 0: PodBytes
+	Keep            bool
+	Compaction      Compaction
+	CompactInterval time.Duration
+
+	StalledAPIServers int // further ones, which read their watches only after the load has ended
+	CountsAtOnce      int // clients that count the whole prefix without a pause
+	ListsAtOnce       int // clients that list the whole prefix without a pause, and without pages
+
+	// Progress, if it is set, is called at the start of each phase, and then about ten times a second. The run waits for it.
+	Progress func(Progress)
+}
+
+// DefaultConfig returns a Config that lacks only its endpoints.
+func DefaultConfig() Config {
+	return Config{
+		Credentials: insecure.NewCredentials(), Timeout: 10 * time.Second,
+		Nodes: 5000, APIServers: 3, Interval: 10 * time.Second, Warmup: 2 * time.Second, Duration: 30 * time.Second,
+		Threshold: 250 * time.Millisecond,
+		Prefix:    "/kiloraft-bench/", PodBytes: 10_000, Compaction: CompactAuto, CompactInterval: 20 * time.Second,
+	}
+}
+
+// StepDuration is a Duration with which FindLimit takes two to three minutes.
+const StepDuration = 10 * time.Second
+
+// Check returns an error if a field is out of its bounds.
+func (c *Config) Check() error {
+	for _, n := range []struct {
+		flag               string
+		value, least, most int
+	}{
+		{"--nodes", c.Nodes, 1, maxNodes},
+		{"--apiservers", c.APIServers, 1, maxAPIServers},
+		{"--pod-size", c.PodBytes, minObjectBytes, MaxObjectBytes},
+		{"--standing-size", c.standingBytes(), minObjectBytes, MaxObjectBytes},
+		{"--pods-per-node", c.PodsPerNode, 0, maxStandingPods / max(c.Nodes, 1)},
+		{"--stalled-apiservers", c.StalledAPIServers, 0, maxAPIServers},
+		{"--counts-at-once", c.CountsAtOnce, 0, maxBulkReaders},
+		{"--lists-at-once", c.ListsAtOnce, 0, maxBulkReaders},
+	} {
+		if n.value < n.least || n.value > n.most {
+			return fmt.Errorf("%s: it is %d and must be between %d and %s", n.flag, n.value, n.least, bench.Count(uint64(n.most)))
+		}
+	}
+	for _, d := range []struct {
+		flag               string
+		value, least, most time.Duration
+	}{
+		{"--timeout", c.Timeout, time.Millisecond, 24 * time.Hour},
+		{"--lease-interval", c.Interval, 10 * time.Millisecond, 10 * time.Minute},
+		{"--warmup", c.Warmup, 0, 24 * time.Hour},
+		{"--duration", c.Duration, time.Millisecond, 30 * 24 * time.Hour},
+		{"--threshold", c.Threshold, time.Millisecond, time.Minute},
+		{"--compact-interval", c.CompactInterval, 10 * time.Millisecond, 24 * time.Hour},
+	} {
+		if d.value < d.least || d.value > d.most {
+			return fmt.Errorf("%s: it is %v and must be between %v and %v", d.flag, d.value, d.least, d.most)
+		}
+	}
+	switch {
+	case len(c.Endpoints) == 0:
+		return errors.New("--endpoints: it names no node")
+	case len(c.Prefix) < 2 || len(c.Prefix) > maxPrefixBytes || !strings.HasSuffix(c.Prefix, "/"):
+		return fmt.Errorf("--prefix: it is %q and must be a name that ends with a slash, of at most %d bytes", c.Prefix, maxPrefixBytes)
+	case c.Compaction != CompactAuto && c.Compaction != CompactAlways && c.Compaction != CompactNever:
+		return fmt.Errorf("--compact: it is %q and must be auto, always or never", c.Compaction)
+	}
+	return nil
+}
+
+func (c *Config) standingBytes() int {
+	if c.StandingBytes == 0 {
+		return c.PodBytes
+	}
+	return c.StandingBytes
+}

@@ -1,0 +1,101 @@
+package kubernetes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+)
+
+// minSpread is the number of places for pods in a cluster with few standing ones.
+const minSpread = 100 * podsPerNamespace
+
+// run is what lasts over the steps.
+type run struct {
+	Config
+	began       time.Time
+	collections [resourceCount]*collection
+	manifest    manifest
+
+	conns       []*grpc.ClientConn
+	apiservers  []*apiserver // the stalled ones are last
+	admin       *apiserver   // makes the requests before and after the load
+	bulkClients []*apiserver // read everything, one for each endpoint
+
+	retries   atomic.Uint64
+	compacted atomic.Int64 // the highest revision that the run has asked to compact
+}
+
+// Run runs the benchmark, and removes its keys unless Config.Keep is set. It does that also after ctx has ended.
+//
+// What went wrong during the load is in the report: see Report.Err. If there is both a report and an error, the report has
+// what was measured before the error.
+func Run(ctx context.Context, config Config) (report *Report, err error) {
+	if err := config.Check(); err != nil {
+		return nil, err
+	}
+	r := &run{Config: config, began: time.Now()}
+	runID := rand.Uint32()
+	for resource, size := range [resourceCount]int{leases: LeaseBytes, pods: r.PodBytes, events: eventBytes} {
+		r.collections[resource] = r.newCollection(resource, size, runID)
+	}
+	defer r.close()
+	if err := r.connect(); err != nil {
+		return nil, err
+	}
+	if err := r.claimPrefix(ctx); err != nil {
+		return nil, err
+	}
+	for _, c := range r.collections {
+		c.spread = max(minSpread, r.manifest.Pods, uint64(r.Nodes)*uint64(r.PodsPerNode))
+	}
+	if r.FindLimit {
+		report, err = r.findLimit(ctx)
+	} else {
+		report, err = r.runStep(ctx, r.Nodes)
+	}
+	if !r.Keep {
+		if removeErr := r.removeKeys(context.WithoutCancel(ctx)); removeErr != nil {
+			err = errors.Join(err, fmt.Errorf("keys are left in %s, which the next run removes: %w", r.Prefix, removeErr))
+		}
+	}
+	return report, err
+}
+
+func (r *run) newCollection(index, valueBytes int, runID uint32) *collection {
+	of := resource(index)
+	return &collection{resource: of, keyRange: prefixRange(r.Prefix + of.String() + "/"), valueBytes: valueBytes, runID: runID}
+}
+
+func (r *run) connect() (err error) {
+	r.apiservers = make([]*apiserver, r.APIServers+r.StalledAPIServers)
+	r.bulkClients = make([]*apiserver, len(r.Endpoints))
+	for _, list := range [][]*apiserver{r.apiservers, r.bulkClients} {
+		for i := range list {
+			if list[i], err = r.newAPIServer(i); err != nil {
+				return err
+			}
+		}
+	}
+	r.admin = r.apiservers[0]
+	return nil
+}
+
+func (r *run) close() {
+	for _, conn := range r.conns {
+		_ = conn.Close() // all calls have ended
+	}
+}
+
+// now returns the time since the run began.
+func (r *run) now() time.Duration { return time.Since(r.began) }
+
+func (r *run) report(p Progress) {
+	if r.Progress != nil {
+		r.Progress(p)
+	}
+}
