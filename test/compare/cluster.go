@@ -14,12 +14,15 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
 const (
 	clusterNodes = 3
 	stopTimeout  = 10 * time.Second // then a node is killed
 	pollInterval = 200 * time.Millisecond
+
+	restingCoreShare = 0.1 // of all nodes together
 )
 
 // cluster is three processes with their data in a temporary folder.
@@ -27,6 +30,7 @@ type cluster struct {
 	dir          string
 	nodes        []*node
 	releasePorts []func()
+	peakBytes    uint64 // see peakMemory
 }
 
 // node is a process.
@@ -44,25 +48,88 @@ func newCluster() (*cluster, error) {
 
 // start starts a node whose clients use address.
 func (c *cluster) start(address, binary string, args ...string) error {
-	log, err := os.Create(c.logPath(len(c.nodes)))
+	n := &node{address: address}
+	if err := n.spawn(c.logPath(len(c.nodes)), binary, args); err != nil {
+		return err
+	}
+	c.nodes = append(c.nodes, n)
+	return nil
+}
+
+// restart starts a node that has ended, with the same arguments.
+func (c *cluster) restart(i int) error {
+	n := c.nodes[i]
+	return n.spawn(c.logPath(i), n.cmd.Path, n.cmd.Args[1:])
+}
+
+func (n *node) spawn(logPath, binary string, args []string) error {
+	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
 	if err != nil {
 		return err
 	}
 	defer log.Close() // the process has a copy
-	n := &node{address: address, cmd: exec.Command(binary, args...), exited: make(chan struct{})}
-	n.cmd.Stdout, n.cmd.Stderr, n.cmd.Env = log, log, withoutFlagVariables()
+	cmd, exited := exec.Command(binary, args...), make(chan struct{})
+	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, withoutFlagVariables()
 	// A process group of its own keeps Ctrl-C from the node: stop ends it.
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	child.DieWithParent(n.cmd.SysProcAttr)
-	if err := n.cmd.Start(); err != nil {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	child.DieWithParent(cmd.SysProcAttr)
+	if err := cmd.Start(); err != nil {
 		return err
 	}
-	c.nodes = append(c.nodes, n)
+	n.cmd, n.exited = cmd, exited
 	go func() {
-		_ = n.cmd.Wait() // ProcessState has the result
-		close(n.exited)
+		_ = cmd.Wait() // ProcessState has the result
+		close(exited)
 	}()
 	return nil
+}
+
+// kill ends a node as a crash does.
+func (c *cluster) kill(i int) error {
+	if _, err := c.peakMemory(); err != nil {
+		return err
+	}
+	if err := c.nodes[i].cmd.Process.Kill(); err != nil {
+		return err
+	}
+	<-c.nodes[i].exited
+	return nil
+}
+
+// peakMemory returns the most bytes that one node had resident. That includes the processes that an earlier call has seen.
+func (c *cluster) peakMemory() (uint64, error) {
+	for _, process := range c.processes() {
+		usage, err := load.ReadUsage([]int{process})
+		if err != nil {
+			return 0, err
+		}
+		c.peakBytes = max(c.peakBytes, usage.PeakMemory)
+	}
+	return c.peakBytes, nil
+}
+
+// awaitRest waits until the nodes have done the compactions that an earlier load has left, or for a time.
+func (c *cluster) awaitRest(ctx context.Context, most time.Duration) error {
+	const interval = time.Second
+	for range most / interval {
+		if share, err := c.coreShare(ctx, interval); err != nil || share < restingCoreShare {
+			return err
+		}
+	}
+	return nil
+}
+
+// coreShare waits, and returns how much of a core all nodes have used in that time.
+func (c *cluster) coreShare(ctx context.Context, d time.Duration) (float64, error) {
+	before, err := load.ReadUsage(c.processes())
+	if err != nil {
+		return 0, err
+	}
+	if !bench.Sleep(ctx, d) {
+		return 0, ctx.Err()
+	}
+	after, err := load.ReadUsage(c.processes())
+	return after.Since(before).CPU.Seconds() / d.Seconds(), err
 }
 
 func (c *cluster) store(i int) string   { return filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)) }
@@ -111,8 +178,8 @@ func (c *cluster) waitUntil(ctx context.Context, timeout time.Duration, ready fu
 	return nil
 }
 
-// stop ends all nodes and removes their data.
-func (c *cluster) stop() error {
+// terminate asks all nodes to stop, and waits until they have.
+func (c *cluster) terminate() {
 	for _, n := range c.nodes {
 		_ = n.cmd.Process.Signal(syscall.SIGTERM) // fails only if it has ended
 	}
@@ -126,6 +193,11 @@ func (c *cluster) stop() error {
 			<-n.exited
 		}
 	}
+}
+
+// stop ends all nodes and removes their data.
+func (c *cluster) stop() error {
+	c.terminate()
 	for _, release := range c.releasePorts {
 		release()
 	}

@@ -16,6 +16,9 @@
 // etcd for etcd, with the same generator in package load. Only that module needs etcd's server. The last
 // Kiloraft also gets puts, gets and scans from the program for etcd: that is the column "etcd API".
 //
+// The part `guarded` makes Kubernetes' update, a transaction on mod_revision, with a watch of all keys on each node. All stores get
+// it through etcd's API.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //
@@ -26,4 +29,13 @@
 //	cost      puts with and without 1,000 watches of one key each, -rounds times
 //	rate      a watch over everything while 20,000 puts/s are due
 //	catch-up  speed and memory of a watch that begins a million events ago, at once and at rest (only Kiloraft)
+//
+// Three parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last two are not among the default ones, and
+// have one round:
+//
+//	kubernetes  the limit that `kiloraft bench kubernetes --find-limit` finds, and the costs at one common size
+//	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values
+//	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
+//
+// `make compare` measures the build that `make release` ships. For another one: bin/compare -kiloraft BINARY.
 package main

@@ -7,14 +7,12 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
-const (
-	leaseBytes = 570 // of a node's lease in Kubernetes
-	// guardedClients replaces the default of -clients.
-	guardedClients = "1,64,256"
-)
+// guardedClients replaces the default of -clients.
+const guardedClients = "1,64,256"
 
 // guardedConfig holds the flags of the part guarded.
 type guardedConfig struct {
@@ -32,7 +30,7 @@ func (c *config) measureGuarded(ctx context.Context, r *report, s system, round 
 		}
 		for i, clients := range c.guarded.clients {
 			t := c.task(cluster, load.Guarded, clients)
-			t.Keys, t.ValueBytes = c.guarded.keys, leaseBytes
+			t.Keys, t.ValueBytes = c.guarded.keys, kubernetes.LeaseBytes
 			t.Fill, t.Settle, t.Warmup, t.Duration, t.Seed = i == 0, c.warmup(), c.warmup(), c.duration, uint64(2*round+1)
 			result, err := runLoad(ctx, c.self, t)
 			if err := errors.Join(cluster.exitError(), err); err != nil {

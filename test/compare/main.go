@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,10 +21,13 @@ import (
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
-// Parts that are not workloads: too much load, and none.
+// Parts that are not workloads.
 const (
-	overloadPart = "overload"
-	idlePart     = "idle"
+	kubernetesPart = "kubernetes"
+	largePart      = "large"
+	survivePart    = "survive"
+	overloadPart   = "overload"
+	idlePart       = "idle"
 )
 
 // workloadClients is the default of -clients.
@@ -45,6 +49,14 @@ type config struct {
 	duration       time.Duration // of each figure
 	keys           uint64
 	json           bool
+
+	// Of the parts that measure etcd and one Kiloraft:
+	stores          []string
+	memoryMiB       int
+	kubernetes      bool
+	kubernetesNodes int
+	large           largeConfig   // zero without the part
+	survive         surviveConfig // zero without the part
 }
 
 func main() {
@@ -53,6 +65,7 @@ func main() {
 	}
 	// The operating system kills the nodes when the thread that started them ends.
 	runtime.LockOSThread()
+	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	code := run(ctx, os.Args[1:])
 	stop()
@@ -73,6 +86,9 @@ func run(ctx context.Context, args []string) int {
 		return 2
 	}
 	r, err := newReport(c)
+	if err == nil {
+		err = c.checkLongParts()
+	}
 	if err == nil {
 		logf("this takes about %v", c.expectedTime().Round(time.Minute))
 		err = c.measure(ctx, r)
@@ -98,7 +114,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts")
+	parts := f.String("parts", "put,get,reads,scan,guarded,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the part guarded "+guardedClients+")")
@@ -108,6 +124,16 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")
 	f.Uint64Var(&c.keys, "keys", 100_000, "`N` different keys")
+	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts kubernetes, large and survive")
+	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
+	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
+	var large largeConfig
+	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the part large fills `N` keys")
+	f.IntVar(&large.valueBytes, "large-bytes", 4096, "with values of `N` bytes; etcd gets "+strconv.Itoa(smallValueBytes))
+	var survive surviveConfig
+	f.IntVar(&survive.objects, "survive-objects", 10_000_000, "the part survive loads `N` objects")
+	f.IntVar(&survive.valueBytes, "survive-bytes", 256, "of `N` bytes each")
+	f.DurationVar(&survive.downtime, "survive-downtime", 30*time.Second, "and starts the killed node again after `DURATION`")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -131,6 +157,12 @@ func readFlags(args []string) (*config, error) {
 			c.overload = true
 		case name == idlePart:
 			c.idle = true
+		case name == kubernetesPart:
+			c.kubernetes = true
+		case name == largePart:
+			c.large = large
+		case name == survivePart:
+			c.survive = survive
 		case w == load.Guarded:
 			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
 		case w == bench.Watch:
@@ -138,9 +170,10 @@ func readFlags(args []string) (*config, error) {
 		case slices.Contains(bench.Workloads, w):
 			c.workloads = append(c.workloads, w)
 		default:
-			return nil, fmt.Errorf("-parts: %q is neither a workload nor %s or %s", name, overloadPart, idlePart)
+			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s,%s,%s", name, f.Lookup("parts").DefValue, largePart, survivePart)
 		}
 	}
+	c.stores = strings.Split(*stores, ",")
 	c.duration, c.json = time.Duration(*seconds*float64(time.Second)), *output == "json"
 	switch {
 	case f.NArg() > 0:
@@ -155,12 +188,28 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("-rounds: it is %d and must be between 1 and 100", c.rounds)
 	case c.duration < 100*time.Millisecond || c.duration > time.Hour:
 		return nil, fmt.Errorf("-seconds: it is %g and must be between 0.1 and 3600", *seconds)
-	case c.guarded.keys < 1000 || c.guarded.keys > 1_000_000:
-		return nil, fmt.Errorf("-guarded-keys: it is %d and must be between 1000 and 1000000", c.guarded.keys)
+	case len(c.pair()) != len(c.stores):
+		return nil, fmt.Errorf("-stores: it is %q and must be etcd, kiloraft or both", *stores)
+	case survive.downtime < 0 || survive.downtime > time.Hour:
+		return nil, fmt.Errorf("-survive-downtime: it is %v and must be between 0 and an hour", survive.downtime)
 	case c.keys < 1000 || c.keys > 100_000_000:
 		return nil, fmt.Errorf("-keys: it is %d and must be between 1000 and 100000000", c.keys)
 	}
-	return c, nil
+	return c, errors.Join(
+		checkBounds("-guarded-keys", c.guarded.keys, 1000, 1_000_000),
+		checkBounds("-memory-mib", c.memoryMiB, 64, 1<<20),
+		checkBounds("-kubernetes-nodes", c.kubernetesNodes, 50, 1_000_000),
+		checkBounds("-large-keys", large.keys, 1000, 1_000_000_000),
+		checkBounds("-large-bytes", large.valueBytes, 1, 1<<20),
+		checkBounds("-survive-objects", survive.objects, 1, 900_000_000),
+		checkBounds("-survive-bytes", survive.valueBytes, 32, 1<<20))
+}
+
+func checkBounds[N int | uint64](flag string, value, least, most N) error {
+	if value < least || value > most {
+		return fmt.Errorf("%s: it is %d and must be between %d and %d", flag, value, least, most)
+	}
+	return nil
 }
 
 func splitNumbers(text string, most int) (list []int, err error) {

@@ -23,6 +23,9 @@ const (
 	// keys first.
 	loadTimeout = 5 * time.Minute
 	fillPause   = 3 * time.Second
+	// A fill has fillKeyTimeout for each key, too. The rates are for the expected time.
+	fillKeyTimeout                        = 5 * time.Millisecond
+	fillBytesPerSecond, fillKeysPerSecond = 15 << 20, 25_000
 	// An idle cluster has settleTime to finish what its start has begun, before idleTime is measured. That includes
 	// one of placement's polls for all shards.
 	settleTime, idleTime = 30 * time.Second, 30 * time.Second
@@ -55,6 +58,16 @@ func (c *config) expectedTime() time.Duration {
 	if n := len(c.guarded.clients); n > 0 {
 		total += time.Duration(c.rounds*len(c.systems())) * (startAndStop/2 + time.Duration(n)*(c.warmup()+c.duration))
 	}
+	stores := time.Duration(len(c.pair()))
+	if c.kubernetes {
+		total += time.Duration(c.rounds) * stores * (startAndStop + (searchSteps+2)*(c.kubernetesStep()+c.duration))
+	}
+	if c.large.keys > 0 {
+		total += stores*3*startAndStop + time.Duration(c.large.keys*uint64(c.large.valueBytes)/fillBytesPerSecond+c.large.keys/fillKeysPerSecond)*time.Second
+	}
+	if c.survive.objects > 0 {
+		total += stores * (startAndStop + 2*c.kubernetesStep() + 2*c.survive.downtime + time.Duration(c.survive.objects/fillKeysPerSecond)*time.Second)
+	}
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
@@ -77,6 +90,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 			return fmt.Errorf("guarded, %w", err)
 		}
 	}
+	if c.kubernetes {
+		if err := c.inTurns(c.pair(), func(s system, _ int) error { return c.measureKubernetes(ctx, r, s) }); err != nil {
+			return fmt.Errorf("kubernetes, %w", err)
+		}
+	}
 	for _, s := range c.systems() {
 		if err := c.measureWatches(ctx, r, s); err != nil {
 			return fmt.Errorf("%s, watch: %w", s.name, err)
@@ -96,7 +114,36 @@ func (c *config) measure(ctx context.Context, r *report) error {
 			}
 		}
 	}
+	return c.measureLongParts(ctx, r)
+}
+
+// measureLongParts measures the parts large and survive, once for each store.
+func (c *config) measureLongParts(ctx context.Context, r *report) error {
+	for _, s := range c.pair() {
+		if c.large.keys > 0 {
+			err := withCluster(ctx, s, func(cluster *cluster) error { return (&largeTurn{c, &r.Large, s, cluster}).measure(ctx) })
+			if err != nil {
+				return fmt.Errorf("%s, large: %w", s.name, err)
+			}
+		}
+		if c.survive.objects > 0 {
+			if err := withCluster(ctx, s, func(cluster *cluster) error { return c.measureSurvival(ctx, r, s, cluster) }); err != nil {
+				return fmt.Errorf("%s, survive: %w", s.name, err)
+			}
+		}
+	}
 	return nil
+}
+
+// checkLongParts returns an error if the disk is too small for them.
+func (c *config) checkLongParts() (err error) {
+	if c.large.keys > 0 {
+		err = checkSpace(largePart, c.large.keys*uint64(fillKeyBytes+c.large.valueBytes))
+	}
+	if c.survive.objects > 0 {
+		err = errors.Join(err, checkSpace(survivePart, uint64(c.survive.objects)*uint64(standingKeyBytes+c.survive.valueBytes)))
+	}
+	return err
 }
 
 // inTurns measures each system once in each round. Every other round has the opposite order.
@@ -186,7 +233,11 @@ func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, err
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, t.Warmup+t.Duration+loadTimeout)
+	timeout := t.Warmup + t.Duration + loadTimeout
+	if t.Fill {
+		timeout += time.Duration(t.Keys) * fillKeyTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, loadCommand)
 	cmd.Stdin, cmd.Stderr, cmd.Env = bytes.NewReader(task), os.Stderr, withoutFlagVariables()

@@ -26,9 +26,14 @@ type report struct {
 	Systems  []string          `json:"systems"`
 	Seconds  float64           `json:"seconds"` // of each figure
 	Figures  []*figure         `json:"figures"`
-	Watch    []watchFigure     `json:"watch"`
+	Watch    namedFigures      `json:"watch"`
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
+
+	Kubernetes     namedFigures    `json:"kubernetes"`
+	Large          namedFigures    `json:"large"`
+	Survive        namedFigures    `json:"survive"`
+	KubernetesRuns []kubernetesRun `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }
 
 // machine is the machine, and the version of Kiloraft.
@@ -47,7 +52,8 @@ type figure struct {
 }
 
 func newReport(c *config) (*report, error) {
-	r := &report{Seconds: c.duration.Seconds(), Figures: []*figure{}, Watch: []watchFigure{}, Overload: []overloadFigures{}, Idle: []idleFigures{}}
+	r := &report{Seconds: c.duration.Seconds(), Figures: []*figure{}, Watch: namedFigures{}, Overload: []overloadFigures{}, Idle: []idleFigures{},
+		Kubernetes: namedFigures{}, Large: namedFigures{}, Survive: namedFigures{}, KubernetesRuns: []kubernetesRun{}}
 	for _, s := range c.systems() {
 		r.Systems = append(r.Systems, s.name)
 	}
@@ -124,8 +130,11 @@ func (r *report) find(workload bench.Workload, clients int, system string) *figu
 	return r.Figures[i]
 }
 
-// errors returns the number of operations that failed.
+// errors returns the number of operations that failed, and of broken promises.
 func (r *report) errors() (n uint64) {
+	for _, run := range r.KubernetesRuns {
+		n += run.Report.Violations()
+	}
 	for _, f := range r.Figures {
 		for _, result := range f.Rounds {
 			n += result.Errors
@@ -155,12 +164,18 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 			}
 		}
 	}
+	for _, run := range r.KubernetesRuns {
+		if run.Report.Violations() > 0 {
+			fmt.Fprintf(b, "ERRORS: %s, Kubernetes: %v\n", run.System, run.Report.Err())
+		}
+	}
 	return b.Flush()
 }
 
 // tables returns the tables that have more than their heading.
 func (r *report) tables() [][][]string {
-	all := [][][]string{r.loadTable(), r.guardedTable(), r.watchTable(), r.overloadTable(), r.idleTable()}
+	all := [][][]string{r.loadTable(), r.guardedTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
+		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed")}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 

@@ -30,19 +30,22 @@ type system struct {
 	loader string // the binary that generates its load
 	// start starts its nodes and returns when they are ready.
 	start func(ctx context.Context, c *cluster, timeout time.Duration) error
+	// ready reports whether all nodes serve, and have caught up.
+	ready func(context.Context, *cluster) bool
 }
 
 func (c *config) etcdSystem() system {
-	return system{name: etcdSystem, shards: 1, loader: c.etcd, start: c.startEtcd}
+	return system{name: etcdSystem, shards: 1, loader: c.etcd, start: c.startEtcd, ready: etcdIsReady}
 }
 
-func (c *config) kiloraftSystem(shards int) system {
+// kiloraftSystem returns a Kiloraft whose nodes get some flags beside the usual ones.
+func (c *config) kiloraftSystem(shards int, flags ...string) system {
 	name := bench.Count(uint64(shards)) + " shards"
 	if shards == 1 {
 		name = "one shard"
 	}
-	return system{name: name, shards: shards, loader: c.self, start: func(ctx context.Context, cluster *cluster, timeout time.Duration) error {
-		return c.startKiloraft(ctx, cluster, shards, timeout)
+	return system{name: name, shards: shards, loader: c.self, ready: c.kiloraftIsReady, start: func(ctx context.Context, cluster *cluster, timeout time.Duration) error {
+		return c.startKiloraft(ctx, cluster, shards, flags, timeout)
 	}}
 }
 
@@ -57,14 +60,21 @@ func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.D
 			return err
 		}
 	}
-	return cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool {
-		for _, address := range clients {
-			if !answersOK(ctx, "http://"+address+"/readyz") {
-				return false
-			}
+	return cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return etcdIsReady(ctx, cluster) })
+}
+
+// etcdIsReady asks each node for a linearizable read.
+func etcdIsReady(ctx context.Context, cluster *cluster) bool {
+	for _, address := range cluster.endpoints() {
+		if !answersOK(ctx, "http://"+address+"/readyz") {
+			return false
 		}
-		return true
-	})
+	}
+	return true
+}
+
+func (c *config) kiloraftIsReady(ctx context.Context, cluster *cluster) bool {
+	return c.readStatus(ctx, cluster.nodes[0].address).ready()
 }
 
 func answersOK(ctx context.Context, url string) bool {
@@ -80,7 +90,7 @@ func answersOK(ctx context.Context, url string) bool {
 	return answer.StatusCode == http.StatusOK
 }
 
-func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int, timeout time.Duration) error {
+func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int, flags []string, timeout time.Duration) error {
 	addresses, err := cluster.reserveAddresses(2 * clusterNodes)
 	if err != nil {
 		return err
@@ -90,7 +100,7 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 		if i > 0 {
 			args = append(args, "--join", addresses[0])
 		}
-		if err := cluster.start(address, c.kiloraft, args...); err != nil {
+		if err := cluster.start(address, c.kiloraft, append(args, flags...)...); err != nil {
 			return err
 		}
 		cluster.nodes[i].http = addresses[clusterNodes+i]
@@ -100,7 +110,7 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 	if text, err := init.CombinedOutput(); err != nil {
 		return fmt.Errorf("kiloraft init: %w: %s", err, text)
 	}
-	if err := cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return c.readStatus(ctx, addresses[0]).ready() }); err != nil {
+	if err := cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return c.kiloraftIsReady(ctx, cluster) }); err != nil {
 		return err
 	}
 	// The leaders spread over the nodes a little later. Nothing else depends on that.

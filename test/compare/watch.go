@@ -20,8 +20,7 @@ const (
 	// keepUpClients can have a fifth of a second's puts on their way. With fewer, the clients set the rate and not the store.
 	keepUpClients = 4096
 
-	restingCoreShare = 0.1 // of all nodes together
-	restWaitMax      = time.Minute
+	restWaitMax = time.Minute
 )
 
 // watchStep is a step of the part watch.
@@ -52,12 +51,6 @@ func inRounds(measure func(*watchTurn, context.Context) error) func(*watchTurn, 
 
 func unknownWatchStep(name string) bool {
 	return !slices.ContainsFunc(watchSteps, func(s watchStep) bool { return s.name == name })
-}
-
-// watchFigure is a row of the table of watches.
-type watchFigure struct {
-	Name   string               `json:"name"`
-	Values map[string][]float64 `json:"values"` // of each round, by system
 }
 
 // watchTurn measures the watches of one system.
@@ -97,15 +90,7 @@ func (c *config) measureWatches(ctx context.Context, r *report, s system) (err e
 }
 
 // note adds a round of a figure to the report, which shows the median.
-func (w *watchTurn) note(name string, value float64) {
-	r := w.report
-	i := slices.IndexFunc(r.Watch, func(f watchFigure) bool { return f.Name == name })
-	if i < 0 {
-		i, r.Watch = len(r.Watch), append(r.Watch, watchFigure{name, map[string][]float64{}})
-	}
-	r.Watch[i].Values[w.system.name] = append(r.Watch[i].Values[w.system.name], value)
-	logf("%-10s  %s: %s", w.system.name, name, numberText(value))
-}
+func (w *watchTurn) note(name string, value float64) { w.report.Watch.note(w.system.name, name, value) }
 
 // putTask returns a task of puts, with some watchers of all keys or none.
 func (w *watchTurn) putTask(clients, watchers int, d time.Duration) load.Task {
@@ -125,28 +110,8 @@ func (w *watchTurn) run(ctx context.Context, t load.Task) (*load.Result, error) 
 	return r, err
 }
 
-// awaitRest waits until the nodes have done the compactions that an earlier load has left, or for restWaitMax.
 func (w *watchTurn) awaitRest(ctx context.Context) error {
-	const interval = time.Second
-	for range restWaitMax / interval {
-		if share, err := w.coreShare(ctx, interval); err != nil || share < restingCoreShare {
-			return err
-		}
-	}
-	return nil
-}
-
-// coreShare waits, and returns how much of a core all nodes have used in that time.
-func (w *watchTurn) coreShare(ctx context.Context, d time.Duration) (float64, error) {
-	before, err := load.ReadUsage(w.cluster.processes())
-	if err != nil {
-		return 0, err
-	}
-	if !bench.Sleep(ctx, d) {
-		return 0, ctx.Err()
-	}
-	after, err := load.ReadUsage(w.cluster.processes())
-	return after.Since(before).CPU.Seconds() / d.Seconds(), err
+	return w.cluster.awaitRest(ctx, restWaitMax)
 }
 
 // follow measures one watch over everything, in a cluster that was at rest.

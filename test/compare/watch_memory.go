@@ -50,7 +50,7 @@ func (w *watchTurn) readIdleCosts(ctx context.Context) (c idleCosts, err error) 
 	if !bench.Sleep(ctx, w.duration/2) { // lets the nodes become quiet
 		return c, ctx.Err()
 	}
-	share, err := w.coreShare(ctx, w.duration)
+	share, err := w.cluster.coreShare(ctx, w.duration)
 	if err != nil {
 		return c, err
 	}

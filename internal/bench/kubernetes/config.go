@@ -61,6 +61,8 @@ type Config struct {
 	CountsAtOnce      int // clients that count the whole prefix without a pause
 	ListsAtOnce       int // clients that list the whole prefix without a pause, and without pages
 
+	// Stop, if it is set and closed, ends the load before Duration is over. Unlike after the end of the context, all is checked.
+	Stop <-chan struct{}
 	// Progress, if it is set, is called at the start of each phase, and then about ten times a second. The run waits for it.
 	Progress func(Progress)
 }

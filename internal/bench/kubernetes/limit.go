@@ -53,7 +53,7 @@ func (r *run) findLimit(ctx context.Context) (best *Report, err error) {
 		step := limit.judge(report)
 		limit.Steps = append(limit.Steps, step)
 		r.report(Progress{Phase: StepEnded, Nodes: nodes, Step: &step})
-		if report.violations() > 0 {
+		if report.Violations() > 0 {
 			return report, nil
 		}
 		search.note(nodes, step.Passed)
@@ -67,7 +67,7 @@ func (r *run) findLimit(ctx context.Context) (best *Report, err error) {
 func (l *Limit) judge(r *Report) LimitStep {
 	fast := r.Ops > 0 && r.Latency.P99 < l.ThresholdMillis && r.WatchLag.P99 < l.ThresholdMillis
 	return LimitStep{
-		Nodes: r.Nodes, Passed: fast && !r.endedEarly && r.Errors+r.NeverBegun+r.violations() == 0,
+		Nodes: r.Nodes, Passed: fast && !r.endedEarly && r.Errors+r.NeverBegun+r.Violations() == 0,
 		Seconds: r.Seconds, OpsPerSec: r.OpsPerSec, WriteP99Millis: r.Latency.P99, LagP99Millis: r.WatchLag.P99,
 		ListsFellBack: r.ListsFellBack, NeverBegun: r.NeverBegun, Errors: r.Errors,
 	}

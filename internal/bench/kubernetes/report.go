@@ -72,6 +72,9 @@ func (s *step) newReport(ended time.Duration, interrupted bool) *Report {
 		ListsFellBack: s.listsFellBack.Load(), Compactions: s.compactions.Load(), CompactionsSkipped: s.compactionsSkipped.Load(),
 		BulkRefused: s.bulkRefused.Load(), Environment: bench.CurrentEnvironment(""),
 	}
+	if r.endedEarly {
+		ended -= graceTime
+	}
 	if due, begun := s.schedule.dueBefore(ended), s.begun.Load(); due > begun {
 		r.NeverBegun += due - begun
 	}
@@ -92,15 +95,15 @@ func (s *step) newReport(ended time.Duration, interrupted bool) *Report {
 	return r
 }
 
-// violations returns how often the store has broken a promise.
-func (r *Report) violations() uint64 {
+// Violations returns how often the store has broken a promise.
+func (r *Report) Violations() uint64 {
 	return r.LostEvents + r.RepeatedEvents + r.ReorderedEvents + r.WrongEvents + r.WrongAnswers
 }
 
 // Err returns an error if the store has broken a promise, if a request has failed, or if a search has found no limit.
 func (r *Report) Err() error {
 	switch {
-	case r.violations() > 0:
+	case r.Violations() > 0:
 		return fmt.Errorf("the check has failed: %s; %s", r.checkText(), r.FirstErrors[0])
 	case r.Errors > 0:
 		return fmt.Errorf("failed requests: %s; the first: %s", bench.Count(r.Errors), r.FirstErrors[0])

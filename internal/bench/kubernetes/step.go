@@ -121,6 +121,8 @@ func (s *step) load(ctx context.Context) (ended time.Duration) {
 	for s.report(s.progress()); !s.FindLimit || !s.isHopeless(); s.report(s.progress()) {
 		select {
 		case <-ticker.C:
+		case <-s.Stop:
+			return min(s.now(), s.end)
 		case <-dispatched:
 			return min(s.now(), s.end)
 		}

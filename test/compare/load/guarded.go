@@ -150,7 +150,7 @@ func (g *guardedLoad) measure(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	after, err := g.readCosts()
-	return newResult(report, &before, &after), err
+	return newResult(report, before, after), err
 }
 
 // run updates keys for some time, and waits for their events: a store gains nothing by sending them late.

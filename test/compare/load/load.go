@@ -15,8 +15,6 @@ import (
 const (
 	openTimeout      = 30 * time.Second
 	operationTimeout = 10 * time.Second
-	// fillClients write all keys.
-	fillClients = 16
 )
 
 // Client is a client of a store.
@@ -64,7 +62,8 @@ type Result struct {
 	ClientMicros float64 `json:"client_cpu_us_per_op"`
 	BytesWritten float64 `json:"bytes_written_per_op"`
 
-	Watch *bench.WatchFigures `json:"watch,omitempty"`
+	Watch     *bench.WatchFigures `json:"watch,omitempty"`
+	FillRates []float64           `json:"fill_rates,omitempty"` // keys per second, of each tenth of Task.Fill
 }
 
 // Main carries out the task of this process. It returns the exit code.
@@ -108,10 +107,10 @@ func (t *Task) run(ctx context.Context, open Open) (*Result, error) {
 func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	c := bench.Config{Workload: t.Workload, Clients: t.Clients, Keys: t.Keys, ValueBytes: t.ValueBytes,
 		Distribution: bench.Uniform, Timeout: operationTimeout, Seed: t.Seed, Duration: t.Warmup, Watchers: t.Watchers, WatchKeys: t.WatchKeys}
+	var fillRates []float64
 	if t.Fill {
-		filling := c
-		filling.Load, filling.Clients, filling.Duration = true, fillClients, time.Millisecond
-		if _, err := bench.Run(ctx, store, filling); err != nil {
+		var err error
+		if fillRates, err = fill(ctx, store, c); err != nil {
 			return nil, err
 		}
 		time.Sleep(t.Settle)
@@ -135,37 +134,47 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	return newResult(report, &before, &after), nil
+	result := newResult(report, before, after)
+	result.FillRates = fillRates
+	return result, nil
 }
 
-// costs are what was used until some moment.
-type costs struct {
+// Costs are what was used until some moment.
+type Costs struct {
 	servers, client Usage
 	diskBytes       uint64
 }
 
-func (t *Task) readCosts() (c costs, err error) {
-	if c.servers, err = ReadUsage(t.Servers); err != nil {
+// ReadCosts returns what some servers and this process have used, and what was written to the disk of a folder.
+func ReadCosts(servers []int, folder string) (c Costs, err error) {
+	if c.servers, err = ReadUsage(servers); err != nil {
 		return c, err
 	}
 	if c.client, err = ReadUsage([]int{os.Getpid()}); err != nil {
 		return c, err
 	}
-	c.diskBytes, err = diskBytes(t.Folder)
+	c.diskBytes, err = diskBytes(folder)
 	return c, err
 }
 
-func newResult(r *bench.Report, before, after *costs) *Result {
+// PerOperation returns what each of some operations has cost since before.
+func (c Costs) PerOperation(before Costs, operations uint64) (serverMicros, clientMicros, bytesWritten float64) {
+	n := float64(operations)
+	return float64(c.servers.Since(before.servers).CPU.Microseconds()) / n, float64(c.client.Since(before.client).CPU.Microseconds()) / n,
+		float64(c.diskBytes-before.diskBytes) / n
+}
+
+func (t *Task) readCosts() (Costs, error) { return ReadCosts(t.Servers, t.Folder) }
+
+func newResult(r *bench.Report, before, after Costs) *Result {
 	result := &Result{Ops: r.Ops - r.NotFound, Errors: r.Errors + r.NotFound, FirstErrors: r.FirstErrors,
 		P50Millis: r.Latency.P50, P99Millis: r.Latency.P99, Watch: r.Watch}
 	if r.NotFound > 0 {
 		result.FirstErrors = append(result.FirstErrors, "a key was not found")
 	}
 	result.OpsPerSec = float64(result.Ops) / r.Seconds
-	if ops := float64(result.Ops); ops > 0 {
-		result.ServerMicros = float64(after.servers.Since(before.servers).CPU.Microseconds()) / ops
-		result.ClientMicros = float64(after.client.Since(before.client).CPU.Microseconds()) / ops
-		result.BytesWritten = float64(after.diskBytes-before.diskBytes) / ops
+	if result.Ops > 0 {
+		result.ServerMicros, result.ClientMicros, result.BytesWritten = after.PerOperation(before, result.Ops)
 	}
 	return result
 }

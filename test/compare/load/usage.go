@@ -83,6 +83,15 @@ func readNumber(path, name string) (uint64, error) {
 	return 0, fmt.Errorf("%s has no %s", path, name)
 }
 
+// TemporarySpace returns the folder of temporary files, and the bytes that are free on its disk.
+func TemporarySpace() (folder string, free uint64, err error) {
+	var status unix.Statfs_t
+	if err := unix.Statfs(os.TempDir(), &status); err != nil {
+		return "", 0, fmt.Errorf("%s: %w", os.TempDir(), err)
+	}
+	return os.TempDir(), status.Bavail * uint64(status.Bsize), nil
+}
+
 // diskBytes returns how many bytes the disk of a folder was given since the machine was started, by
 // everybody; 0 if the folder is on no disk. What the kernel counts for a process is larger by far where a
 // file is overwritten in place: a whole folio for each write.
