@@ -2,6 +2,7 @@ package lessor
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -24,6 +25,9 @@ type page struct {
 func (p *page) firstGap() []byte {
 	gap := shard.UserSpan().Start
 	for _, s := range p.spans {
+		if bytes.Compare(s.Start, gap) > 0 {
+			break
+		}
 		if s.Contains(gap) {
 			gap = s.End
 		}
@@ -35,12 +39,8 @@ func (p *page) complete() bool { return bytes.Equal(p.firstGap(), shard.UserSpan
 
 // add adds the answer of a node. The page ends where the shortest answer does, or where it is full.
 func (p *page) add(res *shard.LeaseResult) {
-	p.spans = append(p.spans, res.Spans...)
-	slices.SortStableFunc(p.spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
-	p.spans = slices.CompactFunc(p.spans, shard.Span.Equal)
-	p.keys = append(p.keys, res.Keys...)
-	slices.SortFunc(p.keys, shard.LeasedKey.Compare)
-	p.keys = slices.CompactFunc(p.keys, func(a, b shard.LeasedKey) bool { return a.Compare(b) == 0 })
+	p.spans = merge(p.spans, res.Spans, compareSpans)
+	p.keys = merge(p.keys, res.Keys, shard.LeasedKey.Compare)
 	if res.Next.Lease != 0 && p.includes(res.Next) {
 		p.next = res.Next
 	}
@@ -54,6 +54,31 @@ func (p *page) add(res *shard.LeaseResult) {
 			break
 		}
 	}
+}
+
+func compareSpans(a, b shard.Span) int {
+	return cmp.Or(bytes.Compare(a.Start, b.Start), bytes.Compare(a.End, b.End))
+}
+
+// merge adds to sorted those elements of more that it lacks, and may reorder more. It compares only for the elements of
+// more. Sorting everything again for each answer would cost the lessor nodes times shards comparisons in each search.
+func merge[T any](sorted, more []T, compare func(a, b T) int) []T {
+	slices.SortFunc(more, compare)
+	more = slices.CompactFunc(more, func(a, b T) bool { return compare(a, b) == 0 })
+	// From the back, so that each element moves once: sorted[:rest] is not merged yet, and merged[first:] is.
+	rest := len(sorted)
+	merged := append(sorted, more...)
+	first := len(merged)
+	for _, x := range slices.Backward(more) {
+		at, found := slices.BinarySearchFunc(merged[:rest], x, compare)
+		first -= rest - at
+		copy(merged[first:], merged[at:rest])
+		if rest = at; !found {
+			first--
+			merged[first] = x
+		}
+	}
+	return slices.Delete(merged, rest, first)
 }
 
 // includes reports whether a position is before the end of the page.

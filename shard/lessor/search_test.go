@@ -2,6 +2,7 @@ package lessor
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -23,6 +24,45 @@ func TestPageEndsWithTheShortestAnswer(t *testing.T) {
 	p.add(&shard.LeaseResult{})
 	if got, want := fmt.Sprint(p.complete(), p.keys, p.next), fmt.Sprint(true, []shard.LeasedKey{leased("a"), leased("d")}, leased("e")); got != want {
 		t.Errorf("%s, want %s", got, want)
+	}
+}
+
+// A hundred nodes answer for a hundred shards each, and some shards are in several answers.
+func TestMergeComparesOnlyForNewElements(t *testing.T) {
+	const nodes, perNode = 100, 100
+	r := rand.New(rand.NewPCG(1, 1))
+	var merged, all []int
+	compares := 0
+	for range nodes {
+		var answer []int
+		for range perNode {
+			answer = append(answer, r.IntN(2*nodes*perNode))
+		}
+		all = append(all, answer...)
+		merged = merge(merged, answer, func(a, b int) int { compares++; return a - b })
+	}
+	if slices.Sort(all); !slices.Equal(merged, slices.Compact(all)) {
+		t.Error("the merged elements are not all, once each and in order")
+	}
+	if compares > 25*nodes*perNode {
+		t.Errorf("%d comparisons", compares)
+	}
+}
+
+// BenchmarkSearchOfManyNodes measures what the lessor does with the answers of one search over 10,000 shards.
+func BenchmarkSearchOfManyNodes(b *testing.B) {
+	const nodes, shards = 100, 10_000
+	answers := make([]shard.LeaseResult, nodes)
+	for i := range shards {
+		a := &answers[i*37%nodes]
+		a.Spans = append(a.Spans, span(fmt.Sprintf("\x02%05d", i), fmt.Sprintf("\x02%05d", i+1)))
+	}
+	for b.Loop() {
+		var p page
+		for i := range answers {
+			p.add(&answers[i])
+			p.complete()
+		}
 	}
 }
 
