@@ -77,6 +77,7 @@ var counterHelp = map[string]string{
 	"leases_revoked_total":          "Leases on keys that this node has ended on request.",
 	"leases_expired_total":          "Leases on keys that this node has ended because nobody kept them alive.",
 	"lease_keep_alives_total":       "Keep-alives answered by this node. Each lease of a command counts.",
+	"lease_questions_total":         "Questions to the meta shard's leader whether the leases of puts are alive.",
 	"gc_thresholds_proposed_total":  "GC thresholds proposed by this node as a leader.",
 	"gc_runs_total":                 "Garbage collections of a replica.",
 	"versions_dropped_total":        "Versions removed by garbage collection.",

@@ -32,6 +32,8 @@ const (
 	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
 	PreviousKeptOverEntries     Bug = "guard-stale: key not read again after an entry"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
+	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
+	EarlierLeaseEndsForgotten   Bug = "lease-end: those of earlier terms forgotten"
 	BlindDelete                 Bug = "blind-delete: whatever lease the key has now"
 	ClosedWithoutConfirming     Bug = "lease-first: closed by an earlier confirmation"
 	ClosedDuringAllocation      Bug = "no-draws: closed in spite of an open allocation"
@@ -131,7 +133,7 @@ func Bugs() []Bug {
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
-		LeaseAtStart, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
+		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,

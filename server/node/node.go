@@ -116,6 +116,7 @@ type Node struct {
 	revisions        *revision.Client
 	cutoffs          *revision.CutoffKeeper
 	lessor           *lessor.Lessor
+	leases           *lessor.Client
 	driver           *driver.Driver
 	prober           prober
 	maintenance      maintenance
@@ -147,15 +148,18 @@ func New(cfg Config) (*Node, error) {
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow})
 	// The oracle reads n.store, which is set before the first allocation.
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy})
-	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate()})
+	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),
+		MetaLeader: n.otherMetaLeader})
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.Presume(cfg.Engine)
-	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger})
+	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
+		BeforeEnd: n.oracle.NoteLeaseEnd})
+	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
 		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts,
-		Lessor: n.lessor, Leases: lessor.NewClient(n.router), MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
+		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
 	n.disks = newDisks(n)
@@ -187,6 +191,14 @@ func (n *Node) metaLeaderChanged(l raftgroup.Leadership) {
 	n.router.MetaLeaderChanged(router.Leader{Replica: l.Leader, Node: l.Node}, l.Term)
 	n.revisions.MetaLeaderChanged(l.Leader)
 	n.lessor.MetaLeaderChanged()
+}
+
+// otherMetaLeader returns the node that the router takes for the meta shard's leader, or 0 if that is none or this one.
+func (n *Node) otherMetaLeader() shard.NodeID {
+	if leader, _ := n.router.MetaLeader(); leader != n.cfg.Identity.Node {
+		return leader
+	}
+	return 0
 }
 
 func (n *Node) metaRecovered() bool {

@@ -220,6 +220,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 		"leases_revoked_total":    float64(leases.Revoked),
 		"leases_expired_total":    float64(leases.Expired),
 		"lease_keep_alives_total": float64(leases.KeepAlives),
+		"lease_questions_total":   float64(n.leases.Questions()),
 
 		"gc_thresholds_proposed_total": float64(replicas.GCThresholdsProposed),
 		"gc_runs_total":                float64(replicas.GCRuns),

@@ -25,6 +25,9 @@
 // If a shard does not answer in step 3, step 4 waits for it, so that a small lease ends at one revision. After 8 s the
 // keys in the other shards are deleted, and the lease stays in the state "ending".
 //
+// Puts that share a lease, like Kubernetes' events, do not all ask for it. The answer with a put's revision says when a lease
+// last ended. If that was before the node found the put's lease alive, it still is (Client.KnownAlive).
+//
 // # A new leader
 //
 // A new leader reads all records, and goes on at step 2 with the leases that are ending. It does not know the last

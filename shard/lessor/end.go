@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -60,6 +61,9 @@ const (
 
 // beginEnd is called when the record that marks the lease as ending is applied.
 func (t *term) beginEnd(l *lease) {
+	if t.cfg.BeforeEnd != nil && !planted.On(planted.LeaseEndNotNoted) {
+		t.cfg.BeforeEnd()
+	}
 	l.state = stateEnding
 	t.stats.ending.Add(1)
 	t.enqueue(&t.fresh, &pass{lease: l})

@@ -28,6 +28,8 @@ type Config struct {
 	Nodes     func() []shard.NodeID // returns all nodes of the cluster, in order
 	Logger    *slog.Logger
 	LeasesMax int // 0: shard.LeasesMax
+	// BeforeEnd is called before a lease counts as dead; revision.Oracle.NoteLeaseEnd. It may be nil only if no Client has Revisions.
+	BeforeEnd func()
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe

@@ -290,3 +290,59 @@ func TestCallerSharesNoEarlierQuestion(t *testing.T) {
 		t.Errorf("dead leases: %v", counts)
 	}
 }
+
+// fakeRevisions has the newest revision, and that of the moment at which a lease last ended.
+type fakeRevisions struct{ newest, leaseEnd shard.Revision }
+
+func (r *fakeRevisions) Newest() shard.Revision { return r.newest }
+
+func (r *fakeRevisions) NoLeaseEnded(first, last shard.Revision) bool {
+	return r.leaseEnd < first && last <= r.newest
+}
+
+func TestKnownAlive(t *testing.T) {
+	w, r := newWorld(0), &fakeRevisions{newest: 10}
+	w.cfg.BeforeEnd = func() { r.leaseEnd = r.newest }
+	c := NewRememberingClient(w, r)
+	ask := func(ids ...shard.LeaseID) { c.Dead(ids, func([]shard.LeaseID, error) {}) }
+	change := func(kind shard.Kind, id shard.LeaseID) {
+		if err := w.Serve(w.number, shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: id, TTL: time.Hour}}, func(shard.LeaseResult, error) {}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	expect := func(what string, want bool, ids ...shard.LeaseID) {
+		t.Helper()
+		w.Advance(time.Second)
+		if r.newest++; c.KnownAlive(ids, r.newest) != want {
+			t.Errorf("%s: known alive is not %v", what, want)
+		}
+	}
+	for id := range shard.LeaseID(3) {
+		change(shard.KindGrant, id+1)
+	}
+	expect("before a question", false, 1)
+	ask(1, 2, 4)
+	expect("found alive", true, 1, 2)
+	expect("never asked for", false, 1, 3)
+	expect("found dead", false, 4)
+
+	// The lease ends between the lessor's answer and its arrival, and more revisions are allocated meanwhile.
+	ask(2)
+	w.Advance(0)
+	change(shard.KindRevoke, 2)
+	w.Advance(0)
+	r.newest += 5
+	expect("ended", false, 2)
+	expect("after the end of another", false, 1)
+	ask(1)
+	expect("found alive again", true, 1)
+	expect("with one that has ended", false, 1, 2)
+
+	many := make([]shard.LeaseID, 3*rememberedMax)
+	for i := range many {
+		many[i] = shard.LeaseID(i + 1)
+	}
+	if c.remember(many, nil, r.newest); len(c.aliveAfter) > rememberedMax {
+		t.Errorf("%d leases are remembered", len(c.aliveAfter))
+	}
+}

@@ -50,6 +50,9 @@ type Config struct {
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
+	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
+	// revision. Then Leases is not asked. nil: none is known.
+	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
 	// Address returns the address at which clients reach a node, "" if unknown. It must be
 	// safe for concurrent use.
 	Address func(shard.NodeID) string
@@ -114,6 +117,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.Cutoffs == nil {
 		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{Requested: shard.MaxRevision}, true }
+	}
+	if c.LeasesKnownAlive == nil {
+		c.LeasesKnownAlive = func([]shard.LeaseID, shard.Revision) bool { return false }
 	}
 	if c.Leases == nil {
 		c.Leases = noLeases{}

@@ -33,8 +33,8 @@ func newPutLeases(c *shard.Command) *putLeases {
 	return &putLeases{then: then, otherwise: otherwise}
 }
 
-// checkLeases asks once for all leases of batch, notes the dead ones in the headers, and calls next. Writes
-// without leases wait, too, because the log has the order of revisions.
+// checkLeases asks once for all leases of batch, unless they are known to be alive. It notes the dead ones in the
+// headers, and calls next. Writes without leases wait, too, because the log has the order of revisions.
 func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
 	var ids []shard.LeaseID
 	for _, w := range a.batch {
@@ -47,20 +47,30 @@ func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
 		return
 	}
 	slices.Sort(ids)
-	a.r.store.cfg.Leases.Dead(slices.Compact(ids), func(dead []shard.LeaseID, err error) {
-		dead = slices.Sorted(slices.Values(dead))
-		isDead := func(id shard.LeaseID) bool {
-			_, found := slices.BinarySearch(dead, id)
-			return found
-		}
-		for _, w := range a.batch {
-			if l := w.leases; l != nil {
-				l.checked = err == nil
-				w.header.DeadLeaseInThen, w.header.DeadLeaseInElse = slices.ContainsFunc(l.then, isDead), slices.ContainsFunc(l.otherwise, isDead)
-			}
-		}
+	ids = slices.Compact(ids)
+	if a.r.store.cfg.LeasesKnownAlive(ids, a.first+shard.Revision(len(a.batch))-1) {
+		a.noteDeadLeases(nil, nil)
+		next(a)
+		return
+	}
+	a.r.store.cfg.Leases.Dead(ids, func(dead []shard.LeaseID, err error) {
+		a.noteDeadLeases(dead, err)
 		next(a)
 	})
+}
+
+func (a *revisionAllocator) noteDeadLeases(dead []shard.LeaseID, err error) {
+	dead = slices.Sorted(slices.Values(dead))
+	isDead := func(id shard.LeaseID) bool {
+		_, found := slices.BinarySearch(dead, id)
+		return found
+	}
+	for _, w := range a.batch {
+		if l := w.leases; l != nil {
+			l.checked = err == nil
+			w.header.DeadLeaseInThen, w.header.DeadLeaseInElse = slices.ContainsFunc(l.then, isDead), slices.ContainsFunc(l.otherwise, isDead)
+		}
+	}
 }
 
 // isUnconditional reports whether a dead lease among its puts is sure to refuse a command.

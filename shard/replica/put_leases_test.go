@@ -150,3 +150,19 @@ func TestDeleteLeased(t *testing.T) {
 	}
 	h.expectContent("b=1 c=1 d=1 g=1 h=1 i=1 ")
 }
+
+// Leases that are known to be alive at the last revision of an allocation are not asked for.
+func TestKnownLeasesTakeNoQuestion(t *testing.T) {
+	h := newPutLeasesTest(t)
+	h.revisions.next = 4
+	known := shard.Revision(5)
+	h.store.cfg.LeasesKnownAlive = func(_ []shard.LeaseID, allocated shard.Revision) bool { return allocated <= known }
+	c := writesWithLease()["c"]
+	c.Retry = true // which spares it the early check
+	if res := h.expect(c, nil); res.Revision != known || h.calls != 0 {
+		t.Errorf("%+v after %d questions", res, h.calls)
+	}
+	h.alive = 0
+	c.Key, c.Op.Sequence = []byte("\x02d"), c.Op.Sequence+1
+	h.expect(c, shard.ErrLeaseNotFound)
+}

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -25,7 +26,11 @@ type ClientConfig struct {
 	KV        KV             // reaches the meta shard's leader, wherever it is
 	Oracle    *Oracle        // this node's
 	Datagrams DatagramSender // reaches the oracles of other nodes
-	// Gate says whether Compact may mark its commands as those of the retention. nil: it may not.
+	// MetaLeader returns the node that leads the meta shard as far as the router knows, or 0. It is asked if this node has no
+	// replica of the meta shard. nil: none is known.
+	MetaLeader func() shard.NodeID
+	// Gate says whether Compact may mark its commands as those of the retention, and whether answers may name the last
+	// end of a lease. nil: they may not.
 	Gate *clusterversion.Gate
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
@@ -61,6 +66,9 @@ type Client struct {
 	timeout     env.Timer
 	leader      shard.ReplicaID // of the meta shard, as this node's replica knows; 0: unknown
 	leaderSince time.Duration
+	leaseEnds   leaseEnds
+
+	pacer pacer // of other nodes' requests
 
 	newest              atomic.Uint64
 	requests, allocated atomic.Uint64
@@ -94,10 +102,14 @@ func NewClient(cfg ClientConfig) *Client {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = defaultTimeout
 	}
+	if cfg.MetaLeader == nil {
+		cfg.MetaLeader = func() shard.NodeID { return 0 }
+	}
 	// Numbers begin at random, so an answer to a request from before a restart is not taken
 	// for an answer to this client.
 	c := &Client{cfg: cfg, number: cfg.Env.Uint64() >> 1}
 	c.beginStep = c.begin
+	c.pacer = pacer{env: cfg.Env, queue: cfg.Queue, serve: c.serveRemote}
 	return c
 }
 
@@ -145,7 +157,7 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 		}
 		done(revisions.Compacted, err)
 	}
-	marked := c.cfg.Gate != nil && c.cfg.Gate.IsActive(clusterversion.V3)
+	marked := c.isActive(clusterversion.V3)
 	c.cfg.KV.Do(shard.Command{Kind: shard.KindCompact, Revision: r, Remove: marked}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if errors.Is(err, shard.ErrCompacted) {
 			c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate}, c.cfg.Timeout, answered)
@@ -153,6 +165,10 @@ func (c *Client) Compact(r shard.Revision, done func(compacted shard.Revision, e
 		}
 		answered(res, err)
 	})
+}
+
+func (c *Client) isActive(v clusterversion.Version) bool {
+	return c.cfg.Gate != nil && c.cfg.Gate.IsActive(v)
 }
 
 // begin sends the next request, if there are waiting callers. It is a step of its own, so that all
@@ -258,18 +274,19 @@ func (c *Client) startTimer(number uint64, after time.Duration, step func()) {
 // askOracle sends a request to the oracle on the node with the meta shard's leader. It returns false if
 // this node does not know the leader.
 func (c *Client) askOracle(number uint64, n int) bool {
-	meta, here := c.cfg.Oracle.cfg.Meta()
-	if !here {
-		return false
+	var l raftgroup.Leadership
+	if meta, here := c.cfg.Oracle.cfg.Meta(); here {
+		l = meta.Leadership()
+	} else {
+		l.Node = c.cfg.MetaLeader()
 	}
-	l := meta.Leadership()
 	switch {
 	case l.Leading:
 		c.cfg.Oracle.Allocate(n, func(first shard.Revision, err error) {
 			if err != nil {
 				first = 0
 			}
-			c.oracleAnswered(number, first)
+			c.oracleAnswered(number, first, c.cfg.Oracle.lastLeaseEnd())
 		})
 		return true
 	case l.Node == 0:
@@ -279,9 +296,9 @@ func (c *Client) askOracle(number uint64, n int) bool {
 }
 
 // oracleAnswered handles the answer of an oracle, which is 0 if it has refused the request.
-func (c *Client) oracleAnswered(number uint64, first shard.Revision) {
+func (c *Client) oracleAnswered(number uint64, first, leaseEnd shard.Revision) {
 	if first > 0 && first <= shard.MaxRevision-shard.AllocateMax {
-		c.finish(number, first, nil)
+		c.finish(number, first, leaseEnd, nil)
 		return
 	}
 	c.mu.Lock()
@@ -309,18 +326,18 @@ func (c *Client) askRouter(number uint64, n int) {
 	if !unanswered {
 		return
 	}
-	c.startTimer(number, c.cfg.Timeout, func() { c.finish(number, 0, shard.ErrNoRevision) })
+	c.startTimer(number, c.cfg.Timeout, func() { c.finish(number, 0, unknownLeaseEnd, shard.ErrNoRevision) })
 	c.cfg.KV.Do(shard.Command{Kind: shard.KindAllocate, Limit: uint64(n)}, c.cfg.Timeout, func(res shard.Result, err error) {
 		if err == nil && res.Count != uint64(n) {
 			err = shard.ErrMalformed
 		}
-		c.finish(number, res.Revision+1-shard.Revision(n), err)
+		c.finish(number, res.Revision+1-shard.Revision(n), unknownLeaseEnd, err)
 	})
 }
 
 // finish gives the callers of a request their revisions, and schedules the next request.
 // It ignores requests that are not in flight: their callers have an answer.
-func (c *Client) finish(number uint64, first shard.Revision, err error) {
+func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error) {
 	c.mu.Lock()
 	if !c.inFlight(number) {
 		c.mu.Unlock()
@@ -337,6 +354,7 @@ func (c *Client) finish(number uint64, first shard.Revision, err error) {
 		if planted.On(planted.RevisionAllocatedAhead) {
 			callers, c.waiting = append(callers, c.waiting...), nil
 		}
+		c.leaseEnds = leaseEnds{last: leaseEnd, asOf: first + shard.Revision(n) - 1}
 		c.allocated.Add(uint64(n))
 		c.newest.Store(uint64(first) + uint64(n) - 1)
 	}

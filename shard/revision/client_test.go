@@ -296,6 +296,11 @@ func (p *fakeNetwork) SendDatagram(target shard.NodeID, datagram []byte) bool {
 	return true
 }
 
+func numberOf(datagram []byte) uint64 {
+	d, _ := decodeDatagram(datagram)
+	return d.number
+}
+
 // newDatagramClient returns the client of a node with a replica of the meta shard, which node 3 leads.
 func newDatagramClient() (*fakeEnv, *fakeNetwork, *fakeMeta, *Client) {
 	w, p := &fakeEnv{}, &fakeNetwork{}
@@ -326,7 +331,7 @@ func TestRequestsTravelAsDatagrams(t *testing.T) {
 		t.Errorf("answered to node %d", back.sent[1].target)
 	}
 	// Malformed datagrams are ignored.
-	for _, bad := range [][]byte{{}, {datagramAllocate}, {9, 1, 1}, {datagramAllocated, 1}, {datagramAllocated, 1, 1, 1}, encodeDatagram(datagramAllocate, 1, shard.AllocateMax+1)} {
+	for _, bad := range [][]byte{{}, {datagramAllocate}, {9, 1, 1}, {datagramAllocated, 1}, {datagramAllocated, 1, 1, 1}, {datagramAllocatedWithEnd, 1, 1}, encodeDatagram(datagramAllocate, 1, shard.AllocateMax+1)} {
 		d.ReceiveDatagram(3, bad)
 	}
 }
@@ -346,8 +351,8 @@ func TestNextLeaderIsAskedAtOnce(t *testing.T) {
 		if len(p.sent) != 2 || p.sent[1].target != 1 {
 			t.Fatalf("timed out %v: sent %+v", timedOut, p.sent)
 		}
-		_, old, _, _ := decodeDatagram(p.sent[0].datagram)
-		_, number, _, _ := decodeDatagram(p.sent[1].datagram)
+		old := numberOf(p.sent[0].datagram)
+		number := numberOf(p.sent[1].datagram)
 		d.ReceiveDatagram(3, encodeDatagram(datagramAllocated, old, 10))
 		if timedOut {
 			w.answer(0, 10)
@@ -369,7 +374,7 @@ func TestNextLeaderIsAskedAtOnce(t *testing.T) {
 // good as any, and the first one counts.
 func TestFailedDatagrams(t *testing.T) {
 	answer := func(p *fakeNetwork, first shard.Revision) []byte {
-		_, number, _, _ := decodeDatagram(p.sent[len(p.sent)-1].datagram)
+		number := numberOf(p.sent[len(p.sent)-1].datagram)
 		return encodeDatagram(datagramAllocated, number, uint64(first))
 	}
 	for _, refused := range []bool{false, true} {
@@ -403,4 +408,22 @@ func TestFailedDatagrams(t *testing.T) {
 	if len(w.commands) != 1 {
 		t.Error("a datagram that was not sent is not repeated as a command")
 	}
+}
+
+// A node without a replica of the meta shard sends datagrams to the leader that its router knows. If that is out of date, the
+// router finds the right one.
+func TestNodeWithoutMetaReplicaSendsDatagrams(t *testing.T) {
+	w, p := &fakeEnv{}, &fakeNetwork{}
+	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Datagrams: p, MetaLeader: func() shard.NodeID { return 3 },
+		Oracle: NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})})
+	r := allocate(d, 2)
+	if len(p.sent) != 1 || p.sent[0].target != 3 || len(w.commands) != 0 {
+		t.Fatalf("sent %+v, asked %+v", p.sent, w.commands)
+	}
+	d.ReceiveDatagram(3, encodeDatagram(datagramAllocated, numberOf(p.sent[0].datagram), 10))
+	wantAllocated(t, r, 10)
+	r = allocate(d, 2)
+	d.ReceiveDatagram(3, encodeDatagram(datagramAllocated, numberOf(p.sent[1].datagram), 0))
+	w.answer(0, 20)
+	wantAllocated(t, r, 20)
 }

@@ -1,6 +1,7 @@
 package revision
 
 import (
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -12,40 +13,64 @@ type DatagramSender interface {
 }
 
 // Requests to other nodes are sent as datagrams among the messages of the raft groups. Under load
-// they share the frames of those. A datagram consists of a kind, which is one byte, and two
-// uvarints. The first one is the number of the client's request, the other is:
+// they share the frames of those. A datagram consists of a kind, which is one byte, and
+// uvarints. The first one is the number of the client's request, the others are:
 //
-//	allocate   number of revisions
-//	allocated  first revision, 0 if refused
+//	allocate             number of revisions
+//	allocated            first revision, 0 if refused
+//	allocated with end   the same, and the last end of a lease (lease_ends.go); from cluster version 4 on
 const (
-	datagramAllocate  byte = 1
-	datagramAllocated byte = 2
+	datagramAllocate         byte = 1
+	datagramAllocated        byte = 2
+	datagramAllocatedWithEnd byte = 3
 )
 
 // ReceiveDatagram handles a datagram of another node, and ignores a malformed one. It is
 // the host's Config.OnDatagram.
 func (c *Client) ReceiveDatagram(source shard.NodeID, datagram []byte) {
-	kind, number, a, ok := decodeDatagram(datagram)
+	d, ok := decodeDatagram(datagram)
 	switch {
 	case !ok:
-	case kind == datagramAllocate && a <= shard.AllocateMax:
-		c.cfg.Oracle.Allocate(int(a), func(first shard.Revision, err error) {
-			if err != nil {
-				first = 0
-			}
-			c.cfg.Datagrams.SendDatagram(source, encodeDatagram(datagramAllocated, number, uint64(first)))
-		})
-	case kind == datagramAllocated:
-		c.oracleAnswered(number, shard.Revision(a))
+	case d.kind == datagramAllocate && d.value <= shard.AllocateMax:
+		c.pacer.submit(remoteRequest{source: source, number: d.number, n: int(d.value)})
+	case d.kind == datagramAllocated:
+		c.oracleAnswered(d.number, shard.Revision(d.value), unknownLeaseEnd)
+	case d.kind == datagramAllocatedWithEnd:
+		c.oracleAnswered(d.number, shard.Revision(d.value), d.leaseEnd)
 	}
 }
 
-func encodeDatagram(kind byte, number, a uint64) []byte {
-	return codec.AppendUvarints([]byte{kind}, number, a)
+// serveRemote passes another node's request to this node's oracle, and sends the answer.
+func (c *Client) serveRemote(q remoteRequest) {
+	c.cfg.Oracle.Allocate(q.n, func(first shard.Revision, err error) {
+		var answer []byte
+		switch {
+		case err != nil:
+			answer = encodeDatagram(datagramAllocated, q.number, 0)
+		case c.isActive(clusterversion.V4):
+			answer = encodeDatagram(datagramAllocatedWithEnd, q.number, uint64(first), uint64(c.cfg.Oracle.lastLeaseEnd()))
+		default:
+			answer = encodeDatagram(datagramAllocated, q.number, uint64(first))
+		}
+		c.cfg.Datagrams.SendDatagram(q.source, answer)
+	})
 }
 
-func decodeDatagram(datagram []byte) (kind byte, number, a uint64, ok bool) {
+func encodeDatagram(kind byte, fields ...uint64) []byte {
+	return codec.AppendUvarints([]byte{kind}, fields...)
+}
+
+type decodedDatagram struct {
+	kind          byte
+	number, value uint64
+	leaseEnd      shard.Revision
+}
+
+func decodeDatagram(datagram []byte) (d decodedDatagram, ok bool) {
 	r := codec.NewReader(datagram)
-	kind, number, a = r.Byte(), r.Uvarint(), r.Uvarint()
-	return kind, number, a, r.Done() == nil
+	d.kind, d.number, d.value = r.Byte(), r.Uvarint(), r.Uvarint()
+	if d.kind == datagramAllocatedWithEnd {
+		d.leaseEnd = shard.Revision(r.Uvarint())
+	}
+	return d, r.Done() == nil
 }

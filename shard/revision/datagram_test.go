@@ -7,17 +7,21 @@ func FuzzDecodeDatagram(f *testing.F) {
 	f.Add(encodeDatagram(datagramAllocate, 1, 300))
 	f.Add(encodeDatagram(datagramAllocated, 1, 1<<40))
 	f.Add(encodeDatagram(datagramAllocated, 1<<63, 0))
+	f.Add(encodeDatagram(datagramAllocatedWithEnd, 1, 1<<40, 1<<39))
 	f.Add([]byte{})
 	f.Add([]byte{datagramAllocate, 0x80})
 	f.Fuzz(func(t *testing.T, datagram []byte) {
-		kind, number, a, ok := decodeDatagram(datagram)
+		d, ok := decodeDatagram(datagram)
 		if !ok {
 			return
 		}
-		again := encodeDatagram(kind, number, a)
-		k, n, x, ok := decodeDatagram(again)
-		if !ok || k != kind || n != number || x != a || len(again) > len(datagram) {
-			t.Fatalf("%x is read as %d %d %d, and that as %d %d %d", datagram, kind, number, a, k, n, x)
+		fields := []uint64{d.number, d.value}
+		if d.kind == datagramAllocatedWithEnd {
+			fields = append(fields, uint64(d.leaseEnd))
+		}
+		encoded := encodeDatagram(d.kind, fields...)
+		if again, ok := decodeDatagram(encoded); !ok || again != d || len(encoded) > len(datagram) {
+			t.Fatalf("%x is read as %+v, and that as %+v", datagram, d, again)
 		}
 	})
 }

@@ -70,13 +70,19 @@
 // (shard/replica/compaction.go). shard.KindAdvanceRevision takes the bound and the counter along. A second
 // record says which compactions somebody has asked for (cutoffs.go).
 //
+// # Many nodes
+//
+// The oracle serves at most 25,000 datagrams per second. Beyond that it holds them for a moment, and each
+// asks for more revisions (pace.go). Its answers also spare puts the question for their leases (lease_ends.go).
+//
 // # Routes and failures
 //
 // A client asks the oracle on the node with the meta shard's leader. Often that is its own node.
-// Otherwise the request is a datagram among the messages of the raft groups (datagram.go). The
-// request goes through the router, as a command, if
+// Otherwise the request is a datagram among the messages of the raft groups (datagram.go). The node's
+// replica of the meta shard knows the leader; without one, its router does. The request goes through the
+// router, as a command, if
 //
-//   - this node has no replica of the meta shard, or its replica knows no leader,
+//   - this node knows no leader,
 //   - the oracle refuses because it does not lead, or
 //   - it does not answer within 250 ms.
 //
@@ -92,6 +98,6 @@
 //	a message    each node with a replica of the meta shard repeats its request at once, until the
 //	             new leader is ready (Client.MetaLeaderChanged)
 //
-// A node without such a replica has only the router, which gives a silent node up after 2 s
+// A node without such a replica turns to the router after the 250 ms. That gives a silent node up after 2 s
 // (router/health.go) and then asks the other replicas, at most 0.5 s apart.
 package revision

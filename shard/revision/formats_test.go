@@ -23,11 +23,20 @@ func TestFormatOfRevisions(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfLeaseEnds(t *testing.T) {
+	s := goldentest.NewSamples(t, "v4_lease_ends", *update)
+	datagram := s.Bytes("datagram: allocated with end", encodeDatagram(datagramAllocatedWithEnd, 300, 1<<40, 1<<39))
+	if got, ok := decodeDatagram(datagram); !ok || got != (decodedDatagram{datagramAllocatedWithEnd, 300, 1 << 40, 1 << 39}) {
+		t.Errorf("decoded %+v, %v", got, ok)
+	}
+	s.Check()
+}
+
 func TestAcceptedRevisions(t *testing.T) {
 	l := goldentest.NewList(t, "revisions", *update)
 	l.Constants("declared kind of datagram", "datagramAllocate")
 	l.Extension("datagram", encodeDatagram(datagramAllocate, 300, 7), func(b []byte) error {
-		if _, _, _, ok := decodeDatagram(b); !ok {
+		if _, ok := decodeDatagram(b); !ok {
 			return shard.ErrMalformed
 		}
 		return nil

@@ -56,6 +56,8 @@ type Oracle struct {
 
 	round []call // calls that have their answers, and wait until the leadership is confirmed
 
+	leaseEnd atomic.Uint64 // the last one (lease_ends.go); stored under mu
+
 	allocated, rounds atomic.Uint64
 }
 
@@ -293,6 +295,9 @@ func (o *Oracle) written(term uint64, proposed, stored Record, err error) {
 		// Any revision up to the bound may have been allocated.
 		if o.newest == 0 || !planted.On(planted.UpperBoundNotApplied) {
 			o.newest = stored.Bound
+		}
+		if !planted.On(planted.EarlierLeaseEndsForgotten) {
+			o.noteLeaseEndLocked()
 		}
 		o.record, o.loaded, o.waiting = stored, true, append(parked, o.waiting...)
 	}

@@ -71,6 +71,8 @@ var plantedBugs = []struct {
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
 	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult, "", ""},
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
+	{planted.LeaseEndNotNoted, 1, "no key outlives its lease", "outlives its lease", "", "SharedLeaseEnds"},
+	{planted.EarlierLeaseEndsForgotten, 1, "no key outlives its lease", "outlives its lease", "", "SharedLeaseEnds"},
 	{planted.LeaseAtStart, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.StaleScan, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},
 	{planted.BlindDelete, 5, "a lease deletes only its own keys", "was never written|" + wrongResult, "", "LeasesEndUnderLoad"},

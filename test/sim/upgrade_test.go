@@ -45,6 +45,10 @@ var upgradeScenarios = map[string]upgradeScenario{
 		cfg.UserShards, cfg.Workload.LeaseInterval, cfg.Workload.Watchers = 1, 500*time.Millisecond, 1
 		cfg.Workload.BasicOpsOnly, cfg.Workload.Concurrent = true, 1 // no client asks for a compaction
 	}},
+	"SharedLeaseEnds": {sharedLeaseEnds, func(cfg *Config) {
+		cfg.Binaries, cfg.UserShards, cfg.Workload.Concurrent = []clusterversion.Version{clusterversion.V3}, 1, 0
+		cfg.Workload.RawClientInterval = 1000 * time.Hour // scans would find keys that the workload has not written
+	}},
 	"GoesBackDuringFinalize": {script: goesBackDuringFinalize},
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)
