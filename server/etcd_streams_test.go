@@ -102,8 +102,8 @@ func TestOnlyConnectionsWithManyWatchesUseTheBulkClient(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	x := &streamsTest{t, ctx, etcdClient(t, l.Addr().String()), own}
-	for range 16 {
-		succeed(x.watch(1, "key").Recv())
+	for i := range 16 {
+		succeed(x.watch(1, fmt.Sprint("key", i)).Recv())
 	}
 	_, watchErr := x.watch(1, "key").Recv()
 	_, observeErr := succeed(concurrencypb.NewElectionClient(x.etcd.ActiveConnection()).Observe(ctx, &concurrencypb.LeaderRequest{Name: []byte("name")})).Recv()

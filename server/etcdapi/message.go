@@ -161,9 +161,19 @@ func countFields(encoded []byte, kind protoreflect.MessageDescriptor, depth int,
 	return nil
 }
 
+// tailedMessage is a message with more fields, which it encodes itself.
+type tailedMessage interface {
+	tailSize() int
+	appendTail([]byte) []byte
+}
+
 // send encodes a response and queues it. The response of a unary call takes over the memory of the call, so a small one always fits.
 func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	size := proto.Size(response)
+	tailed, hasTail := response.(tailedMessage)
+	if hasTail {
+		size += tailed.tailSize()
+	}
 	out := &encodedResponse{memory: claim{share: c.memory.share}}
 	missing := size + queuedBytes
 	if c.method.unary {
@@ -175,6 +185,9 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	}
 	var err error
 	if out.SliceBuffer, err = (proto.MarshalOptions{UseCachedSize: true}).MarshalAppend(make([]byte, 0, size), response); err == nil {
+		if hasTail {
+			out.SliceBuffer = tailed.appendTail(out.SliceBuffer)
+		}
 		err = stream.SendMsg(out)
 	}
 	if err != nil || stream.Context().Err() != nil {

@@ -49,21 +49,23 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
-	control  *Control  // nil unless the server is that of a Control
-	methods  []*method // set by Register
-	budget   *budget
-	ledger   *ledger
-	monitor  monitor
-	handlers sync.WaitGroup // goroutines of streams
+	control     *Control  // nil unless the server is that of a Control
+	methods     []*method // set by Register
+	budget      *budget
+	ledger      *ledger
+	watchGroups watchGroups
+	monitor     monitor
+	handlers    sync.WaitGroup // goroutines of streams
 }
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
 	return &Server{
 		cfg: cfg, client: cfg.Client,
-		budget:  newBudget(cfg.budgetBytes()),
-		ledger:  newLedger(cfg.budgetBytes() / 2),
-		monitor: monitor{calls: map[*call]time.Time{}},
+		budget:      newBudget(cfg.budgetBytes()),
+		ledger:      newLedger(cfg.budgetBytes() / 2),
+		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
+		monitor:     monitor{calls: map[*call]time.Time{}},
 	}
 }
 

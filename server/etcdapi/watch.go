@@ -1,6 +1,7 @@
 package etcdapi
 
-// Each watch of a stream is a watch of one of the node's clients. One goroutine serves them all, and is the only one that sends.
+// Each watch of a stream reads a watch of one of the node's clients, which it may share (watch_share.go). One goroutine serves all
+// watches of a stream, and is the only one that sends.
 //
 // Invariants:
 //   - A watch gets "created", then its events in order, and nothing after "canceled".
@@ -17,7 +18,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
@@ -71,15 +71,19 @@ type watchStream struct {
 	known      client.Revisions // as of the last question
 	requested  client.Revision  // watches that start below it are refused
 	progress   streamProgress
+	newest     newestQuestion
 	halfClosed bool // no request follows; the stream lasts as long as its watches
 }
 
-// watcher is what a stream needs of a *client.Watcher.
+// watcher gives a watch its events. Its methods are like those of *client.Watcher, and do not block.
 type watcher interface {
-	NextFunc(done func(client.WatchResponse, error))
+	next(done deliverFunc)
 	RequestProgressTo(client.Revision)
 	Close()
 }
+
+// deliverFunc takes the next events of a watch, with which it has all up to closed. It does not block.
+type deliverFunc func(list eventList, closed client.Revision, err error)
 
 type watch struct {
 	watcher
@@ -93,12 +97,13 @@ type watch struct {
 	compacted client.Revision
 }
 
-// delivery is a result of NextFunc.
+// delivery is a result of watcher.next.
 type delivery struct {
-	client.WatchResponse
-	watch *watch
-	err   error
-	bytes int // in the account
+	eventList
+	closed client.Revision
+	watch  *watch
+	err    error
+	bytes  int // in the account
 }
 
 // Watch implements pb.WatchServer.
@@ -112,11 +117,11 @@ func (s watchService) Watch(rpc pb.Watch_WatchServer) error {
 func (s *Server) newWatchStream(ctx context.Context, a *account, rpc pb.Watch_WatchServer) *watchStream {
 	ctx, fail := context.WithCancelCause(ctx)
 	return &watchStream{Server: s, ctx: ctx, fail: fail, account: a, connection: a.call.memory.share, rpc: rpc, watches: map[int64]*watch{},
-		requests: newInbox[*pb.WatchRequest](a), deliveries: newInbox[delivery](a)}
+		requests: newInbox[*pb.WatchRequest](a), deliveries: newInbox[delivery](a), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
 }
 
 func (s *watchStream) run() error {
-	defer func() { s.connection.watches.Add(-int64(len(s.watches))) }()
+	defer s.closeWatches()
 	go s.receive()
 	ticks := time.Tick(notifyInterval)
 	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
@@ -128,12 +133,19 @@ func (s *watchStream) run() error {
 			s.serveDeliveries()
 		case <-ticks:
 			s.endNotifyInterval()
-		case <-s.progress.holdEnds:
-			s.endHold()
+		case newest := <-s.newest.answer:
+			s.newestAnswered(newest)
 		}
 		s.answerProgress()
 	}
 	return context.Cause(s.ctx)
+}
+
+func (s *watchStream) closeWatches() {
+	for _, w := range s.watches { //order-free: watches are independent
+		w.Close()
+	}
+	s.connection.watches.Add(-int64(len(s.watches)))
 }
 
 func (s *watchStream) receive() {
@@ -148,13 +160,17 @@ func (s *watchStream) receive() {
 	}
 }
 
-// send sends nothing after a failure, so that a client never sees a gap.
 func (s *watchStream) send(revision client.Revision, res *pb.WatchResponse) {
+	res.Header = s.header(revision)
+	s.sendMessage(res)
+}
+
+// sendMessage sends nothing after a failure, so that a client never sees a gap.
+func (s *watchStream) sendMessage(res proto.Message) {
 	if s.ctx.Err() != nil {
 		return
 	}
-	res.Header = s.header(revision)
-	if err := s.rpc.Send(res); err != nil {
+	if err := s.rpc.SendMsg(res); err != nil {
 		s.fail(err)
 	}
 }
@@ -170,11 +186,11 @@ func (s *watchStream) refresh() bool {
 	return true
 }
 
-// serveRequests serves all requests that wait. They share one question for the revisions.
+// serveRequests serves all requests that wait. Those that create watches share one question for the revisions.
 func (s *watchStream) serveRequests() {
 	requests, bytes := s.requests.take()
 	defer s.account.release(bytes)
-	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q != nil && q.GetCancelRequest() == nil }) && !s.refresh() || !s.refreshRequested(requests) {
+	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q.GetCreateRequest() != nil }) && !s.refresh() || !s.refreshRequested(requests) {
 		return
 	}
 	for _, q := range requests {
@@ -190,7 +206,7 @@ func (s *watchStream) serveRequests() {
 				s.cancel(w, 0)
 			}
 		case q.GetProgressRequest() != nil:
-			s.progress.requested = true
+			s.askNewest(forRequest)
 		}
 	}
 }
@@ -230,17 +246,19 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	start, end := keys.bounds()
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
 		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
-		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Meter: s.account.watchMeter()}
+		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin)}
 	if o.From == 0 {
 		o.From = s.known.Newest + 1
 	}
 	if o.Previous && s.isBelowCompacted(q.StartRevision) {
+		o.Meter = s.account.watchMeter()
 		return openResumed(s.ctx, s.clientForWatch(n), o)
 	}
-	return s.clientForWatch(n).Watch(s.ctx, o)
+	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
+		memberConfig{ctx: s.ctx, account: s.account, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes})
 }
 
-// clientForWatch returns the client for the nth watch of a connection. Each watch gets its own copy of an event, and a node answers
+// clientForWatch returns the client for the nth watch of a connection. Watches of other keys get their own copies of an event, and a node answers
 // a client in order. So a thousand copies would delay the events and calls of all others, and the node's own requests.
 func (s *Server) clientForWatch(n int64) *client.Client {
 	if n > modestWatches {
@@ -287,8 +305,8 @@ func (s *watchStream) cancel(w *watch, compacted client.Revision) {
 
 // next asks for the next delivery of a watch.
 func (s *watchStream) next(w *watch) {
-	w.NextFunc(func(res client.WatchResponse, err error) {
-		d := delivery{WatchResponse: res, watch: w, err: err, bytes: sizeOfEvents(res.Events)}
+	w.next(func(list eventList, closed client.Revision, err error) {
+		d := delivery{eventList: list, closed: closed, watch: w, err: err, bytes: sizeOfEvents(list.events)}
 		if d.bytes > 0 && d.bytes < s.ledger.bytesMax/2 { // a larger revision may never fit
 			s.account.resumable.Store(true)
 		}
@@ -316,14 +334,11 @@ func (s *watchStream) deliver(d delivery) {
 		s.fail(errRevisionTooLarge)
 	case d.err != nil:
 		s.fail(d.err)
-	case w.meetsCompacted(d.Events):
+	case w.meetsCompacted(d.events):
 		s.cancel(w, s.known.Compacted)
-	case s.progress.holds(d.Revision):
-		s.hold(d)
-		return
 	default:
-		s.sendEvents(w, d.Events)
-		s.progress.advance(w, d.Revision)
+		s.sendEvents(w, d.eventList)
+		s.progress.advance(w, d.closed)
 		s.notifyIfDue(w)
 		s.next(w)
 	}
@@ -332,23 +347,18 @@ func (s *watchStream) deliver(d delivery) {
 
 // sendEvents sends whole revisions. A header has the revision of the last event: some clients resume after the one, and some
 // after the other.
-func (s *watchStream) sendEvents(w *watch, events []client.Event) {
-	for divided := false; len(events) > 0; {
+func (s *watchStream) sendEvents(w *watch, list eventList) {
+	for divided := false; len(list.events) > 0; {
+		events := list.events
 		n := responseLength(events, w.fragment)
 		for divided && events[n-1].Revision > events[0].Revision { // clients join fragments under the header of the first one
 			n--
 		}
 		last := events[n-1].Revision
 		divided = n < len(events) && events[n].Revision == last
-		res := &pb.WatchResponse{WatchId: w.id, Events: make([]*mvccpb.Event, n), Fragment: divided}
-		for i := range res.Events {
-			res.Events[i] = toEvent(&events[i])
-			if events[i].Revision <= w.compacted {
-				res.Events[i].PrevKv = nil
-			}
-		}
-		s.send(last, res)
-		events, s.progress.told = events[n:], max(s.progress.told, last)
+		res := &pb.WatchResponse{Header: s.header(last), WatchId: w.id, Fragment: divided}
+		s.sendMessage(&eventsResponse{WatchResponse: res, list: list.slice(0, n), compacted: w.compacted})
+		list, s.progress.told = list.slice(n, len(events)), max(s.progress.told, last)
 		if w.notify != notifyNever {
 			w.notify = notifyActive
 		}
@@ -381,15 +391,4 @@ func sizeOfEvent(e *client.Event) int {
 		return 0
 	}
 	return eventBytes + len(e.Key) + len(e.Value) + sizeOfEvent(e.Previous)
-}
-
-func toEvent(e *client.Event) *mvccpb.Event {
-	out := &mvccpb.Event{Kv: toKeyValue(e.KeyValue)}
-	if e.Deleted {
-		out.Type = mvccpb.Event_DELETE
-	}
-	if e.Previous != nil {
-		out.PrevKv = toKeyValue(e.Previous.KeyValue)
-	}
-	return out
 }

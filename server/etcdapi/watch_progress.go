@@ -5,18 +5,18 @@ package etcdapi
 // Invariant: progress at R is sent only to watches that were sent every event up to R, and none above. Otherwise a resumed
 // watch would miss or repeat events. None of them starts above R.
 //
-// That is simple for one watch. But a progress request has one answer for all watches of the stream, and they advance
-// independently. Under steady writes one of them is always ahead. So a request begins a round:
+// A progress request delays no event. The stream asks for the newest revision beside its work, and then begins a round:
 //
-//	1  choose a target that no watch has passed, and ask each for progress up to it
-//	2  hold back what is above the target
-//	3  when all have reached it, send the progress, and then what was held
+//	1  choose a target that is not below that revision and that no watch has passed; ask each watch for progress up to it
+//	2  send events as they come
+//	3  when all have reached the target, answer with the highest revision that the stream has sent, if all have reached that
 //
-// A watch that catches up, or whose shard has no leader, must not stop the others. So the hold ends after holdTimeout. The
-// round still waits for that watch, and is repeated if another one has passed the target by then.
+// One watch always has. But a request has one answer for all watches of the stream, and they advance independently. If one has
+// overtaken another, no revision is true for both, and the round is repeated. Under heavy writes to several watches that may never
+// end, unless events were held back. So after a few rounds each watch gets progress of its own, as with progress_notify. etcd's
+// client delivers both kinds alike. More rounds follow, for clients that know only the common answer.
 
 import (
-	"sort"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -25,21 +25,66 @@ import (
 )
 
 const (
-	holdTimeout = 250 * time.Millisecond
+	// overtakenMax rounds in a row are overtaken before each watch gets its own answer.
+	overtakenMax = 3
+	// roundsMax bounds the rounds of one request.
+	roundsMax = 100
 	// notifyInterval is what kubeadm configures for etcd.
 	notifyInterval = 5 * time.Second
 )
 
+// newestQuestion asks the cluster for its newest revision while the stream goes on. One is in flight at a time.
+type newestQuestion struct {
+	answer         chan client.Revision
+	inFlight, next newestPurposes
+}
+
+type newestPurposes byte
+
+const (
+	forRequest newestPurposes = 1 << iota
+	forNotify
+)
+
+// askNewest makes newestAnswered serve the purposes, with a revision that is not older than this call.
+func (s *watchStream) askNewest(purposes newestPurposes) {
+	q := &s.newest
+	if q.next |= purposes; q.inFlight != 0 || q.next == 0 {
+		return
+	}
+	q.inFlight, q.next = q.next, 0
+	go func() {
+		if newest, err := s.client.Revision(s.ctx); err != nil {
+			s.fail(err)
+		} else {
+			q.answer <- newest
+		}
+	}()
+}
+
+func (s *watchStream) newestAnswered(newest client.Revision) {
+	s.known.Newest = max(s.known.Newest, newest)
+	if s.newest.inFlight&forRequest != 0 {
+		s.progress.requested = true
+	}
+	if s.newest.inFlight&forNotify != 0 {
+		s.askQuietWatches()
+	}
+	s.newest.inFlight = 0
+	s.askNewest(0)
+}
+
 // streamProgress is the state of a stream's progress requests.
 type streamProgress struct {
-	told      client.Revision // the highest revision after which the client would resume a watch
-	requested bool            // another round is needed
+	told       client.Revision // the highest revision after which the client would resume a watch
+	requested  bool            // a request has its revision, and no round
+	unanswered bool            // a request has had a round, and no answer of either kind
+	roundsLeft int             // until the common answer is given up
+	overtaken  int             // rounds since the last answer
 
 	// Of the current round:
-	target   client.Revision     // 0: there is none
-	behind   map[*watch]struct{} // have not reached the target
-	holdEnds <-chan time.Time    // nil: nothing is held back
-	held     []delivery
+	target client.Revision     // 0: there is none
+	behind map[*watch]struct{} // have not reached the target
 }
 
 // include makes the round, if there is one, wait for a watch.
@@ -57,30 +102,9 @@ func (p *streamProgress) advance(w *watch, closed client.Revision) {
 	}
 }
 
-func (p *streamProgress) holds(r client.Revision) bool { return p.holdEnds != nil && r > p.target }
-
-// hold sends a delivery's events up to the target, and keeps the rest.
-func (s *watchStream) hold(d delivery) {
-	p := &s.progress
-	n := sort.Search(len(d.Events), func(i int) bool { return d.Events[i].Revision > p.target })
-	s.sendEvents(d.watch, d.Events[:n])
-	p.advance(d.watch, p.target)
-	d.Events = d.Events[n:]
-	p.held = append(p.held, d)
-}
-
-func (s *watchStream) endHold() {
-	held := s.progress.held
-	s.progress.held, s.progress.holdEnds = nil, nil
-	for i := range held {
-		s.deliver(held[i])
-		held[i] = delivery{}
-	}
-}
-
 // answerProgress ends the round if it is complete, and begins the next one if that is needed.
 func (s *watchStream) answerProgress() {
-	for p := &s.progress; len(p.behind) == 0 && (p.target != 0 || p.requested); {
+	for p := &s.progress; len(p.behind) == 0 && (p.target != 0 || p.requested || p.roundsLeft > 0); {
 		if p.target != 0 {
 			s.endRound()
 		} else {
@@ -91,26 +115,38 @@ func (s *watchStream) answerProgress() {
 
 func (s *watchStream) beginRound() {
 	p := &s.progress
-	p.requested, p.target = false, max(s.known.Newest, p.told)
-	p.behind, p.holdEnds = map[*watch]struct{}{}, time.After(holdTimeout)
+	if p.requested {
+		p.requested, p.unanswered, p.roundsLeft = false, true, roundsMax
+	}
+	p.roundsLeft--
+	p.target, p.behind = max(s.known.Newest, p.told), map[*watch]struct{}{}
 	for _, w := range s.watches { //order-free: watches are independent
 		p.include(w)
 	}
 }
 
 func (s *watchStream) endRound() {
-	p, started := &s.progress, len(s.watches) > 0
-	for _, w := range s.watches { //order-free: a conjunction
-		started = started && w.start <= p.target
-	}
-	switch {
-	case p.told > p.target:
-		p.requested = true
-	case started:
-		s.sendProgress(noWatchID, p.target)
-	}
+	p := &s.progress
+	revision := max(p.target, p.told)
 	p.target = 0
-	s.endHold()
+	reached, started := true, len(s.watches) > 0
+	for _, w := range s.watches { //order-free: conjunctions
+		reached, started = reached && w.closed >= revision, started && w.start <= revision
+	}
+	if reached {
+		if p.unanswered, p.roundsLeft, p.overtaken = false, 0, 0; started {
+			s.sendProgress(noWatchID, revision)
+		}
+		return
+	}
+	if p.overtaken++; p.unanswered && p.overtaken >= overtakenMax {
+		p.unanswered, p.overtaken = false, 0
+		for _, w := range s.watches { //order-free: watches are independent
+			if own := min(w.closed, revision); w.start <= own {
+				s.sendProgress(w.id, own)
+			}
+		}
+	}
 }
 
 func (s *watchStream) sendProgress(id int64, r client.Revision) {
@@ -125,22 +161,27 @@ const (
 	notifyNever  notifyState = iota // it was created without progress_notify
 	notifyActive                    // it had an event in this interval
 	notifyIdle                      // it had none
-	notifyDue                       // it had none in the last interval, and was asked for progress
+	notifyQuiet                     // it had none in the last interval, and the stream asks for the newest revision
+	notifyDue                       // it was asked for progress up to that
 )
 
-// endNotifyInterval asks the idle watches for progress.
+// endNotifyInterval finds the watches that are owed progress.
 func (s *watchStream) endNotifyInterval() {
-	var idle []*watch
+	var purposes newestPurposes
 	for _, w := range s.watches { //order-free: watches are independent
 		switch w.notify {
 		case notifyActive:
 			w.notify = notifyIdle
 		case notifyIdle:
-			idle = append(idle, w)
+			w.notify, purposes = notifyQuiet, forNotify
 		}
 	}
-	if len(idle) > 0 && s.refresh() {
-		for _, w := range idle {
+	s.askNewest(purposes)
+}
+
+func (s *watchStream) askQuietWatches() {
+	for _, w := range s.watches { //order-free: watches are independent
+		if w.notify == notifyQuiet {
 			w.notify = notifyDue
 			w.RequestProgressTo(s.known.Newest)
 		}

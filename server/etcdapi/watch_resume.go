@@ -44,7 +44,7 @@ func (w *watch) meetsCompacted(events []client.Event) bool {
 }
 
 // resumedWatcher is a watch with previous values whose first revision is compacted. What the events of that revision replace may be
-// gone. So one watcher reads that revision without previous values, and another one the rest with them.
+// gone. So one watcher reads that revision without previous values, and another one the rest with them. It joins no group.
 type resumedWatcher struct {
 	*client.Watcher
 	start client.Revision
@@ -65,12 +65,12 @@ func openResumed(ctx context.Context, c *client.Client, o client.WatchOptions) (
 	return &resumedWatcher{Watcher: w, start: o.From, openRest: func() (*client.Watcher, error) { return c.Watch(ctx, rest) }}, nil
 }
 
-func (w *resumedWatcher) NextFunc(done func(client.WatchResponse, error)) {
+func (w *resumedWatcher) next(done deliverFunc) {
 	if !w.passed {
 		w.Watcher.NextFunc(func(res client.WatchResponse, err error) {
 			res.Events = slices.DeleteFunc(res.Events, func(e client.Event) bool { return e.Revision > w.start })
 			w.passed, res.Revision = res.Revision >= w.start, min(res.Revision, w.start)
-			done(res, err)
+			done(eventList{events: res.Events}, res.Revision, err)
 		})
 		return
 	}
@@ -78,14 +78,14 @@ func (w *resumedWatcher) NextFunc(done func(client.WatchResponse, error)) {
 		w.Watcher.Close()
 		rest, err := w.openRest()
 		if err != nil {
-			done(client.WatchResponse{}, err)
+			done(eventList{}, 0, err)
 			return
 		}
 		if w.Watcher, w.openRest = rest, nil; w.wanted > w.start {
 			rest.RequestProgressTo(w.wanted)
 		}
 	}
-	w.Watcher.NextFunc(done)
+	w.Watcher.NextFunc(func(res client.WatchResponse, err error) { done(eventList{events: res.Events}, res.Revision, err) })
 }
 
 func (w *resumedWatcher) RequestProgressTo(r client.Revision) {

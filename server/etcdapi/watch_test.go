@@ -2,10 +2,12 @@ package etcdapi
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
@@ -20,13 +22,13 @@ type streamTest struct {
 }
 
 type fakeWatcher struct {
-	done   func(client.WatchResponse, error)
+	done   deliverFunc
 	wanted client.Revision
 }
 
-func (w *fakeWatcher) NextFunc(done func(client.WatchResponse, error)) { w.done = done }
-func (w *fakeWatcher) RequestProgressTo(r client.Revision)             { w.wanted = r }
-func (w *fakeWatcher) Close()                                          {}
+func (w *fakeWatcher) next(done deliverFunc)               { w.done = done }
+func (w *fakeWatcher) RequestProgressTo(r client.Revision) { w.wanted = r }
+func (w *fakeWatcher) Close()                              {}
 
 func newStreamTest(t *testing.T) *streamTest {
 	s, x := &Server{ledger: newLedger(ledgerBytesMax)}, &streamTest{t: t}
@@ -41,8 +43,9 @@ func newStreamTest(t *testing.T) *streamTest {
 	return x
 }
 
-// Send notes a response as ID[revisions of events]@revision, with + for a fragment.
-func (x *streamTest) Send(res *pb.WatchResponse) error {
+// SendMsg notes a response as ID[revisions of events]@revision, with + for a fragment.
+func (x *streamTest) SendMsg(message any) error {
+	res := decodeWatchResponse(x.t, message.(proto.Message))
 	var revisions []int64
 	for _, e := range res.Events {
 		revisions = append(revisions, e.Kv.ModRevision)
@@ -62,12 +65,13 @@ func (x *streamTest) watch(q *pb.WatchCreateRequest) *fakeWatcher {
 
 // deliver delivers events of which two fit a response.
 func (w *fakeWatcher) deliver(closed client.Revision, events ...client.Revision) {
-	res, done := client.WatchResponse{Revision: closed}, w.done
+	var list eventList
 	for _, r := range events {
-		res.Events = append(res.Events, client.Event{KeyValue: client.KeyValue{Revision: r, Value: make([]byte, watchResponseBytes/3)}})
+		list.events = append(list.events, client.Event{KeyValue: client.KeyValue{Revision: r, Value: make([]byte, watchResponseBytes/3)}})
 	}
+	done := w.done
 	w.done = nil
-	done(res, nil)
+	done(list, closed, nil)
 }
 
 func (x *streamTest) expect(want string) {
@@ -80,15 +84,26 @@ func (x *streamTest) expect(want string) {
 	x.sent = nil
 }
 
-// beginRoundOfTwo returns two watches in a round, of which the first one has an event held back.
+// beginRoundOfTwo returns two watches in a round, of which the first one has passed the target.
 func beginRoundOfTwo(t *testing.T) (x *streamTest, fast, slow *fakeWatcher) {
 	x = newStreamTest(t)
 	fast, slow = x.watch(&pb.WatchCreateRequest{StartRevision: 1}), x.watch(&pb.WatchCreateRequest{StartRevision: 1})
 	x.progress.requested = true
 	x.expect("")
 	fast.deliver(12, 10, 11)
-	x.expect("0[10]@10")
+	x.expect("0[10 11]@11")
 	return x, fast, slow
+}
+
+func TestProgressOfOneWatchFollowsItsEvents(t *testing.T) {
+	x := newStreamTest(t)
+	w := x.watch(&pb.WatchCreateRequest{StartRevision: 1})
+	x.progress.requested = true
+	x.expect("")
+	w.deliver(9, 9)
+	x.expect("0[9]@9")
+	w.deliver(14, 10, 13)
+	x.expect("0[10 13]@13 -1[]@13")
 }
 
 func TestProgressComesBetweenTheEventsOfAllWatches(t *testing.T) {
@@ -97,28 +112,38 @@ func TestProgressComesBetweenTheEventsOfAllWatches(t *testing.T) {
 	slow.deliver(slow.wanted, 3)
 	x.expect("1[3]@3")
 	late.deliver(late.wanted)
-	x.expect("-1[]@10 0[11]@11")
-}
-
-func TestSlowWatchHoldsOthersBackOnce(t *testing.T) {
-	x, fast, slow := beginRoundOfTwo(t)
-	x.endHold()
-	x.progress.requested = true
-	x.expect("0[11]@11")
-	fast.deliver(13, 13)
-	x.expect("0[13]@13")
-	slow.deliver(slow.wanted)
 	x.expect("")
 	slow.deliver(slow.wanted)
-	x.expect("-1[]@13")
+	late.deliver(late.wanted)
+	x.expect("-1[]@11")
 }
 
-func TestCancelledWatchHoldsNothingBackAndGetsNothing(t *testing.T) {
+func TestOvertakenWatchesGetTheirOwnProgress(t *testing.T) {
+	x, fast, slow := beginRoundOfTwo(t)
+	for round, next := 1, client.Revision(13); round <= roundsMax; round, next = round+1, next+1 {
+		want := fmt.Sprintf("0[%d]@%[1]d", next)
+		fast.deliver(next, next)
+		x.expect(want)
+		own := slow.wanted
+		slow.deliver(own)
+		x.serveDeliveries()
+		x.answerProgress()
+		slices.Sort(x.sent)
+		if want = ""; round == overtakenMax {
+			want = fmt.Sprintf("0[]@%d 1[]@%d", next, own)
+		}
+		x.expect(want)
+	}
+	if x.progress.target != 0 {
+		t.Error("the rounds of one request do not end")
+	}
+}
+
+func TestCancelledWatchIsNotWaitedForAndGetsNothing(t *testing.T) {
 	x, _, slow := beginRoundOfTwo(t)
 	slow.deliver(3, 3)
 	x.cancel(x.watches[1], 0)
-	x.watch(&pb.WatchCreateRequest{WatchId: 1})
-	x.expect("-1[]@10 0[11]@11")
+	x.expect("-1[]@11")
 }
 
 func TestNoProgressBeforeTheStartOfAWatch(t *testing.T) {

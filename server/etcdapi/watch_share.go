@@ -1,0 +1,341 @@
+package etcdapi
+
+// Watches of a node with the same keys, filters and prev_kv form a group. The simple case is a group of one, whose member reads a
+// watcher of its own.
+//
+// The second member opens the group's source: one watcher from the newest revision on. Its events are encoded once, and put into the
+// queue of every attached member. A member that is behind the revision at which it attached reads its own watcher until it is
+// there, and then closes it:
+//
+//	own watcher:  ---- position ----> attachedAt
+//	queue:                            attachedAt ----> the source's closed revision
+//
+// The source waits for nobody. A member whose queue is full is detached and loses the queue. When its stream asks for more, it
+// opens a watcher after its position, and attaches anew. If the source fails, all members do that, and each meets its own error.
+//
+// Invariants:
+//   - A member was delivered exactly the events up to its position.
+//   - The queue of an attached member has every event above attachedAt and its position, up to the source's closed revision.
+//   - A queue counts in its stream's account, as if it were not shared. It holds at most the watch's buffer, or one delivery.
+//   - All sources together hold at most a quarter of what the ledger allows.
+
+import (
+	"context"
+	"errors"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+var errNoRoomToShare = errors.New("the shared watches of the node hold too much memory")
+
+// clientWatcher is what a group needs of a *client.Watcher.
+type clientWatcher interface {
+	NextFunc(done func(client.WatchResponse, error))
+	RequestProgressTo(client.Revision)
+	Close()
+}
+
+// watchOpener opens a watcher whose options have a From. It does not block.
+type watchOpener func(context.Context, client.WatchOptions) (clientWatcher, error)
+
+func openerOf(c *client.Client) watchOpener {
+	return func(ctx context.Context, o client.WatchOptions) (clientWatcher, error) { return c.Watch(ctx, o) }
+}
+
+// watchGroups has the groups of a node. It is safe for concurrent use. Lock order: its mu, that of a group, that of the ledger.
+type watchGroups struct {
+	sourceBytes atomic.Int64
+
+	mu     sync.Mutex
+	groups map[watchGroupKey]*watchGroup
+}
+
+type watchGroupKey struct {
+	start, end                  string
+	previous, noPuts, noDeletes bool
+}
+
+func (k *watchGroupKey) options(after client.Revision, bufferBytes int, meter func(int) error) client.WatchOptions {
+	return client.WatchOptions{Start: []byte(k.start), End: []byte(k.end), Previous: k.previous, NoPuts: k.noPuts, NoDeletes: k.noDeletes,
+		From: after + 1, BufferBytes: bufferBytes, Meter: meter}
+}
+
+type watchGroup struct {
+	all *watchGroups
+	key watchGroupKey
+
+	mu      sync.Mutex // also guards the members
+	members map[*groupMember]struct{}
+	source  clientWatcher   // nil: there is none
+	closed  client.Revision // of the source
+	asked   client.Revision // the source reports when it is closed up to this
+}
+
+// memberConfig is what a watch brings to its group.
+type memberConfig struct {
+	ctx         context.Context // of its stream
+	account     *account
+	open        watchOpener
+	bufferBytes int
+}
+
+// groupMember implements watcher.
+type groupMember struct {
+	memberConfig
+	group *watchGroup
+
+	position client.Revision
+	progress client.Revision // was requested and not reported; 0: none
+	own      clientWatcher   // nil: there is none
+	waiting  deliverFunc     // for the queue
+
+	attached    bool
+	attachedAt  client.Revision
+	queue       []eventList
+	queuedBytes int
+}
+
+// join begins a watch of the events above a revision. newest is a revision that was allocated lately. The caller closes the watch.
+func (all *watchGroups) join(key watchGroupKey, after, newest client.Revision, cfg memberConfig) (watcher, error) {
+	m, source, err := all.add(key, after, newest, cfg)
+	if source != nil {
+		m.group.read(source)
+	}
+	if err != nil {
+		m.Close()
+		return nil, err
+	}
+	return m, nil
+}
+
+// add also returns the source if it has opened one.
+func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cfg memberConfig) (m *groupMember, source clientWatcher, err error) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	g := all.groups[key]
+	if g == nil {
+		g = &watchGroup{all: all, key: key, members: map[*groupMember]struct{}{}}
+		all.groups[key] = g
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	m = &groupMember{memberConfig: cfg, group: g, position: after}
+	g.members[m] = struct{}{}
+	if g.source == nil && len(g.members) > 1 {
+		if source, err = cfg.open(context.Background(), key.options(newest, watchBufferBytesMax, all.meter(cfg.account.ledger.bytesMax/4))); err != nil {
+			return m, nil, err
+		}
+		g.source, g.closed, g.asked = source, newest, 0
+		for other := range g.members { //order-free: members are independent
+			other.attachLocked()
+		}
+	}
+	return m, source, m.chooseLocked()
+}
+
+// meter returns the client.WatchOptions.Meter of a source.
+func (all *watchGroups) meter(bytesMax int) func(int) error {
+	return func(bytes int) error {
+		if all.sourceBytes.Add(int64(bytes)) > int64(bytesMax) && bytes > 0 {
+			return errNoRoomToShare
+		}
+		return nil
+	}
+}
+
+// read distributes what a source delivers, until it ends.
+func (g *watchGroup) read(source clientWatcher) {
+	source.NextFunc(func(res client.WatchResponse, err error) {
+		if err != nil {
+			g.sourceEnded()
+			return
+		}
+		g.distribute(encodeEvents(res.Events), res.Revision)
+		g.read(source)
+	})
+}
+
+func (g *watchGroup) distribute(list eventList, closed client.Revision) {
+	bytes := sizeOfEvents(list.events)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.closed = max(g.closed, closed)
+	for m := range g.members { //order-free: members are independent
+		if m.attached && bytes > 0 {
+			m.enqueueLocked(list, bytes)
+		}
+		m.flushLocked()
+	}
+}
+
+func (g *watchGroup) sourceEnded() {
+	waiting := map[*groupMember]deliverFunc{}
+	g.mu.Lock()
+	g.source = nil
+	for m := range g.members { //order-free: members are independent
+		if m.detachLocked(); m.waiting != nil {
+			waiting[m], m.waiting = m.waiting, nil
+		}
+	}
+	g.mu.Unlock()
+	for m, done := range waiting { //order-free: members are independent
+		m.next(done)
+	}
+}
+
+func (m *groupMember) next(done deliverFunc) {
+	g := m.group
+	g.mu.Lock()
+	err := m.chooseLocked()
+	own := m.own
+	if err == nil && own == nil {
+		m.waiting = done
+		m.flushLocked()
+	}
+	g.mu.Unlock()
+	switch {
+	case err != nil:
+		done(eventList{}, 0, err)
+	case own != nil:
+		own.NextFunc(func(res client.WatchResponse, err error) {
+			g.mu.Lock()
+			m.advanceLocked(res.Revision)
+			g.mu.Unlock()
+			done(eventList{events: res.Events}, res.Revision, err)
+		})
+	}
+}
+
+// chooseLocked closes the member's own watcher if the queue has its next events, and else makes sure that there is one.
+func (m *groupMember) chooseLocked() error {
+	if _, isMember := m.group.members[m]; !isMember {
+		return client.ErrClosed
+	}
+	if m.attachLocked(); m.attached && m.position >= m.attachedAt {
+		m.closeOwnLocked()
+		return nil
+	}
+	if m.own != nil {
+		return nil
+	}
+	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.account.watchMeter()))
+	if err != nil {
+		return err
+	}
+	if m.own = own; m.attached {
+		own.RequestProgressTo(m.attachedAt)
+	}
+	if m.progress != 0 {
+		own.RequestProgressTo(m.progress)
+	}
+	return nil
+}
+
+func (m *groupMember) closeOwnLocked() {
+	if m.own != nil {
+		m.own.Close()
+		m.own = nil
+	}
+}
+
+// attachLocked attaches the member if there is a source. Its own watcher may have no events, so it is asked to report when it is there.
+func (m *groupMember) attachLocked() {
+	if m.attached || m.group.source == nil {
+		return
+	}
+	if m.attached, m.attachedAt = true, m.group.closed; m.own != nil {
+		m.own.RequestProgressTo(m.attachedAt)
+	}
+}
+
+func (m *groupMember) detachLocked() {
+	m.attached = false
+	m.clearQueueLocked()
+}
+
+func (m *groupMember) clearQueueLocked() {
+	if m.queuedBytes > 0 {
+		m.account.release(m.queuedBytes)
+	}
+	clear(m.queue)
+	m.queue, m.queuedBytes = m.queue[:0], 0
+}
+
+// enqueueLocked adds events to the queue, or detaches the member. One that waits takes them at once, so they need no room.
+func (m *groupMember) enqueueLocked(list eventList, bytes int) {
+	if m.waiting == nil {
+		if len(m.queue) > 0 && m.queuedBytes+bytes > m.bufferBytes || m.account.add(bytes) != nil {
+			m.detachLocked()
+			return
+		}
+		m.queuedBytes += bytes
+	}
+	m.queue = append(m.queue, list)
+}
+
+// flushLocked delivers to a member that waits, if there are events or requested progress.
+func (m *groupMember) flushLocked() {
+	g, done := m.group, m.waiting
+	if done == nil {
+		return
+	}
+	list, reportsProgress := m.takeQueueLocked(), m.progress != 0 && m.progress <= g.closed
+	if m.advanceLocked(g.closed); m.progress > g.asked {
+		g.asked = m.progress
+		g.source.RequestProgressTo(g.asked)
+	}
+	if len(list.events) > 0 || reportsProgress {
+		m.waiting = nil
+		done(list, g.closed, nil)
+	}
+}
+
+// takeQueueLocked empties the queue, and returns its events above the member's position.
+func (m *groupMember) takeQueueLocked() (all eventList) {
+	for _, l := range m.queue {
+		l = l.slice(sort.Search(len(l.events), func(i int) bool { return l.events[i].Revision > m.position }), len(l.events))
+		if len(all.events) == 0 {
+			all = l // it has no spare capacity, so the next append copies it
+		} else {
+			all = eventList{append(all.events, l.events...), append(all.encoded, l.encoded...)}
+		}
+	}
+	m.clearQueueLocked()
+	return all
+}
+
+func (m *groupMember) advanceLocked(closed client.Revision) {
+	if m.position = max(m.position, closed); m.progress <= closed {
+		m.progress = 0
+	}
+}
+
+func (m *groupMember) RequestProgressTo(r client.Revision) {
+	m.group.mu.Lock()
+	defer m.group.mu.Unlock()
+	if m.progress = max(m.progress, r); m.own != nil {
+		m.own.RequestProgressTo(r)
+	}
+	m.flushLocked()
+}
+
+// Close ends the watch. The group and its source end with the last member.
+func (m *groupMember) Close() {
+	g := m.group
+	g.all.mu.Lock()
+	defer g.all.mu.Unlock()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	m.closeOwnLocked()
+	m.detachLocked()
+	m.waiting = nil
+	if delete(g.members, m); len(g.members) > 0 || g.all.groups[g.key] != g {
+		return
+	}
+	if delete(g.all.groups, g.key); g.source != nil {
+		g.source.Close()
+	}
+}

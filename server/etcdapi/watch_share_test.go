@@ -1,0 +1,195 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+// shareTest plays a cluster in which the watched keys have an event at every revision that is no multiple of 3.
+type shareTest struct {
+	t        *testing.T
+	all      *watchGroups
+	account  *account
+	newest   client.Revision
+	watchers []*clusterWatcher // the open ones
+	opened   int
+}
+
+// clusterWatcher delivers when the test lets it.
+type clusterWatcher struct {
+	x                *shareTest
+	position, wanted client.Revision
+	done             func(client.WatchResponse, error)
+	err              error
+}
+
+func newShareTest(t *testing.T) *shareTest {
+	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, account: openAccount(t, newLedger(ledgerBytesMax), new(share)), newest: 10}
+}
+
+func (x *shareTest) open(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
+	w := &clusterWatcher{x: x, position: o.From - 1}
+	x.watchers, x.opened = append(x.watchers, w), x.opened+1
+	return w, nil
+}
+
+func (w *clusterWatcher) NextFunc(done func(client.WatchResponse, error)) { w.done = done }
+func (w *clusterWatcher) RequestProgressTo(r client.Revision)             { w.wanted = max(w.wanted, r) }
+func (w *clusterWatcher) Close()                                          { w.err = client.ErrClosed }
+
+// step delivers at most three revisions, and reports whether it has delivered.
+func (w *clusterWatcher) step() bool {
+	res := client.WatchResponse{Revision: min(w.position+3, w.x.newest)}
+	for r := w.position + 1; r <= res.Revision; r++ {
+		if r%3 != 0 {
+			res.Events = append(res.Events, client.Event{KeyValue: client.KeyValue{Key: []byte("k"), Revision: r}})
+		}
+	}
+	if w.err != nil {
+		w.x.watchers = slices.DeleteFunc(w.x.watchers, func(other *clusterWatcher) bool { return other == w })
+		res = client.WatchResponse{}
+	}
+	reports, done := w.wanted != 0 && w.wanted <= res.Revision, w.done
+	if done == nil || len(res.Events) == 0 && !reports && w.err == nil {
+		return false
+	}
+	if w.done, w.position = nil, max(w.position, res.Revision); reports {
+		w.wanted = 0
+	}
+	done(res, w.err)
+	return true
+}
+
+// memberReader checks what a member delivers.
+type memberReader struct {
+	watcher
+	x              *shareTest
+	closed, wanted client.Revision
+	waiting, ended bool
+	last           eventList
+}
+
+func (x *shareTest) join(after client.Revision) *memberReader {
+	w, err := x.all.join(watchGroupKey{}, after, x.newest, memberConfig{ctx: x.t.Context(), account: x.account, open: x.open, bufferBytes: 5 * eventBytes})
+	if err != nil {
+		x.t.Fatal(err)
+	}
+	return &memberReader{watcher: w, x: x, closed: after}
+}
+
+func (r *memberReader) read() {
+	if r.waiting {
+		return
+	}
+	r.waiting = true
+	r.next(func(list eventList, closed client.Revision, err error) {
+		if r.ended {
+			return
+		}
+		var got, want []client.Revision
+		for _, e := range list.events {
+			got = append(got, e.Revision)
+		}
+		for revision := r.closed + 1; revision <= closed; revision++ {
+			if revision%3 != 0 {
+				want = append(want, revision)
+			}
+		}
+		if err != nil || !r.waiting || closed > r.x.newest || !slices.Equal(got, want) || list.encoded != nil && len(list.encoded) != len(got) {
+			r.x.t.Fatalf("after %d: %v, closed up to %d of %d: %v", r.closed, got, closed, r.x.newest, err)
+		}
+		r.closed, r.waiting, r.last = max(r.closed, closed), false, list
+	})
+}
+
+// run lets the readers read until nothing is left.
+func (x *shareTest) run(readers ...*memberReader) {
+	for busy := true; busy; {
+		busy = false
+		for _, r := range readers {
+			r.read()
+			busy = busy || !r.waiting
+		}
+		for _, w := range slices.Clone(x.watchers) {
+			busy = w.step() || busy
+		}
+	}
+}
+
+func TestWatchesOfTheSameKeysShareOneWatcherAndOneEncoding(t *testing.T) {
+	x := newShareTest(t)
+	readers := []*memberReader{x.join(x.newest), x.join(2)}
+	for range 100 {
+		readers = append(readers, x.join(x.newest))
+	}
+	x.run(readers...)
+	x.newest++
+	if x.run(readers...); len(x.watchers) != 1 || x.opened != 3 {
+		t.Errorf("%d watchers are open, of %d", len(x.watchers), x.opened)
+	}
+	for _, r := range readers {
+		if r.closed != x.newest || &r.last.encoded[0][0] != &readers[0].last.encoded[0][0] {
+			t.Fatalf("a watch is closed up to %d, or has its own bytes", r.closed)
+		}
+	}
+}
+
+func TestWatchThatIsNotReadHoldsUpNobodyAndNoMemory(t *testing.T) {
+	x := newShareTest(t)
+	quick, stopped := x.join(x.newest), x.join(x.newest)
+	x.newest += 1000
+	if x.run(quick); quick.closed != x.newest || x.account.bytes != 0 {
+		t.Errorf("the other watch is closed up to %d of %d, and queues hold %d bytes", quick.closed, x.newest, x.account.bytes)
+	}
+	if x.run(quick, stopped); stopped.closed != x.newest || len(x.watchers) != 1 {
+		t.Errorf("read again, it is closed up to %d of %d, with %d watchers", stopped.closed, x.newest, len(x.watchers))
+	}
+}
+
+func TestMembersGetExactlyTheirEvents(t *testing.T) {
+	for seed := range uint64(100) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			x, random := newShareTest(t), rand.New(rand.NewPCG(seed, 0))
+			var readers []*memberReader
+			for range 1000 {
+				switch n := random.IntN(100); {
+				case n < 2 || len(readers) == 0:
+					readers = append(readers, x.join(x.newest-10+client.Revision(random.IntN(15))))
+				case n < 4:
+					readers[0].ended = true
+					readers[0].Close()
+					readers = readers[1:]
+				case n < 5 && x.all.groups[watchGroupKey{}].source != nil:
+					x.all.groups[watchGroupKey{}].source.(*clusterWatcher).err = errors.New("the source fails")
+				case n < 10:
+					r := readers[random.IntN(len(readers))]
+					r.wanted = x.newest
+					r.RequestProgressTo(r.wanted)
+				case n < 25:
+					x.newest++
+				case n < 55:
+					readers[random.IntN(len(readers))].read()
+				case len(x.watchers) > 0:
+					x.watchers[random.IntN(len(x.watchers))].step()
+				}
+			}
+			x.run(readers...)
+			for _, r := range readers {
+				if r.closed < max(r.wanted, x.newest-1) {
+					t.Errorf("closed up to %d of %d, and has asked for %d", r.closed, x.newest, r.wanted)
+				}
+				r.ended = true
+				r.Close()
+			}
+			if x.run(); len(x.watchers)+len(x.all.groups)+x.account.bytes > 0 {
+				t.Errorf("left over: %d watchers, %d groups, %d bytes", len(x.watchers), len(x.all.groups), x.account.bytes)
+			}
+		})
+	}
+}
