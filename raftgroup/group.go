@@ -22,6 +22,7 @@ type Group struct {
 
 	mailbox mailbox
 	status  publishedStatus
+	settled settledState
 
 	// Owned by the group's turn, except where a type says otherwise:
 

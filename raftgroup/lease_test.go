@@ -150,6 +150,8 @@ var leaseScenarios = []plantedScenario{
 	{lateAnswer, []planted.Bug{planted.AnswerStampedLate}},
 	{lateRelease, []planted.Bug{planted.EarlierReleaseTaken}},
 	{promiseToRemovedLeader, []planted.Bug{planted.LaterEntryIgnored}},
+	{unappliedEntry, []planted.Bug{planted.SettledWithUnappliedEntries}},
+	{settledUntilSupportEnds, []planted.Bug{planted.SettledWithoutLease}},
 	{leaseByOneHalf, []planted.Bug{planted.LeaseByOneHalf}},
 	{readDuringApply, []planted.Bug{planted.ReadWithoutCommitIndex}},
 	{lateOrder, []planted.Bug{planted.LeaseAfterTransfer}},

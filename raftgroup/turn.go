@@ -9,6 +9,7 @@ import (
 // from this replica's storage are the oldest mail, so they are first. Messages are stepped
 // before ticks, so a heartbeat that waits prevents an election.
 func (g *Group) turn(r *round) {
+	g.unsettle()
 	if g.stopped != nil {
 		g.turnStopped()
 		return
@@ -169,6 +170,7 @@ func (g *Group) finishTurn() {
 		g.wakeUp()
 	}
 	g.publishStatus()
+	g.settle()
 }
 
 // release ends the turn, or puts the group at the end of the run queue if it has more to do.

@@ -49,6 +49,7 @@ type connection struct {
 	probeTimer     timer // of the next probe of the other path; see relay.go
 	drainTimer     timer // set while draining
 	health
+	bundles map[uint64]*bundle // by the number of their watch
 
 	// Guarded by node.mu:
 	open          bool // false: given up; whatever still arrives is ignored
@@ -146,7 +147,7 @@ func (r *Router) seenAlive(id shard.NodeID) {
 func (r *Router) connect(n *node) {
 	r.streams++
 	// The client handshake is the first frame: its fill is offered at once.
-	conn := &connection{router: r, node: n, number: r.streams, open: true, fillPending: true, outstanding: map[uint64]*Request{}}
+	conn := &connection{router: r, node: n, number: r.streams, open: true, fillPending: true, outstanding: map[uint64]*Request{}, bundles: map[uint64]*bundle{}}
 	conn.fillFn = conn.fill
 	conn.handshakeTimer.owner, conn.healthTimer.owner = conn, timerFunc(func() { r.checkHealth(conn) })
 	n.conn = conn

@@ -9,7 +9,7 @@ import (
 
 // response is a node's response with the request that it belongs to.
 type response struct {
-	request *Request
+	request *Request // nil: the response is for a bundle
 	result  shard.Result
 	err     error
 }
@@ -34,6 +34,9 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 			q = conn.plantedRecipient(&p)
 		}
 		if q == nil {
+			if p.ID == 0 && p.Result.Count != 0 {
+				responses = append(responses, response{result: p.Result})
+			}
 			return
 		}
 		if q.subscription == nil || p.Err != nil {
@@ -50,10 +53,12 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	r.observeRevision(newest)
 	r.flushLater(n)
 	for i := range responses {
-		p := &responses[i]
-		if p.err == nil {
-			r.succeeded(p.request, p.result, len(frame))
-		} else {
+		switch p := &responses[i]; {
+		case p.request == nil:
+			conn.bundleAnswered(&p.result)
+		case p.err == nil:
+			r.succeeded(conn, p.request, p.result, len(frame))
+		default:
 			r.failed(p.request, p.err)
 		}
 	}
@@ -72,11 +77,11 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 }
 
 // succeeded ends a request with its result. A subscription goes on.
-func (r *Router) succeeded(q *Request, res shard.Result, frameBytes int) {
+func (r *Router) succeeded(conn *connection, q *Request, res shard.Result, frameBytes int) {
 	q.setResume(&res)
 	detach(&res, frameBytes)
 	if q.subscription != nil {
-		q.subscription.received(&res)
+		q.subscription.received(conn, &res)
 		return
 	}
 	r.finish(q, res, nil)
@@ -98,6 +103,9 @@ func (r *Router) failed(q *Request, err error) {
 	var lost *shard.OutcomeLostError
 	if !q.isWrite() && errors.Is(err, shard.ErrUndetermined) {
 		err = shard.ErrUnavailable // a batch of gets: whether it was carried out does not matter
+	}
+	if q.subscription != nil {
+		q.subscription.leave()
 	}
 	q.lastError = err
 	switch {

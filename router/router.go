@@ -66,6 +66,7 @@ type Router struct {
 	session   shard.Session
 
 	sequence atomic.Uint64 // of operation IDs
+	watches  atomic.Uint64 // number of the last watch
 	newest   atomic.Uint64 // newest revision that the session knows: later writes start from it
 	// outstanding counts the requests that were submitted and are not completed.
 	outstanding struct{ requests, bytes atomic.Int64 }

@@ -2,7 +2,7 @@ package router
 
 import (
 	"bytes"
-	"sort"
+	"container/heap"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -23,11 +23,17 @@ type subscription struct {
 	span    shard.Span
 	request Request
 
-	closed     shard.Revision
-	events     []shard.Event // that were not delivered, in order
-	complete   int           // the first so many are closed
-	closedSize int           // of these
-	openSize   int           // of the others
+	closed     shard.Revision // its bundle and the watch's frontier may be above it
+	shared     shard.Revision // closed events above it are exclusive (watch_merge.go)
+	events     []shard.Event  // that are not merged, in order
+	complete   int            // the first so many are closed
+	closedSize int            // of these, and of the merged ones that were not delivered
+	readySize  int            // of the latter
+	openSize   int            // of the events that are not closed
+
+	bundle     *bundle // nil: it is loose
+	looseIndex int     // in Watch.loose
+	renewing   bool    // in Watch.renewals
 
 	// Of the current attempt:
 	answered bool // the request is sent, and stays so until the turn changes that
@@ -40,28 +46,39 @@ const firstCreditMax = 16 << 10
 
 // subscribe adds a subscription, which the watch starts when it is served.
 func (w *Watch) subscribe(span shard.Span, closed shard.Revision) *subscription {
-	s := &subscription{watch: w, span: span, closed: closed}
+	s := &subscription{watch: w, span: span, closed: closed, looseIndex: len(w.loose)}
 	q := &s.request
 	*q = Request{router: w.router, kind: shard.KindWatch, key: span.Start, subscription: s, internal: func(_ shard.Result, err error) { w.fail(err) }}
 	q.backoff.owner, q.startRevision = q, shard.MaxRevision
-	w.subscriptions = append(w.subscriptions, s)
+	w.subscriptions, w.loose = append(w.subscriptions, s), append(w.loose, s)
+	w.bytes += s.idleBytes()
 	return s
 }
 
 func (s *subscription) command() shard.Command {
-	return shard.Command{Kind: shard.KindWatch, Start: s.span.Start, End: s.span.End, Revision: s.closed, Watch: s.watch.options.Flags, Bytes: uint64(s.credit)}
+	c := shard.Command{Kind: shard.KindWatch, Start: s.span.Start, End: s.span.End, Revision: s.closed, Watch: s.watch.options.Flags, Bytes: uint64(s.credit)}
+	if len(s.watch.subscriptions) > 1 {
+		c.Op.Sequence = s.watch.number
+	}
+	return c
 }
 
 // resume prepares an attempt in a shard. Another subscription takes over what lies beyond its end.
 func (s *subscription) resume(end []byte) {
+	w := s.watch
+	s.leave()
+	s.closed = max(s.closed, w.frontier)
 	if !planted.On(planted.UnclosedEventsKept) {
+		w.bytes -= s.openSize
 		clear(s.events[s.complete:])
 		s.events, s.openSize = s.events[:s.complete], 0
 	}
 	if bytes.Compare(end, s.span.End) < 0 {
-		s.watch.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
-		s.watch.serveLater()
+		w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
+		w.serveLater()
+		w.bytes -= s.idleBytes()
 		s.span.End = end
+		w.bytes += s.idleBytes()
 	}
 	s.answered, s.asked, s.credit = false, 0, min(max(s.share()-s.closedSize, 0), firstCreditMax)
 	s.request.command = shard.AppendCommand(s.request.command[:0], new(s.command()))
@@ -72,13 +89,13 @@ func (s *subscription) share() int {
 	return min(s.watch.options.BufferBytes/len(s.watch.subscriptions)+1, shard.WatchCreditMax)
 }
 
-// bytes estimates the subscription's memory, here and on its node. Without events that is four times what the node counts.
-func (s *subscription) bytes() int {
-	return 4*(requestBytes+len(s.span.Start)+len(s.span.End)) + s.closedSize + s.openSize
+// idleBytes estimates the subscription's memory without events, here and on its node. It is four times what the node counts.
+func (s *subscription) idleBytes() int {
+	return 4 * (requestBytes + len(s.span.Start) + len(s.span.End))
 }
 
 // received takes a response without an error, and keeps its memory.
-func (s *subscription) received(res *shard.Result) {
+func (s *subscription) received(conn *connection, res *shard.Result) {
 	w, q, before := s.watch, &s.request, len(s.events)
 	var err error
 	if s.events, err = shard.DecodeEvents(s.events, res.Value); err != nil {
@@ -89,52 +106,77 @@ func (s *subscription) received(res *shard.Result) {
 		size := s.events[i].Size(w.options.Flags)
 		s.credit -= size
 		s.openSize += size
+		w.bytes += size
 		w.wanted = max(w.wanted, s.events[i].Revision)
 	}
 	if res.Revision > s.closed { // the attempt works, so the next failure is the first one
 		q.backoffs, q.immediateRetries, q.readFaults, q.askedDirectory = 0, 0, 0, false
 	}
-	s.answered, s.closed = true, res.Revision
-	for ; s.complete < len(s.events) && s.events[s.complete].Revision <= s.closed; s.complete++ {
-		size := s.events[s.complete].Size(w.options.Flags)
-		s.openSize -= size
-		s.closedSize += size
+	s.answered, s.closed = true, max(s.closed, res.Revision)
+	if res.Count == 0 { // the node does not say which events are exclusive
+		s.shared = max(s.shared, res.Revision)
+	} else {
+		s.shared = max(s.shared, shard.Revision(res.Count-1))
 	}
+	s.completeUpTo(res.Revision)
+	s.setMembership(conn, res.Found)
+	s.renewLater()
 	w.serveLater()
 }
 
-// take removes and returns the events up to a closed revision.
-func (s *subscription) take(upTo shard.Revision) []shard.Event {
-	n := sort.Search(s.complete, func(i int) bool { return s.events[i].Revision > upTo })
-	taken := s.events[:n:n]
-	for i := range taken {
-		s.closedSize -= taken[i].Size(s.watch.options.Flags)
+// completeUpTo hands the events up to a closed revision to the merger.
+func (s *subscription) completeUpTo(closed shard.Revision) {
+	before := s.complete
+	for ; s.complete < len(s.events) && s.events[s.complete].Revision <= closed; s.complete++ {
+		size := s.events[s.complete].Size(s.watch.options.Flags)
+		s.openSize -= size
+		s.closedSize += size
 	}
-	if s.events, s.complete = s.events[n:], s.complete-n; len(s.events) == 0 {
-		s.events = nil
+	if before == 0 && s.complete > 0 {
+		heap.Push(&s.watch.heads, s)
 	}
-	return taken
 }
 
-// control renews the credit when half of the share is free, and asks the next question when the last one is answered.
-func (s *subscription) control() {
-	if !s.answered || s.request.node == nil {
-		return
+func (s *subscription) setMembership(conn *connection, member bool) {
+	switch {
+	case !member:
+		s.leave()
+	case s.bundle == nil:
+		s.join(conn)
+	case s.bundle.members == 1: // it needs no question about its own events
+		s.bundle.closed = max(s.bundle.closed, s.closed)
 	}
-	c := watchControl{id: s.request.id}
-	if free := s.share() - s.closedSize - s.credit; free > s.share()/2 {
-		c.credit = free
+}
+
+// isHeard reports whether the node has answered the current attempt, so that it can be sent controls.
+func (s *subscription) isHeard() bool { return s.answered && s.request.node != nil }
+
+// renewLater makes the watch look at the subscription's credit when it is served.
+func (s *subscription) renewLater() {
+	if w := s.watch; !s.renewing {
+		s.renewing, w.renewals = true, append(w.renewals, s)
+	}
+}
+
+// renew renews the credit when half of the share is free.
+func (s *subscription) renew() {
+	s.renewing = false
+	if free := s.share() - s.closedSize - s.credit; free > s.share()/2 && s.isHeard() {
 		s.credit += free
+		s.request.conn.sendControl(watchControl{id: s.request.id, credit: free})
 	}
-	if wanted := s.watch.wanted; s.asked <= s.closed && s.closed < wanted {
-		s.asked, c.closeUpTo = wanted, wanted
-	}
-	if c.credit != 0 || c.closeUpTo != 0 {
-		s.request.conn.sendControl(c)
+}
+
+// ask asks the next question of a loose subscription when the last one is answered.
+func (s *subscription) ask(wanted shard.Revision) {
+	if s.asked <= s.closed && s.closed < wanted && s.isHeard() {
+		s.asked = wanted
+		s.request.conn.sendControl(watchControl{id: s.request.id, closeUpTo: wanted})
 	}
 }
 
 func (s *subscription) cancel() {
+	s.leave()
 	q, n := &s.request, s.request.node
 	if q.router.withdraw(q) {
 		n.conn.sendControl(watchControl{id: q.id, cancel: true})
@@ -163,6 +205,7 @@ func (conn *connection) plantedRecipient(p *shard.Response) *Request {
 // watchControl is a command of shard.KindWatchControl. The zero value asks for a sign of life.
 type watchControl struct {
 	id        uint64
+	watch     uint64 // instead of id: the question is for this watch's bundle
 	credit    int
 	closeUpTo shard.Revision
 	cancel    bool
@@ -186,7 +229,7 @@ func (conn *connection) packControlsLocked(buf []byte) ([]byte, int) {
 	var scratch [commandOverhead]byte
 	n := min(len(conn.controls), controlsPerFrameMax)
 	for _, c := range conn.controls[:n] {
-		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Bytes: uint64(c.credit), Revision: c.closeUpTo, Remove: c.cancel})
+		command := shard.AppendCommand(scratch[:0], &shard.Command{Kind: shard.KindWatchControl, Op: shard.OpID{Sequence: c.watch}, Bytes: uint64(c.credit), Revision: c.closeUpTo, Remove: c.cancel})
 		buf = shard.AppendRequest(buf, &shard.Request{ID: c.id, Command: command})
 	}
 	conn.controls = conn.controls[n:]

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -29,11 +30,15 @@ type WatchOptions struct {
 // arrived, and are delivered.
 //
 // Within one shard every event arrives closed. Otherwise an event at X waits for the other shards, which may have nothing
-// to say. So the watch asks them to close up to X. Each has one such question at a time, which is for the newest event of the
-// watch. A slow shard does not delay the questions to the others. A watch without events sends nothing.
+// to say. So the watch asks their nodes to close up to X (bundle.go). Each node has one such question at a time, which is for
+// the newest event of the watch. A slow node does not delay the questions to the others. A watch without events sends nothing,
+// and neither does one whose revisions have no gaps (watch_merge.go).
+//
+// The work of a turn grows with the nodes, the loose subscriptions and the events, and not with the idle shards.
 type Watch struct {
 	router  *Router
 	options WatchOptions
+	number  uint64 // names its bundles
 
 	// A reader that keeps up calls Next when there is nothing to deliver. That needs no turn: its callback is parked until the
 	// next one that serves the watch.
@@ -42,14 +47,21 @@ type Watch struct {
 	parked  nextFunc
 
 	// Owned by the turn:
-	subscriptions []*subscription  // their spans divide that of the watch
-	started       int              // the first so many were dispatched
-	wanted        shard.Revision   // the newest event or request for progress
-	progress      []shard.Revision // requests without an answer: the oldest and the newest
-	next          nextFunc
-	err           error
-	metered       int  // the sum of what Meter was told
-	due           bool // in Router.watchesDue
+	subscriptions []*subscription // their spans divide that of the watch
+	started       int             // the first so many were dispatched
+	bundles       []*bundle
+	loose         []*subscription // in no bundle
+	renewals      []*subscription // may be owed credit
+	merger
+	gapEnds  time.Duration // of the wait for the revision after the frontier; 0: it has not begun
+	gapTimer timer
+	wanted   shard.Revision   // the newest event or request for progress
+	progress []shard.Revision // requests without an answer: the oldest and the newest
+	next     nextFunc
+	err      error
+	bytes    int  // estimates the memory of all subscriptions
+	metered  int  // the sum of what Meter was told
+	due      bool // in Router.watchesDue
 }
 
 type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
@@ -63,7 +75,8 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 	if o.BufferBytes <= 0 {
 		o.BufferBytes = defaultWatchBufferBytes
 	}
-	w := &Watch{router: r, options: o}
+	w := &Watch{router: r, options: o, number: r.watches.Add(1), merger: merger{frontier: o.After}}
+	w.gapTimer.owner = timerFunc(w.serveLater)
 	c := w.subscribe(o.Span, o.After).command()
 	if err := c.Check(); err != nil {
 		return nil, err
@@ -158,7 +171,8 @@ func (w *Watch) serve() {
 		for _, s := range w.subscriptions {
 			s.cancel()
 		}
-		w.subscriptions = nil
+		w.router.timers.clear(&w.gapTimer)
+		w.subscriptions, w.loose, w.renewals, w.merger, w.bytes = nil, nil, nil, merger{}, 0
 		w.meter()
 		w.answer(nil, 0)
 	}
@@ -166,22 +180,61 @@ func (w *Watch) serve() {
 
 // advance delivers what is closed, and asks the nodes for more.
 func (w *Watch) advance() {
-	frontier := shard.MaxRevision
-	for _, s := range w.subscriptions {
-		frontier = min(frontier, s.closed)
+	before, closed := w.frontier, shard.MaxRevision
+	for _, s := range w.loose {
+		closed = min(closed, s.closed)
 	}
+	for _, b := range w.bundles {
+		closed = min(closed, b.closed)
+	}
+	w.merger.advance(closed)
 	if w.next != nil {
-		w.deliver(frontier)
+		w.deliver()
 	} else {
 		w.meter()
 	}
-	for _, s := range w.subscriptions {
-		s.control()
+	for _, s := range w.renewals {
+		s.renew()
+	}
+	w.renewals = w.renewals[:0]
+	if w.frontier > before || w.frontier >= w.wanted {
+		w.gapEnds = 0
+	}
+	if w.frontier < w.wanted && !w.waitsForGap() {
+		w.ask()
 	}
 }
 
-func (w *Watch) deliver(frontier shard.Revision) {
-	events := w.take(frontier)
+// waitsForGap reports whether the watch still gives a missing revision time to arrive. It is served again when that is over. A
+// request for progress does not wait.
+func (w *Watch) waitsForGap() bool {
+	if n := len(w.progress); !w.expectsGapToFill() || n > 0 && w.progress[n-1] > w.frontier {
+		return false
+	}
+	r := w.router
+	if w.gapEnds == 0 {
+		w.gapEnds = r.now + gapPatience
+	}
+	if r.now >= w.gapEnds {
+		return false
+	}
+	if !w.gapTimer.set {
+		r.timers.set(&w.gapTimer, w.gapEnds)
+	}
+	return true
+}
+
+func (w *Watch) ask() {
+	for _, b := range w.bundles {
+		b.ask(w.wanted)
+	}
+	for _, s := range w.loose {
+		s.ask(w.wanted)
+	}
+}
+
+func (w *Watch) deliver() {
+	events, frontier := w.takeReady(), w.frontier
 	requests := len(w.progress)
 	w.progress = slices.DeleteFunc(w.progress, func(r shard.Revision) bool { return r <= frontier })
 	if frontier == w.options.After { // which may be in the future
@@ -193,60 +246,10 @@ func (w *Watch) deliver(frontier shard.Revision) {
 	}
 }
 
-// take removes the events up to a closed revision from all subscriptions, and returns them in order.
-func (w *Watch) take(upTo shard.Revision) []shard.Event {
-	var runs [][]shard.Event
-	for _, s := range w.subscriptions {
-		switch run := s.take(upTo); {
-		case len(w.subscriptions) == 1 && s.events == nil: // the subscription has let go of the array
-			return run
-		case len(run) > 0:
-			runs = append(runs, run)
-		}
-	}
-	return merge(runs)
-}
-
-// merge merges sorted runs, which it clears. It sorts references, because moving an event costs more than comparing it.
-func merge(runs [][]shard.Event) []shard.Event {
-	type reference struct {
-		revision   shard.Revision
-		run, index int32
-	}
-	count := 0
-	for _, run := range runs {
-		count += len(run)
-	}
-	order := make([]reference, 0, count)
-	for r, run := range runs {
-		for i := range run {
-			order = append(order, reference{run[i].Revision, int32(r), int32(i)})
-		}
-	}
-	slices.SortFunc(order, func(a, b reference) int {
-		if a.revision != b.revision {
-			return cmp.Compare(a.revision, b.revision)
-		}
-		return bytes.Compare(runs[a.run][a.index].Key, runs[b.run][b.index].Key)
-	})
-	events := make([]shard.Event, count)
-	for i, x := range order {
-		events[i], runs[x.run][x.index] = runs[x.run][x.index], shard.Event{}
-	}
-	return events
-}
-
 func (w *Watch) meter() {
-	if w.options.Meter == nil {
-		return
-	}
-	before := w.metered
-	w.metered = 0
-	for _, s := range w.subscriptions {
-		w.metered += s.bytes()
-	}
-	if w.metered != before {
-		w.err = cmp.Or(w.err, w.options.Meter(w.metered-before))
+	if before := w.metered; w.options.Meter != nil && w.bytes != before {
+		w.metered = w.bytes
+		w.err = cmp.Or(w.err, w.options.Meter(w.bytes-before))
 	}
 }
 

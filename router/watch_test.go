@@ -14,8 +14,9 @@ import (
 // watchHarness is a watch of all keys. The test plays the nodes' feeds.
 type watchHarness struct {
 	*harness
-	watch    *router.Watch
-	attempts []*watchAttempt
+	watch     *router.Watch
+	attempts  []*watchAttempt
+	questions []bundleQuestion // without an answer
 
 	waiting bool // for Next
 	answer  string
@@ -31,6 +32,8 @@ type watchAttempt struct {
 	after, wanted shard.Revision
 	credit        int
 	cancelled     bool
+	member        bool
+	exclusiveFrom shard.Revision
 }
 
 func newWatchHarness(t *testing.T, shards, bufferBytes int) *watchHarness {
@@ -42,6 +45,9 @@ func newWatchHarnessWith(t *testing.T, shards int, o router.WatchOptions) *watch
 	w := &watchHarness{harness: newHarness(t, routertest.NewCluster(1, 3, shards))}
 	w.cluster.Answer = func(n shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
 		address := w.cluster.AddressOf(n)
+		if c.Kind == shard.KindWatchControl && c.Op.Sequence != 0 {
+			w.questions = append(w.questions, bundleQuestion{address, c.Op.Sequence, c.Revision})
+		}
 		for _, a := range w.attempts {
 			if c.Kind == shard.KindWatchControl && a.address == address && a.id == q.ID {
 				a.credit, a.wanted, a.cancelled = a.credit+int(c.Bytes), max(a.wanted, c.Revision), c.Remove
@@ -95,7 +101,7 @@ func (w *watchHarness) answered(events []shard.Event, closed shard.Revision, err
 
 // response returns a response with events of one revision.
 func (a *watchAttempt) response(closed, revision shard.Revision, keys ...string) shard.Response {
-	p := shard.Response{ID: a.id, Result: shard.Result{Revision: closed}}
+	p := shard.Response{ID: a.id, Result: shard.Result{Revision: closed, Found: a.member, Count: uint64(a.exclusiveFrom)}}
 	for _, key := range keys {
 		e := shard.Event{EventPosition: shard.EventPosition{Revision: revision, Key: shard.UserKey([]byte(key))}}
 		p.Result.Value = shard.AppendEvent(p.Result.Value, &e, 0)

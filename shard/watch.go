@@ -12,10 +12,19 @@ const (
 	// KindWatch subscribes to the events of [Start, End) above Revision, within one shard. Watch selects
 	// them, and Bytes is the first credit. The request gets responses until one has an error. The Value of
 	// each has the next events (DecodeEvents). Its Revision is closed: all events up to it were sent.
+	//
+	// A watch with several subscriptions names itself in Op.Sequence. From cluster version 4 on their responses
+	// say more. With Found the subscription is a member of the watch's bundle on this stream, until a response
+	// without it. Count, unless it is 0, is the revision from which the shard's events are exclusive: no other
+	// shard has written at their revisions.
 	KindWatch Kind = 21
 	// KindWatchControl is sent with the request ID of a subscription, and gets no response of its own. It
 	// adds Bytes to the credit, and asks for a response that is closed up to Revision. Remove ends the
 	// subscription instead. With request ID 0 it asks for an empty response, as a sign of life.
+	//
+	// With request ID 0 and a watch in Op.Sequence it asks that watch's bundle to close up to Revision. The
+	// answer has ID 0, the watch in Count, and a Revision up to which all members are closed. Only a node that
+	// has reported a member is asked.
 	KindWatchControl Kind = 22
 )
 

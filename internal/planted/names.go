@@ -40,6 +40,12 @@ const (
 	ClosedDuringWrites          Bug = "no-writes: closed in spite of writes on their way"
 	ClosedInSpiteOfParts        Bug = "closed in spite of a part"
 	ClosedAfterSplit            Bug = "closed for the span before a split"
+	SettledWithoutLease         Bug = "closed without a turn and without a lease"
+	SettledWithUnappliedEntries Bug = "closed without a turn in spite of a proposed split"
+	SettledInSpiteOfWrites      Bug = "closed without a turn in spite of a write"
+	SettledInSpiteOfParts       Bug = "closed without a turn in spite of a part"
+	TransactionTakenAsExclusive Bug = "a transaction's event closes other shards"
+	BundleKeepsStalled          Bug = "a bundle answers for a subscription that is behind"
 	UnclosedEventsKept          Bug = "keep-buffer: events kept when resuming"
 	EarlierAttemptHeard         Bug = "no-generation: earlier subscription heard"
 	FailedAttemptHeard          Bug = "late-generation: heard until the next is sent"
@@ -134,6 +140,7 @@ func Bugs() []Bug {
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
+		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,

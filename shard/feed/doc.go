@@ -17,6 +17,12 @@
 // A client asks for X if it holds an event of another shard at X. Subscriptions without events and
 // questions get nothing, and cost only their memory.
 //
+// # A watch over many shards
+//
+// The live subscriptions that a watch has on this node form a bundle (bundle.go). The client asks the bundle, and
+// gets one answer when all members are closed. An idle leader closes its shard at once, without a turn of its group.
+// Responses also say which events are exclusive to their shard. The client needs no question about their revisions.
+//
 // # A client that is behind
 //
 // A subscription has no buffer. It has a position, and a credit that its client renews. Without credit it

@@ -37,6 +37,8 @@ type Update struct {
 	Events []shard.Event  // in any order; all are above the closed revisions of earlier updates
 	Last   shard.Revision // no applied event is above it
 	Closed shard.Revision // counts if it is above those of earlier updates
+	// Exclusive: no other shard has written at the revision of one of the events.
+	Exclusive bool
 }
 
 // Feed distributes the events of one source. Its exported methods are safe for concurrent use and never block.
@@ -53,6 +55,7 @@ type Feed struct {
 	subscriptions spanIndex // empty once the feed has ended
 	ring          ring
 	closed        shard.Revision
+	shared        shard.Revision // the events above it are exclusive
 	asked         shard.Revision // of the last CloseUpTo
 	waiting       list.List      // live subscriptions that want a revision above closed
 	touched       []*subscription
@@ -67,6 +70,7 @@ type feedMail struct {
 	events        []shard.Event
 	bytes         int
 	floor, closed shard.Revision // events up to floor may be missing
+	shared        shard.Revision
 	err           error
 }
 
@@ -75,6 +79,9 @@ func (f *Feed) Publish(u Update) {
 	bytes := sizeOf(u.Events)
 	h, m := f.hub, &f.mail
 	h.mu.Lock()
+	if !f.published || !u.Exclusive {
+		m.shared = u.Last
+	}
 	if !f.published || h.mailBytes+bytes > h.cfg.MemoryBytes {
 		f.published, m.floor = true, u.Last
 	} else {
@@ -83,6 +90,13 @@ func (f *Feed) Publish(u Update) {
 		h.mailBytes += bytes
 	}
 	m.closed = max(m.closed, u.Closed)
+	f.unlockAndWake()
+}
+
+// PublishClosed is Publish of a closed revision alone. All events up to it were published before the call, as was the first update.
+func (f *Feed) PublishClosed(closed shard.Revision) {
+	f.hub.mu.Lock()
+	f.mail.closed = max(f.mail.closed, closed)
 	f.unlockAndWake()
 }
 
@@ -121,6 +135,7 @@ func (f *Feed) takeMail() {
 	if f.subscriptions.empty() {
 		return
 	}
+	f.shared = max(f.shared, m.shared)
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
 	if m.closed > f.closed {
@@ -173,12 +188,14 @@ func (f *Feed) distribute(events []shard.Event) {
 	f.touched = f.touched[:0]
 }
 
-// await tells a live subscription when the feed is closed up to the revision that it wants, which was allocated.
+// await tells a live subscription, or its bundle, when the feed is closed up to the revision that it wants, which was allocated.
 // The source has one question at a time.
 func (f *Feed) await(s *subscription) {
 	if s.wanted <= f.closed {
 		s.waitIn(nil)
-		if s.closed() < s.wanted {
+		if s.member.bundle != nil {
+			s.endWait()
+		} else if s.closed() < s.wanted {
 			s.sendClosed()
 		}
 		return
@@ -194,14 +211,16 @@ func (f *Feed) await(s *subscription) {
 	s.waitIn(&f.waiting)
 }
 
-// loadPrevious adds the previous value to an event of the ring, for all subscriptions. The leader has just read that
-// version to apply the event, so it is cached.
-func (f *Feed) loadPrevious(e *shard.Event) error {
-	var previous *shard.Event
-	err := f.source.Read(e.Revision-1, func(v *storage.View) (err error) {
-		previous, err = v.Previous(e)
-		return err
-	})
+// loadPrevious adds the previous value to an event of the ring, once for all subscriptions.
+func (f *Feed) loadPrevious(e *shard.Event) (err error) {
+	previous := f.hub.cfg.Replace(e)
+	if previous == nil {
+		f.hub.previousReads.Add(1)
+		err = f.source.Read(e.Revision-1, func(v *storage.View) (err error) {
+			previous, err = v.Previous(e)
+			return err
+		})
+	}
 	if err == nil {
 		f.ring.setPrevious(e, previous)
 	}

@@ -19,6 +19,8 @@ type Config struct {
 	Newest func() shard.Revision
 	// AskNewest calls done once, with a revision that none was above when it was called.
 	AskNewest func(done func(shard.Revision, error))
+	// Replace, unless it is nil, returns the put that an event replaces if that is in a cache, else nil. It may keep the event's value.
+	Replace func(*shard.Event) *shard.Event
 	// MemoryBytes bounds each of these: all rings of the node, the events on their way there, and one list of history. All
 	// lists together get half as much again. Default 8 MiB. Less makes subscriptions read more from the disk.
 	MemoryBytes int
@@ -41,22 +43,27 @@ type Hub struct {
 	serial     uint64     // of the last feed or subscription
 	unverified *list.List // subscriptions that ask for a revision which may be in the future
 	verifying  bool       // AskNewest has not answered
+	answerable []*bundle  // may have come to the end of a question in this step
 	history    historyReader
 	response   []byte // scratch
 
 	subscriptions, behind, ringBytes atomic.Int64
-	events, diskReads                atomic.Uint64
+	events, diskReads, previousReads atomic.Uint64
 }
 
 // inbox lists those who have mail.
 type inbox struct {
 	feeds         []*Feed
 	subscriptions []*subscription
+	bundles       []*bundle
 }
 
 // NewHub returns a hub without subscriptions. It has no timer and need not be closed.
 func NewHub(cfg Config) *Hub {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
+	if cfg.Replace == nil {
+		cfg.Replace = func(*shard.Event) *shard.Event { return nil }
+	}
 	h := &Hub{cfg: cfg, queue: cfg.Env.NewQueue("feeds"), feeds: map[shard.Target]*Feed{}, unverified: list.New()}
 	h.turnStep = h.turn
 	h.history = historyReader{hub: h, pool: cfg.Env.NewPool("history", historyReadsMax), bytesMax: cfg.MemoryBytes * 3 / 2}
@@ -70,11 +77,12 @@ type Stats struct {
 	RingBytes     int64  // of all rings
 	Events        uint64 // sent so far
 	DiskReads     uint64 // pages of history read so far
+	PreviousReads uint64 // previous values that were read from the store for events of the rings
 }
 
 // Stats returns current figures.
 func (h *Hub) Stats() Stats {
-	return Stats{h.subscriptions.Load(), h.behind.Load(), h.ringBytes.Load(), h.events.Load(), h.diskReads.Load()}
+	return Stats{h.subscriptions.Load(), h.behind.Load(), h.ringBytes.Load(), h.events.Load(), h.diskReads.Load(), h.previousReads.Load()}
 }
 
 // Tick must be called several times per retention. It tells subscriptions without events how far their shard
@@ -111,11 +119,19 @@ func (h *Hub) turn() {
 	for _, s := range in.subscriptions {
 		s.takeMail()
 	}
+	for _, b := range in.bundles {
+		b.takeMail()
+	}
 	h.finishStep()
 }
 
-// finishStep begins what subscriptions have come to wait for, and restores the bound of the rings.
+// finishStep answers for bundles, begins what subscriptions have come to wait for, and restores the bound of the rings.
 func (h *Hub) finishStep() {
+	for _, b := range h.answerable {
+		b.answer()
+	}
+	clear(h.answerable)
+	h.answerable = h.answerable[:0]
 	h.history.begin()
 	h.verify()
 	for h.ringBytes.Load() > int64(h.cfg.MemoryBytes) {

@@ -24,6 +24,7 @@ type Stream struct {
 
 	// Guarded by the hub's lock:
 	subscriptions map[uint64]*subscription // by request ID
+	bundles       map[uint64]*bundle       // by watch; only the hub's queue changes it, and reads it without the lock
 	bytes         int
 	closed        bool
 	paused        atomic.Bool // may be read without the lock
@@ -31,7 +32,9 @@ type Stream struct {
 }
 
 // NewStream returns a stream, which the caller closes.
-func (h *Hub) NewStream() *Stream { return &Stream{hub: h, subscriptions: map[uint64]*subscription{}} }
+func (h *Hub) NewStream() *Stream {
+	return &Stream{hub: h, subscriptions: map[uint64]*subscription{}, bundles: map[uint64]*bundle{}}
+}
 
 // Subscribe serves a checked command of shard.KindWatch that lies in the source's span. It keeps nothing of c. reply
 // is called from steps, one at a time; a response's slices are valid only during the call.
@@ -39,7 +42,7 @@ func (h *Hub) NewStream() *Stream { return &Stream{hub: h, subscriptions: map[ui
 // After an error reply is never called. It is an InvalidError if the ID is in use or the stream has too many
 // subscriptions, ErrBusy if the node has, and ErrDropped if the stream is closed.
 func (st *Stream) Subscribe(id uint64, c *shard.Command, source Source, reply func(shard.Response)) error {
-	s := &subscription{stream: st, id: id, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
+	s := &subscription{stream: st, id: id, watch: c.Op.Sequence, reply: reply, source: source, flags: c.Watch, next: after(c.Revision),
 		span: shard.Span{Start: bytes.Clone(c.Start), End: bytes.Clone(c.End)}}
 	if isOneKey(s.span) {
 		s.span.Start = s.span.End[:len(c.Start)] // the second copy is the one in spanIndex

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/list"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -11,6 +12,7 @@ import (
 type subscription struct {
 	stream *Stream
 	id     uint64
+	watch  uint64 // names its bundle; 0: it joins none
 	reply  func(shard.Response)
 	source Source // until it has a feed
 	span   shard.Span
@@ -36,6 +38,7 @@ type subscription struct {
 	listReach  shard.Revision // of its last list of history
 	eventSize  int            // the mean of its last page of history
 
+	member  membership
 	waitsIn *list.List // nil: none
 	element *list.Element
 	indexNode
@@ -116,7 +119,9 @@ func (s *subscription) catchUp() {
 			s.stall()
 			return
 		}
-		s.setState(reading)
+		if s.setState(reading); s.member.bundle != nil {
+			s.send() // it leaves
+		}
 		s.waitIn(&f.hub.history.waiting)
 		return
 	}
@@ -137,6 +142,7 @@ func (s *subscription) ask() {
 	switch h := s.feed.hub; {
 	case s.wanted <= s.closed():
 		s.waitIn(nil)
+		s.endWait()
 	case s.wanted <= max(s.feed.closed, h.cfg.Newest()):
 		s.feed.await(s)
 	default:
@@ -234,7 +240,22 @@ func (s *subscription) send() {
 	}
 	h.events.Add(uint64(len(s.unsent)))
 	s.clearUnsent()
-	s.reply(shard.Response{ID: s.id, Result: shard.Result{Revision: s.closed(), Value: b}})
+	res := shard.Result{Revision: s.closed(), Value: b}
+	if s.watch != 0 {
+		res.Found, res.Count = s.updateMembership(), uint64(s.feed.shared+1)
+	}
+	s.reply(shard.Response{ID: s.id, Result: res})
+}
+
+// updateMembership is called for each response. It reports whether the subscription is a member of its bundle from then on.
+func (s *subscription) updateMembership() bool {
+	switch {
+	case s.state != live && !planted.On(planted.BundleKeepsStalled):
+		s.leave()
+	case s.member.bundle == nil:
+		s.join()
+	}
+	return s.member.bundle != nil
 }
 
 func (s *subscription) clearUnsent() {
@@ -246,6 +267,7 @@ func (s *subscription) clearUnsent() {
 func (s *subscription) end(err error) {
 	if f := s.feed; f != nil {
 		s.setState(ended)
+		s.leave()
 		f.hub.history.forget(s)
 		f.hub.subscriptions.Add(-1)
 		f.remove(s)

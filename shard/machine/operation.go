@@ -109,10 +109,13 @@ func readHeader(r *codec.Reader) Header {
 }
 
 // IsSplit reports whether a logged operation splits the shard. It looks at the kind alone.
-func IsSplit(op []byte) bool {
+func IsSplit(op []byte) bool { return KindOf(op) == shard.KindSplit }
+
+// KindOf returns the kind of a logged operation's command, and decodes no more of it.
+func KindOf(op []byte) shard.Kind {
 	r := codec.NewReader(op)
 	readHeader(&r)
-	return shard.Kind(r.Byte()) == shard.KindSplit
+	return shard.Kind(r.Byte())
 }
 
 // DecodeOperation decodes a logged operation into h and c. c's slices alias op. Errors wrap

@@ -20,6 +20,7 @@ func (instantGroup) Propose(p *raftgroup.Proposal) error {
 func (instantGroup) Read(raftgroup.ReadRequest) error                              { return nil }
 func (instantGroup) ProposeMembership(uint64, shard.MembershipChange, func(error)) {}
 func (instantGroup) Confirm(raftgroup.ReadRequest) error                           { return nil }
+func (instantGroup) IsSettled(uint64) bool                                         { return false }
 func (instantGroup) RunOnTurn(func(), func(error))                                 {}
 
 // withSlowRequests runs a benchmark without and with the log of slow requests. No request is slow.

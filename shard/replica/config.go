@@ -145,6 +145,7 @@ type group interface {
 	Confirm(r raftgroup.ReadRequest) error
 	ProposeMembership(term uint64, m shard.MembershipChange, done func(error))
 	RunOnTurn(run func(), abandoned func(error))
+	IsSettled(term uint64) bool
 }
 
 // view is a consistent view of the engine; *storage.View is one.

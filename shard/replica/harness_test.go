@@ -190,7 +190,8 @@ func (x *fakeRevisions) release(t testing.TB) {
 
 // fakeGroup keeps proposals, reads and turns until the test calls apply, confirm or runTurns.
 type fakeGroup struct {
-	s *testStore
+	s       *testStore
+	settled bool // what IsSettled returns
 
 	mu           sync.Mutex
 	machine      raftgroup.Machine
@@ -247,6 +248,8 @@ type turnRequest struct {
 	run       func()
 	abandoned func(error)
 }
+
+func (g *fakeGroup) IsSettled(uint64) bool { return g.settled }
 
 func (g *fakeGroup) RunOnTurn(run func(), abandoned func(error)) {
 	g.mu.Lock()

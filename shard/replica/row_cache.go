@@ -13,7 +13,7 @@ import (
 // rowCache serves the gets of keys that were written lately. These are the slowest to read from the store: they have versions
 // in every level, and a view seeks in all of them.
 //
-// A get adds the row that its view has returned. Writes leave the cache alone. A row counts only while recentKeys has the same
+// A get adds the row that its view has returned, and a watch with previous values that of an event. Writes leave the cache alone. A row counts only while recentKeys has the same
 // KeyMeta for its key: no two puts of a key have the same create revision and version number.
 //
 // Invariant: a row that get returns was visible in a view, and is the key's last applied write. So a view that was opened
@@ -69,8 +69,30 @@ func (c *rowCache) add(l *rowLookup, row shard.Row) {
 	row.Key, row.Value = nil, bytes.Clone(row.Value)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.rows.Remove(l.digest)
-	c.rows.Add(l.digest, row)
+	c.setLocked(l.digest, row)
+}
+
+// replace returns the put that an applied put has replaced, or nil if its row is not cached. It keeps the new value for the next
+// event of the key. So a watch of keys that are updated often reads no previous value from the store.
+func (c *rowCache) replace(e *shard.Event) (previous *shard.Event) {
+	if e.Deleted() {
+		return nil
+	}
+	digest := digestOf(e.Key)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if row, _ := c.rows.Peek(digest); row.CreateRevision == e.CreateRevision && row.Version+1 == e.Version {
+		previous = &shard.Event{EventPosition: shard.EventPosition{Revision: row.Revision, Key: e.Key}, KeyMeta: row.KeyMeta, Value: row.Value}
+	}
+	if len(e.Value) <= cachedValueBytesMax {
+		c.setLocked(digest, shard.Row{Value: bytes.Clone(e.Value), Revision: e.Revision, KeyMeta: e.KeyMeta})
+	}
+	return previous
+}
+
+func (c *rowCache) setLocked(digest keyDigest, row shard.Row) {
+	c.rows.Remove(digest)
+	c.rows.Add(digest, row)
 	for c.bytes += cachedRowBytes + len(row.Value); c.bytes > c.bytesMax; {
 		c.rows.RemoveOldest()
 	}

@@ -36,6 +36,9 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if planted.On(planted.ApplyReadsGate) {
 		op = m.store.plantedOperation(op)
 	}
+	if x := m.source.Load(); x != nil {
+		x.applying(machine.KindOf(op))
+	}
 	res, err := m.machine.Apply(b, position, op)
 	if detail, ok := res.Detail.(*shard.Result); ok {
 		m.boundResult(&res, detail)
@@ -225,7 +228,7 @@ func (r *Replica) publish() {
 	r.resolver.statePublished(&before, s)
 	r.gcThreshold.Store(uint64(s.GCThreshold))
 	r.lastRevision.Store(uint64(s.LastRevision))
-	r.store.revisionApplied(s.LastRevision)
+	r.store.learnRevision(s.LastRevision)
 }
 
 // publishDescriptor is called during a write of the seqlock.

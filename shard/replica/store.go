@@ -18,7 +18,7 @@ type Store struct {
 	gate          *clusterversion.Gate
 	replicas      registry
 	reservations  spanReservations
-	newestApplied atomic.Uint64 // newest revision that a replica has applied
+	newestLearned atomic.Uint64 // see learnRevision
 	sessions      sessions
 	reads         readQueue
 	rows          rowCache

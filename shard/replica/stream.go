@@ -153,16 +153,16 @@ func (s *Store) NotifyStreams() {
 }
 
 // NewestRevision returns the newest revision that this node knows to be allocated: for one of
-// its own writes, or applied by one of its replicas. It returns 0 if there is none.
+// its own writes, applied by one of its replicas, or closed for a watch. It returns 0 if there is none.
 func (s *Store) NewestRevision() shard.Revision {
-	return max(shard.Revision(s.newestApplied.Load()), s.cfg.Revisions.Newest())
+	return max(shard.Revision(s.newestLearned.Load()), s.cfg.Revisions.Newest())
 }
 
-// revisionApplied records that a replica has applied a revision.
-func (s *Store) revisionApplied(r shard.Revision) {
+// learnRevision records that a revision was allocated.
+func (s *Store) learnRevision(r shard.Revision) {
 	for {
-		newest := s.newestApplied.Load()
-		if uint64(r) <= newest || s.newestApplied.CompareAndSwap(newest, uint64(r)) {
+		newest := s.newestLearned.Load()
+		if uint64(r) <= newest || s.newestLearned.CompareAndSwap(newest, uint64(r)) {
 			return
 		}
 	}

@@ -2,8 +2,10 @@ package replica
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
@@ -17,19 +19,41 @@ import (
 // to that. Only a part of a transaction may write below it, and not below the last revision of its prepare.
 //
 // A shard without writes has to be closed up to the revision X of another shard's event. That is what a read at X finds
-// out (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. Under a
-// lease a sleeping group does it without waking. The parts that exist at that moment may still write below X, so X counts
+// out (read_at_revision.go): wait for the own writes up to X, confirm the leadership, apply the commit index. The
+// parts that exist at that moment may still write below X, so X counts
 // when they have ended. Later parts get revisions above X.
 //
-// Invariant: events and closed revisions are published on the group's turn, in the order in which they come about. So
-// no closed revision overtakes an event, or the split that ends the feed.
+// An idle shard takes no turn for that. Any goroutine may close it up to X after these steps, in this order:
+//
+//	1  know that X was allocated
+//	2  find no own write on its way whose revision may be up to X
+//	3  find the leader settled in the feed's term: it has a lease and has applied its whole log (raftgroup/settled.go)
+//	4  find that the last published state has no part, and has not ended the feed
+//
+// Suppose that an event up to X is published later. It is of
+//
+//   - a write of this leader: no. Its allocation was sent after step 2, or it had its outcome then.
+//   - an earlier leader: no. Its entries were applied at step 3.
+//   - a later leader, after an election or a transfer: no. There was none at step 3, and it allocates its revisions itself.
+//   - a child's leader: no. A split that was in the log at step 3 was applied, and step 4 sees the end of the feed. Any other
+//     is proposed after step 3.
+//   - a part: no. One that had ended at step 4 has published its events. One that is published later is decided later still,
+//     and its revision is allocated then.
+//
+// Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events. The
+// router of a node names only revisions that it has got from the cluster.
+//
+// Invariant: a closed revision is published after all events up to it, and never for a span that a split has changed.
 type feedSource struct {
 	r      *Replica
 	target shard.Target
 	feed   *feed.Feed
 
+	withoutParts atomic.Bool // step 4; stored on the group's turn, after the state's events are published
+
 	// Owned by the group's turn:
 	events    []shard.Event  // of the batch that is being applied
+	shared    bool           // a transaction over several shards may have written in that batch
 	confirmed shard.Revision // is closed once parts have ended
 	parts     []*shard.Part
 }
@@ -37,9 +61,14 @@ type feedSource struct {
 var _ feed.QuietSource = (*feedSource)(nil)
 
 func (s *Store) newHub() *feed.Hub {
-	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision,
+	return feed.NewHub(feed.Config{Env: s.cfg.Env, MemoryBytes: s.cfg.FeedBytes, Newest: s.NewestRevision, Replace: s.rows.replace,
 		AskNewest: func(done func(shard.Revision, error)) {
-			s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) { done(first-1, err) })
+			s.cfg.Revisions.Allocate(0, func(first shard.Revision, err error) {
+				if err == nil {
+					s.learnRevision(first - 1)
+				}
+				done(first-1, err)
+			})
 		}})
 }
 
@@ -49,19 +78,32 @@ func (s *Store) watch(q *shard.Request, c *shard.Command, st *Stream, reply func
 	case st == nil:
 		return &shard.InvalidError{Field: "watch", Reason: "needs a stream"}
 	case c.Kind == shard.KindWatch:
-		r, err := s.admit(&q.Target, c)
-		if err != nil {
-			return err
-		}
-		source := &feedSource{r: r, target: q.Target}
-		source.target.Term = r.leadership.Load().Term
-		return st.watches.Subscribe(q.ID, c, source, reply)
-	case q.ID == 0:
-		reply(shard.Response{})
-	default:
+		return s.subscribe(q, c, st, reply)
+	case st.trusted:
+		s.learnRevision(c.Revision)
+	}
+	switch {
+	case q.ID != 0:
 		st.watches.Control(q.ID, c)
+	case c.Op.Sequence != 0:
+		st.watches.CloseWatch(c, reply)
+	default:
+		reply(shard.Response{})
 	}
 	return nil
+}
+
+func (s *Store) subscribe(q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) error {
+	r, err := s.admit(&q.Target, c)
+	if err != nil {
+		return err
+	}
+	if !s.gate.IsActive(clusterversion.V4) {
+		c.Op = shard.OpID{} // its responses say nothing of bundles and exclusive events
+	}
+	source := &feedSource{r: r, target: q.Target}
+	source.target.Term = r.leadership.Load().Term
+	return st.watches.Subscribe(q.ID, c, source, reply)
 }
 
 // WatchStats returns figures of the watches that this node serves.
@@ -93,7 +135,18 @@ func (x *feedSource) Stop() {
 
 func (x *feedSource) CloseUpTo(revision shard.Revision) {
 	// Under load the node knows the revisions of the next events already. Closing these, too, spares the next question.
-	revision = max(revision, x.r.allocator.newestWithoutWait())
+	newest := x.r.allocator.newestWithoutWait()
+	if planted.On(planted.SettledInSpiteOfWrites) {
+		newest = x.r.store.NewestRevision()
+	}
+	if revision <= newest && x.r.group.IsSettled(x.target.Term) && x.withoutParts.Load() {
+		x.feed.PublishClosed(newest)
+		return
+	}
+	x.closeOnTurn(max(revision, newest))
+}
+
+func (x *feedSource) closeOnTurn(revision shard.Revision) {
 	rd := x.r.store.newRead(x.r, 0, func(p shard.Response) {
 		switch {
 		case p.Err != nil:
@@ -156,6 +209,11 @@ func (r *Replica) updateFeed() {
 	}
 }
 
+// applying is called before an operation is applied.
+func (x *feedSource) applying(kind shard.Kind) {
+	x.shared = x.shared || kind == shard.KindDecide || kind == shard.KindResolve
+}
+
 func (x *feedSource) publish() {
 	s, confirmed := x.r.machine.State(), x.confirmed
 	for _, p := range x.parts {
@@ -166,8 +224,9 @@ func (x *feedSource) publish() {
 	if confirmed == x.confirmed {
 		x.parts = nil
 	}
-	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, s.LastFinalRevision())})
-	x.events = nil
+	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, s.LastFinalRevision()), Exclusive: !x.shared})
+	x.events, x.shared = nil, false
+	x.withoutParts.Store(len(s.Parts) == 0 || planted.On(planted.SettledInSpiteOfParts))
 }
 
 // endIfOver ends the feed if the replica has another term or span, and reports whether it did.
@@ -184,6 +243,7 @@ func (x *feedSource) endIfOver() bool {
 }
 
 func (x *feedSource) end(err error) {
+	x.withoutParts.Store(false)
 	x.r.source.CompareAndSwap(x, nil)
 	x.feed.End(err)
 }

@@ -39,3 +39,80 @@ func TestCloseWaitsForOwnWrites(t *testing.T) {
 	g.apply(t)
 	expect("in the end", 2, 1)
 }
+
+// idleWatch is a watch of one shard whose leader is settled. Another node has allocated the revisions up to 9.
+type idleWatch struct {
+	*transactionTest
+	group  *fakeGroup
+	stream *Stream
+	id     uint64
+	closed shard.Revision
+	events []shard.Event
+	err    error
+}
+
+func newIdleWatch(t *testing.T, trusted bool) *idleWatch {
+	w := &idleWatch{transactionTest: newTransactionTest(t)}
+	w.group = w.groups[0]
+	w.stream, _ = w.store.OpenStream(1, 1, trusted)
+	q := request(target(7), shard.Command{Kind: shard.KindWatch, Start: []byte("\x02b"), End: []byte("\x02f"), Watch: shard.WatchPrevious, Bytes: shard.WatchCreditMax})
+	w.id = q.ID
+	w.stream.Execute(q, func(p shard.Response) {
+		w.closed, w.err = p.Result.Revision, p.Err
+		w.events, _ = shard.DecodeEvents(w.events, p.Result.Clone().Value)
+	})
+	w.env.run()
+	w.group.runTurns()
+	w.env.run()
+	w.group.settled, w.revisions.next = true, 9
+	return w
+}
+
+func (w *idleWatch) ask(r shard.Revision) {
+	w.stream.Execute(shard.Request{ID: w.id, Command: shard.AppendCommand(nil, &shard.Command{Kind: shard.KindWatchControl, Revision: r})}, nil)
+	w.env.run()
+}
+
+func TestIdleShardIsClosedWithoutATurnOrTheOracle(t *testing.T) {
+	w := newIdleWatch(t, true)
+	w.revisions.held = true
+	w.ask(9)
+	if turns := len(w.group.reads) + len(w.group.turnRequests); w.closed != 9 || turns != 0 || len(w.revisions.allocations) != 0 {
+		t.Errorf("closed up to %d with %d turns and %d requests to the oracle", w.closed, turns, len(w.revisions.allocations))
+	}
+	w.group.settled = false
+	if w.ask(10); w.closed != 9 || len(w.group.reads) != 1 {
+		t.Errorf("a leader that is not settled has closed up to %d, and asks its group %d times", w.closed, len(w.group.reads))
+	}
+}
+
+func TestClientCannotCloseAFutureRevision(t *testing.T) {
+	w := newIdleWatch(t, false)
+	if w.ask(9); w.closed != 9 || len(w.group.reads) != 0 {
+		t.Errorf("closed up to %d with %d turns: %v", w.closed, len(w.group.reads), w.err)
+	}
+	if w.ask(10); w.err != shard.ErrFutureRevision || w.store.NewestRevision() != 9 {
+		t.Errorf("error %v, and the node's newest revision is %d", w.err, w.store.NewestRevision())
+	}
+}
+
+func TestPreviousValueOfAWatchedKeyIsReadOnce(t *testing.T) {
+	w := newIdleWatch(t, true)
+	remove := shard.Command{Kind: shard.KindDelete, Key: []byte("\x02c")}
+	for _, c := range []shard.Command{put("\x02c", "a"), put("\x02c", "b"), put("\x02c", "c"), put("\x02c", "d"), remove, put("\x02c", "e"), put("\x02c", "f")} {
+		w.send(target(7), c)
+		w.env.run()
+		w.group.apply(t)
+		w.env.run()
+	}
+	var replaced []byte
+	for i, e := range w.events {
+		if p := e.Previous; p != nil && p.Revision == w.events[i-1].Revision && p.KeyMeta == w.events[i-1].KeyMeta {
+			replaced = append(replaced, p.Value...)
+		}
+	}
+	// The store is read for the first update of each of the key's two lives, and for the delete.
+	if reads := w.store.WatchStats().PreviousReads; string(replaced) != "abcde" || reads != 3 {
+		t.Errorf("previous values %q with %d reads", replaced, reads)
+	}
+}

@@ -279,6 +279,7 @@ func (s *serverStream) receive(frame []byte) {
 				s.node.cluster.checker.Fail("node %d answers request %d with %d, before: %v", s.node.ID, q.ID, p.ID, answered)
 			}
 			answered = p.Err != nil || shard.Kind(q.Command[0]) != shard.KindWatch
+			s.client.net.countBundles(shard.Kind(q.Command[0]), &p.Result)
 			if net := s.client.net; !answered && len(p.Result.Value) > 0 && net.loop.chance(net.eventsRefusedPerMille) {
 				p = shard.Response{ID: p.ID, Err: shard.ErrBusy}
 			}
@@ -287,6 +288,15 @@ func (s *serverStream) receive(frame []byte) {
 	})
 	if err != nil {
 		s.node.cluster.checker.Fail("client %s sends requests that do not decode: %v", s.client.clientName, err)
+	}
+}
+
+func (n *Network) countBundles(kind shard.Kind, res *shard.Result) {
+	switch {
+	case kind == shard.KindWatch && (res.Found || res.Count != 0):
+		n.bundleResponses++
+	case kind == shard.KindWatchControl && res.Count != 0:
+		n.bundleAnswers++
 	}
 }
 

@@ -23,6 +23,8 @@ type Network struct {
 	injected     *FaultCounts
 	// eventsRefusedPerMille of the responses with events become ErrBusy, as in a server whose queue for the client is full.
 	eventsRefusedPerMille int
+	// Responses of subscriptions that are of cluster version 4, and answers for their bundles.
+	bundleResponses, bundleAnswers int
 }
 
 // NetworkFaults are the faults of frames between nodes, in parts per thousand. Streams of clients

@@ -19,28 +19,30 @@ import (
 // scenarios are interleavings that particular rules exist for. All of them pass. The planted bugs
 // show what each one finds when its rule is broken.
 var scenarios = map[string]func(*Scenario){
-	"PausedMetaLeaderAllocates":    pausedMetaLeader,
-	"DeposedMetaLeaderAllocates":   deposedMetaLeader,
-	"NewStreamOvertakesStalledOne": stalledStreams,
-	"LateAttemptInALaterTerm":      lateAttempts,
-	"StaleRevisionInTheLog":        staleProposals,
-	"ReplacedClientsResume":        replacedClients,
-	"ReplicasMoveUnderLoad":        movingReplicas,
-	"PlacementLeaderMovedMidStep":  changingDrivers,
-	"LostAckRetryAcrossMove":       lostAcks,
-	"SingleVoterRestarts":          loneVoter,
-	"ReadsDuringInstall":           readsDuringInstall,
-	"VotesArriveTwice":             votesTwice,
-	"SplitComesAfterTheRemoval":    lateSplits,
-	"SplitsDuringGC":               splitsDuringGC,
-	"LeaderDiesAfterLeave":         leaderDiesAfterLeave,
-	"LeasesEndUnderLoad":           slowFrames,
-	"WatchesResumeUnderLoad":       resumingWatches,
-	"DeposedLeaderClosesNothing":   deposedLeaderCloses,
-	"CrashesOnFastDisks":           crashesOnFastDisks,
-	"RemovedWhileAway":             removedWhileAway,
-	"ReadsOfTheFuture":             readsOfTheFuture,
-	"AllDisksFill":                 allDisksFill,
+	"PausedMetaLeaderAllocates":      pausedMetaLeader,
+	"DeposedMetaLeaderAllocates":     deposedMetaLeader,
+	"NewStreamOvertakesStalledOne":   stalledStreams,
+	"LateAttemptInALaterTerm":        lateAttempts,
+	"StaleRevisionInTheLog":          staleProposals,
+	"ReplacedClientsResume":          replacedClients,
+	"ReplicasMoveUnderLoad":          movingReplicas,
+	"PlacementLeaderMovedMidStep":    changingDrivers,
+	"LostAckRetryAcrossMove":         lostAcks,
+	"SingleVoterRestarts":            loneVoter,
+	"ReadsDuringInstall":             readsDuringInstall,
+	"VotesArriveTwice":               votesTwice,
+	"SplitComesAfterTheRemoval":      lateSplits,
+	"SplitsDuringGC":                 splitsDuringGC,
+	"LeaderDiesAfterLeave":           leaderDiesAfterLeave,
+	"LeasesEndUnderLoad":             slowFrames,
+	"WatchesResumeUnderLoad":         resumingWatches,
+	"DeposedLeaderClosesNothing":     deposedLeaderCloses,
+	"UnsupportedLeaderClosesNothing": unsupportedLeaderCloses,
+	"DenseWatches":                   denseWatches,
+	"CrashesOnFastDisks":             crashesOnFastDisks,
+	"RemovedWhileAway":               removedWhileAway,
+	"ReadsOfTheFuture":               readsOfTheFuture,
+	"AllDisksFill":                   allDisksFill,
 }
 
 // bootstrapNodes has the scenarios whose cluster is bootstrapped, with its number of nodes.
@@ -66,7 +68,9 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.LeaseInterval, cfg.Workload.Keys, cfg.Duration = 10*time.Millisecond, 24, 5*time.Second
 	case "WatchesResumeUnderLoad":
 		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
-	case "DeposedLeaderClosesNothing":
+	case "DenseWatches":
+		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 24, 20, 2*time.Second
+	case "DeposedLeaderClosesNothing", "UnsupportedLeaderClosesNothing":
 		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
 	case "ReadsOfTheFuture":
 		cfg.Duration = 2 * time.Second

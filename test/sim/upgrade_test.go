@@ -49,6 +49,9 @@ var upgradeScenarios = map[string]upgradeScenario{
 		cfg.Binaries, cfg.UserShards, cfg.Workload.Concurrent = []clusterversion.Version{clusterversion.V3}, 1, 0
 		cfg.Workload.RawClientInterval = 1000 * time.Hour // scans would find keys that the workload has not written
 	}},
+	"BundlesAfterFinalize": {bundlesAfterFinalize, func(cfg *Config) {
+		cfg.Binaries, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = []clusterversion.Version{clusterversion.V3}, 24, 20, 1
+	}},
 	"GoesBackDuringFinalize": {script: goesBackDuringFinalize},
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)

@@ -1,0 +1,79 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// denseWatches watches all keys while nearly every revision is an event, so that frontiers rise without questions. Some watches
+// have so little buffer that their subscriptions leave their bundles all the time.
+func denseWatches(s *Scenario) {
+	slowFrames(s)
+	w := s.run.workload
+	for i, bufferBytes := range []int{0, 0, 1, 2000} {
+		x := w.clients[i%len(w.clients)].watch(router.WatchOptions{Span: shard.UserSpan(), Flags: shard.WatchPrevious, BufferBytes: bufferBytes}, func() {})
+		if i > 0 {
+			x.scheduleProgress()
+		}
+	}
+}
+
+// unsupportedLeaderCloses cuts a watched leader off from its followers. It still reaches the meta shard's leader. Its successor
+// writes, and the watch asks for progress up to that write. The old leader has not stepped down yet.
+func unsupportedLeaderCloses(s *Scenario) {
+	const id = shard.MetaID + 1
+	c, w, raw := s.run.cluster, s.run.workload, NewRawClient(s.run.workload, 0)
+	c.setSetting(catalog.PlacementRebalance, "false")
+	meta, key, asked := c.nodes[0], w.keys[0], 0 // the first node has no replica of the shard
+	x := w.clients[0].watch(router.WatchOptions{Span: shard.Span{Start: key, End: w.keys[1]}}, func() {})
+	var again func()
+	again = func() {
+		old := s.Leader(id)
+		if s.TransferLeader(shard.MetaID, meta); old == nil || s.Leader(shard.MetaID) != meta {
+			s.After(time.Second, again)
+			return
+		}
+		s.After(7*time.Second, again)
+		for _, n := range c.nodes[1:] {
+			if n != old {
+				s.Partition(n.Name, old.Name, 5*time.Second)
+			}
+		}
+		successors := func() []*Node {
+			return slices.DeleteFunc(raw.believedLeaders(key), func(n *Node) bool { return n == old })
+		}
+		s.When(func() bool { return len(successors()) > 0 }, func() {
+			o := raw.putAt(successors()[0], key)
+			s.When(func() bool { return o.Outcome != pending }, func() {
+				if o.Outcome == done && slices.Contains(raw.believedLeaders(key), old) && x.closed < o.Revision {
+					asked++
+					x.requestProgress(o.Revision)
+				}
+			})
+		})
+	}
+	s.After(2*time.Second, again)
+	s.After(9*time.Second, func() {
+		if asked == 0 {
+			c.checker.Fail("no leader without support was asked to close")
+		}
+	})
+}
+
+// bundlesAfterFinalize watches all keys through an upgrade. Nodes say nothing of bundles before the finalization. Afterwards they
+// answer for the subscriptions that begin then, beside those that began before.
+func bundlesAfterFinalize(u upgrade) {
+	u.run.workload.clients[0].watch(router.WatchOptions{Span: shard.UserSpan()}, func() {}).scheduleProgress()
+	u.roll(newBinary, u.nodes...)
+	u.Sleep(time.Second)
+	u.Require(u.net.bundleResponses == 0, "%d responses speak of bundles before the finalization", u.net.bundleResponses)
+	u.finalize()
+	u.Sleep(time.Second)
+	u.run.nemesis.splitShard()
+	u.leadAll(u.nodes[0])
+	u.Until("nodes answer for bundles", func() bool { return u.net.bundleAnswers >= 10 })
+}
