@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/internal/certs"
@@ -30,7 +32,9 @@ Each node updates a lease of 570 B every 10 s, and starts a pod every 200 s: fou
 
 The exit code is 1 if an event is lost, repeated, reordered or wrong, or if a request fails in all its attempts.
 
-All keys begin with --prefix, which must have no other keys. They are removed in the end, unless --keep is given. Compacting removes the history of all keys, so a store with other keys is compacted only with --compact always.`,
+All keys begin with --prefix, which must have no other keys. They are removed in the end, unless --keep is given. Compacting removes the history of all keys, so a store with other keys is compacted only with --compact always.
+
+An etcd on another machine needs --etcd-cacert, or for plaintext --endpoints that begin with http://.`,
 		Example: `  kiloraft bench kubernetes --nodes 5000
   kiloraft bench kubernetes --find-limit -o json`,
 		Args: noArguments,
@@ -80,28 +84,32 @@ All keys begin with --prefix, which must have no other keys. They are removed in
 	return cmd
 }
 
-// etcdTarget returns the target that the global flags name, with the certificates in files if there are any.
+// etcdTarget returns the target that the global flags name. Unlike Kiloraft, etcd may serve other machines in plaintext. Its
+// endpoints must say so with http://.
 func (a *app) etcdTarget(files etcdTLS) (target, error) {
-	switch {
-	case files == etcdTLS{}:
+	addresses, err := address.ParseList(a.global.endpoints...)
+	if err != nil {
+		return target{}, usagef("--endpoints: %v", err)
+	}
+	t, allHTTP := target{creds: insecure.NewCredentials()}, true
+	for _, p := range addresses {
+		t.endpoints, allHTTP = append(t.endpoints, p.String()), allHTTP && p.Scheme == "http"
+	}
+	switch hasFiles := files != (etcdTLS{}); {
+	case !hasFiles && allHTTP && a.global.certsDir == "":
+		return t, nil
+	case !hasFiles:
 		return a.target()
 	case (files.cert == "") != (files.key == ""):
 		return target{}, usagef("--etcd-cert and --etcd-key need each other")
 	case a.global.certsDir != "":
 		return target{}, usagef("--certs-dir excludes --etcd-cacert, --etcd-cert and --etcd-key")
 	}
-	addresses, err := address.ParseList(a.global.endpoints...)
-	if err != nil {
-		return target{}, usagef("--endpoints: %v", err)
-	}
 	config, err := certs.ForeignClientConfig(files.ca, files.cert, files.key)
 	if err != nil {
 		return target{}, fmt.Errorf("the certificates for etcd: %w", err)
 	}
-	t := target{creds: credentials.NewTLS(config)}
-	for _, p := range addresses {
-		t.endpoints = append(t.endpoints, p.String())
-	}
+	t.creds = credentials.NewTLS(config)
 	return t, nil
 }
 
@@ -129,16 +137,14 @@ func (a *app) benchKubernetes(ctx context.Context, c kubernetes.Config) error {
 
 // kubernetesProgress returns a function that shows progress on a line. Each step of a search keeps a line.
 func kubernetesProgress(line *progressLine) func(kubernetes.Progress) {
+	began := time.Now()
 	return func(p kubernetes.Progress) {
-		if p.Elapsed < line.lastShown { // the next phase
-			line.lastShown = 0
-		}
-		switch {
+		switch elapsed := time.Since(began); {
 		case p.Phase == kubernetes.StepEnded:
 			line.write(p.String())
 			line.end()
-		case p.Elapsed-line.lastShown >= line.interval():
-			line.show(p.Elapsed, p.String())
+		case elapsed-line.lastShown >= line.interval(): // the text has percentiles, which take time
+			line.show(elapsed, p.String())
 		}
 	}
 }

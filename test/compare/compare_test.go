@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -40,6 +41,38 @@ func TestReport(t *testing.T) {
 	}
 	if r.errors() != 7 {
 		t.Errorf("%d errors", r.errors())
+	}
+}
+
+func TestTablesOfKubernetes(t *testing.T) {
+	r := &report{Systems: []string{"etcd", "48 shards"}}
+	r.add(load.Guarded, 64, "etcd", &load.Result{OpsPerSec: 2000, P99Millis: 80, ServerMicros: 700})
+	r.add(load.Guarded, 64, "48 shards", &load.Result{OpsPerSec: 3000, P99Millis: 50, ServerMicros: 280})
+	r.Kubernetes.note("etcd", "most nodes", 10_000)
+	r.Kubernetes.note(kiloraftName, "most nodes", 25_000)
+	r.addKubernetesRun(system{name: "etcd"}, &kubernetes.Report{LostEvents: 2, FirstErrors: []string{"missing"}})
+	var b strings.Builder
+	if err := r.write(&b, false); err != nil {
+		t.Fatal(err)
+	}
+	text := strings.Join(strings.Fields(b.String()), " ")
+	for _, want := range []string{"| 48 shards | 64 | 3,000 | 1.50 | ±0 % | 50 | 280 | 0.40 | 0 |", "| most nodes | 10,000 | 25,000 | 2.50 |", "ERRORS: etcd, Kubernetes: the check has failed: 2 events lost"} {
+		if !strings.Contains(text, want) {
+			t.Errorf("the report lacks\n%s\nIt is\n%s", want, b.String())
+		}
+	}
+	if len(r.tables()) != 2 || r.errors() != 2 {
+		t.Errorf("%d tables, %d errors", len(r.tables()), r.errors())
+	}
+}
+
+func TestLongPartsNeedSpace(t *testing.T) {
+	c, err := readFlags(strings.Fields("-parts large -large-keys 1000000000 -large-bytes 1000000"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := c.checkLongParts(); err == nil || !strings.Contains(err.Error(), "TMPDIR") {
+		t.Error(err)
 	}
 }
 
@@ -77,7 +110,8 @@ func TestFlags(t *testing.T) {
 	if got := c.expectedTime(); got.Round(time.Minute) != 5*time.Minute {
 		t.Errorf("expected time: %v", got)
 	}
-	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more"} {
+	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more",
+		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)
 		}

@@ -36,8 +36,8 @@ var text = sync.OnceValue(func() []byte {
 	return b
 })
 
-// Content returns size bytes, at most MaxObjectBytes, that are about as compressible as Kubernetes' objects. The same
-// seed gives the same bytes. The caller must not change them.
+// Content returns size bytes, at most MaxObjectBytes. Snappy compresses 10 KB of them to a third, as it does the JSON of
+// exemplar_pod.yaml in k8s.io/apiserver. The same seed gives the same bytes. The caller must not change them.
 func Content(seed uint64, size int) []byte {
 	start := int(mix(seed) % textBytes)
 	return text()[start : start+size : start+size]

@@ -112,7 +112,8 @@ type collection struct {
 	spread uint64
 	runID  uint32 // keeps their names apart from those that an earlier run has left
 	slots  []slot // grows only between steps
-	// others is the number of keys that belong to no slot: standing pods, and what an earlier run has left.
+	// others is the number of keys that belong to no slot: standing pods, and what an earlier run has left. It is unknown for events,
+	// which expire.
 	others int64
 }
 

@@ -86,11 +86,12 @@ func (r *run) writeManifest(ctx context.Context, standingPods uint64) error {
 
 // removeKeys removes the keys of this run and of earlier ones, and the leases of this one's events.
 func (r *run) removeKeys(ctx context.Context) error {
-	// If the removal does not end, the next run must not count on the standing pods.
-	standing := r.manifest.Pods
-	if _, err := r.admin.revision(ctx, r.collections[leases]); err != nil { // gives up sooner than a chore
+	// A read gives up sooner than the requests below if the store is gone.
+	if _, err := r.admin.revision(ctx, r.collections[leases]); err != nil {
 		return err
 	}
+	// If the removal does not end, the next run must not count on the standing pods.
+	standing := r.manifest.Pods
 	if err := r.writeManifest(ctx, 0); err != nil {
 		return err
 	}

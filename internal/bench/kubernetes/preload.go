@@ -31,23 +31,22 @@ func (r *run) preload(ctx context.Context, nodes int) error {
 		if err := r.addSlots(ctx, c, c.resource.slots(nodes)); err != nil {
 			return err
 		}
-		if c.resource == events { // they expire
-			continue
-		}
-		count, err := r.admin.count(ctx, r.forChore(), c.keyRange)
-		if err != nil {
-			return err
-		}
-		own, _ := c.countBounds()
-		if c.resource == pods {
-			own += int64(r.manifest.Pods)
-		}
-		if count < own {
-			return fmt.Errorf("the store has %d %v, and %d were written", count, c.resource, own)
-		}
-		if c.others = count - own; c.resource == pods {
-			c.others += int64(r.manifest.Pods)
-		}
+	}
+	if err := r.countOthers(ctx, r.collections[leases], 0); err != nil {
+		return err
+	}
+	return r.countOthers(ctx, r.collections[pods], int64(r.manifest.Pods))
+}
+
+// countOthers counts the keys of a collection that belong to no slot. There must be at least its standing objects.
+func (r *run) countOthers(ctx context.Context, c *collection, standing int64) error {
+	count, err := r.admin.count(ctx, r.forChore(), c.keyRange)
+	if err != nil {
+		return err
+	}
+	inSlots, _ := c.countBounds()
+	if c.others = count - inSlots; c.others < standing {
+		return fmt.Errorf("the store has %d %v, and %d were written", count, c.resource, inSlots+standing)
 	}
 	return nil
 }

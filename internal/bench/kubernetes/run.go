@@ -23,7 +23,7 @@ type run struct {
 
 	conns       []*grpc.ClientConn
 	apiservers  []*apiserver // the stalled ones are last
-	admin       *apiserver   // makes the requests before and after the load
+	admin       *apiserver   // the first one; it makes the requests before and after the load
 	bulkClients []*apiserver // read everything, one for each endpoint
 
 	retries   atomic.Uint64
@@ -40,8 +40,8 @@ func Run(ctx context.Context, config Config) (report *Report, err error) {
 	}
 	r := &run{Config: config, began: time.Now()}
 	runID := rand.Uint32()
-	for resource, size := range [resourceCount]int{leases: LeaseBytes, pods: r.PodBytes, events: eventBytes} {
-		r.collections[resource] = r.newCollection(resource, size, runID)
+	for i, size := range [resourceCount]int{leases: LeaseBytes, pods: r.PodBytes, events: eventBytes} {
+		r.collections[i] = r.newCollection(resource(i), size, runID)
 	}
 	defer r.close()
 	if err := r.connect(); err != nil {
@@ -66,8 +66,7 @@ func Run(ctx context.Context, config Config) (report *Report, err error) {
 	return report, err
 }
 
-func (r *run) newCollection(index, valueBytes int, runID uint32) *collection {
-	of := resource(index)
+func (r *run) newCollection(of resource, valueBytes int, runID uint32) *collection {
 	return &collection{resource: of, keyRange: prefixRange(r.Prefix + of.String() + "/"), valueBytes: valueBytes, runID: runID}
 }
 

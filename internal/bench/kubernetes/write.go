@@ -31,7 +31,11 @@ type conflictError struct {
 }
 
 func (e *conflictError) Error() string {
-	return fmt.Sprintf("the mod_revision of %q is %d instead of %d: the store has lost a write, or another run uses the same prefix", e.key, e.found, e.want)
+	const reason = "the store has lost a write, or another run uses the same prefix"
+	if e.want == 0 {
+		return fmt.Sprintf("%q exists before it was created: %s", e.key, reason)
+	}
+	return fmt.Sprintf("the mod_revision of %q is %d instead of %d: %s", e.key, e.found, e.want, reason)
 }
 
 // writeNext makes the next write of a slot, whose lock the caller holds.
