@@ -1,14 +1,18 @@
 package storage
 
 import (
+	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// compactionCategory is what Pebble passes to Create for the tables of compactions, but not for
-// those of flushes.
-const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
+// What Pebble passes to Create for the files of compactions and of rewrites of blob files. Flushes have another category.
+const (
+	compactionCategory  vfs.DiskWriteCategory = "pebble-compaction"
+	blobRewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
+)
 
 // compactionPause is the time after which a compaction that was postponed is tried again.
 const compactionPause = time.Second
@@ -16,9 +20,13 @@ const compactionPause = time.Second
 // compactionFS postpones compactions while the disk is nearly full, after it has given them the
 // space of the ballast. Pebble tries a failed compaction again at once, so Create waits before it
 // fails. It runs on the compaction's own goroutine, and holds no lock.
+//
+// A rewrite of a blob file is postponed before it begins or not at all. Pebble panics if one fails halfway.
 type compactionFS struct {
 	vfs.FS
 	engine *Engine
+	// rewrittenBytes is the size of the blob file that is being rewritten. Pebble rewrites one at a time.
+	rewrittenBytes atomic.Uint64
 }
 
 // Unwrap implements vfs.FS.
@@ -26,32 +34,42 @@ func (fs *compactionFS) Unwrap() vfs.FS { return fs.FS }
 
 // Create implements vfs.FS.
 func (fs *compactionFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if category != compactionCategory {
+	space := spaceCheck{engine: fs.engine, memtables: compactionReserveMemtables}
+	switch category {
+	case compactionCategory:
+	case blobRewriteCategory:
+		space.extraBytes = fs.rewrittenBytes.Load()
+	default:
 		return fs.FS.Create(name, category)
 	}
-	space := spaceCheck{engine: fs.engine, memtables: compactionReserveMemtables}
 	if err := space.write(1); err != nil {
 		fs.engine.ballast.release()
 		time.Sleep(compactionPause)
 		return nil, err
 	}
 	f, err := fs.FS.Create(name, category)
-	if err != nil {
-		return nil, err
+	if err != nil || category == blobRewriteCategory {
+		return f, err
 	}
-	return &compactionFile{f, space}, nil
+	return &compactionFile{File: f, fs: fs.FS, name: name, space: space}, nil
 }
 
-// compactionFile is a table that a compaction writes.
+// compactionFile is a table or a blob file that a compaction writes.
 type compactionFile struct {
 	vfs.File
+	fs    vfs.FS
+	name  string
 	space spaceCheck
 }
 
 // Write implements vfs.File.
 func (f *compactionFile) Write(p []byte) (int, error) {
-	if err := f.space.write(len(p)); err != nil {
-		return 0, err
+	err := f.space.write(len(p))
+	switch {
+	case err == nil:
+		return f.File.Write(p)
+	case isBlobFile(f.name): // Pebble would remove it at the next start
+		return 0, errors.Join(err, f.fs.Remove(f.name))
 	}
-	return f.File.Write(p)
+	return 0, err
 }

@@ -2,6 +2,7 @@ package storage
 
 import (
 	"log/slog"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -52,6 +53,8 @@ type Config struct {
 	// must not use the engine. If it returns, they and all later ones are refused with the
 	// same error, and no done callback of a CommitSync is called any more.
 	Fatal func(error)
+
+	blobAgeMin time.Duration // for tests; default: blobAgeMin
 }
 
 func (c *Config) setDefaults() {
@@ -67,6 +70,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.TablesOpenMax == 0 {
 		c.TablesOpenMax = 2000
+	}
+	if c.blobAgeMin == 0 {
+		c.blobAgeMin = blobAgeMin
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)

@@ -33,6 +33,7 @@ var errDiskNearlyFull = errors.New("the disk is nearly full")
 type spaceCheck struct {
 	engine         *Engine
 	memtables      uint64 // that must stay free
+	extraBytes     uint64 // that must be free as well
 	uncheckedBytes int    // that may be written before the next check
 }
 
@@ -44,7 +45,7 @@ func (c *spaceCheck) write(n int) error {
 	}
 	c.uncheckedBytes = diskCheckBytes
 	usage, err := c.engine.fs.GetDiskUsage(c.engine.cfg.Dir)
-	reserved := c.memtables * c.engine.memtableBytes
+	reserved := c.memtables*c.engine.memtableBytes + c.extraBytes
 	switch {
 	case errors.Is(err, vfs.ErrUnsupported):
 		return nil // a file system in memory

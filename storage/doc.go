@@ -73,13 +73,19 @@
 // "incoming" for snapshots that are being received, and a folder "set-aside" for copies of the
 // store from before a recovery removed replicas (set_aside.go).
 //
+// From cluster version 3 on the file SYNCED says how far the logs were synced (synced_lengths.go). Folders
+// "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go).
+//
 // # Deleted keys
 //
 // A tombstone stays until garbage collection removes it (gc.go). Reads of ranges jump over long runs of
 // deleted keys that an earlier read has passed (dead_spans.go), so they cost what the keys with values do.
 //
-// From cluster version 3 on the file SYNCED says how far the logs were synced (synced_lengths.go). Folders
-// "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go).
+// # Large values
+//
+// From cluster version 4 on Pebble keeps versions of 1 KiB and more in blob files, which compactions do not
+// write again (blob.go). Counts, sizes and garbage collection read only the tables (version_outline.go). The caller
+// calls KeepUpBlobs when BlobsNeedUpkeep says so.
 //
 // # The raft log
 //
@@ -117,7 +123,7 @@
 //     second one that succeeds proves nothing about them.
 //   - A store whose WAL or manifest ends before a point that is known to have been synced is not
 //     opened, and not changed (damage.go). A crash alone never causes that.
-//   - A store in which a corrupt table was read is not opened again (corruption.go).
+//   - A store in which a corrupt table or blob file was read is not opened again (corruption.go, blob_damage.go).
 //   - A replica's term, vote and commit index are written only on that replica's own turn, or
 //     while no group runs it.
 //   - The done callback of a commit never runs within CommitSync.

@@ -20,6 +20,8 @@ type Engine struct {
 	fs          *walFS   // cfg.FS with WAL files that are written ahead
 	ballast     *ballast // nil if simulated
 	compactions compactionScheduler
+	blobs       blobPolicy
+	upkeep      blobUpkeep
 	db          *pebble.DB
 	lock        *pebble.Lock
 	gate        *clusterversion.Gate
@@ -62,6 +64,7 @@ func newEngine(cfg Config) *Engine {
 	}
 	e.fs = &walFS{FS: e.cfg.FS, dir: cfg.Dir}
 	e.entryCache.budget = cfg.MemoryBytes / entryCacheDivisor
+	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background
 	if cfg.Simulated {
 		e.sim.queue = cfg.Env.NewQueue("storage sync")
@@ -71,13 +74,15 @@ func newEngine(cfg Config) *Engine {
 
 func (e *Engine) pebbleOptions() *pebble.Options {
 	var o *pebble.Options
+	checked := &blobFS{e.fs, e}
+	guarded := &compactionFS{FS: checked, engine: e}
 	if e.cfg.Simulated {
 		o = simulatedOptions()
-		o.FS = e.fs
+		o.FS = checked
 	} else {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
-		o.FS = &compactionFS{e.fs, e}
+		o.FS = guarded
 		e.compactions.diskHasRoom = e.diskHasRoomForBacklog
 		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
@@ -87,6 +92,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		// wait for compactions either.
 		o.DisableAutomaticCompactions, o.DisableTableStats, o.L0StopWritesThreshold = true, true, 1<<20
 	}
+	e.blobs.configure(o)
 	e.memtableBytes = o.MemTableSize
 	o.Logger = pebbleLogger{e}
 	o.EventListener = &pebble.EventListener{
@@ -94,11 +100,24 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		ManifestCreated: e.fs.recorder.switchManifest,
 		TableIngested:   e.position.noteIngest,
 		DataCorruption:  e.dataCorruption,
+
+		BlobFileRewriteBegin: func(info pebble.BlobFileRewriteInfo) { guarded.rewrittenBytes.Store(info.Input.Size) },
+		BlobFileRewriteEnd:   e.blobRewriteEnded,
 	}
 	if e.cfg.Simulated {
 		e.listenToFlushes(o.EventListener)
+	} else {
+		e.upkeep.listen(o.EventListener)
 	}
 	return o
+}
+
+// blobRewriteEnded is the only event in which Pebble tells of a rewrite's error.
+func (e *Engine) blobRewriteEnded(info pebble.BlobFileRewriteInfo) {
+	e.upkeep.scheduleRewrite()
+	if info.Err != nil {
+		e.backgroundError(info.Err)
+	}
 }
 
 // backgroundError ends the store, unless Pebble only has to begin the work anew.

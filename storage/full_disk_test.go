@@ -190,7 +190,11 @@ func TestMemtablesFitTheDisk(t *testing.T) {
 
 // A key that was overwritten many times is found by its tables. Many small keys are not.
 func TestLargestKeys(t *testing.T) {
-	e := open(t, Config{})
+	t.Run("in tables", func(t *testing.T) { testLargestKeys(t, open(t, Config{})) })
+	t.Run("in blob files", func(t *testing.T) { testLargestKeys(t, openSeparating(t, Config{})) })
+}
+
+func testLargestKeys(t *testing.T, e *Engine) {
 	fill(t, e, userSpan("a", "b"), 1000, "small", 5000)
 	value := make([]byte, 1<<20)
 	for i := range 40 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// LargeKey is a key with the size of tables that hold nothing but its versions.
+// LargeKey is a key with the size of tables that hold nothing but its versions, and of their values in blob files.
 type LargeKey struct {
 	Key   []byte // full key
 	Bytes uint64
@@ -17,25 +17,21 @@ type LargeKey struct {
 // first and the last key of each. It allocates memory for all tables, so call it only for a person
 // who asks.
 func (e *Engine) LargestKeys(n int) ([]LargeKey, error) {
-	levels, err := e.db.SSTables()
-	if err != nil {
-		return nil, err
-	}
 	sizes := map[string]uint64{}
-	for _, tables := range levels {
-		for i := range tables {
-			first, last := tables[i].Smallest.UserKey, tables[i].Largest.UserKey
-			if first[0] != dataPrefix || last[0] != dataPrefix {
-				continue
-			}
-			key, revision, err := parseDataKey(first)
+	err := e.withFiles(func(files lsmFiles) error {
+		for _, t := range files.tables {
+			key, revision, err := parseDataKey(t.first)
 			if err != nil || revision == 0 {
-				continue // the end of a range tombstone, or a record of the meta shard
+				continue // a local record, the end of a range tombstone, or a record of the meta shard
 			}
-			if other, _, err := parseDataKey(last); err == nil && bytes.Equal(key, other) {
-				sizes[string(key)] += tables[i].Size
+			if other, _, err := parseDataKey(t.last); err == nil && bytes.Equal(key, other) {
+				sizes[string(key)] += t.bytes
 			}
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	keys := make([]LargeKey, 0, len(sizes))
 	for key, size := range sizes { //order-free: sorted below

@@ -67,13 +67,22 @@ func (l *Log) SetHardState(b *Batch, hs raftpb.HardState) {
 	l.hardState = raftpb.HardState{Term: hs.Term, Vote: hs.Vote, Commit: max(hs.Commit, l.hardState.Commit)}
 }
 
-// truncationBytes is the size from which fewer than RangeDeleteEntries entries are worth a tombstone each. Otherwise
-// the large entries of some dozen busy logs would be half of every flush.
-const truncationBytes = 256 << 10
+// Fewer than RangeDeleteEntries entries are worth a tombstone each from truncationBytes on, and large ones from
+// largeTruncationBytes on. Otherwise the entries of some dozen busy logs would be half of every flush.
+const (
+	truncationBytes      = 256 << 10
+	largeTruncationBytes = 32 << 10
+	largeEntryBytes      = 2 << 10 // on average
+)
 
 // WorthTruncating reports whether to remove the entries up to index costs less than to keep them. index is in the log.
 func (l *Log) WorthTruncating(index uint64) bool {
-	return index-l.anchor > RangeDeleteEntries || l.Bytes() >= truncationBytes && l.sizes.at(index)-l.sizes.at(l.anchor) >= truncationBytes
+	entries := int64(index - l.anchor)
+	if entries > RangeDeleteEntries || l.Bytes() < largeTruncationBytes {
+		return entries > RangeDeleteEntries
+	}
+	size := l.sizes.at(index) - l.sizes.at(l.anchor)
+	return size >= truncationBytes || size >= max(largeTruncationBytes, entries*largeEntryBytes)
 }
 
 // Truncate stages the removal of all entries up to and including index. Their effects must

@@ -13,7 +13,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
-// Reasons for which Open refuses a directory. In each case it has changed nothing there.
+// Reasons for which Open refuses a directory. In each case it has changed nothing there, except that it finds a
+// missing blob file only after Pebble has flushed the WAL.
 var (
 	// ErrLocked: another process, or another engine of this one, has the store open. Stop
 	// it, or use another directory.
@@ -104,6 +105,11 @@ func (e *Engine) openLocked(format formatFile) error {
 			return err
 		}
 	}
+	found, err := hasBlobFiles(fs, dir)
+	if err != nil {
+		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+	}
+	e.blobs.found = found
 	opts := e.pebbleOptions()
 	opts.FormatMajorVersion = pebbleFormat(format.minimum)
 	opts.ErrorIfNotExists = status == storeReady
@@ -113,6 +119,11 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
 	}
 	e.db = db
+	if err := e.checkBlobFiles(); err != nil {
+		db.Close()
+		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
+	}
+	e.blobs.mayRead.Store(!e.cfg.SetAside)
 	if err := e.position.load(db); err != nil {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
@@ -143,6 +154,8 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
 	}
 	e.recordSyncs()
+	e.upkeep.schedulePass()
+	e.upkeep.scheduleRewrite()
 	e.startWaiters()
 	return nil
 }

@@ -60,6 +60,10 @@ func baseOptions() *pebble.Options {
 func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	o := baseOptions()
 	o.CacheSize = memoryBytes - memoryBytes/entryCacheDivisor
+	// A flush gives its blob files the block size of level 0, and a get reads a whole block.
+	o.Levels[0].BlockSize = 8 << 10
+	// Go's size classes around the two block sizes. Without cgo a cached block of a little more than 32 KiB takes 40.
+	o.AllocatorSizeClasses = []int{6912, 8192, 9472, 28672, 32768, 40960}
 	o.MemTableSize = uint64(min(memoryBytes/memtableDivisor, memtableBytesMax))
 	if diskBytes > 0 {
 		o.MemTableSize = min(o.MemTableSize, diskBytes/memtablesPerDisk)

@@ -324,7 +324,7 @@ func (s *scan) countKey(key []byte, rev shard.Revision) (err error) {
 }
 
 func (s *scan) read(key []byte, rev shard.Revision) (h VersionHeader, value []byte, err error) {
-	h, value, err = s.view.read(s.versioned)
+	h, value, err = s.view.readRow(key, rev, s.options.KeysOnly)
 	if err != nil {
 		return h, nil, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
 	}

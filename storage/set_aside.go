@@ -134,7 +134,7 @@ func (e *Engine) SetAsideCopies() (copies int, bytes uint64) {
 		return len(numbers), known.bytes
 	}
 	size := setAsideSize{numbers: numbers}
-	seen := make(map[string]bool) // Pebble never gives two tables the same name
+	seen := make(map[string]bool) // Pebble never gives two tables or blob files the same name
 	for _, n := range numbers {
 		dir := e.fs.PathJoin(e.cfg.Dir, setAsideDir, strconv.Itoa(n))
 		names, _ := e.fs.List(dir)
@@ -143,7 +143,7 @@ func (e *Engine) SetAsideCopies() (copies int, bytes uint64) {
 			if err != nil || seen[name] {
 				continue
 			}
-			seen[name] = strings.HasSuffix(name, ".sst")
+			seen[name] = strings.HasSuffix(name, ".sst") || isBlobFile(name)
 			size.bytes += uint64(info.Size())
 		}
 	}

@@ -46,7 +46,7 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 // StageInstall and a commit, and is durable when it returns without an error.
 //
 // The old content is excised. So the new files go to the bottom of the LSM at once, and
-// compactions do not write them again. Concurrent readers see all of the old content, or
+// compactions do not write them again, except to separate large values (blob_upkeep.go). Concurrent readers see all of the old content, or
 // all of the new, or get ErrReplaced.
 //
 // Pebble excises one interval of keys, which is the new span. Range tombstones delete the old log,
@@ -87,6 +87,7 @@ func (i *Import) Install(old shard.Span) error {
 	if err != nil {
 		return i.failInstall(err)
 	}
+	i.engine.upkeep.schedulePass()
 	if i.engine.cfg.Simulated {
 		i.engine.quiesce() // the ingest may have rotated the memtable
 	}

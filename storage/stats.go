@@ -16,7 +16,9 @@ type Stats struct {
 	Records                              uint64        // of all Commits together
 	WALSyncTime                          time.Duration // of all WALSyncs together
 	DiskBytes, MemtableBytes, CacheBytes int64
-	TableBytes                           int64 // the part of DiskBytes that is neither WAL nor manifest
+	TableBytes                           int64 // the part of DiskBytes that is neither WAL nor manifest: tables and blob files
+	BlobBytes                            int64 // the part of TableBytes that is in blob files
+	BlobGarbageBytes                     int64 // the part of BlobBytes that no table refers to, estimated
 	Compactions, Flushes, Ingests        uint64
 	L0Sublevels                          int
 }
@@ -27,19 +29,21 @@ func (e *Engine) Stats() Stats {
 	m := e.db.Metrics()
 	syncs, syncTime := e.WALSyncs()
 	return Stats{
-		WALSyncs:      syncs,
-		WALSyncTime:   syncTime,
-		WALBytes:      m.WAL.BytesWritten,
-		Commits:       e.commits.Load(),
-		Records:       e.records.Load(),
-		DiskBytes:     int64(m.DiskSpaceUsage()),
-		TableBytes:    tableBytes(m),
-		MemtableBytes: int64(m.MemTable.Size),
-		CacheBytes:    m.BlockCache.Size,
-		Compactions:   uint64(m.Compact.Count),
-		Flushes:       uint64(m.Flush.Count),
-		Ingests:       m.Ingest.Count,
-		L0Sublevels:   int(m.Levels[0].Sublevels),
+		WALSyncs:         syncs,
+		WALSyncTime:      syncTime,
+		WALBytes:         m.WAL.BytesWritten,
+		Commits:          e.commits.Load(),
+		Records:          e.records.Load(),
+		DiskBytes:        int64(m.DiskSpaceUsage()),
+		TableBytes:       tableBytes(m),
+		BlobBytes:        int64(m.BlobFiles.LiveSize),
+		BlobGarbageBytes: int64(float64(m.BlobFiles.LiveSize) * blobGarbage(m)),
+		MemtableBytes:    int64(m.MemTable.Size),
+		CacheBytes:       m.BlockCache.Size,
+		Compactions:      uint64(m.Compact.Count),
+		Flushes:          uint64(m.Flush.Count),
+		Ingests:          m.Ingest.Count,
+		L0Sublevels:      int(m.Levels[0].Sublevels),
 	}
 }
 
@@ -56,11 +60,17 @@ func tableBytes(m *pebble.Metrics) (n int64) {
 	for i := range m.Levels {
 		n += m.Levels[i].TablesSize
 	}
-	return n
+	return n + int64(m.BlobFiles.LiveSize)
 }
 
-// SpanBytes estimates the size of a span on disk, in bytes. Data that is only in memtables
-// does not count.
+// blobGarbage returns the fraction of the bytes in blob files that no table refers to.
+func blobGarbage(m *pebble.Metrics) float64 {
+	all := m.BlobFiles.ValueSize
+	return float64(all-min(m.BlobFiles.ReferencedValueSize, all)) / float64(max(all, 1))
+}
+
+// SpanBytes estimates the size of a span on disk, in bytes, with the values that it has in blob files. Data that is
+// only in memtables does not count.
 func (e *Engine) SpanBytes(span shard.Span) (uint64, error) {
 	lower, upper := spanBounds(span)
 	return e.db.EstimateDiskUsage(lower, upper)

@@ -31,7 +31,7 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 // KeyMeta returns what the newest value of a key in the user keyspace records about it. It is zero if the
 // key has no value.
 func (v *View) KeyMeta(key []byte) (shard.KeyMeta, error) {
-	row, _, err := v.Row(key, shard.MaxRevision)
+	row, _, err := v.row(key, shard.MaxRevision, true)
 	return row.KeyMeta, err
 }
 

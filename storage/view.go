@@ -87,6 +87,11 @@ func (v *View) Get(key []byte, at shard.Revision) (value []byte, rev shard.Revis
 
 // Row is Get with the key's KeyMeta. The row's key is the caller's slice.
 func (v *View) Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error) {
+	return v.row(key, at, false)
+}
+
+// row is Row. With keyOnly the row may lack its value.
+func (v *View) row(key []byte, at shard.Revision, keyOnly bool) (row shard.Row, found bool, err error) {
 	if err := v.prepareKey(key); err != nil {
 		return row, false, err
 	}
@@ -103,7 +108,7 @@ func (v *View) Row(key []byte, at shard.Revision) (row shard.Row, found bool, er
 	if err != nil {
 		return row, false, err
 	}
-	h, value, err := v.read(versioned(key))
+	h, value, err := v.readRow(key, rev, keyOnly)
 	if err == nil && h.ValueRevision != 0 {
 		rev = h.ValueRevision
 		h, value, err = v.markedValue(key, rev)

@@ -23,6 +23,7 @@ var Adapters = map[string]string{
 	"storage/compaction_pacer.go":          "lets the goroutine of a compaction rest",
 	"storage/yield_linux.go":               "offers the core of a compaction to other threads",
 	"storage/compaction_space.go":          "lets Pebble's compactions wait for disk space",
+	"storage/blob_upkeep.go":               "follows the age of Pebble's blob files; a simulated engine ignores it",
 	"storage/close.go":                     "waits for Pebble to flush",
 	"storage/disk_stall.go":                "times operations of the disk that hang",
 	"storage/allocated_unix.go":            "asks how many blocks the ballast has",

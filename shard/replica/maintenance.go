@@ -109,7 +109,7 @@ func (m *maintenance) tick() {
 	m.timer.Stop()
 	m.compaction.advanceThresholds(m.store.cfg.Env.Now(), m.store.Retention())
 	m.collector.schedule()
-	m.reclaimer.startAny()
+	m.reclaimer.tick()
 	m.measurer.startAny()
 	m.leaseSweeper.start()
 	m.store.trimCountIndexes()

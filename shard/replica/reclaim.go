@@ -22,14 +22,18 @@ import (
 // tolerated, by GC as well. It is then counted in versions too: tables are compressed, so their size
 // may hide it.
 //
+// The tables' size includes the values that they have in blob files. The engine frees the space of these once a
+// compaction has dropped the references.
+//
 // The maintenance queue owns the fields.
 type reclaimer struct {
-	m       *maintenance
-	pool    env.Queue // its steps wait for compactions, which can take minutes
-	running bool
-	after   shard.ID        // the shard that was looked at last
-	ctx     context.Context // ends when the store is closed
-	cancel  context.CancelFunc
+	m         *maintenance
+	pool      env.Queue       // its steps wait for compactions, which can take minutes
+	running   bool            // a replica is being compacted
+	keepingUp bool            // the upkeep of blob files is under way
+	after     shard.ID        // the shard that was looked at last
+	ctx       context.Context // ends when the store is closed
+	cancel    context.CancelFunc
 
 	compactReplica func(context.Context, shard.ID, shard.Span) error
 	spanBytes      func(shard.Span) (uint64, error)
@@ -39,6 +43,21 @@ func (c *reclaimer) init(m *maintenance) {
 	c.m, c.pool = m, m.store.cfg.Env.NewPool("compactions", 1)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.compactReplica, c.spanBytes = m.store.cfg.Engine.CompactReplica, m.store.cfg.Engine.SpanBytes
+}
+
+// tick goes on with the replicas, and gives the engine's blob files one step of upkeep if they need it.
+func (c *reclaimer) tick() {
+	store := c.m.store
+	if c.startAny(); c.keepingUp || !store.cfg.Engine.BlobsNeedUpkeep() {
+		return
+	}
+	c.keepingUp = true
+	c.pool.Submit(func() {
+		if err := store.cfg.Engine.KeepUpBlobs(c.ctx); err != nil { // the next tick tries again
+			store.cfg.Logger.Debug("blob files not kept up", "error", err)
+		}
+		c.m.queue.Submit(func() { c.keepingUp = false })
+	})
 }
 
 // startAny begins to compact a replica that needs it, unless one is being compacted. Replicas take
@@ -75,7 +94,10 @@ func (m *maintenance) toleratedGarbage(n uint64) uint64 {
 }
 
 // SetDiskPressure says how far the disk is from low on space, 0, to full, 100.
-func (s *Store) SetDiskPressure(percent int) { s.maintenance.diskPressure.Store(int32(percent)) }
+func (s *Store) SetDiskPressure(percent int) {
+	s.maintenance.diskPressure.Store(int32(percent))
+	s.cfg.Engine.SetDiskPressure(percent)
+}
 
 // compact runs on the pool. removed is the number of versions that the compaction is for.
 func (c *reclaimer) compact(r *Replica, removed uint64, dense bool, bytesLeft uint64) {

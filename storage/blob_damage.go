@@ -1,0 +1,130 @@
+package storage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	iofs "io/fs"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/blob"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Damage to a blob file must end the store as damage to a table does (corruption.go). Pebble 2.1 falls short of that:
+//
+//   - pebble.Open compares only tables with the manifest.
+//   - An iterator that meets a corrupt block returns an error, but sends no DataCorruption event.
+//   - A missing file, a corrupt footer, and any failed read or write in a rewrite make Pebble panic.
+//
+// So Open compares the blob files with the manifest, and blobFS checks what Pebble reads before Pebble does.
+
+const blobSuffix = ".blob"
+
+func isBlobFile(name string) bool { return strings.HasSuffix(name, blobSuffix) }
+
+func (e *Engine) blobPath(number uint64) string {
+	return e.fs.PathJoin(e.cfg.Dir, fmt.Sprintf("%06d%s", number, blobSuffix))
+}
+
+// hasBlobFiles reports whether a store's folder has a blob file.
+func hasBlobFiles(fs vfs.FS, dir string) (bool, error) {
+	names, err := fs.List(dir)
+	return slices.ContainsFunc(names, isBlobFile), err
+}
+
+// checkBlobFiles returns an error unless each blob file exists and has its size.
+func (e *Engine) checkBlobFiles() error {
+	return e.withFiles(func(files lsmFiles) error {
+		for _, f := range files.blobs {
+			info, err := e.fs.Stat(e.blobPath(f.number))
+			if err != nil {
+				return err
+			}
+			if uint64(info.Size()) != f.bytes {
+				return fmt.Errorf("%s: object size mismatch: %d bytes on disk, %d in the manifest", info.Name(), info.Size(), f.bytes)
+			}
+		}
+		return nil
+	})
+}
+
+// blobFS checks the blob files that are read through it.
+type blobFS struct {
+	vfs.FS
+	engine *Engine
+}
+
+// Unwrap implements vfs.FS.
+func (fs *blobFS) Unwrap() vfs.FS { return fs.FS }
+
+// Open implements vfs.FS.
+func (fs *blobFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(path, options...)
+	switch {
+	case !isBlobFile(path):
+		return f, err
+	case errors.Is(err, iofs.ErrNotExist):
+		return nil, fs.damaged(path, err)
+	case err != nil:
+		return nil, err
+	}
+	size, err := checkBlobFooter(f)
+	if pebble.IsCorruptionError(err) {
+		err = fs.damaged(path, err)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return &checkedBlobFile{File: f, fs: fs, path: path, size: size}, nil
+}
+
+// damaged reports damage, and returns an error in which Pebble does not recognize it.
+func (fs *blobFS) damaged(path string, cause error) error {
+	fs.engine.dataCorruption(pebble.DataCorruptionInfo{Path: path, Details: cause})
+	return fmt.Errorf("%w: %s: %s", ErrDamaged, fs.PathBase(path), cause.Error())
+}
+
+// checkBlobFooter reads the footer of a blob file, and returns the size of the file. f stays open.
+func checkBlobFooter(f vfs.File) (size int64, err error) {
+	readable, err := sstable.NewSimpleReadable(keptOpen{f})
+	if err != nil {
+		return 0, err
+	}
+	size = readable.Size()
+	reader, err := blob.NewFileReader(context.Background(), readable, blob.FileReaderOptions{})
+	if err != nil {
+		return 0, err
+	}
+	return size, reader.Close()
+}
+
+// keptOpen is a file that its reader cannot close.
+type keptOpen struct{ vfs.File }
+
+func (keptOpen) Close() error { return nil }
+
+// checkedBlobFile is a blob file with a sound footer. Each of Pebble's reads is of that footer, or of one block and its trailer.
+type checkedBlobFile struct {
+	vfs.File
+	fs   *blobFS
+	path string
+	size int64
+}
+
+// ReadAt implements vfs.File.
+func (f *checkedBlobFile) ReadAt(p []byte, offset int64) (int, error) {
+	n, err := f.File.ReadAt(p, offset)
+	if err != nil || offset+int64(n) == f.size {
+		return n, err
+	}
+	handle := block.Handle{Offset: uint64(offset), Length: uint64(n - block.TrailerLen)}
+	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, p, handle); err != nil {
+		return 0, f.fs.damaged(f.path, err)
+	}
+	return n, nil
+}

@@ -1,0 +1,215 @@
+package storage
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// blobUpkeep does two things for blob files that Pebble does not begin by itself.
+//
+// # Tables that keep large values
+//
+// Pebble ingests no blob files, so the tables of a snapshot hold all values, as do those from before cluster version 4. Once
+// such a table meets one with references, its compactions copy the values from table to table. An excise leaves another kind
+// of table behind: the values of its lost part count as garbage, but no rewrite of their blob files drops them.
+//
+// So a pass over all tables follows each start, once version 4 is active, and snapshots. It waits until these have
+// ceased, because a node that catches up has no time to spare. Each step compacts a run of such tables. Pebble compacts a table
+// of the last level only if a newer one overlaps it, so the step first deletes a key that never exists from each.
+//
+// # Garbage in a store without writes
+//
+// Pebble looks for a blob file to rewrite when a flush or a compaction ends. Files that are too young then would keep their
+// garbage until the next write, and a full disk takes none. So a flush follows when they are old enough.
+//
+// mu is taken after Pebble's lock.
+type blobUpkeep struct {
+	policy *blobPolicy
+
+	mu        sync.Mutex
+	passAt    time.Time // when a pass is due; zero: never
+	cursor    passCursor
+	rewriteAt time.Time // when Pebble is to look for garbage again; zero: never
+	targets   []uint64  // numbers of the tables that the current step compacts
+	jobs      []int     // Pebble's compactions that have one of them
+}
+
+// passCursor is where the next step of a pass begins. Pebble's level 0 is left out: its tables are compacted soon.
+type passCursor struct {
+	level int
+	key   []byte
+}
+
+// passStepBytes is the size of the tables from which a step takes no further one.
+const passStepBytes = 256 << 20
+
+// listen subscribes to the events that upkeep follows.
+func (u *blobUpkeep) listen(l *pebble.EventListener) {
+	l.CompactionBegin, l.CompactionEnd = u.compactionBegins, u.compactionEnds
+}
+
+// schedulePass begins the pass anew, after a while.
+func (u *blobUpkeep) schedulePass() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.passAt, u.cursor = time.Now().Add(3*u.policy.ageMin), passCursor{}
+}
+
+// scheduleRewrite is called when garbage may have grown, or may have become too much.
+func (u *blobUpkeep) scheduleRewrite() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.rewriteAt = time.Now().Add(u.policy.ageMin)
+}
+
+func (u *blobUpkeep) compactionBegins(info pebble.CompactionInfo) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	isTarget := func(t pebble.TableInfo) bool { return slices.Contains(u.targets, uint64(t.FileNum)) }
+	if slices.ContainsFunc(info.Input, func(l pebble.LevelInfo) bool { return slices.ContainsFunc(l.Tables, isTarget) }) {
+		u.jobs = append(u.jobs, info.JobID)
+		u.policy.separating.Store(int32(len(u.jobs)))
+	}
+}
+
+func (u *blobUpkeep) compactionEnds(info pebble.CompactionInfo) {
+	u.scheduleRewrite()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.jobs = slices.DeleteFunc(u.jobs, func(job int) bool { return job == info.JobID })
+	u.policy.separating.Store(int32(len(u.jobs)))
+}
+
+// due reports what is to be done now.
+func (u *blobUpkeep) due() (pass, rewrite bool) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	now := time.Now()
+	return !u.passAt.IsZero() && now.After(u.passAt), !u.rewriteAt.IsZero() && now.After(u.rewriteAt)
+}
+
+// SetDiskPressure says how far the disk is from low on space, 0, to full, 100. The fuller it is, the less garbage stays in blob files.
+func (e *Engine) SetDiskPressure(percent int) {
+	if before := e.blobs.diskPressure.Swap(int32(percent)); int32(percent) > before {
+		e.upkeep.scheduleRewrite()
+	}
+}
+
+// BlobsNeedUpkeep reports whether to call KeepUpBlobs. It does not block. A simulated engine needs none.
+func (e *Engine) BlobsNeedUpkeep() bool {
+	if e.cfg.Simulated || !e.blobs.enabled() {
+		return false
+	}
+	pass, rewrite := e.upkeep.due()
+	return pass || rewrite
+}
+
+// KeepUpBlobs moves some large values from tables to blob files, and has garbage in these removed. It blocks until it has compacted
+// about 256 MiB or ctx ends. After an error the engine goes on, and a later call tries again. Calls must not overlap.
+func (e *Engine) KeepUpBlobs(ctx context.Context) error {
+	if err := e.failure(); err != nil || !e.diskHasRoomForFlush() {
+		return err
+	}
+	pass, rewrite := e.upkeep.due()
+	if rewrite {
+		if err := e.resumeBlobRewrites(); err != nil {
+			return err
+		}
+	}
+	if pass {
+		return e.stepPass(ctx)
+	}
+	return nil
+}
+
+// resumeBlobRewrites makes Pebble look for a blob file to rewrite, if there is too much garbage.
+func (e *Engine) resumeBlobRewrites() error {
+	e.upkeep.mu.Lock()
+	e.upkeep.rewriteAt = time.Time{}
+	e.upkeep.mu.Unlock()
+	if blobGarbage(e.db.Metrics()) <= e.blobs.garbageRatio() {
+		return nil
+	}
+	return e.flush()
+}
+
+// stepPass compacts the next run of tables, or ends the pass.
+func (e *Engine) stepPass(ctx context.Context) error {
+	u := &e.upkeep
+	u.mu.Lock()
+	passAt, cursor := u.passAt, u.cursor
+	u.mu.Unlock()
+	var run []tableFile
+	err := e.withFiles(func(files lsmFiles) error {
+		run = nextRun(files.tables, cursor)
+		return nil
+	})
+	if err == nil && len(run) > 0 {
+		err = e.compactRun(ctx, run)
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	switch {
+	case err != nil || u.passAt != passAt: // the latter: a snapshot has come
+	case len(run) == 0:
+		u.passAt = time.Time{}
+	default:
+		u.cursor = passCursor{run[0].level, run[len(run)-1].last}
+	}
+	return err
+}
+
+// nextRun returns the first tables after a cursor that need a compaction and are neighbours in a level.
+func nextRun(tables []tableFile, cursor passCursor) (run []tableFile) {
+	var size uint64
+	for _, t := range tables {
+		behind := t.level == 0 || t.level < cursor.level || t.level == cursor.level && comparer.Compare(t.first, cursor.key) < 0
+		wanted := !behind && t.needsSeparation()
+		if len(run) > 0 && (!wanted || t.level != run[0].level || size >= passStepBytes) {
+			break
+		}
+		if wanted {
+			run, size = append(run, t), size+t.bytes
+		}
+	}
+	return run
+}
+
+// needsSeparation reports whether a table of versions has mostly large values in itself, or hides garbage in blob files.
+func (t *tableFile) needsSeparation() bool {
+	if bytes.Compare(t.first, versionsLower) < 0 || comparer.Compare(t.absentKey(), t.last) >= 0 {
+		return false
+	}
+	return t.virtual && t.separatedBytes > 0 || t.entries > 0 && t.valueBytes >= t.separatedBytes+t.entries*separatedBytesMin
+}
+
+// absentKey returns a key that no record has: the one without a revision that follows the versions of the table's first key.
+func (t *tableFile) absentKey() []byte {
+	return append(bytes.Clone(t.first[:comparer.Split(t.first)]), sentinel)
+}
+
+// compactRun has Pebble write tables anew, with their large values in blob files.
+func (e *Engine) compactRun(ctx context.Context, run []tableFile) error {
+	b, targets := e.NewBatch(), make([]uint64, len(run))
+	for i := range run {
+		b.delete(run[i].absentKey())
+		targets[i] = run[i].number
+	}
+	setTargets := func(tables []uint64) {
+		e.upkeep.mu.Lock()
+		defer e.upkeep.mu.Unlock()
+		e.upkeep.targets = tables
+	}
+	setTargets(targets)
+	defer setTargets(nil)
+	if err := e.Commit(b); err != nil {
+		return err
+	}
+	defer e.compactions.hurry()()
+	return e.db.Compact(ctx, run[0].absentKey(), append(run[len(run)-1].absentKey(), sentinel), false)
+}
