@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -41,7 +43,7 @@ type Config struct {
 	// CertsDir and Insecure must be set.
 	CertsDir    string
 	Insecure    bool           // plaintext, on loopback addresses only
-	MemoryBytes int64          // budget of the storage engine in bytes; 0: its default
+	MemoryBytes int64          // --memory, which caches and queues divide; 0: storage.DefaultMemoryBytes
 	Locality    shard.Locality // region, zone and so on; replicas are spread over localities
 	Version     string
 	Logger      *slog.Logger
@@ -241,13 +243,14 @@ func (s *server) startNode(ctx context.Context) error {
 		return err
 	}
 	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode)))
+	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
 		Dialer: s.dialer, Peers: s.peers,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
-		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: s.cfg.MemoryBytes / rowCacheDivisor,
-		Counts: replica.CountConfig{Bytes: s.cfg.MemoryBytes / countIndexDivisor},
+		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
+		Counts: replica.CountConfig{Bytes: budget.CountIndex},
 	})
 	if errors.Is(err, raftgroup.ErrRaftPanicked) || errors.Is(err, shard.ErrMalformed) {
 		err = withReplaceAdvice(fmt.Errorf("%w: %w", storage.ErrDamaged, err))
@@ -274,7 +277,7 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
 			return s.security.dial(ctx, address, api.PeerProtocol)
 		},
-		DialOptions: s.security.dialOptions(), Logger: s.log,
+		DialOptions: s.security.dialOptions(), Logger: s.log, QueueBytesMax: int(s.cfg.budget().RaftQueue),
 	})
 }
 
@@ -315,11 +318,10 @@ func (s *server) serve(ctx context.Context) error {
 	return all.Wait()
 }
 
-// rowCacheDivisor: the row cache may take this fraction of the engine's memory, in addition to it.
-const rowCacheDivisor = 16
-
-// countIndexDivisor: so may the indexes that count keys.
-const countIndexDivisor = 32
+// budget returns how the node's memory is divided.
+func (c *Config) budget() memory.Budget {
+	return memory.Divide(cmp.Or(c.MemoryBytes, storage.DefaultMemoryBytes))
+}
 
 // callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
 const callWorkers = 512

@@ -24,8 +24,8 @@ type Config struct {
 	Dir string
 	// FS is the file system of Dir; default: the operating system's.
 	FS vfs.FS
-	// MemoryBytes is the budget for block cache, memtables and entry cache together;
-	// default: DefaultMemoryBytes. Batches and pages of the callers are not part of it.
+	// MemoryBytes is the node's budget, of which block cache, memtables and entry cache take thirteen
+	// sixteenths; default: DefaultMemoryBytes. Batches and pages of the callers are not part of it.
 	MemoryBytes int64
 	// SetAside: Dir is a copy that Engine.SetAside has made. No node may run on it.
 	SetAside bool

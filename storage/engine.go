@@ -12,6 +12,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/memory"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
@@ -63,7 +64,7 @@ func newEngine(cfg Config) *Engine {
 		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: e.stalls.watch(cfg.FS), log: cfg.Logger}, cfg.Dir, cfg.Logger)
 	}
 	e.fs = &walFS{FS: e.cfg.FS, dir: cfg.Dir}
-	e.entryCache.budget = cfg.MemoryBytes / entryCacheDivisor
+	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
 	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background
 	if cfg.Simulated {

@@ -11,18 +11,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/memory"
 )
 
-// entryCacheDivisor: the entry cache gets this fraction of the memory budget. It lies on
-// the Go heap, where the collector's slack multiplies it.
-const entryCacheDivisor = 16
-
-// memtableDivisor: a memtable gets this fraction of the memory budget. Writes wait when
-// memtablesMax memtables exist. Pebble takes the memory of memtables out of the block
+// Writes wait when memtablesMax memtables exist. Pebble takes the memory of memtables out of the block
 // cache, so the cache's size is the budget of both. A memtable costs disk space, too: Pebble keeps
 // memtablesMax+2 WALs of that size, and there is the ballast.
 const (
-	memtableDivisor  = 8
 	memtablesMax     = 3
 	memtableBytesMin = 4 << 20
 	// diskReserveMemtables of this size fit into the least reserve of a disk in package placement.
@@ -58,13 +53,13 @@ func baseOptions() *pebble.Options {
 
 // serverOptions returns the options for a store on a real disk of diskBytes, 0 if that is unknown.
 func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
-	o := baseOptions()
-	o.CacheSize = memoryBytes - memoryBytes/entryCacheDivisor
+	o, budget := baseOptions(), memory.Divide(memoryBytes)
+	o.CacheSize = budget.Pebble
 	// A flush gives its blob files the block size of level 0, and a get reads a whole block.
 	o.Levels[0].BlockSize = 8 << 10
 	// Go's size classes around the two block sizes. Without cgo a cached block of a little more than 32 KiB takes 40.
 	o.AllocatorSizeClasses = []int{6912, 8192, 9472, 28672, 32768, 40960}
-	o.MemTableSize = uint64(min(memoryBytes/memtableDivisor, memtableBytesMax))
+	o.MemTableSize = uint64(min(budget.Memtable, memtableBytesMax))
 	if diskBytes > 0 {
 		o.MemTableSize = min(o.MemTableSize, diskBytes/memtablesPerDisk)
 	}

@@ -29,8 +29,9 @@ type app struct {
 	openClient func(ctx context.Context, t target, timeout time.Duration) (kvClient, error)
 	runServer  func(ctx context.Context, c server.Config) error
 
-	memoryLimit func() int64 // of the container, in bytes; 0: none
-	setGoLimit  func(bytes int64) int64
+	memoryLimit      func() int64 // of the container, in bytes; 0: none
+	setGoLimit       func(bytes int64) int64
+	afterCollections func(context.Context, func(heapUse))
 
 	global       globalFlags
 	flagsFromEnv []string // names of the flags that environment variables have set
@@ -50,7 +51,7 @@ type globalFlags struct {
 
 func newApp(stdin io.Reader, stdout, stderr io.Writer, lookupEnv func(string) (string, bool)) *app {
 	return &app{stdin: stdin, stdout: stdout, stderr: stderr, lookupEnv: lookupEnv, isTerminal: isTerminal, openClient: openClient, runServer: server.Run,
-		memoryLimit: func() int64 { return cgroup.MemoryBytes(os.ReadFile) }, setGoLimit: debug.SetMemoryLimit}
+		memoryLimit: func() int64 { return cgroup.MemoryBytes(os.ReadFile) }, setGoLimit: debug.SetMemoryLimit, afterCollections: afterCollections}
 }
 
 // kvClient is the part of the client library that commands use.

@@ -23,7 +23,7 @@ func startConfig(t *testing.T, env map[string]string, args ...string) (server.Co
 	var got server.Config
 	c := command{env: env, start: func(_ context.Context, c server.Config) error { got = c; return nil }}
 	r := c.run(t, append([]string{"start"}, args...)...)
-	got.Logger, got.OnCallMemory = nil, nil
+	got.Logger = nil
 	return got, r
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -15,14 +16,14 @@ import (
 const (
 	minMemory = 16 << 20
 	// programBytes is what the process takes besides the store and Go's heap: its code, the stacks of threads, and what
-	// the heap overshoots.
+	// the heap overshoots by small objects.
 	programBytes = 64 << 20
 	// heapBytesMin is the least that Go needs beside the store for requests and messages under load.
 	heapBytesMin = 96 << 20
 )
 
-// memoryPlan divides the memory of a container among the parts of a node. Go's limit is what keeps the sum within the
-// container's, because the collector otherwise lets the heap grow to a multiple of what is in use.
+// memoryPlan fits a node into twice --memory, and into its container. Go's limit is what keeps the process within
+// these, because the collector otherwise lets the heap grow to a multiple of what is in use.
 type memoryPlan struct {
 	limit int64 // of the container, in bytes; 0: none
 	store int64 // --memory
@@ -42,32 +43,36 @@ func defaultStoreBytes(limit int64) int64 {
 
 // outsideGo returns the bytes that Go's limit does not cover.
 func (p memoryPlan) outsideGo() int64 {
+	b := memory.Divide(p.store)
 	if p.offHeap {
-		return programBytes + p.store + p.store/2 // what one thread frees stays in its arena
+		return programBytes + b.Pebble + b.Pebble/4 // malloc keeps gaps
 	}
-	return programBytes
+	return programBytes + min(b.Memtable, 128<<20) // the heap overshoots by a new memtable
+}
+
+// cachesInGo returns the bytes of caches and memtables that Go's limit covers.
+func (p memoryPlan) cachesInGo() int64 {
+	b := memory.Divide(p.store)
+	if p.offHeap {
+		return b.Caches() - b.Pebble
+	}
+	return b.Caches()
 }
 
 // goBytesMin returns the least limit under which Go's collector does not run all the time.
-func (p memoryPlan) goBytesMin() int64 {
-	heap := max(p.store/2, heapBytesMin)
-	if p.offHeap {
-		return heap
-	}
-	return p.store + heap
-}
+func (p memoryPlan) goBytesMin() int64 { return p.cachesInGo() + max(p.store/2, heapBytesMin) }
 
 // needs returns the least limit of a container into which the node fits.
 func (p memoryPlan) needs() int64 { return p.outsideGo() + p.goBytesMin() }
 
-// goLimit returns Go's memory limit while calls of etcd's API hold some bytes. Requests and messages in progress may take as
-// much again as the store, and large responses come on top.
-func (p memoryPlan) goLimit(calls int64) int64 {
-	wanted := 2 * (p.store + calls)
-	if p.limit == 0 {
-		return wanted
+// goLimit returns Go's memory limit, which keeps the process within twice --memory. If more is in use than that allows, a limit
+// would free nothing, and the collector would take half of the CPU. So the limit rises to calm, as far as the container has room.
+func (p memoryPlan) goLimit(calm int64) int64 {
+	wanted := max(2*p.store-p.outsideGo(), calm)
+	if p.limit > 0 {
+		wanted = min(wanted, p.limit-p.outsideGo())
 	}
-	return max(min(wanted, p.limit-p.outsideGo()), p.goBytesMin())
+	return max(wanted, p.goBytesMin())
 }
 
 // callBytesMax returns server.Config.CallBytesMax. A response that the container cannot hold is better refused.
@@ -75,11 +80,7 @@ func (p memoryPlan) callBytesMax() int64 {
 	if p.limit == 0 {
 		return 0
 	}
-	heap := p.goLimit(p.limit)
-	if !p.offHeap {
-		heap -= p.store
-	}
-	return heap / 2
+	return (p.goLimit(p.limit) - p.cachesInGo()) / 2
 }
 
 // planMemory chooses --memory unless it is given, and sets Go's limit unless GOMEMLIMIT does.
@@ -89,8 +90,14 @@ func (a *app) planMemory(start *cobra.Command, c *server.Config) {
 		p.store = defaultStoreBytes(p.limit)
 	}
 	c.MemoryBytes, c.CallBytesMax = p.store, p.callBytesMax()
-	a.relaxGC(p.goLimit(0))
-	c.OnCallMemory = func(bytes int64) { a.relaxGC(p.goLimit(bytes)) }
+	current := p.goLimit(0)
+	a.relaxGC(current)
+	a.afterCollections(start.Context(), func(use heapUse) {
+		if limit := p.goLimit(use.calmLimit()); limit != current { // to set it stops the world
+			current = limit
+			a.relaxGC(limit)
+		}
+	})
 	explicit, _ := input.ParseSize(a.variable("GOMEMLIMIT")) // 0 if it is not set, or "off"
 	p.log(c.Logger, explicit)
 }

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"io"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -36,6 +37,8 @@ func TestMemoryFollowsTheContainer(t *testing.T) {
 		a := newApp(nil, io.Discard, &log, func(name string) (string, bool) { return env[name], true })
 		a.memoryLimit = func() int64 { return c.limit }
 		a.setGoLimit = func(bytes int64) int64 { goLimit = bytes; return 0 }
+		var collected func(heapUse)
+		a.afterCollections = func(_ context.Context, report func(heapUse)) { collected = report }
 		a.runServer = func(_ context.Context, config server.Config) error { got = config; return nil }
 		if code := a.run(t.Context(), []string{"start", "--insecure", "--store", "d"}); code != exitDone {
 			t.Fatalf("%+v: %s", c, &log)
@@ -43,7 +46,7 @@ func TestMemoryFollowsTheContainer(t *testing.T) {
 		if got.MemoryBytes != c.wantStore || strings.Contains(log.String(), "WARN") != (c.warning != "") || !strings.Contains(log.String(), c.warning) {
 			t.Errorf("%+v: --memory is %d, and the log says %s", c, got.MemoryBytes, &log)
 		}
-		got.OnCallMemory(c.limit) // large responses must not lift Go's limit above the container's
+		collected(heapUse{live: c.limit}) // large responses must not lift Go's limit above the container's
 		fits := c.limit == 0 || c.warning != "" || goLimit+programBytes <= c.limit
 		if (goLimit == 0) != (c.goMemLimit != "") || !fits || (got.CallBytesMax > 0) != (c.limit > 0) {
 			t.Errorf("%+v: Go's limit is %d, and calls may hold %d", c, goLimit, got.CallBytesMax)
@@ -61,4 +64,40 @@ func TestMemoryPlansFit(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The process stays within twice --memory, unless what is in use does not fit. Then the collector keeps room to work.
+func TestGoLimitKeepsTwiceTheMemory(t *testing.T) {
+	for _, offHeap := range []bool{false, true} {
+		for store := int64(256 << 20); store <= 64<<30; store *= 2 {
+			p := memoryPlan{store: store, offHeap: offHeap}
+			if all := p.outsideGo() + p.goLimit(heapUse{live: p.cachesInGo() + store/4}.calmLimit()); all != 2*store {
+				t.Errorf("%+v takes %d bytes", p, all)
+			}
+			if use := (heapUse{live: 2 * store, scanned: store}); p.goLimit(use.calmLimit()) != 3*store {
+				t.Errorf("%+v: the limit for %+v is %d", p, use, p.goLimit(use.calmLimit()))
+			}
+		}
+	}
+}
+
+func TestEachCollectionIsReported(t *testing.T) {
+	const heldBytes = 8 << 20
+	held, reports := make([]byte, heldBytes), make(chan heapUse, 1)
+	afterCollections(t.Context(), func(use heapUse) {
+		select {
+		case reports <- use:
+		default:
+		}
+	})
+	for seen := 0; seen < 3; runtime.GC() {
+		select {
+		case use := <-reports:
+			if seen++; use.live < heldBytes || use.scanned <= 0 {
+				t.Errorf("%+v", use)
+			}
+		default:
+		}
+	}
+	runtime.KeepAlive(held)
 }

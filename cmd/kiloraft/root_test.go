@@ -240,7 +240,7 @@ func TestStartIsConfiguredByTheEnvironment(t *testing.T) {
 	want := server.Config{Store: "here", Listen: "127.0.0.1:9100", Advertise: "localhost:9000", HTTP: "127.0.0.1:9001", Insecure: true,
 		MemoryBytes: 256 << 20, Join: []string{"127.0.0.1:7400", "[::1]:7402"}, Version: versionText(),
 		Locality: "zone=a"}
-	got.Logger, got.OnCallMemory = nil, nil
+	got.Logger = nil
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("the server was configured as\n%+v, want\n%+v", got, want)
 	}

@@ -55,7 +55,7 @@ func (a *app) startCommand() *cobra.Command {
 	ignoreGlobalFlags(cmd, "endpoints", "client", "output", "timeout")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
-	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; the process takes up to about twice as much, and more for large responses to etcd's clients; "+
+	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; from 512MiB on the process takes at most twice as much; "+
 		"in a container the default is less than a quarter of its limit")
 	f.Var(wordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
 	f.Var(wordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")

@@ -9,7 +9,7 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
-	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input"},
+	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router"},

@@ -17,24 +17,25 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/peer"
+
+	"github.com/kiloraft/kiloraft/internal/memory"
 )
 
 const (
-	// budgetBytesMin lets one connection list 10,000 objects of 10 KiB.
-	budgetBytesMin = 256 << 20
 	// crampedBytesMin lets one connection make the largest request.
 	crampedBytesMin = 48 << 20
 	modestBytes     = 1 << 20
 	reserveBytes    = 32 << 20
 )
 
-// budgetBytes returns the size of the budget.
-func (c *Config) budgetBytes() int {
-	bytes := max(c.MemoryBytes, budgetBytesMin)
+// budgetBytes returns the sizes of the budget and of the ledger.
+func (c *Config) budgetBytes() (calls, watches int) {
+	b := memory.Divide(c.MemoryBytes)
 	if c.BytesMax > 0 {
-		bytes = min(bytes, max(c.BytesMax, crampedBytesMin))
+		most := max(c.BytesMax, crampedBytesMin)
+		b.Calls, b.Watches = min(b.Calls, most), min(b.Watches, most/2)
 	}
-	return int(bytes)
+	return int(b.Calls), int(b.Watches)
 }
 
 // Connection is the local address of a connection that tells of its end. The node's listener provides it. gRPC shows handlers

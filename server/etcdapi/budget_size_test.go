@@ -3,10 +3,12 @@ package etcdapi
 import "testing"
 
 func TestBudgetFollowsTheContainer(t *testing.T) {
-	for _, c := range []struct{ memory, most, want int64 }{{64, 0, 256}, {512, 0, 512}, {512, 4096, 512}, {64, 100, 100}, {64, 1, 48}} {
-		cfg := Config{MemoryBytes: c.memory << 20, BytesMax: c.most << 20}
-		if got := int64(cfg.budgetBytes()) >> 20; got != c.want {
-			t.Errorf("%+v: the budget is %d MiB", c, got)
+	for _, c := range []struct{ memory, most, calls, watches int }{
+		{64, 0, 256, 128}, {512, 0, 256, 256}, {512, 4096, 256, 256}, {2048, 0, 1024, 1024}, {64, 100, 100, 50}, {64, 1, 48, 24},
+	} {
+		cfg := Config{MemoryBytes: int64(c.memory) << 20, BytesMax: int64(c.most) << 20}
+		if calls, watches := cfg.budgetBytes(); calls>>20 != c.calls || watches>>20 != c.watches {
+			t.Errorf("%+v: calls get %d MiB, watches %d", c, calls>>20, watches>>20)
 		}
 	}
 }

@@ -242,6 +242,7 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 }
 
 func TestGreedyConnectionsLeaveMemoryForOthers(t *testing.T) {
+	const budgetBytesMin = 256 << 20
 	b := newBudget(budgetBytesMin)
 	for i := range 20 {
 		connection, disconnect := context.WithCancel(t.Context())

@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -24,8 +24,8 @@ type Config struct {
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client
-	// MemoryBytes is the budget of calls and their responses. Less than 256 MiB counts as that. Watches get half as much
-	// in addition, at most 256 MiB.
+	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
+	// the other half, from 128 to 256 MiB.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
 	BytesMax int64
@@ -60,10 +60,11 @@ type Server struct {
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
+	calls, watches := cfg.budgetBytes()
 	return &Server{
 		cfg: cfg, client: cfg.Client,
-		budget:      newBudget(cfg.budgetBytes()),
-		ledger:      newLedger(cfg.budgetBytes() / 2),
+		budget:      newBudget(calls),
+		ledger:      newLedger(watches),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		monitor:     monitor{calls: map[*call]time.Time{}},
 	}

@@ -29,7 +29,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. Witness, HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, CommandVersion and WrapMachine are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion and WrapMachine are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -61,6 +61,10 @@ type Config struct {
 	RowCacheBytes int64
 	// Counts is replica.Config.Counts.
 	Counts replica.CountConfig
+	// WriteBytesMax is replica.Config.WriteBytesMax.
+	WriteBytesMax int64
+	// RaftQueueBytesMax is raftgroup.Config.ProposalBytesMax and IncomingBytesMax.
+	RaftQueueBytesMax int64
 	// CommandVersion is replica.Config.CommandVersion.
 	CommandVersion func(shard.Command) clusterversion.Version
 	// WrapMachine, if it is not nil, wraps each replica's state machine. A simulation observes the
@@ -158,7 +162,7 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts,
+		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
@@ -170,6 +174,7 @@ func New(cfg Config) (*Node, error) {
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
+		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax,
 	})
 	if err != nil {
 		return nil, err

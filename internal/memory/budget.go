@@ -1,0 +1,40 @@
+package memory
+
+const mib = 1 << 20
+
+// Budget has the bound of each consumer, in bytes.
+type Budget struct {
+	// Pebble is for its block cache and all memtables. Without cgo they lie on Go's heap; with it they come from malloc.
+	Pebble     int64
+	Memtable   int64 // each; a part of Pebble
+	EntryCache int64 // recent entries of raft logs
+	RowCache   int64 // values that gets have read
+	CountIndex int64 // the indexes that count keys
+
+	Calls   int64 // of etcd's API, with their unsent responses
+	Watches int64 // of etcd's API, with their unread events
+
+	Writes    int64 // that leaders have admitted and not answered
+	RaftQueue int64 // each of: proposals, received messages, and the messages that wait for one node
+}
+
+// Divide returns the budget of a node with a --memory of so many bytes.
+//
+// The upper bounds of queues keep them from adding latency under overload. The lower bounds hold a few of the largest requests,
+// and let a connection list 10,000 objects of 10 KiB.
+func Divide(bytes int64) Budget {
+	return Budget{
+		Pebble:     bytes / 4 * 3,
+		Memtable:   bytes / 8,
+		EntryCache: bytes / 16,
+		RowCache:   bytes / 16,
+		CountIndex: bytes / 32,
+		Calls:      max(bytes/2, 256*mib),
+		Watches:    max(bytes/2, 128*mib),
+		Writes:     min(max(bytes/4, 64*mib), 128*mib),
+		RaftQueue:  min(max(bytes/8, 32*mib), 64*mib),
+	}
+}
+
+// Caches returns what the caches and memtables take together.
+func (b Budget) Caches() int64 { return b.Pebble + b.EntryCache + b.RowCache + b.CountIndex }
