@@ -8,8 +8,11 @@ const (
 	// descriptorsReserved are for logs, WALs, tables that are being written, and connections to
 	// other nodes.
 	descriptorsReserved = 96
-	// tablesMin and tablesMax bound the tables that the store keeps open.
-	tablesMin, tablesMax = 64, 2000
+	// tablesMin and tablesMax bound the tables and blob files that the store keeps open. The latter is enough for 64 GiB of
+	// large values.
+	tablesMin, tablesMax = 64, 16_000
+	// tablesFew: beyond that many, tables get a quarter of the descriptors instead of half.
+	tablesFew = 2000
 	connectionsMin       = 16
 )
 
@@ -17,7 +20,7 @@ const (
 // and connections to the node's ports.
 func shareDescriptors(limit uint64) (tables, connections int) {
 	n := int(min(limit, 1<<20))
-	tables = min(max((n-descriptorsReserved)/2, tablesMin), tablesMax)
+	tables = min(max((n-descriptorsReserved)/2, tablesMin), max(n/4, tablesFew), tablesMax)
 	return tables, max(n-descriptorsReserved-tables, connectionsMin)
 }
 
