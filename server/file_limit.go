@@ -12,8 +12,8 @@ const (
 	// large values.
 	tablesMin, tablesMax = 64, 16_000
 	// tablesFew: beyond that many, tables get a quarter of the descriptors instead of half.
-	tablesFew = 2000
-	connectionsMin       = 16
+	tablesFew      = 2000
+	connectionsMin = 16
 )
 
 // shareDescriptors divides the limit on open files of the process between the tables of the store

@@ -20,8 +20,6 @@ import (
 const (
 	memtablesMax     = 3
 	memtableBytesMin = 4 << 20
-	// diskReserveMemtables of this size fit into the least reserve of a disk in package placement.
-	memtableBytesMax = 128 << 20
 )
 
 // simulatedMemtableBytes is the size that Pebble gives its first memtable, whatever its
@@ -59,7 +57,7 @@ func serverOptions(memoryBytes int64, diskBytes uint64) *pebble.Options {
 	o.Levels[0].BlockSize = 8 << 10
 	// Go's size classes around the two block sizes. Without cgo a cached block of a little more than 32 KiB takes 40.
 	o.AllocatorSizeClasses = []int{6912, 8192, 9472, 28672, 32768, 40960}
-	o.MemTableSize = uint64(min(budget.Memtable, memtableBytesMax))
+	o.MemTableSize = uint64(budget.Memtable)
 	if diskBytes > 0 {
 		o.MemTableSize = min(o.MemTableSize, diskBytes/memtablesPerDisk)
 	}

@@ -31,8 +31,15 @@ func (v *View) VersionAt(key []byte, at shard.Revision) (h VersionHeader, value 
 // KeyMeta returns what the newest value of a key in the user keyspace records about it. It is zero if the
 // key has no value.
 func (v *View) KeyMeta(key []byte) (shard.KeyMeta, error) {
-	row, _, err := v.row(key, shard.MaxRevision, true)
+	row, _, err := v.RowWithoutValue(key)
 	return row.KeyMeta, err
+}
+
+// RowWithoutValue is Row at the newest revision, but the row has no value. That saves the read of a blob file if the key was written once.
+func (v *View) RowWithoutValue(key []byte) (row shard.Row, found bool, err error) {
+	row, found, err = v.row(key, shard.MaxRevision, true)
+	row.Value = nil
+	return row, found, err
 }
 
 // Versions returns the versions of a key in the user keyspace, newest first and at most max

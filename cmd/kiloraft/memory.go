@@ -47,7 +47,7 @@ func (p memoryPlan) outsideGo() int64 {
 	if p.offHeap {
 		return programBytes + b.Pebble + b.Pebble/4 // malloc keeps gaps
 	}
-	return programBytes + min(b.Memtable, 128<<20) // the heap overshoots by a new memtable
+	return programBytes + b.Memtable // the heap overshoots by a new memtable
 }
 
 // cachesInGo returns the bytes of caches and memtables that Go's limit covers.

@@ -25,7 +25,7 @@ type Budget struct {
 func Divide(bytes int64) Budget {
 	return Budget{
 		Pebble:     bytes / 4 * 3,
-		Memtable:   bytes / 8,
+		Memtable:   min(bytes/8, 128*mib), // four of them fit into the least reserve of a disk in package placement
 		EntryCache: bytes / 16,
 		RowCache:   bytes / 16,
 		CountIndex: bytes / 32,

@@ -152,6 +152,7 @@ type group interface {
 type view interface {
 	machine.Reader
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
+	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
 	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
 	Garbage(o storage.GarbageOptions) (storage.Garbage, error)

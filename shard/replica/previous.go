@@ -140,7 +140,7 @@ func (p *previousReader) serve(taken []*revisionAllocator) {
 	v := p.store.openView()
 	for _, a := range taken {
 		for _, w := range a.unread {
-			switch row, found, err := v.Row(w.key, shard.MaxRevision); {
+			switch row, found, err := w.readPrevious(v); {
 			case err != nil: // it is left to the machine, which reads the key again
 			case found:
 				w.learn(row, a.applied)
@@ -175,6 +175,14 @@ func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
 
 func (p *previousRead) followsSameKey(i int) bool {
 	return i > 0 && bytes.Equal(p.byKey[i].key, p.byKey[i-1].key)
+}
+
+// readPrevious reads the row that a write replaces, with its value only if a compare needs that.
+func (w *write) readPrevious(v view) (row shard.Row, found bool, err error) {
+	if w.guard.needsValue() {
+		return v.Row(w.key, shard.MaxRevision)
+	}
+	return v.RowWithoutValue(w.key)
 }
 
 // learn notes the value that a write replaces. The row's Revision is 0 if there is none.

@@ -345,6 +345,9 @@ func (brokenView) Get([]byte, shard.Revision) ([]byte, shard.Revision, bool, err
 func (brokenView) Row([]byte, shard.Revision) (shard.Row, bool, error) {
 	return shard.Row{}, false, errBroken
 }
+func (brokenView) RowWithoutValue([]byte) (shard.Row, bool, error) {
+	return shard.Row{}, false, errBroken
+}
 func (brokenView) Count(shard.Span, shard.Revision) (uint64, []byte, error) { return 0, nil, errBroken }
 func (brokenView) KeyHistories(storage.KeyHistoryOptions, func(*storage.KeyHistory)) ([]byte, error) {
 	return nil, errBroken
