@@ -12,7 +12,7 @@ import (
 )
 
 // searchSteps is about how many steps the search for the limit takes.
-const searchSteps = 8
+const searchSteps = 9
 
 // kubernetesRun is a run of the generator of `kiloraft bench kubernetes`.
 type kubernetesRun struct {

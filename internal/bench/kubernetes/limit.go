@@ -10,6 +10,8 @@ const (
 	limitPrecision = 1.06
 	// minSearchNodes ends a search in which no step passes.
 	minSearchNodes = 50
+	// maxSecondTries bounds how often a search goes on because a failure was not confirmed.
+	maxSecondTries = 2
 )
 
 // Limit is the result of the search for the most nodes.
@@ -74,32 +76,49 @@ func (l *Limit) judge(r *Report) LimitStep {
 }
 
 // search doubles or halves the nodes until one step has passed and one has failed, and then bisects.
+//
+// One stall of the machine fails a step far below the limit, and bisecting would end just under it. So the failure that ends
+// the search is tried a second time. If that passes, the search goes on above it.
 type search struct {
-	passed int // the most nodes that have; 0: none
-	failed int // the fewest nodes that have; 0: none
+	passed      int   // the most nodes that have; 0: none
+	failed      []int // the nodes above that which have, falling
+	confirmed   bool  // the last of them has failed twice
+	secondTries int
 }
 
 func (s *search) note(nodes int, passed bool) {
+	last := len(s.failed) - 1
+	again := last >= 0 && nodes == s.failed[last]
+	if again {
+		s.failed = s.failed[:last]
+		s.secondTries++
+	}
 	if passed {
 		s.passed = nodes
 	} else {
-		s.failed = nodes
+		s.failed, s.confirmed = append(s.failed, nodes), again
 	}
 }
 
 // next returns the nodes of the next step, or 0 at the end.
 func (s *search) next() int {
 	switch {
-	case s.passed == maxNodes, s.passed == 0 && s.failed/2 < minSearchNodes:
+	case s.passed == maxNodes:
 		return 0
-	case s.failed == 0:
+	case len(s.failed) == 0:
 		return min(2*s.passed, maxNodes)
-	case s.passed == 0:
-		return s.failed / 2
-	case float64(s.failed) <= max(limitPrecision*float64(s.passed), float64(s.passed+1)):
-		return 0
 	}
-	middle := math.Sqrt(float64(s.passed) * float64(s.failed))
+	failed := s.failed[len(s.failed)-1]
+	precise := float64(failed) <= max(limitPrecision*float64(s.passed), float64(s.passed+1))
+	switch {
+	case s.passed == 0 && failed/2 >= minSearchNodes:
+		return failed / 2
+	case s.passed == 0, precise && (s.confirmed || s.secondTries == maxSecondTries):
+		return 0
+	case precise:
+		return failed
+	}
+	middle := math.Sqrt(float64(s.passed) * float64(failed))
 	unit := max(math.Pow(10, math.Floor(math.Log10(middle))-2), 1) // three digits
 	return int(math.Round(middle/unit) * unit)
 }

@@ -380,7 +380,7 @@ func TestInterruptRemovesTheKeys(t *testing.T) {
 // The store fails the writes of all steps after the second one, so the result does not depend on its speed.
 func TestFindLimit(t *testing.T) {
 	t.Parallel()
-	want := []int{50, 100, 200, 141, 119, 109, 104}
+	want := []int{50, 100, 200, 141, 119, 109, 104, 104}
 	f, ended := newFakeStore(), 0
 	f.onGuarded = func(_ *pb.TxnRequest, execute func() *pb.TxnResponse) (*pb.TxnResponse, error) {
 		if preloading := f.watches == ended*int(resourceCount); !preloading && ended >= 2 {

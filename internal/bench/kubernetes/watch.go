@@ -72,7 +72,7 @@ func (w *watch) follow(ctx context.Context) {
 func (w *watch) readStream(ctx context.Context, e *endpoint) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := pb.NewWatchClient(e.conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(e.conn).Watch(ctx, ReuseEvents())
 	if err != nil {
 		return err
 	}

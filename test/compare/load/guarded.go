@@ -110,7 +110,7 @@ func (g *guardedLoad) readRevisions(ctx context.Context) error {
 
 // watch opens a watch, and counts its events until ctx ends.
 func (g *guardedLoad) watch(ctx context.Context, conn *grpc.ClientConn, fail context.CancelCauseFunc) error {
-	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	stream, err := pb.NewWatchClient(conn).Watch(ctx, kubernetes.ReuseEvents())
 	if err != nil {
 		return err
 	}
