@@ -96,6 +96,7 @@
 //   - round.go, worker.go, mailbox.go, turn.go, ready.go, sync.go, defer_apply.go, apply.go: a round
 //   - propose.go, entry.go, read.go: writes and reads of clients
 //   - support.go, promise.go, lease.go, sleep.go: why most groups send nothing
+//   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
 //     removal.go, inquiry.go, apply_split.go: what placement asks for
 //   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go: followers that

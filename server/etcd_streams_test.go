@@ -46,7 +46,7 @@ func TestEtcdWatchesLeasesAndLocks(t *testing.T) {
 	native := succeed(client.Open(t.Context(), client.Options{Endpoints: endpoints}))
 	defer native.Close()
 	for name, test := range map[string]func(*streamsTest){
-		"TooManyWatches": tooManyWatches, "UnreadEvents": unreadEvents, "ProgressUnderWrites": progressUnderWrites,
+		"TooManyWatches": tooManyWatches, "UnreadEvents": unreadEvents, "SharedWatches": sharedWatches, "ProgressUnderWrites": progressUnderWrites,
 		"KeepAlives": keepAlivesInOrder, "RevokeUnderWrites": revokeUnderWrites, "LockWaiters": lockWaiters, "LockOfTwoCalls": lockOfTwoCalls, "Election": electionTerms,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -134,6 +134,36 @@ func unreadEvents(t *streamsTest) {
 	if status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "unread events") {
 		t.Errorf("the stream ends with %v", err)
 	}
+}
+
+// sharedWatches has three streams on one subscription. One of them reads nothing until the writes are done, and they are
+// more than its buffers hold.
+func sharedWatches(t *streamsTest) {
+	stopped := *t
+	stopped.etcd = etcdClient(t.T, t.etcd.Endpoints()...)
+	streams := []etcdserverpb.Watch_WatchClient{stopped.watch(1, "shared"), t.watch(1, "shared"), t.watch(1, "shared")}
+	for _, s := range streams {
+		succeed(s.Recv())
+	}
+	t.awaitSubscriptions(1)
+	expect := func(s etcdserverpb.Watch_WatchClient, revisions ...client.Revision) {
+		for len(revisions) > 0 {
+			for _, e := range succeed(s.Recv()).Events {
+				if e.Kv.ModRevision != int64(revisions[0]) {
+					t.Fatalf("an event at %d, want %d", e.Kv.ModRevision, revisions[0])
+				}
+				revisions = revisions[1:]
+			}
+		}
+	}
+	var revisions []client.Revision
+	for i := range 24 {
+		revisions = append(revisions, succeed(t.native.Put(t.ctx, []byte("shared"), make([]byte, 512<<10))))
+		expect(streams[1], revisions[i])
+		expect(streams[2], revisions[i])
+	}
+	expect(streams[0], revisions...)
+	t.awaitSubscriptions(1)
 }
 
 func (t *streamsTest) awaitSubscriptions(n float64) {
