@@ -90,7 +90,8 @@
 //     found, so the router does not send it again after a lost answer. Grants and revokes of leases are
 //     sent again: package shard/lessor recognizes them.
 //
-// Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go).
+// Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go,
+// watch_merge.go, bundle.go).
 //
 // # Nodes that come and go
 //
