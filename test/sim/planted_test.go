@@ -16,6 +16,8 @@ const wrongResult = "a result is none of|not linearizable|do not follow real tim
 
 const tooNew = "an operation of cluster version"
 
+const wrongCount = "a count differs from a walk"
+
 const wrongEvents = "a watch contradicts the logs"
 
 // plantedBugs lists in how many seeds each bug must be found, and by which check. message has
@@ -88,6 +90,10 @@ var plantedBugs = []struct {
 	{planted.UnclosedEventsKept, 10, "a watch gets nothing twice", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.EarlierAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
 	{planted.FailedAttemptHeard, 10, "a watch misses nothing", wrongEvents, "", "WatchesResumeUnderLoad"},
+	{planted.SplitKeepsCutSegment, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
+	{planted.LatePartNotCounted, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
+	{planted.SnapshotKeepsCounts, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
+	{planted.BuildForgetsChanges, 10, "a count equals a walk", wrongCount, "", "CountsUnderLoad"},
 	{planted.SentBeforeGate, 1, "nothing new before it is active", tooNew, "", "RollForwardAndBack"},
 	{planted.NewestEncoding, 1, "nothing new before it is active", tooNew, "", "SnapshotBothWays"},
 	{planted.ClientPassesGate, 1, "nothing new before it is active", tooNew, "", "OldLeaderNewFollowers"},

@@ -43,6 +43,7 @@ var scenarios = map[string]func(*Scenario){
 	"RemovedWhileAway":               removedWhileAway,
 	"ReadsOfTheFuture":               readsOfTheFuture,
 	"AllDisksFill":                   allDisksFill,
+	"CountsUnderLoad":                countsUnderLoad,
 }
 
 // bootstrapNodes has the scenarios whose cluster is bootstrapped, with its number of nodes.
@@ -72,6 +73,9 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 24, 20, 2*time.Second
 	case "DeposedLeaderClosesNothing", "UnsupportedLeaderClosesNothing":
 		cfg.Nodes, cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 4, 0, 1000*time.Hour
+	case "CountsUnderLoad":
+		cfg.Workload.Keys, cfg.Workload.ValueBytes, cfg.Workload.Transactions, cfg.Duration = 24, 4<<10, 45, 5*time.Second
+		cfg.GC = &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 	case "ReadsOfTheFuture":
 		cfg.Duration = 2 * time.Second
 	case "CrashesOnFastDisks", "RemovedWhileAway":
