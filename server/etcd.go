@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // newEtcdAPI returns the services of etcd's API for this node.
@@ -26,11 +27,24 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 			return cutoffs.Requested, err
 		},
 
+		KnownRevision: s.node.Store().NewestRevision,
+		SpansShards:   s.spansShards,
+
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,
 		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
 	})
+}
+
+// spansShards is etcdapi.Config.SpansShards. It asks the cache of the node's router.
+func (s *server) spansShards(start, end []byte, n int) bool {
+	span := shard.Span{Start: shard.UserKey(start), End: shard.UserSpan().End}
+	if end != nil {
+		span.End = shard.UserKey(end)
+	}
+	found := make(chan int, 1)
+	return s.node.Router().ShardBoundaries(span, false, n+1, func(boundaries [][]byte) { found <- len(boundaries) }) && <-found > n
 }
 
 // openBulkClient starts the router of etcdapi.Config.BulkClient. Most nodes never need it.

@@ -35,6 +35,11 @@
 //  4. Return when the context ends.
 //  5. Be listed in the access table of package server. Be listed in waitingMethods if it is unary and waits for other clients.
 //
+// # Large reads
+//
+// A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection take
+// turns (scan_slots.go). Large pages and counts over many shards take turns on the whole node, and yield to writes (pacer.go).
+//
 // # Time
 //
 // A call has only the deadline that its caller gives it. Each of its requests to the cluster ends after 7 s. So a long range or a

@@ -18,11 +18,13 @@ type kvService struct {
 	*Server
 	pb.UnimplementedKVServer
 	counts countCache
-	turns  txnTurns
+	// Counts have a pacer of their own, so that a first page does not wait behind large lists.
+	largePages, wideCounts *pacer
+	turns                  txnTurns
 }
 
 func newKVService(s *Server) *kvService {
-	return &kvService{Server: s, counts: newCountCache(), turns: newTxnTurns()}
+	return &kvService{Server: s, counts: newCountCache(), largePages: newPacer(s.cfg.KnownRevision), wideCounts: newPacer(s.cfg.KnownRevision), turns: newTxnTurns()}
 }
 
 // Range implements pb.KVServer.

@@ -35,6 +35,9 @@ func newCountCache() countCache {
 	return c
 }
 
+// wideCountShards is the number of shards above which a count is a bulk read (pacer.go).
+const wideCountShards = 16
+
 // count returns how many keys of a span have a value.
 func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	if keys.kind == noKeys {
@@ -46,6 +49,13 @@ func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	}
 	defer done()
 	start, end := keys.bounds()
+	if spans := v.s.cfg.SpansShards; spans != nil && spans(start, end, wideCountShards) {
+		paced, err := v.s.wideCounts.take(ctx)
+		if err != nil {
+			return 0, err
+		}
+		defer paced()
+	}
 	return v.s.client.Count(ctx, start, end, v.at)
 }
 

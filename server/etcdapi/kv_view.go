@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Most ranges end within their first page. Later pages double, and their memory is reserved while they are read.
+	// Most ranges end within their first page. Later pages double, are paced (pacer.go), and reserve their memory while they are read.
 	firstPageBytes   = 128 << 10
 	largestPageBytes = 1 << 20
 	// rowOverheadBytes is the memory of a row besides its key and value.
@@ -152,17 +152,22 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 		}
 		return []client.KeyValue{kv}, false, nil
 	}
-	if pageBytes > firstPageBytes {
-		if err := v.s.reserve(ctx, pageBytes); err != nil {
-			return nil, false, err
-		}
-		defer v.s.release(ctx, pageBytes)
-	}
 	done, err := takeScanSlot(ctx)
 	if err != nil {
 		return nil, false, err
 	}
 	defer done()
+	if pageBytes > firstPageBytes {
+		paced, err := v.s.largePages.take(ctx)
+		if err != nil {
+			return nil, false, err
+		}
+		defer paced()
+		if err := v.s.reserve(ctx, pageBytes); err != nil {
+			return nil, false, err
+		}
+		defer v.s.release(ctx, pageBytes)
+	}
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
 		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})
 	return rows, resume != nil, err

@@ -40,6 +40,10 @@ type Config struct {
 	Gate *clusterversion.Gate
 	// MetaLeader returns the node that leads the meta shard (0: unknown), and its term. It does not block.
 	MetaLeader func() (leader shard.NodeID, term uint64)
+	// KnownRevision returns the newest revision that the node knows of. It does not block. If it is nil, bulk reads never yield to writes.
+	KnownRevision func() client.Revision
+	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
+	SpansShards func(start, end []byte, n int) bool
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
 }
