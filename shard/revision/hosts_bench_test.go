@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -84,7 +86,8 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 		n.store = replica.NewStore(replica.Config{Node: id, Env: n.env, Engine: n.engine, Revisions: n.client, Oracle: n.oracle, DiskPool: n.env.NewPool("reads", 2)})
 		to := peers.join(n)
 		if n.host, err = raftgroup.NewHost(raftgroup.Config{Node: id, Incarnation: 1, Env: n.env, Engine: n.engine, Transport: to,
-			NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, OnDatagram: n.client.ReceiveDatagram}); err != nil {
+			NewMachine: n.store.NewMachine, ReserveSpan: n.store.ReserveSpan, OnDatagram: n.client.ReceiveDatagram,
+			Nodes: func() []shard.NodeID { return []shard.NodeID{1, 2, 3} }}); err != nil {
 			b.Fatal(err)
 		}
 		if err := n.host.Load(); err != nil {
@@ -224,7 +227,26 @@ func followers(b *testing.B, nodes []*metaNode) (others []*metaNode) {
 	for _, n := range others {
 		n.allocate(b, 1)
 	}
+	// Without its lease the leader would confirm each round by heartbeats.
+	hasLease := func(n *metaNode) bool {
+		r, _ := n.store.Replica(shard.MetaID)
+		return r.Group().Status().Lease
+	}
+	for end := time.Now().Add(time.Minute); !slices.ContainsFunc(nodes, hasLease); time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(end) {
+			b.Fatal("the leader has no lease")
+		}
+	}
 	return others
+}
+
+// processCPU returns the CPU time of all nodes so far.
+func processCPU(b *testing.B) time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		b.Fatal(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // BenchmarkAllocationsBetweenHosts measures how fast one leader of the meta shard allocates
@@ -255,6 +277,7 @@ func BenchmarkAllocationsBetweenHosts(b *testing.B) {
 				running.Store(int64(len(others)))
 				over := make(chan struct{})
 				b.ResetTimer()
+				cpu := processCPU(b)
 				for _, n := range others {
 					waiting, round := 0, func() {}
 					last := shard.Revision(0)
@@ -284,6 +307,7 @@ func BenchmarkAllocationsBetweenHosts(b *testing.B) {
 				}
 				<-over
 				b.StopTimer()
+				b.ReportMetric(float64((processCPU(b)-cpu).Microseconds())/float64(b.N), "cpu-µs/request")
 				if err := failed.Load(); err != nil {
 					b.Fatal(*err)
 				}

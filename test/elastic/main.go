@@ -49,7 +49,7 @@ type settings []string
 
 var (
 	fullScale = scale{Peak: 10 * time.Second, Quiet: 20 * time.Second, Busy: time.Minute, Splits: 20, Moves: 10,
-		Spread: 5 * time.Minute, Join: 4 * time.Minute, Keys: 100_000, Bytes: 2 << 30, ScaleOut: scaleOutConfig{Window: 10 * time.Second}, Strict: true}
+		Spread: 5 * time.Minute, Join: 4 * time.Minute, Keys: 100_000, Bytes: 2 << 30, ScaleOut: scaleOutConfig{Window: 12 * time.Second}, Strict: true}
 	// quickScale tests that everything works. Its figures mean nothing.
 	quickScale = scale{Peak: 2 * time.Second, Quiet: 5 * time.Second, Busy: 10 * time.Second, Splits: 4, Moves: 2,
 		Spread: 40 * time.Second, Join: time.Minute, Keys: 10_000, Bytes: 64 << 20, ScaleOut: scaleOutConfig{Window: time.Second}}
@@ -96,7 +96,7 @@ func readFlags(args []string) (config, error) {
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
 	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
-	window := f.Duration("window", 0, "scale: time for which each load is measured on each cluster; 0 is 10s")
+	window := f.Duration("window", 0, "scale: time for which each load is measured on each cluster; 0 is 12s")
 	var set settings
 	f.Func("set", "change a setting of the cluster first, `NAME=VALUE`; may be repeated", func(text string) error {
 		if !strings.Contains(text, "=") {

@@ -168,7 +168,7 @@ func compareSizes(r *report, figures []loadFigures, strict bool) {
 			}
 			f.Ratio = f.Rate / smallest.Rate
 			rows = append(rows, f.row())
-			if strict {
+			if strict && l.judged {
 				f.checkLimitBinds(r)
 			}
 		}
