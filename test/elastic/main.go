@@ -96,6 +96,7 @@ func readFlags(args []string) (config, error) {
 	size := f.Float64("size", 0, "join: size of all values in `GIB`; 0 is 2")
 	nodes := f.String("nodes", "3,6,9", "scale: `SIZES` of the clusters, ascending: n,n,...")
 	loads := f.String("loads", strings.Join(loadNames(), ","), "scale: measure these `LOADS`: name,name,...")
+	clients := f.Int("clients", clientsPerNode, "scale: `N` writes at a time for each node")
 	window := f.Duration("window", 0, "scale: time for which each load is measured on each cluster; 0 is 12s")
 	var set settings
 	f.Func("set", "change a setting of the cluster first, `NAME=VALUE`; may be repeated", func(text string) error {
@@ -124,7 +125,7 @@ func readFlags(args []string) (config, error) {
 			return c, fmt.Errorf("-part: %q is not one of %s", name, strings.Join(names, ", "))
 		}
 	}
-	if err := c.scale.ScaleOut.setFlags(*nodes, *loads, *window); err != nil {
+	if err := c.scale.ScaleOut.setFlags(*nodes, *loads, *clients, *window); err != nil {
 		return c, err
 	}
 	switch {

@@ -17,8 +17,9 @@ import (
 // Shards, clients and keys grow in proportion to the nodes, so a node has the same work in every cluster. With a fixed number
 // of shards, a larger cluster would put more writes into each log entry, and look better than it is.
 const (
-	shardsPerNode  = 8
-	clientsPerNode = 128
+	shardsPerNode = 8
+	// clientsPerNode gives three nodes the 1,024 clients with which test/compare measures a peak. Fewer do not reach it.
+	clientsPerNode = 341
 	// nodeShareOfMachine is each node's quota. Nine nodes leave more than a third of the machine to the load.
 	nodeShareOfMachine = 0.07
 	// scaleOutGoal is the least rate per node, as a fraction of that in the smallest cluster: nine nodes take 2.2 times the
@@ -29,19 +30,21 @@ const (
 	quotaUsedMin   = 0.9
 	machineIdleMin = 0.05
 
-	nodesMax  = 9               // more do not fit into the machine
-	windowMax = 2 * time.Minute // all loads fit into partTimeout
+	nodesMax   = 9               // more do not fit into the machine
+	clientsMax = 1024            // more would wait longer than operationTimeout
+	windowMax  = 2 * time.Minute // all loads fit into partTimeout
 )
 
 // scaleOutConfig configures the part "scale".
 type scaleOutConfig struct {
-	Nodes  []int         `json:"nodes"`  // sizes of the clusters, ascending
-	Loads  []string      `json:"loads"`  // names from writeLoads
-	Window time.Duration `json:"window"` // for which each load is measured
+	Nodes   []int         `json:"nodes"`   // sizes of the clusters, ascending
+	Loads   []string      `json:"loads"`   // names from writeLoads
+	Clients int           `json:"clients"` // per node
+	Window  time.Duration `json:"window"`  // for which each load is measured
 }
 
-// setFlags checks and sets the values of -nodes, -loads and -window.
-func (c *scaleOutConfig) setFlags(nodes, loads string, window time.Duration) error {
+// setFlags checks and sets the values of -nodes, -loads, -clients and -window.
+func (c *scaleOutConfig) setFlags(nodes, loads string, clients int, window time.Duration) error {
 	for text := range strings.SplitSeq(nodes, ",") {
 		n, err := strconv.Atoi(text)
 		if err != nil || n < 3 || n > nodesMax || len(c.Nodes) > 0 && n <= slices.Max(c.Nodes) {
@@ -54,6 +57,9 @@ func (c *scaleOutConfig) setFlags(nodes, loads string, window time.Duration) err
 		if !slices.Contains(loadNames(), name) {
 			return fmt.Errorf("-loads: %q is not one of %s", name, strings.Join(loadNames(), ", "))
 		}
+	}
+	if c.Clients = clients; clients < 1 || clients > clientsMax {
+		return fmt.Errorf("-clients: it is %d and must be between 1 and %d", clients, clientsMax)
 	}
 	if c.Window = cmp.Or(window, c.Window); c.Window < time.Second || c.Window > windowMax {
 		return fmt.Errorf("-window: it is %v and must be between 1s and %v", window, windowMax)

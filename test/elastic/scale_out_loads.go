@@ -42,10 +42,10 @@ func loadNames() (names []string) {
 }
 
 const (
-	keysPerClient = 4
+	keysPerClient = 2
 	putBytes      = 256
 	updateBytes   = 570 // a node's lease in Kubernetes
-	// loadWarmup is enough to create the keys, so that updates are measured.
+	// loadWarmup is about enough to create the keys, so that updates are measured.
 	loadWarmup = 3 * time.Second
 )
 
@@ -72,7 +72,7 @@ func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad, lim
 	for _, conn := range l.conns[len(l.conns)-min(l.watches, len(l.conns)):] {
 		group.Go(func() error { return l.watch(watchCtx, conn) })
 	}
-	for i := range clientsPerNode * len(cluster.endpoints) {
+	for i := range cluster.Scale.ScaleOut.Clients * len(cluster.endpoints) {
 		group.Go(func() error { return l.runClient(ctx, i) })
 	}
 	group.Go(func() (err error) {
