@@ -25,7 +25,7 @@ type Config struct {
 	// have many.
 	BulkClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
-	// the other half, from 128 to 256 MiB.
+	// the other half, from 128 to 256 MiB, and a quarter of that again for what they share.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
 	BytesMax int64
