@@ -23,6 +23,19 @@ const (
 // buildPauseFactor is the pause after a build that no count has asked for, as a multiple of its duration.
 const buildPauseFactor = 3
 
+// buildWait is how a count's wait for a build has ended.
+type buildWait byte
+
+const (
+	notWaited buildWait = iota
+	waitedForBuild
+	waitedTooLong // behind the builds of other replicas
+)
+
+// buildWaitMax bounds that wait. Then the count gets an empty page, and its client asks again. Otherwise the last of many shards on
+// a slow disk would let the request time out, although the node makes progress.
+const buildWaitMax = time.Second
+
 type builderState int
 
 const (
@@ -81,10 +94,13 @@ func (b *countBuilder) request(r *Replica) {
 
 // await queues a count again after the next build of its replica.
 func (b *countBuilder) await(rd *read) {
-	rd.awaitedBuild = true
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	rd.r.counts.waiting = append(rd.r.counts.waiting, rd)
+	c := &rd.r.counts
+	if len(c.waiting) == 0 {
+		c.waitingSince = b.store.cfg.Env.Now()
+	}
+	c.waiting = append(c.waiting, rd)
 	b.enqueue(rd.r, forCount)
 }
 
@@ -98,6 +114,27 @@ func (b *countBuilder) enqueue(r *Replica, priority buildPriority) {
 		b.state = builderBusy
 		b.queue.Submit(b.next)
 	}
+}
+
+// takeOverdue appends the counts that have waited too long to reads.
+func (b *countBuilder) takeOverdue(reads []*read) []*read {
+	now := b.store.cfg.Env.Now()
+	for _, r := range b.queued[forCount] {
+		if now-r.counts.waitingSince >= buildWaitMax {
+			reads = append(reads, r.counts.takeWaiting(waitedTooLong)...)
+		}
+	}
+	return reads
+}
+
+// takeWaiting ends the wait of a replica's counts. The caller holds countBuilder.mu.
+func (c *countState) takeWaiting(outcome buildWait) []*read {
+	reads := c.waiting
+	c.waiting = nil
+	for _, rd := range reads {
+		rd.buildWait = outcome
+	}
+	return reads
 }
 
 // dequeue returns the replica whose build is next, or nil.
@@ -201,8 +238,7 @@ func (j *countBuild) end() {
 	b, r := j.builder, j.r
 	more := j.index != nil && j.index.NeedsBuild()
 	b.mu.Lock()
-	waiting := r.counts.waiting
-	r.counts.waiting = nil
+	waiting := b.takeOverdue(r.counts.takeWaiting(waitedForBuild))
 	if more {
 		b.enqueue(r, j.priority)
 	}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -40,8 +41,9 @@ type countState struct {
 	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn
 
 	// Guarded by countBuilder.mu:
-	priority buildPriority
-	waiting  []*read // for the end of the next build
+	priority     buildPriority
+	waiting      []*read       // for the end of the next build
+	waitingSince time.Duration // of the first of them
 }
 
 // indexIfLarge gives the replica an index if enough was written to it. It runs on the group's turn.

@@ -23,7 +23,7 @@ type read struct {
 	command      shard.Command
 	memory       *storage.PageMemory // of a scan's rows, until the reply
 	confirmed    bool                // the leadership, and the commit index of then is applied
-	awaitedBuild bool                // of a count; see countBuilder
+	buildWait    buildWait           // of a count; see countBuilder
 	blockedUntil time.Duration       // see blockedQueue
 
 	// When the read came to each stage, for slowRequests.

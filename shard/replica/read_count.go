@@ -54,9 +54,11 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 		switch {
 		case gap == nil:
 			return keys, nil, nil
-		case gaps == pageGapsMax || walked >= pageWalkedKeysMax || gap.Unbuilt && !bytes.Equal(gap.Start, span.Start):
+		case gaps == pageGapsMax || walked >= pageWalkedKeysMax:
 			return keys, gap.Start, nil
-		case gap.Unbuilt && !rd.awaitedBuild:
+		case gap.Unbuilt && (!bytes.Equal(gap.Start, span.Start) || rd.buildWait == waitedTooLong):
+			return keys, gap.Start, nil
+		case gap.Unbuilt && rd.buildWait == notWaited:
 			return 0, nil, errIndexNotBuilt
 		}
 		n, resume, err := rd.r.store.walkKeys(v, gap.Span, at)

@@ -132,6 +132,24 @@ func TestCountsAfterAStartShareOneWalk(t *testing.T) {
 	}
 }
 
+func TestCountBehindOtherBuildsGetsAnEmptyPage(t *testing.T) {
+	h := &countTest{testStore: newTestStore(t, func(c *Config) { c.Counts.SegmentKeys = segmentKeys })}
+	_, other := h.addShard(countedShard+1, "\x02z", "\x03")
+	h.write(other, "\x02z1", "v")
+	h.write(other, "\x02z2", "v")
+	h.env.run() // the builder waits for the other group's turn
+	h.r, h.g = h.addShard(countedShard, "\x02", "\x02z")
+	a := h.sendCount("\x02", "\x02z", h.fill(0, 100))
+	h.env.pass(buildWaitMax)
+	a.pending(t)
+	other.runTurns()
+	h.env.run()
+	if p := a.response(t); p.Err != nil || p.Result.Count != 0 || string(p.Result.Resume) != "\x02" {
+		t.Errorf("%+v", p)
+	}
+	h.expect("\x02", "\x02z", 0, 100, 0)
+}
+
 // Before an entry of the leader's term, the log may have converted puts, whose version numbers say nothing.
 func TestFollowerIndexesOnceItHasAnEntryOfItsLeader(t *testing.T) {
 	h := newCountTest(t)
