@@ -20,6 +20,8 @@ SEEDS     ?= 500
 START     ?= 1
 # One setting for all commands, so that they share the build cache.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+# As in releases. Without cgo Pebble's cache lies on Go's heap, so Go's memory limit covers it.
+export CGO_ENABLED := 0
 
 help: ## list the targets (the default)
 	@echo 'Kiloraft: a sharded, strongly consistent, ordered key-value store.'
@@ -48,7 +50,7 @@ e2e: ## run the tests with real processes alone
 	$(GO) test -count=1 $(ARGS) ./test/e2e/...
 
 race: ## run every test under the race detector (needs a C compiler)
-	$(GO) test -race $(ARGS) ./...
+	CGO_ENABLED=1 $(GO) test -race $(ARGS) ./...
 
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)
 	@$(GO) test -c -o bin/sim.test ./test/sim

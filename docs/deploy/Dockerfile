@@ -3,7 +3,7 @@
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .
-RUN CGO_ENABLED=0 make build
+RUN make build
 # COPY keeps the mode of a folder only if it is below the one that is named.
 RUN install -d -m 1777 /image/tmp && install -d -m 0700 /volume/data
 
