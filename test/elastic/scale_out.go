@@ -82,7 +82,7 @@ func runScaleOut(ctx context.Context, p part, cfg config) *report {
 		}
 		var figures []loadFigures
 		if json.Unmarshal(one.Figures, &figures) != nil { // not measured
-			return r
+			break
 		}
 		all, r.Environment = append(all, figures...), one.Environment
 	}

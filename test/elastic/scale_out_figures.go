@@ -8,6 +8,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -44,46 +45,47 @@ func (f *loadFigures) busiest() nodeFigures {
 	return slices.MaxFunc(f.Nodes, func(a, b nodeFigures) int { return cmp.Compare(a.Cores, b.Cores) })
 }
 
-// reading has the counters of the load, the nodes and the machine at one time.
+// reading has the counters of the load and the machine at one time. It takes no request: a node at its quota may answer seconds late.
 type reading struct {
 	at             time.Time
 	writes, events uint64
-	metaLeader     uint64
-	nodes          []*pb.NodeInfo // in the order of the endpoints
+	cpuSeconds     []float64      // of the nodes, in the order of the endpoints
 	periods        []quotaPeriods // likewise; nil without a limit
 	idleSeconds    float64
 }
 
-func (cluster *testCluster) read(ctx context.Context, l *runningLoad, limit *processorLimit) (r reading, err error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	info, err := pb.NewClusterClient(cluster.conn).Info(ctx, &pb.InfoRequest{})
-	if err != nil {
-		return r, api.Error(err)
-	}
-	nodes, err := cluster.nodes(ctx)
-	if err != nil {
+// ticksPerSecond is the unit of the times in /proc.
+const ticksPerSecond = 100
+
+func (l *runningLoad) read(limit *processorLimit) (r reading, err error) {
+	r = reading{at: time.Now(), writes: l.writes.Load(), events: l.events.Load()}
+	var user, nice, system, idle, wait float64
+	if err := scanProc("/proc/stat", 1, &user, &nice, &system, &idle, &wait); err != nil {
 		return r, err
 	}
-	r = reading{at: time.Now(), writes: l.writes.Load(), events: l.events.Load(), metaLeader: info.GetMetaLeaderNode(), idleSeconds: machineIdleSeconds()}
-	for _, address := range cluster.endpoints {
-		i := slices.IndexFunc(nodes, func(n *pb.NodeInfo) bool { return n.GetAddress() == address && n.GetCounters() != nil })
-		if i < 0 {
-			return r, fmt.Errorf("the node at %s does not report its counters", address)
+	r.idleSeconds = (idle + wait) / ticksPerSecond
+	for _, pid := range l.pids {
+		const utimeField = 13 // the name "(kiloraft)" has no space
+		if err := scanProc("/proc/"+pid+"/stat", utimeField, &user, &system); err != nil {
+			return r, err
 		}
-		r.nodes = append(r.nodes, nodes[i])
+		r.cpuSeconds = append(r.cpuSeconds, (user+system)/ticksPerSecond)
 	}
 	r.periods, err = limit.periods()
 	return r, err
 }
 
-// machineIdleSeconds returns for how long the machine's cores have been idle or waited for a disk; 0 without Linux's /proc.
-func machineIdleSeconds() float64 {
-	const ticksPerSecond = 100
-	var user, nice, system, idle, wait float64
-	text, _ := os.ReadFile("/proc/stat")
-	_, _ = fmt.Sscanf(string(text), "cpu %f %f %f %f %f", &user, &nice, &system, &idle, &wait)
-	return (idle + wait) / ticksPerSecond
+// scanProc reads numbers from a file, after skipping some fields.
+func scanProc(name string, skip int, numbers ...any) error {
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	fields := strings.Fields(string(text))
+	if _, err := fmt.Sscan(strings.Join(fields[min(skip, len(fields)):], " "), numbers...); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
 }
 
 // figuresBetween returns what happened between two readings.
@@ -94,18 +96,52 @@ func figuresBetween(before, after *reading) (loadFigures, error) {
 	}
 	f := loadFigures{Rate: writes / seconds, Events: float64(after.events-before.events) / writes,
 		MachineIdle: (after.idleSeconds - before.idleSeconds) / seconds / float64(runtime.NumCPU())}
-	for i, n := range after.nodes {
-		grown := func(counter string) float64 { return n.GetCounters()[counter] - before.nodes[i].GetCounters()[counter] }
-		f.OracleRequests += grown("revision_requests_total") / writes
-		f.Entries += grown("entries_total") / writes
-		f.Frames += grown("peer_frames_sent_total") / writes
-		f.Syncs += grown("wal_syncs_total") / writes
-		one := nodeFigures{Node: n.GetId(), MetaLeader: n.GetId() == after.metaLeader, Replicas: n.GetShards(), Leaders: n.GetLeaders(),
-			Cores: grown("process_cpu_seconds_total") / seconds}
+	for i, cpu := range after.cpuSeconds {
+		one := nodeFigures{Cores: (cpu - before.cpuSeconds[i]) / seconds}
 		if after.periods != nil {
 			one.Throttled = float64(after.periods[i].throttled-before.periods[i].throttled) / float64(max(after.periods[i].all-before.periods[i].all, 1))
 		}
 		f.Nodes = append(f.Nodes, one)
 	}
 	return f, nil
+}
+
+// nodeReports is what the nodes say of themselves while there is no load.
+type nodeReports struct {
+	nodes      []*pb.NodeInfo // in the order of the endpoints
+	metaLeader uint64
+}
+
+func (cluster *testCluster) nodeReports(ctx context.Context) (r nodeReports, err error) {
+	nodes, err := cluster.nodes(ctx)
+	if err != nil {
+		return r, err
+	}
+	for _, address := range cluster.endpoints {
+		i := slices.IndexFunc(nodes, func(n *pb.NodeInfo) bool { return n.GetAddress() == address && n.GetCounters() != nil })
+		if i < 0 {
+			return r, fmt.Errorf("the node at %s does not report its counters", address)
+		}
+		r.nodes = append(r.nodes, nodes[i])
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	info, err := pb.NewClusterClient(cluster.conn).Info(ctx, &pb.InfoRequest{})
+	r.metaLeader = info.GetMetaLeaderNode()
+	return r, api.Error(err)
+}
+
+// addReports adds the counts per write of a whole load, with its warmup.
+func (f *loadFigures) addReports(before, after nodeReports, writes uint64) {
+	for i, n := range after.nodes {
+		perWrite := func(counter string) float64 {
+			return (n.GetCounters()[counter] - before.nodes[i].GetCounters()[counter]) / float64(writes)
+		}
+		f.OracleRequests += perWrite("revision_requests_total")
+		f.Entries += perWrite("entries_total")
+		f.Frames += perWrite("peer_frames_sent_total")
+		f.Syncs += perWrite("wal_syncs_total")
+		one := &f.Nodes[i]
+		one.Node, one.MetaLeader, one.Replicas, one.Leaders = n.GetId(), n.GetId() == after.metaLeader, n.GetShards(), n.GetLeaders()
+	}
 }

@@ -53,6 +53,7 @@ const (
 type runningLoad struct {
 	writeLoad
 	cluster        *testCluster
+	pids           []string           // of the nodes
 	conns          []*grpc.ClientConn // to each node, for etcd's API
 	lease          int64
 	writes, events atomic.Uint64
@@ -66,13 +67,30 @@ func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad, lim
 	if err := l.open(ctx); err != nil {
 		return f, err
 	}
+	before, err := cluster.nodeReports(ctx)
+	if err != nil {
+		return f, err
+	}
+	if f, err = l.run(ctx, limit); err != nil {
+		return f, err
+	}
+	after, err := cluster.nodeReports(ctx)
+	if err != nil {
+		return f, err
+	}
+	f.Load, f.Quota = l.name, nodeCores()
+	f.addReports(before, after, l.writes.Load())
+	return f, nil
+}
+
+func (l *runningLoad) run(ctx context.Context, limit *processorLimit) (f loadFigures, err error) {
 	group, ctx := errgroup.WithContext(ctx)
 	watchCtx, stopWatches := context.WithCancel(ctx)
 	defer stopWatches()
 	for _, conn := range l.conns[len(l.conns)-min(l.watches, len(l.conns)):] {
 		group.Go(func() error { return l.watch(watchCtx, conn) })
 	}
-	for i := range cluster.Scale.ScaleOut.Clients * len(cluster.endpoints) {
+	for i := range l.cluster.Scale.ScaleOut.Clients * len(l.cluster.endpoints) {
 		group.Go(func() error { return l.runClient(ctx, i) })
 	}
 	group.Go(func() (err error) {
@@ -82,16 +100,17 @@ func (cluster *testCluster) measureLoad(ctx context.Context, kind writeLoad, lim
 		return err
 	})
 	err = group.Wait()
-	f.Load, f.Quota = l.name, nodeCores()
 	return f, err
 }
 
 func (l *runningLoad) measureWindow(ctx context.Context, limit *processorLimit) (loadFigures, error) {
 	var readings [2]reading
 	for i, pause := range []time.Duration{loadWarmup, l.cluster.Scale.ScaleOut.Window} {
-		bench.Sleep(ctx, pause)
+		if !bench.Sleep(ctx, pause) {
+			return loadFigures{}, context.Cause(ctx)
+		}
 		var err error
-		if readings[i], err = l.cluster.read(ctx, l, limit); err != nil {
+		if readings[i], err = l.read(limit); err != nil {
 			return loadFigures{}, err
 		}
 	}
@@ -99,6 +118,13 @@ func (l *runningLoad) measureWindow(ctx context.Context, limit *processorLimit) 
 }
 
 func (l *runningLoad) open(ctx context.Context) error {
+	for _, address := range l.cluster.endpoints {
+		pid, err := findNode(address)
+		if err != nil {
+			return fmt.Errorf("the node at %s: %w; this part needs Linux", address, err)
+		}
+		l.pids = append(l.pids, pid)
+	}
 	if !l.etcd {
 		return nil
 	}

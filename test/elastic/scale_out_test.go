@@ -34,15 +34,15 @@ func TestIsBalanced(t *testing.T) {
 }
 
 func TestFiguresBetween(t *testing.T) {
-	node := func(id uint64, cpu, frames float64) *pb.NodeInfo {
-		return &pb.NodeInfo{Id: id, Counters: map[string]float64{"process_cpu_seconds_total": cpu, "peer_frames_sent_total": frames}}
+	node := func(id uint64, frames float64) *pb.NodeInfo {
+		return &pb.NodeInfo{Id: id, Counters: map[string]float64{"peer_frames_sent_total": frames}}
 	}
-	before := reading{writes: 50, nodes: []*pb.NodeInfo{node(1, 1, 10), node(2, 1, 10)}, periods: []quotaPeriods{{10, 10}, {10, 0}}}
-	after := reading{at: before.at.Add(2 * time.Second), writes: 250, metaLeader: 1,
-		nodes: []*pb.NodeInfo{node(1, 1.5, 30), node(2, 2, 90)}, periods: []quotaPeriods{{110, 35}, {110, 100}}}
+	before := reading{writes: 50, cpuSeconds: []float64{1, 1}, periods: []quotaPeriods{{10, 10}, {10, 0}}}
+	after := reading{at: before.at.Add(2 * time.Second), writes: 250, cpuSeconds: []float64{1.5, 2}, periods: []quotaPeriods{{110, 35}, {110, 100}}}
 	f, err := figuresBetween(&before, &after)
+	f.addReports(nodeReports{nodes: []*pb.NodeInfo{node(1, 10), node(2, 10)}}, nodeReports{nodes: []*pb.NodeInfo{node(1, 60), node(2, 110)}, metaLeader: 1}, 400)
 	want := []nodeFigures{{Node: 1, MetaLeader: true, Cores: 0.25, Throttled: 0.25}, {Node: 2, Cores: 0.5, Throttled: 1}}
-	if err != nil || f.Rate != 100 || f.Frames != 0.5 || !slices.Equal(f.Nodes, want) || f.busiest() != want[1] {
+	if err != nil || f.Rate != 100 || f.Frames != 0.375 || !slices.Equal(f.Nodes, want) || f.busiest() != want[1] {
 		t.Errorf("%+v, %v", f, err)
 	}
 	if _, err := figuresBetween(&after, &after); err == nil {
