@@ -87,6 +87,12 @@ func (a *account) watchMeter() func(bytes int) error {
 	}
 }
 
+func (a *account) held() int {
+	a.ledger.mu.Lock()
+	defer a.ledger.mu.Unlock()
+	return a.bytes
+}
+
 func (a *account) release(bytes int) { _ = a.add(-bytes) }
 
 func (a *account) close() {

@@ -17,6 +17,8 @@ package etcdapi
 //   - A member was delivered exactly the events up to its position.
 //   - The queue of an attached member has every event above attachedAt and its position, up to the source's closed revision.
 //   - A queue counts in its stream's account, as if it were not shared. It holds at most the watch's buffer, or one delivery.
+//     A delivery of several revisions exceeds the buffer only while the stream holds little. So a burst slows a stream with many
+//     watches, and does not evict it.
 //   - All sources together hold at most a quarter of what the ledger allows.
 
 import (
@@ -28,6 +30,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 )
+
+// burstFraction: a stream may fill this fraction of the ledger with deliveries that exceed the buffers of their watches.
+const burstFraction = 8
 
 var errNoRoomToShare = errors.New("the shared watches of the node hold too much memory")
 
@@ -159,29 +164,46 @@ func (g *watchGroup) read(source clientWatcher) {
 }
 
 func (g *watchGroup) distribute(list eventList, closed client.Revision) {
-	bytes := sizeOfEvents(list.events)
+	bytes, detached := sizeOfEvents(list.events), detachedMembers{}
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.closed = max(g.closed, closed)
 	for m := range g.members { //order-free: members are independent
-		if m.attached && bytes > 0 {
-			m.enqueueLocked(list, bytes)
+		if m.attached && bytes > 0 && !m.enqueueLocked(list, bytes) {
+			if m.waiting != nil { // the position of quiet keys may be compacted
+				m.position = max(m.position, list.events[0].Revision-1)
+			}
+			detached.addLocked(m)
 		}
 		m.flushLocked()
 	}
+	g.mu.Unlock()
+	detached.resume()
 }
 
 func (g *watchGroup) sourceEnded() {
-	waiting := map[*groupMember]deliverFunc{}
+	detached := detachedMembers{}
 	g.mu.Lock()
 	g.source = nil
 	for m := range g.members { //order-free: members are independent
-		if m.detachLocked(); m.waiting != nil {
-			waiting[m], m.waiting = m.waiting, nil
-		}
+		detached.addLocked(m)
 	}
 	g.mu.Unlock()
-	for m, done := range waiting { //order-free: members are independent
+	detached.resume()
+}
+
+// detachedMembers has the callbacks of members that were detached while they waited for their queues.
+type detachedMembers map[*groupMember]deliverFunc
+
+// addLocked detaches a member.
+func (d detachedMembers) addLocked(m *groupMember) {
+	if m.detachLocked(); m.waiting != nil {
+		d[m], m.waiting = m.waiting, nil
+	}
+}
+
+// resume lets the members wait for their own watchers. The group is not locked.
+func (d detachedMembers) resume() {
+	for m, done := range d { //order-free: members are independent
 		m.next(done)
 	}
 }
@@ -264,16 +286,28 @@ func (m *groupMember) clearQueueLocked() {
 	m.queue, m.queuedBytes = m.queue[:0], 0
 }
 
-// enqueueLocked adds events to the queue, or detaches the member. One that waits takes them at once, so they need no room.
-func (m *groupMember) enqueueLocked(list eventList, bytes int) {
+// enqueueLocked adds events to the queue, and reports whether there was room. A member that waits takes them at once, and its
+// stream counts them.
+func (m *groupMember) enqueueLocked(list eventList, bytes int) bool {
+	if !m.hasRoomLocked(list.events, bytes) {
+		return false
+	}
 	if m.waiting == nil {
-		if len(m.queue) > 0 && m.queuedBytes+bytes > m.bufferBytes || m.account.add(bytes) != nil {
-			m.detachLocked()
-			return
+		if m.account.add(bytes) != nil {
+			return false
 		}
 		m.queuedBytes += bytes
 	}
 	m.queue = append(m.queue, list)
+	return true
+}
+
+func (m *groupMember) hasRoomLocked(events []client.Event, bytes int) bool {
+	if m.queuedBytes+bytes <= m.bufferBytes {
+		return true
+	}
+	oneRevision := events[0].Revision == events[len(events)-1].Revision // a watcher of its own would hold it whole, too
+	return len(m.queue) == 0 && (oneRevision || m.account.held()+bytes <= m.account.ledger.bytesMax/burstFraction)
 }
 
 // flushLocked delivers to a member that waits, if there are events or requested progress.

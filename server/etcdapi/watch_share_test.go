@@ -17,6 +17,7 @@ type shareTest struct {
 	all      *watchGroups
 	account  *account
 	newest   client.Revision
+	reach    client.Revision   // the most revisions of a delivery
 	watchers []*clusterWatcher // the open ones
 	opened   int
 }
@@ -30,7 +31,7 @@ type clusterWatcher struct {
 }
 
 func newShareTest(t *testing.T) *shareTest {
-	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, account: openAccount(t, newLedger(ledgerBytesMax), new(share)), newest: 10}
+	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, account: openAccount(t, newLedger(ledgerBytesMax), new(share)), newest: 10, reach: 3}
 }
 
 func (x *shareTest) open(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
@@ -43,9 +44,9 @@ func (w *clusterWatcher) NextFunc(done func(client.WatchResponse, error)) { w.do
 func (w *clusterWatcher) RequestProgressTo(r client.Revision)             { w.wanted = max(w.wanted, r) }
 func (w *clusterWatcher) Close()                                          { w.err = client.ErrClosed }
 
-// step delivers at most three revisions, and reports whether it has delivered.
+// step delivers the next revisions, and reports whether it has delivered.
 func (w *clusterWatcher) step() bool {
-	res := client.WatchResponse{Revision: min(w.position+3, w.x.newest)}
+	res := client.WatchResponse{Revision: min(w.position+w.x.reach, w.x.newest)}
 	for r := w.position + 1; r <= res.Revision; r++ {
 		if r%3 != 0 {
 			res.Events = append(res.Events, client.Event{KeyValue: client.KeyValue{Key: []byte("k"), Revision: r}})
@@ -73,6 +74,7 @@ type memberReader struct {
 	closed, wanted client.Revision
 	waiting, ended bool
 	last           eventList
+	held           int // in the account, like a delivery in a stream's inbox
 }
 
 func (x *shareTest) join(after client.Revision) *memberReader {
@@ -88,6 +90,7 @@ func (r *memberReader) read() {
 		return
 	}
 	r.waiting = true
+	r.release()
 	r.next(func(list eventList, closed client.Revision, err error) {
 		if r.ended {
 			return
@@ -105,7 +108,20 @@ func (r *memberReader) read() {
 			r.x.t.Fatalf("after %d: %v, closed up to %d of %d: %v", r.closed, got, closed, r.x.newest, err)
 		}
 		r.closed, r.waiting, r.last = max(r.closed, closed), false, list
+		r.held = sizeOfEvents(list.events)
+		_ = r.x.account.add(r.held)
 	})
+}
+
+func (r *memberReader) release() {
+	r.x.account.release(r.held)
+	r.held = 0
+}
+
+func (r *memberReader) end() {
+	r.ended = true
+	r.release()
+	r.Close()
 }
 
 // run lets the readers read until nothing is left.
@@ -152,6 +168,32 @@ func TestWatchThatIsNotReadHoldsUpNobodyAndNoMemory(t *testing.T) {
 	}
 }
 
+func TestBurstSlowsAStreamWithManyWatchesAndDoesNotEvictIt(t *testing.T) {
+	for _, waiting := range []bool{true, false} {
+		x := newShareTest(t)
+		x.account = openAccount(t, newLedger(1000*eventBytes), new(share))
+		var readers []*memberReader
+		for range 100 {
+			readers = append(readers, x.join(x.newest))
+		}
+		if x.run(readers...); !waiting {
+			x.newest++
+			x.watchers[0].step()
+		}
+		x.newest, x.reach = x.newest+30, 30
+		x.watchers[0].step()
+		if x.reach = 3; x.account.err != nil {
+			t.Fatalf("waiting %t: %v", waiting, x.account.err)
+		}
+		x.run(readers...)
+		for _, r := range readers {
+			if r.closed < x.newest-1 || len(x.watchers) != 1 {
+				t.Fatalf("waiting %t: closed up to %d of %d, with %d watchers", waiting, r.closed, x.newest, len(x.watchers))
+			}
+		}
+	}
+}
+
 func TestMembersGetExactlyTheirEvents(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -162,8 +204,7 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 				case n < 2 || len(readers) == 0:
 					readers = append(readers, x.join(x.newest-10+client.Revision(random.IntN(15))))
 				case n < 4:
-					readers[0].ended = true
-					readers[0].Close()
+					readers[0].end()
 					readers = readers[1:]
 				case n < 5 && x.all.groups[watchGroupKey{}].source != nil:
 					x.all.groups[watchGroupKey{}].source.(*clusterWatcher).err = errors.New("the source fails")
@@ -184,8 +225,7 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 				if r.closed < max(r.wanted, x.newest-1) {
 					t.Errorf("closed up to %d of %d, and has asked for %d", r.closed, x.newest, r.wanted)
 				}
-				r.ended = true
-				r.Close()
+				r.end()
 			}
 			if x.run(); len(x.watchers)+len(x.all.groups)+x.account.bytes > 0 {
 				t.Errorf("left over: %d watchers, %d groups, %d bytes", len(x.watchers), len(x.all.groups), x.account.bytes)
