@@ -321,16 +321,20 @@ func awaitTableStats(t *testing.T, e *Engine) {
 
 // A snapshot replaces most of a table. The values of that part go, too.
 func TestExcisedValuesAreFreed(t *testing.T) {
-	source := open(t, Config{})
-	commit(t, source, func(b *Batch) { b.PutReplicaState(testShard, testState(testShard, userSpan("k00020", ""))) })
-	e := openSeparating(t, Config{blobAgeMin: time.Millisecond})
-	putLarge(t, e, 200, 1, 1)
-	mustCompact(t, e)
-	if err := receive(t, e, testShard, 1, export(t, source, testShard)).Install(shard.Span{}); err != nil {
-		t.Fatal(err)
+	for _, left := range []int{20, 1} {
+		source := open(t, Config{})
+		commit(t, source, func(b *Batch) {
+			b.PutReplicaState(testShard, testState(testShard, userSpan(fmt.Sprintf("k%05d", left), "")))
+		})
+		e := openSeparating(t, Config{blobAgeMin: time.Millisecond})
+		putLarge(t, e, 200, 1, 1)
+		mustCompact(t, e)
+		if err := receive(t, e, testShard, 1, export(t, source, testShard)).Install(shard.Span{}); err != nil {
+			t.Fatal(err)
+		}
+		keepUpUntil(t, e, "the excised values", func(s Stats) bool { return s.TableBytes < int64(left+5)*largeValueBytes })
+		requireLarge(t, e, left, allAt(1))
 	}
-	keepUpUntil(t, e, "the excised values", func(s Stats) bool { return s.TableBytes < 25*largeValueBytes })
-	requireLarge(t, e, 20, allAt(1))
 }
 
 func TestCopyHasItsBlobFiles(t *testing.T) {

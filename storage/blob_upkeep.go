@@ -20,7 +20,9 @@ import (
 //
 // So a pass over all tables follows each start, once version 4 is active, and snapshots. It waits until these have
 // ceased, because a node that catches up has no time to spare. Each step compacts a run of such tables. Pebble compacts a table
-// of the last level only if a newer one overlaps it, so the step first deletes a key that never exists from each.
+// of the last level only if a newer one overlaps it, so the step first deletes a key that never exists from each. A table of
+// one key has no room for that, and gets one on either side. If Pebble drops these on their way down, the table waits for the
+// next compaction of its neighbours.
 //
 // # Garbage in a store without writes
 //
@@ -168,7 +170,8 @@ func (e *Engine) stepPass(ctx context.Context) error {
 func nextRun(tables []tableFile, cursor passCursor) (run []tableFile) {
 	var size uint64
 	for _, t := range tables {
-		behind := t.level == 0 || t.level < cursor.level || t.level == cursor.level && comparer.Compare(t.first, cursor.key) < 0
+		behind := t.level == 0 || t.level < cursor.level ||
+			t.level == cursor.level && (comparer.Compare(t.first, cursor.key) < 0 || bytes.Equal(t.last, cursor.key))
 		wanted := !behind && t.needsSeparation()
 		if len(run) > 0 && (!wanted || t.level != run[0].level || size >= passStepBytes) {
 			break
@@ -182,21 +185,29 @@ func nextRun(tables []tableFile, cursor passCursor) (run []tableFile) {
 
 // needsSeparation reports whether a table of versions has mostly large values in itself, or hides garbage in blob files.
 func (t *tableFile) needsSeparation() bool {
-	if bytes.Compare(t.first, versionsLower) < 0 || comparer.Compare(t.absentKey(), t.last) >= 0 {
+	if bytes.Compare(t.first, versionsLower) < 0 {
 		return false
 	}
-	return t.virtual && t.separatedBytes > 0 || t.entries > 0 && t.valueBytes >= t.separatedBytes+t.entries*separatedBytesMin
+	return t.virtual && t.separatedBytes > 0 || !t.hasOneKey() && t.entries > 0 && t.valueBytes >= t.separatedBytes+t.entries*separatedBytesMin
 }
+
+func (t *tableFile) hasOneKey() bool { return comparer.Compare(t.absentKey(), t.last) >= 0 }
+
+// absentKeyBefore returns a key that no record has: the table's first key without its revision.
+func (t *tableFile) absentKeyBefore() []byte { return bytes.Clone(t.first[:comparer.Split(t.first)]) }
 
 // absentKey returns a key that no record has: the one without a revision that follows the versions of the table's first key.
 func (t *tableFile) absentKey() []byte {
-	return append(bytes.Clone(t.first[:comparer.Split(t.first)]), sentinel)
+	return append(t.absentKeyBefore(), sentinel)
 }
 
 // compactRun has Pebble write tables anew, with their large values in blob files.
 func (e *Engine) compactRun(ctx context.Context, run []tableFile) error {
 	b, targets := e.NewBatch(), make([]uint64, len(run))
 	for i := range run {
+		if run[i].hasOneKey() {
+			b.delete(run[i].absentKeyBefore())
+		}
 		b.delete(run[i].absentKey())
 		targets[i] = run[i].number
 	}
@@ -211,5 +222,5 @@ func (e *Engine) compactRun(ctx context.Context, run []tableFile) error {
 		return err
 	}
 	defer e.compactions.hurry()()
-	return e.db.Compact(ctx, run[0].absentKey(), append(run[len(run)-1].absentKey(), sentinel), false)
+	return e.db.Compact(ctx, run[0].absentKeyBefore(), append(run[len(run)-1].absentKey(), sentinel), false)
 }
