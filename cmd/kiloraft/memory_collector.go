@@ -12,12 +12,19 @@ type heapUse struct {
 	scanned int64 // the part with pointers, which the collector has to read
 }
 
-// garbageBytesMin is the least garbage between two collections.
-const garbageBytesMin = 48 << 20
+const (
+	// garbageBytesMin is the least garbage between two collections.
+	garbageBytesMin = 48 << 20
+	// headroomPercent is how far below its memory limit the runtime aims (memoryLimitHeapGoalHeadroomPercent in mgcpacer.go).
+	// In a heap of 1.6 GiB that is all of garbageBytesMin.
+	headroomPercent = 3
+)
 
 // calmLimit returns the least memory limit under which the collector costs no more than with GOGC=100 and a heap without byte slices.
 // Those are most of a node's heap, and cost the collector next to nothing.
-func (u heapUse) calmLimit() int64 { return u.live + max(u.scanned, garbageBytesMin) }
+func (u heapUse) calmLimit() int64 {
+	return (u.live + max(u.scanned, garbageBytesMin)) * 100 / (100 - headroomPercent)
+}
 
 func readHeapUse() heapUse {
 	samples := []metrics.Sample{{Name: "/gc/scan/total:bytes"}, {Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"},

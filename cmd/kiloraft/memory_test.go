@@ -74,9 +74,19 @@ func TestGoLimitKeepsTwiceTheMemory(t *testing.T) {
 			if all := p.outsideGo() + p.goLimit(heapUse{live: p.cachesInGo() + store/4}.calmLimit()); all != 2*store {
 				t.Errorf("%+v takes %d bytes", p, all)
 			}
-			if use := (heapUse{live: 2 * store, scanned: store}); p.goLimit(use.calmLimit()) != 3*store {
+			if use := (heapUse{live: 2 * store, scanned: store}); p.goLimit(use.calmLimit()) != 3*store*100/97 {
 				t.Errorf("%+v: the limit for %+v is %d", p, use, p.goLimit(use.calmLimit()))
 			}
+		}
+	}
+}
+
+// The runtime collects at 97 % of its limit. A large heap of byte slices must leave room for garbage below that.
+func TestCalmLimitLeavesRoomForGarbage(t *testing.T) {
+	for live := int64(64 << 20); live <= 64<<30; live *= 2 {
+		limit := heapUse{live: live, scanned: 1 << 20}.calmLimit()
+		if room := limit - limit*3/100 - live; room < garbageBytesMin-1 {
+			t.Errorf("%d bytes are in use, and %d are left for garbage", live, room)
 		}
 	}
 }
