@@ -144,9 +144,7 @@ func snapshotBothWays(u upgrade) {
 	u.setPaused("true")
 	for _, pair := range [][2]*Node{{old, upgraded}, {upgraded, old}} {
 		sender, receiver := pair[0], pair[1]
-		r, _ := u.replica(receiver, id)
-		had := r.Group().Status().Last
-		receiver.Crash(true, 0)
+		had := u.crashWithLog(receiver, id)
 		u.leadAll(sender)
 		u.Until("the log is truncated", func() bool {
 			r, _ := u.replica(sender, id)
@@ -159,6 +157,20 @@ func snapshotBothWays(u upgrade) {
 		u.Sleep(time.Second)
 	}
 	u.setPaused("false")
+}
+
+// crashWithLog crashes a node, and returns an index that its log of a shard does not exceed. A group's Status is up to a tick old,
+// so the index is that of the other nodes a while later.
+func (u upgrade) crashWithLog(n *Node, id shard.ID) (last uint64) {
+	n.Crash(true, 0)
+	u.Sleep(300 * time.Millisecond)
+	for _, other := range u.nodes {
+		if other != n {
+			r, _ := u.replica(other, id)
+			last = max(last, r.Group().Status().Last)
+		}
+	}
+	return last
 }
 
 // checkpointsAndQuietWatches passes a lease's checkpoint and a snapshot to a node of version 2, and to the same node after the
@@ -190,9 +202,7 @@ func checkpointsAndQuietWatches(u upgrade) {
 		u.Sleep(7 * time.Second)
 		quiet := router.WatchOptions{Span: shard.Span{Start: shard.UserKey([]byte("\x00a")), End: shard.UserKey([]byte("\x00b"))}, After: u.run.workload.observed.newestRevision()}
 
-		r, _ := u.replica(late, id)
-		had := r.Group().Status().Last
-		late.Crash(true, 0)
+		had := u.crashWithLog(late, id)
 		u.Until("the log is truncated, and the revision collected", func() bool {
 			r, _ := u.replica(sender, id)
 			state, _ := r.State()

@@ -122,6 +122,10 @@ func TestCheckAnswers(t *testing.T) {
 			apply(3, batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a))), 5, false, detailedResult(notHeld(0, gotVersion("2", 4, 2))))
 	}
 	absent := batch(compares(ifAbsent(a)), ops(toPut(a, "7")), ops(toGet(a)))
+	absentOfTwo := batch(compares(ifAbsent(a), ifAbsent(a+"x")), ops(toPut(a, "7")), ops(toGet(a)))
+	failedAt := func(at uint64, got shard.Result) shard.Result {
+		return shard.Result{Count: at, Results: []shard.Result{got}}
+	}
 	for _, c := range []struct {
 		name string
 		h    *History
@@ -137,7 +141,9 @@ func TestCheckAnswers(t *testing.T) {
 		{"a refused batch in the log", addMultiOp(historyOf(), swapA, shard.Result{}, 3, 4, refused), "refused took effect"},
 		{"a batch in no log", addMultiOp(historyOf(), batch(nil, ops(toPut(a, "9")), nil), held(9, wroteRow(9)), 3, 4, done), "in no log"},
 		{"an idle batch", addMultiOp(historyOf(), absent, notHeld(0, gotVersion("2", 4, 2)), 3, 4, done), ""},
-		{"an idle batch, answered from elsewhere", addMultiOp(historyOf(), absent, notHeld(0, gotRow("1", 1)), 3, 4, done), "none of the 1"},
+		{"an idle batch, answered from elsewhere", addMultiOp(historyOf(), absentOfTwo, notHeld(0, gotRow("1", 1)), 3, 4, done), "none of the 1"},
+		{"a guarded write, answered as a read", addMultiOp(historyOf(), absent, failedAt(3, gotVersion("1", 1, 1)), 3, 4, done), ""},
+		{"a guarded write, answered from an older revision", addMultiOp(historyOf(), absent, failedAt(4, gotVersion("1", 1, 1)), 3, 4, done), "contradicts the logs"},
 		{"a read at a revision", addRead(addRead(historyOf(), 3, a, "1", 1, 1, 2), 4, a, "2", 4, 1, 2), ""},
 		{"a read below what came later", addRead(historyOf(), 4, a, "1", 1, 1, 2), "contradicts the logs"},
 		{"a read at a revision of a key that has none yet", addRead(historyOf(), 3, a+"x", "", 0, 1, 2), ""},
