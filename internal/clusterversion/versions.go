@@ -10,7 +10,7 @@ const (
 	V4 Version = 4
 
 	// Newest is the newest version that this binary supports.
-	Newest = V3
+	Newest = V4
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -56,6 +56,16 @@ var All = []Entry{
 			"deleted keys do not count towards the limit of a range in a compare or a delete",
 			"the record of a lease may be flagged as a checkpoint, and a revoke answers with the revision of its deletes",
 			"the service Relay, which needs no finalization",
+		},
+	},
+	{
+		Version: V4, Release: "0.4.0", PebbleFormat: 24,
+		Changes: []string{
+			"versions of 1 KiB and more are in Pebble's blob files, with an attribute for those that create their key",
+			"a guarded write that is answered as a read names the revision of that read",
+			"the subscriptions of a watch on one node form a bundle, which is asked and answers as one",
+			"a watch is told from which revision on no other shard has written at the revisions of its events",
+			"the oracle's datagrams name the last end of a lease",
 		},
 	},
 }

@@ -14,4 +14,5 @@ type EarlierVersion struct {
 var EarlierVersions = []EarlierVersion{
 	{clusterversion.V1, Release6e50a5b},
 	{clusterversion.V2, "c974d6a"},
+	{clusterversion.V3, "525e59b"},
 }
