@@ -31,7 +31,7 @@ func TestBatchAndDeleteRange(t *testing.T) {
 	h.sendTogether(g, func() {
 		first, second = h.send(target(7), c), h.send(target(7), c)
 		cut = h.send(target(7), deleteRange("\x02b", "\x02m", 1))
-		h.env.run()
+		h.env.Drain()
 	})
 	g.apply(t)
 	if p := first.response(t); p.Err != nil || p.Result.Revision != 2 || !p.Result.Found || len(p.Result.Results) != 2 || p.Result.Results[1].Revision != 2 {
@@ -114,7 +114,7 @@ func TestDeleteRangesTakeTheBudgetOfTheirTombstones(t *testing.T) {
 	if p := h.send(target(7), deleteRange("\x02b", "\x02m", shard.DeleteRangeMax)).response(t); !errors.Is(p.Err, shard.ErrBusy) {
 		t.Errorf("%+v", p)
 	}
-	h.env.run()
+	h.env.Drain()
 	for range 2 { // the first write has an entry of its own
 		g.apply(t)
 	}

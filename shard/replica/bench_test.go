@@ -77,7 +77,7 @@ func benchmarkExecuteGet(b *testing.B, h *testStore) {
 		if n%64 == 0 {
 			g.confirm(nil)
 			g.reads = g.reads[:0]
-			h.env.run()
+			h.env.Drain()
 		}
 	}
 }

@@ -31,7 +31,7 @@ func TestUpperBoundIsAdvancedWhateverWaitsForIt(t *testing.T) {
 	}
 	a := &answer{}
 	h.store.ExecuteTrusted(advance, a.take)
-	h.env.run()
+	h.env.Drain()
 	if a.times == 1 && errors.Is(a.Err, shard.ErrBusy) || len(meta.proposals) != 1 {
 		t.Errorf("the advance is refused, and nothing that holds the budget can end before it: %v", a.Err)
 	}

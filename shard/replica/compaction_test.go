@@ -18,7 +18,7 @@ func newCompactionTest(t *testing.T) (h *testStore, g *fakeGroup, expect func(co
 	return h, g, func(compacted, threshold shard.Revision) {
 		t.Helper()
 		if got, _ := r.revisions(); got != threshold || h.revisions.compacted != compacted {
-			t.Fatalf("after %v: compacted %d, threshold %d; want %d, %d", h.env.now, h.revisions.compacted, got, compacted, threshold)
+			t.Fatalf("after %v: compacted %d, threshold %d; want %d, %d", h.env.Now(), h.revisions.compacted, got, compacted, threshold)
 		}
 	}
 }

@@ -44,13 +44,13 @@ func TestCheckOnDemand(t *testing.T) {
 		g.mu.Lock()
 		g.proposals = nil
 		g.mu.Unlock()
-		h.env.run()
+		h.env.Drain()
 		r.proposeInternal(r.leadership.Load().Term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: own, DigestApplied: own, Value: []byte(digest)}, nothing)
 		g.mu.Lock()
 		g.proposals = g.proposals[len(g.proposals)-1:]
 		g.mu.Unlock()
 		g.apply(t)
-		h.env.run()
+		h.env.Drain()
 		if c := r.LastCheck(); c.State != state || r.Differs() != differs {
 			t.Errorf("%+v, differs %v", c, r.Differs())
 		}
@@ -112,7 +112,7 @@ func TestDigestsAreBounded(t *testing.T) {
 		t.Errorf("%+v", c)
 	}
 	h.store.Close() // the engine's own closing fails the test if a view is left open
-	h.env.run()
+	h.env.Drain()
 	h.store.CheckConsistency(7, func(uint64, error) {})
 	g.apply(t)
 	if n := len(h.store.checker.jobs); n != 0 {
@@ -139,7 +139,7 @@ func TestCheckPassedBySnapshot(t *testing.T) {
 	r, g := h.addShard(7, "\x02b", "\x02m")
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: 3, DigestApplied: 3, Value: []byte("digest")}, nothing)
 	g.apply(t)
-	h.env.run()
+	h.env.Drain()
 	if c := r.LastCheck(); c.State != CheckNotCompared || r.Differs() || !strings.Contains(c.Reason, "by a snapshot") {
 		t.Errorf("%+v", c)
 	}
@@ -179,7 +179,7 @@ func TestCheckOfReplacedContent(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.machine.InstallEnd(&state)
-	h.env.run()
+	h.env.Drain()
 	if c := r.LastCheck(); c.State != CheckNotCompared || r.Differs() || !strings.Contains(c.Reason, "by a snapshot") {
 		t.Errorf("%+v", c)
 	}
@@ -192,13 +192,13 @@ func TestCheckOfTheSystemKeyspace(t *testing.T) {
 	h.store.CheckConsistency(1, func(uint64, error) {})
 	g.apply(t)
 	own := r.LastCheck()
-	h.env.run()
+	h.env.Drain()
 	g.mu.Lock()
 	g.proposals = nil
 	g.mu.Unlock()
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: own.Index, DigestApplied: own.Applied + 1, Value: []byte("digest")}, nothing)
 	g.apply(t)
-	h.env.run()
+	h.env.Drain()
 	if c := r.LastCheck(); c.State != CheckNotCompared || r.Differs() || !strings.Contains(c.Reason, "another applied index") {
 		t.Errorf("%+v", c)
 	}
@@ -226,7 +226,7 @@ func TestCheckAndSplitInOneBatch(t *testing.T) {
 	if c := r.LastCheck(); c.State != CheckNotCompared || c.Index != g.index {
 		t.Errorf("%+v", c)
 	}
-	h.env.run()
+	h.env.Drain()
 	if n := h.store.Stats().Digests; n != 0 {
 		t.Errorf("%d digests", n)
 	}
@@ -235,5 +235,5 @@ func TestCheckAndSplitInOneBatch(t *testing.T) {
 	if c := r.LastCheck(); c.State != CheckComputing {
 		t.Errorf("the next one: %+v", c)
 	}
-	h.env.run()
+	h.env.Drain()
 }

@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -55,9 +57,14 @@ type transactionStore struct {
 	groups []*fakeGroup
 }
 
+// leastJitter makes the random pause after a conflict take 4 ns.
+type leastJitter struct{ env.Env }
+
+func (leastJitter) Uint64() uint64 { return 4 }
+
 func newTransactionStore(t testing.TB) *transactionStore {
 	x := new(transactionStore)
-	x.testStore = newTestStore(t, func(cfg *Config) { cfg.Shards = &x.shards })
+	x.testStore = newTestStore(t, func(cfg *Config) { cfg.Shards, cfg.Env = &x.shards, leastJitter{cfg.Env} })
 	x.shards.h = x.testStore
 	for i, bounds := range [...][2]string{{"\x02b", "\x02m"}, {"\x02m", "\x02q"}, {"\x02q", "\x02t"}} {
 		r, g := x.addShard(shard.ID(7+i), bounds[0], bounds[1])
@@ -70,7 +77,7 @@ func newTransactionStore(t testing.TB) *transactionStore {
 // settle lets a moment pass in which all groups apply what is proposed. It is too short for a pause.
 func (x *transactionStore) settle() {
 	for range 50 {
-		x.env.pass(100)
+		x.env.Advance(100)
 		for _, g := range x.groups {
 			g.applyAll(x.t)
 			g.confirm(nil)
@@ -106,7 +113,7 @@ func endPart(attempt uint64, key string, revision shard.Revision) shard.Command 
 
 // eagerPool runs its steps at once while it is eager, as another processor may.
 type eagerPool struct {
-	*fakeEnv
+	*envtest.Env
 	eager bool
 }
 
@@ -115,20 +122,20 @@ func (p *eagerPool) Submit(step func()) {
 		step()
 		return
 	}
-	p.fakeEnv.Submit(step)
+	p.Env.Submit(step)
 }
 
 // A scan that has waited for a part sees what that has written, although it goes on before all of the new state is
 // published.
 func TestScanSeesThePartThatItHasWaitedFor(t *testing.T) {
 	pool := new(eagerPool)
-	h := newTestStore(t, func(cfg *Config) { pool.fakeEnv = cfg.Env.(*fakeEnv); cfg.DiskPool = pool })
+	h := newTestStore(t, func(cfg *Config) { pool.Env = cfg.Env.(*envtest.Env); cfg.DiskPool = pool })
 	_, g := h.addShard(8, "\x02m", "\x02q")
 	h.send(target(8), part(1, "\x02n"))
 	g.apply(t)
 	a := h.send(target(8), scan("\x02m", "\x02q"))
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	a.pending(t)
 	h.send(target(8), endPart(1, "\x02n", 7))
 	pool.eager = true
@@ -148,7 +155,7 @@ func TestBlockedWriteOfAnEndedTerm(t *testing.T) {
 	g.apply(t)
 	a.pending(t)
 	g.machine.LeaderChanged(raftgroup.Leadership{Term: term + 1, Leader: 2, Node: 2})
-	h.env.run()
+	h.env.Drain()
 	if got := describe(a.response(t).Err); got != "not leader 8: replica 2 on node 2 (node2:7400) in term 6" {
 		t.Error(got)
 	}
@@ -207,7 +214,7 @@ func TestPartPublishedDuringALook(t *testing.T) {
 		r.resolver.mu.Unlock()
 		r.resolver.statePublished(&idle, &busy)
 		looked.Wait()
-		if h.env.timers = nil; !r.resolver.armed {
+		if !r.resolver.armed {
 			t.Fatal("a part is forgotten")
 		}
 	}
@@ -268,7 +275,7 @@ func TestFirstWriteIsRepeated(t *testing.T) {
 	for range 2 {
 		a := x.send(target(7), c)
 		x.settle()
-		x.env.pass(time.Second) // the parts end
+		x.env.Advance(time.Second) // the parts end
 		x.settle()
 		if p := a.response(t); p.Err != nil || p.Result.Revision != 1 || !p.Result.Found {
 			t.Errorf("%+v", p)
@@ -305,7 +312,7 @@ func TestPrepareIsRepeated(t *testing.T) {
 	for _, splitting := range []bool{false, false, true} {
 		r.splitting.Store(splitting)
 		a := h.send(target(8), part(1, "\x02n"))
-		h.env.run()
+		h.env.Drain()
 		g.apply(t)
 		if p := a.response(t); p.Err != nil {
 			t.Error(p.Err)

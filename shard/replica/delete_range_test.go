@@ -37,7 +37,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 	commands := []shard.Command{first, last, compare, deleteRange("\x02b", "\x02m", 9)}
 	for i, c := range commands {
 		a := h.send(target(7), c)
-		h.env.run()
+		h.env.Drain()
 		g.apply(t)
 		if p := a.response(t); p.Err != shard.ErrRangeTooWide {
 			t.Errorf("command %d before version 3: %+v", i, p)
@@ -46,7 +46,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 	h.store.gate.Raise(clusterversion.V3, clusterversion.V3)
 	for i, c := range commands {
 		a := h.send(target(7), c)
-		h.env.run()
+		h.env.Drain()
 		g.apply(t)
 		if p := a.response(t); p.Err != nil || p.Result.Revision == 0 {
 			t.Errorf("command %d: %+v", i, p)
@@ -78,7 +78,7 @@ func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
 	} {
 		a := h.send(target(7), c.c)
 		a.pending(t) // the width is checked in a step of its own
-		h.env.run()
+		h.env.Drain()
 		if p := a.response(t); !errors.Is(p.Err, c.want) || len(g.proposals) != 0 {
 			t.Errorf("%+v, %d proposals", p, len(g.proposals))
 		}
@@ -95,7 +95,7 @@ func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
 		}
 		if rows := page.Result.Rows; len(rows) > 0 {
 			a := h.send(target(7), deleteRange(string(rows[0].Key), string(rows[len(rows)-1].Key)+"\x00", shard.DeleteRangeMax))
-			h.env.run()
+			h.env.Drain()
 			g.apply(t)
 			p := a.response(t)
 			if p.Err != nil || p.Result.Resume != nil {
@@ -124,7 +124,7 @@ func TestDeleteRangeWidthBound(t *testing.T) {
 	try := func(c shard.Command) error {
 		t.Helper()
 		a := h.send(target(7), c)
-		h.env.run()
+		h.env.Drain()
 		g.apply(t)
 		return a.response(t).Err
 	}
@@ -173,7 +173,7 @@ func TestDeleteRangeWhoseStoreCannotBeRead(t *testing.T) {
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.store.openView = func() view { return brokenView{} }
 	a := h.send(target(7), deleteRange("\x02b", "\x02m", 9))
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrUnavailable) || len(g.proposals) != 0 {
 		t.Errorf("%+v", p)
 	}
@@ -188,7 +188,7 @@ func TestTermEndsWhileDeleteRangeIsChecked(t *testing.T) {
 	logged := h.send(target(7), put("\x02k", "in the log"))
 	a := h.send(target(7), deleteRange("\x02b", "\x02m", 9))
 	g.follow()
-	h.env.run()
+	h.env.Drain()
 	var notLeader *shard.NotLeaderError
 	if p := a.response(t); !errors.As(p.Err, &notLeader) {
 		t.Errorf("%+v", p)
@@ -202,7 +202,7 @@ func TestStreamIsSupersededWhileDeleteRangeIsChecked(t *testing.T) {
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	a := h.stream(1).send(t, target(7), deleteRange("\x02b", "\x02m", 9))
 	h.stream(2)
-	h.env.run()
+	h.env.Drain()
 	g.apply(t)
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrDropped) {
 		t.Errorf("%+v", p)

@@ -138,7 +138,7 @@ func TestRefusals(t *testing.T) {
 	late.Term = 0
 	a := h.send(late, get("\x02k"))
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); p.Err != nil {
 		t.Error(p.Err)
 	}
@@ -199,7 +199,7 @@ func TestOnlyNodesWriteTheSystemKeyspace(t *testing.T) {
 	for _, c := range []shard.Command{get("\x01k"), scan("\x01", "\x02")} {
 		a := h.send(target(shard.MetaID), c)
 		g.confirm(nil)
-		h.env.run()
+		h.env.Drain()
 		if p := a.response(t); p.Err != nil || !p.Result.Found && len(p.Result.Rows) != 1 {
 			t.Errorf("%+v", p)
 		}

@@ -21,7 +21,7 @@ func TestSearchAnswersForClosedShardsOnly(t *testing.T) {
 		t.Helper()
 		var a answer
 		h.store.ExecuteTrusted(request(shard.Target{}, shard.Command{Kind: shard.KindFindLeased, Leases: &shard.LeaseRequest{IDs: []shard.LeaseID{5}, Closed: closed}}), a.take)
-		h.env.run()
+		h.env.Drain()
 		h.groups[0].confirm(nil)
 		h.settle(searchWaitMax+20*time.Millisecond, working...)
 		res, err := shard.DecodeLeaseResult(a.response(t).Result.Value)
@@ -39,7 +39,7 @@ func TestSearchAnswersForClosedShardsOnly(t *testing.T) {
 	leased := put("\x02c", "v")
 	leased.Lease = 5
 	h.send(target(7), leased)
-	h.env.run()
+	h.env.Drain()
 	h.leavePart(h.groups[1], 1, "b", "g")
 	h.store.cfg.Revisions.Allocate(1, func(first shard.Revision, _ error) { closed = first })
 	expect("", h.groups[1])
@@ -69,11 +69,11 @@ func TestOrphansAreLookedForAfterARecovery(t *testing.T) {
 		if recovered == "own shard" {
 			r.descriptor.Load().NextReplica += 2 * shard.RecoveryJump
 		}
-		h.env.pass(2 * maintenanceIntervalMax) // the index is found empty
+		h.env.Advance(2 * maintenanceIntervalMax) // the index is found empty
 		leased := put("\x02c", "v")
 		leased.Lease = 5
 		h.do(g, leased)
-		h.env.pass(2 * maintenanceIntervalMax)
+		h.env.Advance(2 * maintenanceIntervalMax)
 		if slices.Contains(reports.ids, 5) != (recovered != "nothing") {
 			t.Errorf("%s was recovered, and %v are reported", recovered, reports.ids)
 		}

@@ -31,7 +31,7 @@ func TestFullDiskRefusesValues(t *testing.T) {
 	for _, c := range []shard.Command{{Kind: shard.KindDelete, Key: []byte("\x02k")}, batch(shard.BatchOp{Kind: shard.KindDelete, Key: []byte("\x02k")}),
 		{Kind: shard.KindDeleteRange, Start: []byte("\x02b"), End: []byte("\x02m"), Limit: 10}} {
 		a := h.send(target(7), c)
-		h.env.run()
+		h.env.Drain()
 		g.apply(t)
 		if p := a.response(t); p.Err != nil {
 			t.Errorf("kind %d: %v", c.Kind, p.Err)

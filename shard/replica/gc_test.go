@@ -58,7 +58,7 @@ func TestGCRemovesShadowedVersions(t *testing.T) {
 	for _, c := range []shard.Command{put("\x02c", "1"), put("\x02d", "2"), put("\x02c", "3"), del("\x02d"), put("\x02e", "5"), del("\x02c"), put("\x02c", "7")} {
 		h.do(g, c)
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	g.apply(t) // the threshold
 	h.do(g, put("\x02e", "9"))
 	g.follow()
@@ -105,7 +105,7 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.gc.countsStale.Store(true)
-		h.env.pass(200 * time.Millisecond)
+		h.env.Advance(200 * time.Millisecond)
 		if len(g.turnRequests) != 1 {
 			t.Fatalf("%d batches wait for the group's turn", len(g.turnRequests))
 		}
@@ -191,13 +191,13 @@ func TestGCRate(t *testing.T) {
 	h.overwrite(g, 5100, 100)
 	h.runFor(1100*time.Millisecond, g)
 	collected := func() uint64 { return h.store.Stats().VersionsCollected }
-	from, began := collected(), h.env.now
+	from, began := collected(), h.env.Now()
 	for h.store.Stats().GCRuns == 0 {
 		h.runFor(100*time.Millisecond, g)
-		if n, took := collected()-from, h.env.now-began; float64(n) > rate*took.Seconds()+2*rate*partInterval.Seconds() {
+		if n, took := collected()-from, h.env.Now()-began; float64(n) > rate*took.Seconds()+2*rate*partInterval.Seconds() {
 			t.Fatalf("%d versions in %v", n, took)
 		}
-		if h.env.now > 30*time.Second {
+		if h.env.Now() > 30*time.Second {
 			t.Fatalf("only %d versions were collected", collected())
 		}
 		if collected() > 2000 && h.store.maintenance.gcRate.Load() != 0 && from == 0 {
@@ -209,7 +209,7 @@ func TestGCRate(t *testing.T) {
 				t.Fatalf("%d versions were collected in a pause", collected()-n)
 			}
 			h.store.SetGCRate(rate)
-			from, began = n, h.env.now
+			from, began = n, h.env.Now()
 		}
 	}
 	if collected() != 5000 || from == 0 {
@@ -283,7 +283,7 @@ func TestReplicasAreCollectedInTurn(t *testing.T) {
 		}
 		groups = append(groups, g)
 	}
-	h.env.pass(1500 * time.Millisecond)
+	h.env.Advance(1500 * time.Millisecond)
 	for _, g := range groups {
 		g.apply(t)
 	}
@@ -292,11 +292,11 @@ func TestReplicasAreCollectedInTurn(t *testing.T) {
 		h.store.openView = open
 		return brokenView{}
 	}
-	h.env.pass(100 * time.Millisecond) // the first replica cannot be read
+	h.env.Advance(100 * time.Millisecond) // the first replica cannot be read
 	if s := h.store.Stats(); s.GCRuns != 0 {
 		t.Errorf("%+v", s)
 	}
-	h.env.pass(100 * time.Millisecond)
+	h.env.Advance(100 * time.Millisecond)
 	if len(groups[1].turnRequests) != 1 {
 		t.Fatal("the second one is not collected")
 	}
@@ -319,15 +319,15 @@ func TestGCAcrossADescriptorChange(t *testing.T) {
 	h := newTestStore(t, withRetention(time.Second))
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.overwrite(g, 30, 10)
-	h.env.pass(1500 * time.Millisecond)
+	h.env.Advance(1500 * time.Millisecond)
 	g.apply(t)
-	h.env.pass(100 * time.Millisecond)
+	h.env.Advance(100 * time.Millisecond)
 	g.addLearner(t, func() { g.runTurns() })
-	h.env.run()
+	h.env.Drain()
 	if s := h.store.Stats(); s.VersionsCollected != 0 {
 		t.Errorf("%+v", s)
 	}
-	g.addLearner(t, func() { h.env.pass(300 * time.Millisecond) })
+	g.addLearner(t, func() { h.env.Advance(300 * time.Millisecond) })
 	if len(g.turnRequests) != 0 {
 		t.Error("a part was read while the descriptor was changing")
 	}
@@ -363,8 +363,8 @@ func TestFinalGCRun(t *testing.T) {
 	if s := h.store.Stats(); s.GCRuns != before.GCRuns+2 || s.VersionsCollected != 330 {
 		t.Errorf("%d runs in an hour after one new key", s.GCRuns-before.GCRuns-1)
 	}
-	if len(h.env.timers) != 1 {
-		t.Errorf("%d timers", len(h.env.timers))
+	if h.env.Timers() != 1 {
+		t.Errorf("%d timers", h.env.Timers())
 	}
 }
 
@@ -401,14 +401,14 @@ func TestFinalGCRunsAreRare(t *testing.T) {
 	// Each looks at 1,100 versions, for which the rate allows 275 ms.
 	next := func() time.Duration {
 		t.Helper()
-		began, last := h.env.now, h.store.Stats().GCRuns
+		began, last := h.env.Now(), h.store.Stats().GCRuns
 		for h.store.Stats().GCRuns == last {
 			h.runFor(100*time.Millisecond, groups...)
-			if h.env.now-began > time.Minute {
+			if h.env.Now()-began > time.Minute {
 				t.Fatal("no more runs")
 			}
 		}
-		return h.env.now - began
+		return h.env.Now() - began
 	}
 	next()
 	for range 2 {

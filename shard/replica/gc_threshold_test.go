@@ -17,7 +17,7 @@ func (h *testStore) runFor(d time.Duration, groups ...*fakeGroup) {
 	h.t.Helper()
 	const step = 100 * time.Millisecond
 	for ; d > 0; d -= step {
-		h.env.pass(min(d, step))
+		h.env.Advance(min(d, step))
 		for _, g := range groups {
 			g.mu.Lock()
 			work := len(g.proposals)
@@ -26,11 +26,11 @@ func (h *testStore) runFor(d time.Duration, groups ...*fakeGroup) {
 				g.apply(h.t)
 			}
 			for g.runTurns() > 0 {
-				h.env.run()
+				h.env.Drain()
 			}
 		}
 	}
-	h.env.run()
+	h.env.Drain()
 }
 
 func (r *Replica) revisions() (threshold, last shard.Revision) {
@@ -46,14 +46,14 @@ func TestGCThresholdFollowsAtTheRetention(t *testing.T) {
 	written := map[shard.Revision]time.Duration{}
 	for i := range 300 {
 		p := h.write(g, "\x02k", fmt.Sprint(i))
-		written[p.Result.Revision] = h.env.now
+		written[p.Result.Revision] = h.env.Now()
 		h.runFor(100*time.Millisecond, g)
 		threshold, last := r.revisions()
-		if age := h.env.now - written[threshold+1]; threshold > 0 && age < retention {
-			t.Fatalf("after %v revision %d, %v old, is below the threshold", h.env.now, threshold-1, age)
+		if age := h.env.Now() - written[threshold+1]; threshold > 0 && age < retention {
+			t.Fatalf("after %v revision %d, %v old, is below the threshold", h.env.Now(), threshold-1, age)
 		}
-		if oldest := h.env.now - written[threshold+1]; threshold < last && oldest > retention+2*h.store.maintenance.interval()+time.Second {
-			t.Fatalf("after %v revision %d, %v old, is not below the threshold %d", h.env.now, threshold+1, oldest, threshold)
+		if oldest := h.env.Now() - written[threshold+1]; threshold < last && oldest > retention+2*h.store.maintenance.interval()+time.Second {
+			t.Fatalf("after %v revision %d, %v old, is not below the threshold %d", h.env.Now(), threshold+1, oldest, threshold)
 		}
 		if n := len(r.history.samples); n > 25 {
 			t.Fatalf("%d samples", n)
@@ -72,8 +72,8 @@ func TestGCThresholdFollowsAtTheRetention(t *testing.T) {
 	if p := h.read(g, at(299, get("\x02k"))); !errors.Is(p.Err, shard.ErrCompacted) {
 		t.Errorf("%+v", p)
 	}
-	if len(h.env.timers) != 1 {
-		t.Errorf("%d timers", len(h.env.timers))
+	if h.env.Timers() != 1 {
+		t.Errorf("%d timers", h.env.Timers())
 	}
 }
 
@@ -89,7 +89,7 @@ func TestRetentionIsChangedAtRunTime(t *testing.T) {
 		t.Fatalf("threshold %d, last %d", threshold, last)
 	}
 	h.store.SetRetention(90 * time.Second)
-	h.env.run()
+	h.env.Drain()
 	h.runFor(h.store.maintenance.interval(), g)        // the compacted revision goes first
 	if threshold, _ := r.revisions(); threshold != 3 { // allocated more than two minutes ago
 		t.Errorf("threshold %d", threshold)
@@ -108,8 +108,8 @@ func TestRetentionIsChangedAtRunTime(t *testing.T) {
 	if threshold, _ := r.revisions(); threshold != 4 {
 		t.Errorf("threshold %d", threshold)
 	}
-	if got, want := h.store.maintenance.interval(), maintenanceIntervalMin; got != want || len(h.env.timers) != 1 {
-		t.Errorf("interval %v, %d timers", got, len(h.env.timers))
+	if got, want := h.store.maintenance.interval(), maintenanceIntervalMin; got != want || h.env.Timers() != 1 {
+		t.Errorf("interval %v, %d timers", got, h.env.Timers())
 	}
 }
 
@@ -128,7 +128,7 @@ func TestGCThresholdAfterALeaderChange(t *testing.T) {
 		t.Fatalf("a follower advances the threshold to %d", threshold)
 	}
 	g.lead(8)
-	h.env.pass(2 * time.Second) // one tick for the compacted revision, one for the threshold
+	h.env.Advance(2 * time.Second) // one tick for the compacted revision, one for the threshold
 	if len(g.proposals) != 1 || g.proposals[0].Term != 8 {
 		t.Fatalf("%d proposals", len(g.proposals))
 	}
@@ -137,7 +137,7 @@ func TestGCThresholdAfterALeaderChange(t *testing.T) {
 		t.Errorf("threshold %d", threshold)
 	}
 	// A threshold that is lost is proposed again, and only one at a time.
-	h.env.pass(10 * time.Second)
+	h.env.Advance(10 * time.Second)
 	if len(g.proposals) != 1 {
 		t.Fatalf("%d thresholds are in flight", len(g.proposals))
 	}
@@ -148,7 +148,7 @@ func TestGCThresholdAfterALeaderChange(t *testing.T) {
 	}
 	g.lead(10)
 	g.refusal = shard.ErrBusy
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	g.refusal = nil
 	h.runFor(2*time.Second, g)
 	if threshold, _ := r.revisions(); threshold != 3 {
@@ -165,7 +165,7 @@ func TestRevisionSamplesAreBounded(t *testing.T) {
 		g.refusal = nil
 		h.write(g, "\x02k", fmt.Sprint(i))
 		g.refusal = shard.ErrBusy
-		h.env.pass(100 * time.Millisecond)
+		h.env.Advance(100 * time.Millisecond)
 		if n := len(r.history.samples); n > revisionSamplesMax {
 			t.Fatalf("%d samples", n)
 		}
@@ -219,14 +219,14 @@ func TestThinnedRevisionSamplesAreSpread(t *testing.T) {
 		g.lead(term)
 		h.write(g, "\x02k", fmt.Sprint(i))
 		g.follow()
-		h.env.pass(100 * time.Millisecond)
+		h.env.Advance(100 * time.Millisecond)
 		if i == 0 {
 			began = r.history.samples[0].takenAt
 		}
 	}
 	all := r.history.samples
-	if len(all) != revisionSamplesMax || all[0].takenAt != began || h.env.now-all[len(all)-1].takenAt > 200*time.Millisecond {
-		t.Errorf("%d samples from %v to %v, now %v; the first one was of %v", len(all), all[0].takenAt, all[len(all)-1].takenAt, h.env.now, began)
+	if len(all) != revisionSamplesMax || all[0].takenAt != began || h.env.Now()-all[len(all)-1].takenAt > 200*time.Millisecond {
+		t.Errorf("%d samples from %v to %v, now %v; the first one was of %v", len(all), all[0].takenAt, all[len(all)-1].takenAt, h.env.Now(), began)
 	}
 	for i := 1; i < len(all); i++ {
 		if gap, even := all[i].takenAt-all[i-1].takenAt, seconds*time.Second/revisionSamplesMax; gap > 3*even {
@@ -255,7 +255,7 @@ func TestNoGCThreshold(t *testing.T) {
 	h.store.SetRetention(2 * time.Second)
 	h.store.SetGCRate(5)
 	h.runFor(10*time.Second, g)
-	if s := h.store.Stats(); s.GCThresholdsProposed != 0 || len(h.env.timers) != 0 {
-		t.Errorf("%+v, %d timers", s, len(h.env.timers))
+	if s := h.store.Stats(); s.GCThresholdsProposed != 0 || h.env.Timers() != 0 {
+		t.Errorf("%+v, %d timers", s, h.env.Timers())
 	}
 }

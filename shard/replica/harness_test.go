@@ -5,89 +5,14 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
-
-// fakeEnv is an env.Env in which steps and timers run only when a test calls run or pass.
-type fakeEnv struct {
-	mu     sync.Mutex
-	queue  []func()
-	now    time.Duration
-	timers []*timer
-}
-
-// timer is an env.Timer of a fakeEnv.
-type timer struct {
-	s    *fakeEnv
-	at   time.Duration
-	step func()
-}
-
-func (s *fakeEnv) Now() time.Duration            { return s.now }
-func (s *fakeEnv) Uint64() uint64                { return 4 }
-func (s *fakeEnv) NewQueue(string) env.Queue     { return s }
-func (s *fakeEnv) NewPool(string, int) env.Queue { return s }
-func (s *fakeEnv) AfterFunc(d time.Duration, _ env.Queue, step func()) env.Timer {
-	t := &timer{s: s, at: s.now + max(d, 0), step: step}
-	s.timers = append(s.timers, t)
-	return t
-}
-
-// Stop implements env.Timer.
-func (t *timer) Stop() bool {
-	i := slices.Index(t.s.timers, t)
-	if i >= 0 {
-		t.s.timers = slices.Delete(t.s.timers, i, i+1)
-	}
-	return i >= 0
-}
-
-// pass lets time pass, and runs all timers that are due in it and what they submit.
-func (s *fakeEnv) pass(d time.Duration) {
-	for until := s.now + d; ; {
-		s.run()
-		var next *timer
-		for _, t := range s.timers {
-			if t.at <= until && (next == nil || t.at < next.at) {
-				next = t
-			}
-		}
-		if next == nil {
-			s.now = until
-			return
-		}
-		s.now = max(s.now, next.at)
-		next.Stop()
-		s.Submit(next.step)
-	}
-}
-func (s *fakeEnv) Submit(step func()) {
-	s.mu.Lock()
-	s.queue = append(s.queue, step)
-	s.mu.Unlock()
-}
-
-// run runs what was submitted, and what that submits, and returns the number of steps.
-func (s *fakeEnv) run() int {
-	for n := 0; ; n++ {
-		s.mu.Lock()
-		if len(s.queue) == 0 {
-			s.mu.Unlock()
-			return n
-		}
-		step := s.queue[0]
-		s.queue = s.queue[1:]
-		s.mu.Unlock()
-		step()
-	}
-}
 
 // atOnce is an env.Queue that runs a step before Submit returns.
 type atOnce struct{}
@@ -339,14 +264,14 @@ func (g *fakeGroup) lead(term uint64) {
 type testStore struct {
 	t         testing.TB
 	engine    *storage.Engine
-	env       *fakeEnv
+	env       *envtest.Env
 	revisions *fakeRevisions
 	store     *Store
 	changes   []string // by DescriptorChanged
 }
 
 func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
-	h := &testStore{t: t, env: &fakeEnv{}, revisions: &fakeRevisions{}}
+	h := &testStore{t: t, env: envtest.New(1), revisions: &fakeRevisions{}}
 	var err error
 	h.engine, err = storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: h.env, Simulated: true, Fatal: func(err error) { panic(err) }})
 	if err != nil {
@@ -367,7 +292,7 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 	}
 	h.store = NewStore(cfg)
 	h.store.previous.pool = atOnce{} // a write is proposed as soon as it has its revision
-	h.env.run()
+	h.env.Drain()
 	return h
 }
 
@@ -517,7 +442,7 @@ func (h *testStore) read(g *fakeGroup, c shard.Command) shard.Response {
 	h.t.Helper()
 	a := h.send(target(g.id), c)
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	return a.response(h.t)
 }
 

@@ -50,18 +50,18 @@ func TestOldParts(t *testing.T) {
 	if p := first.response(t); p.Err != nil {
 		t.Fatal(p.Err)
 	}
-	h.env.pass(time.Second)
+	h.env.Advance(time.Second)
 	h.send(target(7), prepare(4, "\x02x", batchOf("\x02d")))
 	g.apply(t)
-	h.env.pass(OldPartAge - time.Second)
+	h.env.Advance(OldPartAge - time.Second)
 	if old := r.OldParts(); old.Count != 0 {
 		t.Errorf("before it is old: %+v", old)
 	}
-	h.env.pass(resolveInterval)
+	h.env.Advance(resolveInterval)
 	h.send(target(7), get("\x02c"))
 	g.confirm(nil)
 	h.send(target(7), put("\x02d", "v"))
-	h.env.run()
+	h.env.Drain()
 	if old := r.OldParts(); old.Count != 1 || old.Oldest.Attempt().Counter != 3 || old.Oldest.Age != OldPartAge || old.Blocked != 2 {
 		t.Errorf("%+v", old)
 	}
@@ -98,13 +98,13 @@ func TestStatsAndSlowRequestsOfATransaction(t *testing.T) {
 	if s := h.store.Stats(); s.TransactionsRunning != 1 || s.Transactions != 0 {
 		t.Errorf("%+v", s)
 	}
-	h.env.now += 2 * time.Second
+	h.env.Skip(2 * time.Second)
 	og.apply(t) // the prepare
 	checkLog(t, log, `level=WARN msg="slow request" shard=8 kind=prepare took=2s queue=0s quorum=2s apply=0s`)
 	blockedGet, blockedPut := h.send(target(8), get("\x02n")), h.send(target(8), put("\x02n", "w"))
 	og.confirm(nil)
-	h.env.run()
-	h.env.now += 3 * time.Second
+	h.env.Drain()
+	h.env.Skip(3 * time.Second)
 	g.apply(t) // the decision
 	checkLog(t, log, `level=WARN msg="slow request" shard=7 kind=transaction took=5s queue=0s prepare=2s revision=0s quorum=3s apply=0s`)
 	if seen, err := h.store.InspectKey([]byte("\x02c")); err != nil || len(seen.Decisions) != 1 || seen.Decisions[0].Revision != 1 || len(seen.Parts) != 0 {
@@ -113,9 +113,9 @@ func TestStatsAndSlowRequestsOfATransaction(t *testing.T) {
 	if p := batch.response(t); p.Err != nil || p.Result.Revision != 1 {
 		t.Errorf("%+v", p)
 	}
-	h.env.run()
+	h.env.Drain()
 	og.apply(t) // the end of the part
-	h.env.run()
+	h.env.Drain()
 	if p := blockedGet.response(t); p.Err != nil || p.Result.Revision != 1 {
 		t.Errorf("%+v", p)
 	}

@@ -18,7 +18,7 @@ func (h *testStore) serveGets(r *Replica, d time.Duration, perSecond int, key fu
 			c := get(key(i))
 			r.load.read(&c, nil)
 		}
-		h.env.pass(time.Second)
+		h.env.Advance(time.Second)
 	}
 }
 
@@ -55,19 +55,19 @@ func TestLoadFollowsRequests(t *testing.T) {
 			t.Error("read a disk that cannot be read")
 		}
 		h.store.openView = func() view { return h.engine.NewView() }
-		h.env.pass(time.Second)
+		h.env.Advance(time.Second)
 	}
 	l := r.Load()
 	near("reads", l.Reads, 3)
 	near("writes", l.Writes, 1)
 	near("bytes written", l.BytesWritten, float64(bytes))
 	// Decay: 1/e of it is left after loadDecay.
-	h.env.pass(loadDecay)
+	h.env.Advance(loadDecay)
 	near("reads, later", r.Load().Reads, 3/math.E)
 	// Later the load is 0, and the only timer is that of maintenance.
-	h.env.pass(time.Minute)
-	if l := r.Load(); l.Reads != 0 || l.Writes != 0 || len(h.env.timers) != 1 || len(h.store.maintenance.loadMonitor.replicas) != 0 {
-		t.Errorf("idle %+v, %d timers", l, len(h.env.timers))
+	h.env.Advance(time.Minute)
+	if l := r.Load(); l.Reads != 0 || l.Writes != 0 || h.env.Timers() != 1 || len(h.store.maintenance.loadMonitor.replicas) != 0 {
+		t.Errorf("idle %+v, %d timers", l, h.env.Timers())
 	}
 	// A request starts the monitoring again.
 	h.serveGets(r, time.Second, 100, evenly)
@@ -239,7 +239,7 @@ func TestLoadOfTransactions(t *testing.T) {
 			other.load.write(&share, 50)
 			other.load.write(&resolve, 20)
 		}
-		h.env.pass(time.Second)
+		h.env.Advance(time.Second)
 	}
 	for r, key := range map[*Replica]string{coordinator: "\x02c", other: "\x02n"} {
 		if l := r.Load(); l.Writes > 101 || len(l.HotKeys) != 1 || string(l.HotKeys[0].Key) != key {
@@ -263,7 +263,7 @@ func TestSampledReplicasAreBounded(t *testing.T) {
 				r.load.read(&c, nil)
 			}
 		}
-		h.env.pass(time.Second)
+		h.env.Advance(time.Second)
 	}
 	sampled := func() (from, n int) {
 		from = -1
@@ -305,13 +305,13 @@ func TestLoadOfARemovedReplica(t *testing.T) {
 	r, g := h.addShard(7, "\x02b", "\x02m")
 	h.serveGets(r, 5*time.Second, 1000, evenly)
 	g.machine.Stopped(nil)
-	h.env.pass(time.Second)
+	h.env.Advance(time.Second)
 	if len(h.store.maintenance.loadMonitor.replicas) != 0 || r.load.sampler.Load() != nil {
 		t.Error("it is still looked at")
 	}
 	h.store.Close()
-	h.env.run()
-	if len(h.env.timers) != 0 {
-		t.Errorf("%d timers", len(h.env.timers))
+	h.env.Drain()
+	if h.env.Timers() != 0 {
+		t.Errorf("%d timers", h.env.Timers())
 	}
 }

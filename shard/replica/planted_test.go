@@ -50,12 +50,12 @@ func TestPlantedBugsOfReadsAtARevision(t *testing.T) {
 			h.revisions.next = c.allocated
 			a := h.send(target(7), at(10, scan("\x02b", "\x02m")))
 			g.confirm(nil)
-			h.env.run()
+			h.env.Drain()
 			g.apply(t)
-			h.env.run()
+			h.env.Drain()
 			if bug == planted.ReadAtRevisionNotKnown {
 				g.confirm(nil)
-				h.env.run()
+				h.env.Drain()
 			}
 			if a.times == 0 {
 				g.follow()

@@ -98,7 +98,7 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	wantReads := func(when string, n int) {
 		t.Helper()
-		h.env.run()
+		h.env.Drain()
 		if len(g.reads) != n {
 			t.Fatalf("%s: %d reads to confirm, want %d", when, len(g.reads), n)
 		}
@@ -112,7 +112,7 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 	wantReads("the write is applied", 1)
 	a.pending(t)
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	if got := rows(a.response(t)); got != "at 10: c=one@1" {
 		t.Error(got)
 	}
@@ -130,7 +130,7 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 	wantReads("revision 15 is applied", 2)
 	third.pending(t)
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	for a, want := range map[*answer]string{a: "at 20: c=one@1 d=two@15", b: "at 14: c=one@1"} {
 		if got := rows(a.response(t)); got != want {
 			t.Errorf("%s, want %s", got, want)
@@ -143,7 +143,7 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 	third.response(t)
 	wantReads("it has failed", 1)
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	if got := rows(a.response(t)); got != "at 0:" {
 		t.Error(got)
 	}
@@ -170,7 +170,7 @@ func TestReadAtRevisionWhileTheLeaderChanges(t *testing.T) {
 		t.Error(got)
 	}
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	if got := rows(a.response(t)); got != "at 10: c=of the old term@1" {
 		t.Error(got)
 	}
@@ -292,7 +292,7 @@ func TestGCThresholdOvertakesARead(t *testing.T) {
 	}
 	overtake(4)
 	a := h.send(target(7), at(3, get("\x02k")))
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrCompacted) {
 		t.Errorf("%+v", p)
 	}

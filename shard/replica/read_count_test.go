@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -38,7 +39,7 @@ func (h *countTest) do(commands ...shard.Command) shard.Revision {
 	for _, c := range commands {
 		h.send(h.target(), c)
 	}
-	h.env.run()
+	h.env.Drain()
 	h.g.applyAll(h.t)
 	return shard.Revision(h.r.lastRevision.Load())
 }
@@ -59,7 +60,7 @@ func (h *countTest) target() shard.Target {
 
 // settle runs steps and turns until there are none.
 func (h *countTest) settle() {
-	for h.env.run()+h.g.runTurns() > 0 {
+	for h.env.Drain()+h.g.runTurns() > 0 {
 	}
 }
 
@@ -137,13 +138,13 @@ func TestCountBehindOtherBuildsGetsAnEmptyPage(t *testing.T) {
 	_, other := h.addShard(countedShard+1, "\x02z", "\x03")
 	h.write(other, "\x02z1", "v")
 	h.write(other, "\x02z2", "v")
-	h.env.run() // the builder waits for the other group's turn
+	h.env.Drain() // the builder waits for the other group's turn
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x02z")
 	a := h.sendCount("\x02", "\x02z", h.fill(0, 100))
-	h.env.pass(buildWaitMax)
+	h.env.Advance(buildWaitMax)
 	a.pending(t)
 	other.runTurns()
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); p.Err != nil || p.Result.Count != 0 || string(p.Result.Resume) != "\x02" {
 		t.Errorf("%+v", p)
 	}
@@ -170,7 +171,7 @@ func TestFollowerIndexesOnceItHasAnEntryOfItsLeader(t *testing.T) {
 func TestCountHasWritesDuringABuild(t *testing.T) {
 	h := newCountTest(t)
 	h.fill(0, 100)
-	h.env.run()
+	h.env.Drain()
 	h.g.runTurns() // the view is open, and the walk is queued
 	h.write(h.g, countedKey(2000), "v")
 	h.expect("\x02", "\x03", 0, 101, 0)
@@ -208,11 +209,11 @@ func TestCountAfterASnapshot(t *testing.T) {
 func TestCountThatWaitsEndsWithItsReplica(t *testing.T) {
 	h := newCountTest(t)
 	a := h.sendCount("\x02", "\x03", h.fill(0, 100))
-	h.env.run()
+	h.env.Drain()
 	a.pending(t)
 	h.g.machine.Stopped(raftgroup.ErrRemoved)
 	h.g.turnRequests[0].abandoned(raftgroup.ErrRemoved)
-	h.env.run()
+	h.env.Drain()
 	if err := a.response(t).Err; !errors.Is(err, shard.ErrUnavailable) {
 		t.Error(err)
 	}
@@ -235,7 +236,7 @@ func TestSmallShardHasNoIndex(t *testing.T) {
 	h.r, h.g = h.addShard(countedShard, "\x02", "\x03")
 	h.fill(0, 100)
 	h.expect("\x02", "\x03", 0, 100, 100)
-	h.env.pass(time.Minute)
+	h.env.Advance(time.Minute)
 	if h.r.counts.index.Load() != nil {
 		t.Error("it has one")
 	}
@@ -245,16 +246,16 @@ func TestSmallShardHasNoIndex(t *testing.T) {
 func TestCloseEndsABuild(t *testing.T) {
 	h := newCountTest(t)
 	h.fill(0, 100)
-	h.env.run()
+	h.env.Drain()
 	h.g.runTurns()
 	h.store.Close()
-	if h.env.run(); h.store.Stats().KeysIndexed != 0 {
+	if h.env.Drain(); h.store.Stats().KeysIndexed != 0 {
 		t.Error("the build has gone on")
 	}
 }
 
 func TestGetDoesNotWaitBehindScans(t *testing.T) {
-	scans := &fakeEnv{}
+	scans := envtest.New(1)
 	h := newTestStore(t, func(c *Config) { c.ScanPool = scans })
 	_, g := h.addShard(countedShard, "\x02", "\x03")
 	page := h.send(target(countedShard), scan("\x02", "\x03"))
@@ -262,6 +263,6 @@ func TestGetDoesNotWaitBehindScans(t *testing.T) {
 		t.Error(p.Err)
 	}
 	page.pending(t)
-	scans.run()
+	scans.Drain()
 	page.response(t)
 }

@@ -87,7 +87,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 	send := func(c shard.Command) *answer {
 		a := h.send(target(7), c)
 		g.confirm(nil)
-		h.env.run()
+		h.env.Drain()
 		return a
 	}
 	var during []*answer
@@ -97,7 +97,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 			a.pending(t)
 		}
 	})
-	h.env.run()
+	h.env.Drain()
 	for _, a := range during {
 		if p := a.response(t); p.Err != nil {
 			t.Error(p.Err)
@@ -109,7 +109,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 	a := send(get("\x02k"))
 	a.pending(t)
 	g.machine.InstallEnd(nil)
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); string(p.Result.Value) != "old" {
 		t.Errorf("%+v", p)
 	}
@@ -122,7 +122,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 	state.Descriptor.Span.End = []byte("\x02c")
 	state.Descriptor.Epoch.Version++
 	g.machine.InstallEnd(&state)
-	h.env.run()
+	h.env.Drain()
 	if got := describe(a.response(t).Err); got != "wrong shard 7 [7]" {
 		t.Error(got)
 	}
@@ -136,7 +136,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 	tg.EpochVersion++
 	a = h.send(tg, get("\x02bb"))
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	a.pending(t)
 	g.machine.Stopped(shard.ErrStopped)
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrUnavailable) {
@@ -153,7 +153,7 @@ func TestReadAfterTheReplicaStopped(t *testing.T) {
 	a := h.send(target(7), get("\x02k"))
 	g.confirm(nil)
 	g.machine.Stopped(shard.ErrStopped)
-	h.env.run()
+	h.env.Drain()
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrUnavailable) {
 		t.Errorf("%+v", p)
 	}
@@ -174,7 +174,7 @@ func TestUnconfirmedReadsAreRefused(t *testing.T) {
 	if p := h.send(target(7), get("\x02k")).response(t); !errors.Is(p.Err, shard.ErrBusy) {
 		t.Errorf("%+v", p)
 	}
-	if h.env.run() != 0 {
+	if h.env.Drain() != 0 {
 		t.Error("something is read nevertheless")
 	}
 	h.checkIdle()
@@ -202,7 +202,7 @@ func TestGetsShareViews(t *testing.T) {
 	for _, g := range groups {
 		g.confirm(nil)
 	}
-	h.env.run()
+	h.env.Drain()
 	for i := range groups {
 		for _, a := range answers[i] {
 			if p := a.response(t); string(p.Result.Value) != fmt.Sprint("value ", i) {
@@ -312,7 +312,7 @@ func TestReadsAreBounded(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	a.response(t)
 	b.response(t)
 	h.checkIdle()

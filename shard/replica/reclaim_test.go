@@ -29,7 +29,7 @@ func TestReplicasAreCompactedInTurn(t *testing.T) {
 		r, _ := h.addShard(shard.ID(7+i), fmt.Sprintf("\x02%d", i), fmt.Sprintf("\x02%d", i+1))
 		r.gc.reclaim = true
 	}
-	h.env.pass(300 * time.Millisecond)
+	h.env.Advance(300 * time.Millisecond)
 	if want := []shard.ID{7, 8, 9, 7}; !slices.Equal(compacted[:min(4, len(compacted))], want) {
 		t.Errorf("compacted were %v, want %v", compacted, want)
 	}

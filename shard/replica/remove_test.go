@@ -47,13 +47,13 @@ func TestReadsDuringARemoval(t *testing.T) {
 			a := h.send(target(7), kind)
 			g.confirm(nil)
 			if when == "while waiting" {
-				h.env.run()
+				h.env.Drain()
 				a.pending(t)
 			}
 			if when != "with the view open" {
 				g.remove(t)
 			}
-			h.env.run()
+			h.env.Drain()
 			if p := a.response(t); !errors.Is(p.Err, shard.ErrUnavailable) {
 				t.Errorf("%v, %s: %+v", kind.Kind, when, p)
 			}
@@ -112,9 +112,9 @@ func TestGCDuringARemoval(t *testing.T) {
 	for range 200 {
 		h.write(g, "\x02k", "v")
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	g.apply(t) // the GC threshold
-	h.env.pass(time.Second)
+	h.env.Advance(time.Second)
 	if len(g.turnRequests) == 0 {
 		t.Fatal("no part of a GC run waits for a turn")
 	}
@@ -124,7 +124,7 @@ func TestGCDuringARemoval(t *testing.T) {
 	for _, c := range controls {
 		c.abandoned(g.refusal)
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	if h.store.maintenance.collector.run != nil || h.store.maintenance.collector.partPending {
 		t.Error("the GC run goes on")
 	}
@@ -132,9 +132,9 @@ func TestGCDuringARemoval(t *testing.T) {
 	for range 200 {
 		h.write(other, "\x02k", "v")
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	other.apply(t)
-	h.env.pass(time.Second)
+	h.env.Advance(time.Second)
 	if other.runTurns() == 0 {
 		t.Error("no other replica is collected")
 	}

@@ -35,7 +35,7 @@ func TestAllocationsAreNotBoundedWithReads(t *testing.T) {
 	if p := allocation.response(t); p.Err != nil || p.Result.Revision != term || p.Result.Count != 3 {
 		t.Errorf("%+v", p)
 	}
-	h.env.run()
+	h.env.Drain()
 	if p := waiting.response(t); p.Err != nil {
 		t.Errorf("%+v", p)
 	}

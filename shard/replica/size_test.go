@@ -30,12 +30,12 @@ func TestSplitSuggestionBySize(t *testing.T) {
 	h.store.SetSplitSize(64 << 10)
 	r, g := h.addShard(7, "\x02b", "\x02m")
 	h.fill(g, 500, 94, "c") // 100 bytes each, with the key
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); w.Reason != "" || r.measured.Load() != nil {
 		t.Errorf("below the limit %+v", w)
 	}
 	h.fill(g, 500, 94, "d")
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	w := r.SplitSuggestion(true)
 	if w.Reason != SplitBySize || w.Refusal != "" || bytes.Compare(w.Key, []byte("\x02c00450")) < 0 || bytes.Compare(w.Key, []byte("\x02d00050")) > 0 {
 		t.Errorf("%+v", w)
@@ -53,7 +53,7 @@ func TestSplitSuggestionBySize(t *testing.T) {
 	// measurement.
 	for limit, want := range map[int64]string{1 << 20: "", 0: "", -1: "", 64 << 10: SplitBySize} { //order-free: each is checked on its own
 		h.store.SetSplitSize(limit)
-		h.env.pass(time.Second)
+		h.env.Advance(time.Second)
 		if w := r.SplitSuggestion(true); w.Reason != want {
 			t.Errorf("with a limit of %d: %+v", limit, w)
 		}
@@ -79,14 +79,14 @@ func TestMeasurementCorrectsTheEstimate(t *testing.T) {
 	if _, bytes := r.Estimate(); bytes < 128<<10 {
 		t.Fatalf("estimated %d", bytes)
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	if keys, bytes := r.Estimate(); keys != 50 || bytes != 50*101 || r.SplitSuggestion(true).Reason != "" {
 		t.Errorf("%d keys, %d bytes, %+v", keys, bytes, r.SplitSuggestion(true))
 	}
 	first := r.measured.Load()
 	for range 20 {
 		h.fill(g, 50, 94, "c")
-		h.env.pass(2 * time.Second)
+		h.env.Advance(2 * time.Second)
 	}
 	if r.measured.Load() != first {
 		t.Errorf("measured again: %+v", r.measured.Load())
@@ -125,13 +125,13 @@ func TestOneKeyHasTheBytes(t *testing.T) {
 	h.fill(g, 20, 100, "c")
 	h.do(g, put("\x02huge", strings.Repeat("v", 100<<10)))
 	h.fill(g, 20, 100, "k")
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); len(w.Key) != 0 || w.Reason != SplitBySize || !strings.HasPrefix(w.Refusal, "key huge has 96 % of the bytes") {
 		t.Errorf("%+v", w)
 	}
 	// Once there are enough other keys, one is good.
 	h.fill(g, 400, 400, "d")
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); len(w.Key) == 0 {
 		t.Errorf("%+v", w)
 	}
@@ -150,10 +150,7 @@ func TestOneShardAtATimeIsMeasured(t *testing.T) {
 	}
 	h.store.SetSplitSize(64 << 10)
 	z := &h.store.maintenance.measurer
-	for z.run == nil && len(h.env.queue) > 0 {
-		step := h.env.queue[0]
-		h.env.queue = h.env.queue[1:]
-		step()
+	for z.run == nil && h.env.StepQueued() {
 	}
 	if z.run == nil || z.run.r != all[0] {
 		t.Fatalf("%+v", z.run)
@@ -164,11 +161,11 @@ func TestOneShardAtATimeIsMeasured(t *testing.T) {
 	}
 	all[0].nextVersion()
 	groups[1].follow()
-	h.env.run()
+	h.env.Drain()
 	if all[0].measured.Load() != nil || all[1].measured.Load() != nil {
 		t.Error("measured, and the one was split, the other one follows")
 	}
-	h.env.pass(2 * time.Second)
+	h.env.Advance(2 * time.Second)
 	for i, r := range all {
 		if m := r.measured.Load(); (m != nil) != (i != 1) {
 			t.Errorf("shard %d: %+v", r.shardID, m)
@@ -179,7 +176,7 @@ func TestOneShardAtATimeIsMeasured(t *testing.T) {
 	}
 	// What is still too large after another split is measured anew.
 	all[0].nextVersion()
-	h.env.pass(time.Minute)
+	h.env.Advance(time.Minute)
 	if all[0].measured.Load().version != 4 || len(all[0].SplitSuggestion(true).Key) == 0 {
 		t.Errorf("%+v", all[0].measured.Load())
 	}
@@ -202,9 +199,9 @@ func TestSplitAtTheEndOfAMeasurement(t *testing.T) {
 		h.store.SetSplitSize(64 << 10)
 		z := &h.store.maintenance.measurer
 		for z.run == nil || !z.run.complete {
-			step := h.env.queue[0]
-			h.env.queue = h.env.queue[1:]
-			step()
+			if !h.env.StepQueued() {
+				t.Fatal("the measurement did not complete")
+			}
 		}
 		g.machine.(stateMachine).beginDescriptorChange()
 		r.gc.estimate.Store(&sizeEstimate{keys: 500, bytes: 50_500})
@@ -213,7 +210,7 @@ func TestSplitAtTheEndOfAMeasurement(t *testing.T) {
 			r.publishDescriptor()
 			r.endWrite()
 		}
-		h.env.run()
+		h.env.Drain()
 		if keys, _ := r.Estimate(); keys > 1500 || r.measured.Load() != nil { // versions since the estimate count
 			t.Errorf("published %v: %d keys, %+v", published, keys, r.measured.Load())
 		}
@@ -229,20 +226,20 @@ func TestMeasurementIsPaced(t *testing.T) {
 	r, g := h.addShard(7, "\x02b", "\x02m")
 	h.fill(g, 20, 1<<20, "c")
 	h.store.SetSplitSize(1 << 20)
-	h.env.pass(time.Second / 5)
+	h.env.Advance(time.Second / 5)
 	if r.measured.Load() != nil {
 		t.Error("20 MiB are measured within a fifth of a second")
 	}
-	h.env.pass(time.Second)
+	h.env.Advance(time.Second)
 	if m := r.measured.Load(); m == nil || m.bytes < 20<<20 {
 		t.Errorf("%+v", m)
 	}
 	h.fill(g, 5, 1<<20, "d")
-	h.env.pass(time.Second) // it has begun
+	h.env.Advance(time.Second) // it has begun
 	h.store.Close()
-	h.env.run()
-	if len(h.env.timers) != 0 {
-		t.Errorf("%d timers", len(h.env.timers))
+	h.env.Drain()
+	if h.env.Timers() != 0 {
+		t.Errorf("%d timers", h.env.Timers())
 	}
 }
 
@@ -254,12 +251,12 @@ func TestMeasurementOfABrokenDisk(t *testing.T) {
 	opened := 0
 	h.store.openView = func() view { opened++; return brokenView{} }
 	h.store.SetSplitSize(64 << 10)
-	h.env.run()
+	h.env.Drain()
 	if opened != 1 || r.SplitSuggestion(true).Reason != "" {
 		t.Errorf("%d views, %+v", opened, r.SplitSuggestion(true))
 	}
 	h.store.openView = func() view { return h.engine.NewView() }
-	h.env.pass(time.Minute)
+	h.env.Advance(time.Minute)
 	if w := r.SplitSuggestion(true); len(w.Key) == 0 {
 		t.Errorf("%+v", w)
 	}

@@ -96,10 +96,10 @@ func TestNewerStreamOvertakesAStalledOne(t *testing.T) {
 				h.revisions.release(t)
 			}
 			h.revisions.held = false
-			h.env.run()
+			h.env.Drain()
 			marks := g.log(t)
 			for g.apply(t) > 0 {
-				h.env.run()
+				h.env.Drain()
 				marks = append(marks, g.log(t)...)
 			}
 			if slices.Contains(marks, false) && marks[len(marks)-1] != true || len(marks) > 2 {
@@ -139,7 +139,7 @@ func TestSupersededWriteIsNotReallocated(t *testing.T) {
 	newer := h.stream(2)
 	b := newer.send(t, target(7), retried(one(put("\x02k", "v"))))
 	p.Done(raftgroup.Result{Err: machine.ErrStaleRevision}, nil)
-	h.env.run()
+	h.env.Drain()
 	if marks := g.log(t); !slices.Equal(marks, []bool{true}) {
 		t.Errorf("the log goes on with attempts, marked or not: %v", marks)
 	}
@@ -365,7 +365,7 @@ func TestIdleStreamsLearnTheNewestRevision(t *testing.T) {
 	second.Close()
 	clear(heard)
 	h.runFor(time.Minute, g) // until its load is forgotten as well
-	if len(heard) != 0 || len(h.env.timers) != 1 {
-		t.Errorf("heard of %v; %d timers", heard, len(h.env.timers))
+	if len(heard) != 0 || h.env.Timers() != 1 {
+		t.Errorf("heard of %v; %d timers", heard, h.env.Timers())
 	}
 }

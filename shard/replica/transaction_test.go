@@ -70,9 +70,9 @@ func (h *transactionTest) Do(c shard.Command, timeout time.Duration, done func(s
 func (h *transactionTest) settle(d time.Duration, groups ...*fakeGroup) {
 	h.t.Helper()
 	const step = 10 * time.Millisecond
-	for end := h.env.now + d; h.env.now < end; h.env.pass(step) {
+	for end := h.env.Now() + d; h.env.Now() < end; h.env.Advance(step) {
 		for busy := true; busy; {
-			busy = h.env.run() > 0
+			busy = h.env.Drain() > 0
 			for _, g := range groups {
 				if len(g.proposals) > 0 {
 					g.apply(h.t)
@@ -397,7 +397,7 @@ func TestFollowerReadMeetsPart(t *testing.T) {
 		{at(1, scan("\x02f", "\x02m")), "at 1: f=1@1"},
 	} {
 		a := h.send(target(8), anywhere(c.read))
-		h.env.run()
+		h.env.Drain()
 		if got := rows(a.response(t)); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%+v: %s, want %s", c.read, got, c.want)
 		}
@@ -413,10 +413,10 @@ func TestPagedScanAcrossAPart(t *testing.T) {
 	page.Limit = 1
 	a := h.send(target(8), page)
 	g.confirm(nil)
-	h.env.run()
+	h.env.Drain()
 	a.pending(t)
 	h.do(g, resolvePart(50, "j", 4))
-	h.env.run()
+	h.env.Drain()
 	if got := rows(a.response(t)); got != "at 4: f=1@1" {
 		t.Error(got)
 	}
@@ -429,13 +429,13 @@ func TestOldReadRepeatedElsewhere(t *testing.T) {
 	g := h.partBelow()
 	read := func(rev shard.Revision) *answer {
 		a := h.send(target(8), at(rev, scan("\x02f", "\x02m")))
-		h.env.run()
+		h.env.Drain()
 		return a
 	}
 	before, during := read(1), read(3)
 	during.pending(t)
 	h.do(g, resolvePart(50, "j", 2))
-	h.env.run()
+	h.env.Drain()
 	g.follow()
 	for _, c := range []struct {
 		first *answer
@@ -452,7 +452,7 @@ func TestOldReadRepeatedElsewhere(t *testing.T) {
 func (h *transactionTest) sendAnywhere(id shard.ID, c shard.Command) shard.Response {
 	h.t.Helper()
 	a := h.send(target(id), anywhere(c))
-	h.env.run()
+	h.env.Drain()
 	return a.response(h.t)
 }
 
@@ -509,7 +509,7 @@ func TestDigestAmidParts(t *testing.T) {
 		}
 		g.addToLog(t, 0, resolvePart(50, "j", 2))
 		g.apply(t)
-		h.env.run()
+		h.env.Drain()
 		r, _ := h.store.Replica(8)
 		if digests[i] = r.LastCheck().Digest; digests[i] == nil {
 			t.Errorf("%+v", r.LastCheck())
@@ -545,12 +545,12 @@ func TestWaitingWritesFillTheBudget(t *testing.T) {
 // The end of a part waits for others to share its sync, but not when somebody needs the key.
 func TestResolveIsDeferredUntilNeeded(t *testing.T) {
 	for name, need := range map[string]func(*transactionTest, *fakeGroup){
-		"nobody": func(h *transactionTest, _ *fakeGroup) { h.env.pass(2 * resolveDelay) },
+		"nobody": func(h *transactionTest, _ *fakeGroup) { h.env.Advance(2 * resolveDelay) },
 		"write":  func(h *transactionTest, _ *fakeGroup) { h.send(target(8), put("\x02j", "")) },
 		"read": func(h *transactionTest, g *fakeGroup) {
 			h.send(target(8), get("\x02j"))
 			g.confirm(nil)
-			h.env.run()
+			h.env.Drain()
 		},
 		"younger transaction": func(h *transactionTest, _ *fakeGroup) {
 			h.send(target(8), shard.Command{Kind: shard.KindPrepare, Then: puts(0, "", "j").Then,

@@ -20,10 +20,10 @@ func TestCloseWaitsForOwnWrites(t *testing.T) {
 	})
 	expect := func(when string, wantClosed shard.Revision, wantEvents int) {
 		t.Helper()
-		h.env.run()
+		h.env.Drain()
 		g.runTurns()
 		g.confirm(nil)
-		h.env.run()
+		h.env.Drain()
 		if closed != wantClosed || len(events) != wantEvents {
 			t.Errorf("%s: closed up to %d with %d events", when, closed, len(events))
 		}
@@ -61,16 +61,16 @@ func newIdleWatch(t *testing.T, trusted bool) *idleWatch {
 		w.closed, w.err = p.Result.Revision, p.Err
 		w.events, _ = shard.DecodeEvents(w.events, p.Result.Clone().Value)
 	})
-	w.env.run()
+	w.env.Drain()
 	w.group.runTurns()
-	w.env.run()
+	w.env.Drain()
 	w.group.settled, w.revisions.next = true, 9
 	return w
 }
 
 func (w *idleWatch) ask(r shard.Revision) {
 	w.stream.Execute(shard.Request{ID: w.id, Command: shard.AppendCommand(nil, &shard.Command{Kind: shard.KindWatchControl, Revision: r})}, nil)
-	w.env.run()
+	w.env.Drain()
 }
 
 func TestIdleShardIsClosedWithoutATurnOrTheOracle(t *testing.T) {
@@ -101,9 +101,9 @@ func TestPreviousValueOfAWatchedKeyIsReadOnce(t *testing.T) {
 	remove := shard.Command{Kind: shard.KindDelete, Key: []byte("\x02c")}
 	for _, c := range []shard.Command{put("\x02c", "a"), put("\x02c", "b"), put("\x02c", "c"), put("\x02c", "d"), remove, put("\x02c", "e"), put("\x02c", "f")} {
 		w.send(target(7), c)
-		w.env.run()
+		w.env.Drain()
 		w.group.apply(t)
-		w.env.run()
+		w.env.Drain()
 	}
 	var replaced []byte
 	for i, e := range w.events {

@@ -19,7 +19,7 @@ func TestWatchesHoldTheGCThresholdForAMinute(t *testing.T) {
 		st.send(t, target(7), shard.Command{Kind: shard.KindWatch, Start: []byte("\x02b"), End: []byte("\x02m"), Revision: 2})
 		h.runFor(20*time.Second, g)
 		if threshold, _ := r.revisions(); threshold != want {
-			t.Fatalf("after %v the GC threshold is %d, want %d", h.env.now, threshold, want)
+			t.Fatalf("after %v the GC threshold is %d, want %d", h.env.Now(), threshold, want)
 		}
 	}
 }

@@ -120,7 +120,7 @@ func TestStaleRevisionIsReallocated(t *testing.T) {
 	g.apply(t)
 	a.pending(t)
 	h.revisions.next = 200
-	h.env.run()
+	h.env.Drain()
 	g.apply(t)
 	if p := a.response(t); p.Err != nil || p.Result.Revision != 201 {
 		t.Errorf("%+v", p)
@@ -148,7 +148,7 @@ func TestReallocationsAreBounded(t *testing.T) {
 	turns := 0
 	for ; a.times == 0 && turns < 100; turns++ {
 		g.apply(t)
-		h.env.run()
+		h.env.Drain()
 	}
 	if p := a.response(t); !errors.Is(p.Err, shard.ErrDropped) || turns != allocationsMax {
 		t.Errorf("%+v after %d turns", p, turns)
