@@ -268,7 +268,7 @@ func TestAServerThatStopsOverGRPC(t *testing.T) {
 
 func BenchmarkOverGRPC(b *testing.B) {
 	for _, kind := range []shard.Kind{shard.KindPut, shard.KindGet} {
-		b.Run(map[shard.Kind]string{shard.KindPut: "put", shard.KindGet: "get"}[kind], func(b *testing.B) {
+		b.Run(kind.Name(), func(b *testing.B) {
 			cluster := routertest.NewCluster(1, 3, 48)
 			value := make([]byte, 256)
 			serveCluster(b, cluster)

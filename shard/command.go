@@ -8,7 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
 
-// Kind is what a command does. Numbers are never reused, because they are stored in logs.
+// Kind is what a command does. Numbers are never reused, because they are stored in logs. Every kind has
+// an entry in the table of kind.go.
 type Kind byte
 
 const (
@@ -30,7 +31,7 @@ const (
 	// nothing, and the list goes on.
 	KindDeleteLeased Kind = 24
 
-	// Internal kinds: only the leader of a shard proposes them. From clients they are refused.
+	// Kinds of a shard's upkeep.
 
 	// 10 was in logs of operation format 1.
 	KindSetGCThreshold Kind = 11 // advances the shard's GC threshold to Revision
@@ -41,8 +42,7 @@ const (
 	// KindSplit splits the shard at Key: ConfVersion, Child, ChildKeys, ChildBytes. See Split.
 	KindSplit Kind = 14
 
-	// Kinds of transactions over several shards. From clients they are refused. Nodes send the first
-	// four to each other.
+	// Kinds of transactions over several shards.
 
 	// KindEvaluate returns what both lists of a batch would return at Revision, and whether its
 	// compares hold. It writes nothing.
@@ -57,20 +57,12 @@ const (
 	KindForget Kind = 20
 )
 
-// IsWrite reports whether commands of this kind go through the log, also those that write no keys.
-func (k Kind) IsWrite() bool {
-	switch k {
-	case KindPut, KindDelete, KindIncrement, KindCompareAndPut, KindBatch, KindDeleteRange, KindSetGCThreshold, KindComputeDigest, KindCompareDigest, KindSplit,
-		KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
-		return true
-	}
-	return false
-}
-
 // ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
-// field that it uses. A leader refuses the command until that version is active. All commands that
-// DecodeCommand accepts are of version 1; a golden file has their kinds and flags.
-func (c *Command) ClusterVersion() clusterversion.Version { return clusterversion.V1 }
+// field that it uses. A leader refuses the command until that version is active. No flag or field is newer
+// than its kind; a golden file has them all.
+func (c *Command) ClusterVersion() clusterversion.Version {
+	return max(kinds[c.Kind].since, clusterversion.V1)
+}
 
 // StoresValue reports whether the command may store a value. Others only delete or read.
 func (c *Command) StoresValue() bool {
@@ -114,19 +106,6 @@ func (c *Command) anyOp(is func(*BatchOp) bool) bool {
 	}
 	return false
 }
-
-// IsInternal reports whether only a shard's leader proposes commands of this kind, and no
-// client may send them. They write no keys.
-func (k Kind) IsInternal() bool {
-	return k >= KindSetGCThreshold && k <= KindSplit || k == KindForget
-}
-
-// IsTransactional reports whether commands of this kind belong to a transaction over several shards, and
-// are sent by nodes.
-func (k Kind) IsTransactional() bool { return k >= KindEvaluate && k <= KindFence }
-
-// IsRange reports whether commands of this kind have a range, [Start, End), instead of keys.
-func (k Kind) IsRange() bool { return k == KindScan || k == KindDeleteRange }
 
 // OpID identifies an operation. All attempts of the operation have the same OpID, and so does
 // every version of a key that it wrote. This makes retries exactly-once (package machine).

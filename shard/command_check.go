@@ -9,6 +9,9 @@ import (
 // if only a shard's leader may propose the command. The client library and the server call
 // it.
 func (c *Command) Check() error {
+	if sender := c.Kind.Sender(); sender != SenderClient && sender != SenderNode {
+		return unknownKind()
+	}
 	switch c.Kind {
 	case KindPut, KindDelete, KindIncrement, KindCompareAndPut, KindGet:
 		if err := c.checkKey(); err != nil {
@@ -43,13 +46,15 @@ func (c *Command) Check() error {
 			return &InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limit is %s", c.Limit, withCommas(AllocateMax))}
 		}
 	default:
-		return &InvalidError{Field: "command", Reason: "is of an unknown kind"}
+		return unknownKind()
 	}
 	if c.AnyReplica && c.Revision == 0 {
 		return &InvalidError{Field: "revision", Reason: "is missing: only a read at a revision may be served by any replica"}
 	}
 	return nil
 }
+
+func unknownKind() error { return &InvalidError{Field: "command", Reason: "is of an unknown kind"} }
 
 func (c *Command) checkKey() error {
 	if err := CheckKey(c.Key); err != nil {

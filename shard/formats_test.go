@@ -117,6 +117,11 @@ func TestAcceptedCommandsHaveTheirClusterVersion(t *testing.T) {
 	})...)
 
 	versions := l.Check()
+	for n, entry := range kinds {
+		if want := versions[fmt.Sprintf("declared kind %d", n)]; entry.since != want {
+			t.Errorf("kind %d is declared since cluster version %d, and the table of kinds says %d (0: not at all)", n, want, entry.since)
+		}
+	}
 	for _, a := range accepted {
 		var c Command
 		if err := DecodeCommand(a.Input, &c); err != nil {
@@ -135,9 +140,9 @@ func acceptsCommand(b []byte) error { return DecodeCommand(b, new(Command)) }
 
 // probeKinds lists the kinds of commands, each with its flags.
 func probeKinds(l *goldentest.List) []goldentest.Accepted {
-	kinds := l.Values("kind", AppendCommand(nil, &Command{Kind: KindComputeDigest}), 0, acceptsCommand)
-	accepted := kinds
-	for _, k := range kinds {
+	values := l.Values("kind", AppendCommand(nil, &Command{Kind: KindComputeDigest}), 0, acceptsCommand)
+	accepted := values
+	for _, k := range values {
 		if Kind(k.Input[0]).IsWrite() {
 			l.Add("%s enters the log", k.Line)
 		}

@@ -22,22 +22,12 @@ const (
 	KindTimeToLive Kind = 29 // ID; returns the lease
 	KindLeaseKeys  Kind = 30 // From; returns a page of the keys of From.Lease
 	KindListLeases Kind = 31 // From.Lease; returns a page of leases
-
-	// Only nodes send the following kinds.
-
 	KindDeadLeases Kind = 32 // IDs; returns those that are not alive
 	KindEndOrphans Kind = 33 // IDs that keys name; ends those without a record
 	// KindFindLeased is for a node, not for a shard: IDs in order, From, Start, Closed. It returns the spans of the
 	// shards that the node leads from Start on, and a page of the keys in them that have one of the leases.
 	KindFindLeased Kind = 34
 )
-
-// IsAboutLeases reports whether commands of this kind have a LeaseRequest.
-func (k Kind) IsAboutLeases() bool { return k >= KindGrant && k <= KindFindLeased }
-
-// ChangesLease reports whether commands of this kind begin or end a lease. They are repeated like writes: with
-// the retry mark, and each attempt for one term.
-func (k Kind) ChangesLease() bool { return k == KindGrant || k == KindRevoke }
 
 // Limits of leases. Those of the time to live are etcd's.
 const (

@@ -19,7 +19,7 @@ func sampleLeaseCommand(kind Kind) *Command {
 }
 
 func TestLeaseEncodings(t *testing.T) {
-	for kind := KindGrant; kind.IsAboutLeases(); kind++ {
+	for _, kind := range kindsWith(Kind.IsAboutLeases) {
 		var got Command
 		want := sampleLeaseCommand(kind)
 		if err := DecodeCommand(AppendCommand(nil, want), &got); err != nil || got.Check() != nil || !reflect.DeepEqual(&got, want) {

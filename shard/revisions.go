@@ -16,10 +16,6 @@ const (
 // AdvanceRevisionMax bounds KindAdvanceRevision. It leaves half of all revisions for writes.
 const AdvanceRevisionMax = MaxRevision / 2
 
-// Compacts reports whether commands of this kind may advance the compacted revision. After a lost
-// answer they are repeated with the retry mark. A second effect changes nothing.
-func (k Kind) Compacts() bool { return k == KindCompact || k == KindAdvanceRevision }
-
 // Revisions are the ends of a cluster's history at one moment. Neither ever decreases. Every revision
 // from Compacted to Newest can be read at and watched from, also one that no write has.
 type Revisions struct {

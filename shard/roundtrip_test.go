@@ -17,10 +17,12 @@ func drawRevision(t *rapid.T, name string) Revision {
 	return Revision(rapid.Uint64Range(0, uint64(MaxRevision)).Draw(t, name))
 }
 
+var drawnKinds = append(kindsWith(Kind.IsWrite), KindGet, KindScan, KindAllocate, KindEvaluate)
+
 // drawCommand sets exactly the fields that the encoding of its kind has.
 func drawCommand(t *rapid.T) Command {
 	c := Command{
-		Kind:          Kind(rapid.IntRange(int(KindPut), int(KindForget)).Filter(func(k int) bool { return k != 10 }).Draw(t, "kind")),
+		Kind:          rapid.SampledFrom(drawnKinds).Draw(t, "kind"),
 		Retry:         rapid.Bool().Draw(t, "retry"),
 		Op:            OpID{Session(rapid.Uint64().Draw(t, "session")), rapid.Uint64().Draw(t, "sequence")},
 		StartRevision: drawRevision(t, "start revision"),

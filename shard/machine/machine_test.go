@@ -309,7 +309,7 @@ func drawUser(t *rapid.T, i int) []byte {
 
 func drawSystem(t *rapid.T, _ int) []byte {
 	c := shard.Command{
-		Kind: shard.Kind(rapid.IntRange(int(shard.KindPut), int(shard.KindCompareAndPut)).Draw(t, "kind")),
+		Kind: rapid.SampledFrom([]shard.Kind{shard.KindPut, shard.KindDelete, shard.KindIncrement, shard.KindCompareAndPut}).Draw(t, "kind"),
 		Key:  []byte("\x01" + rapid.SampledFrom([]string{"a", "b"}).Draw(t, "key")),
 	}
 	values := []string{"", "v", counter(1), counter(2)}

@@ -18,12 +18,13 @@ func permitClient(c *shard.Command) error {
 		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
 	case readsPrivateRecords(c):
 		return &shard.DeniedError{Reason: "only nodes read the system keyspace, except for its records of shards and nodes"}
-	case c.Kind.IsTransactional() || c.Kind == shard.KindAdvanceRevision:
+	case c.Kind.Sender() != shard.SenderClient:
+		if c.Kind.IsAboutLeases() {
+			return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
+		}
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
 	case c.Kind == shard.KindBatch && c.DeletesLeased():
 		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
-	case c.Kind.IsAboutLeases() && c.Kind >= shard.KindDeadLeases:
-		return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
 	case c.Kind == shard.KindAllocate && c.Limit > 1:
 		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
 	}

@@ -110,34 +110,15 @@ func (s *slowRequests) allowLine(now time.Duration) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
+// kindName names a request by what it is to an operator.
 func kindName(k shard.Kind) string {
 	switch k {
-	case shard.KindGet:
-		return "get"
 	case shard.KindWatch:
 		return "close for watches"
-	case shard.KindScan:
-		return "scan"
-	case shard.KindPut:
-		return "put"
-	case shard.KindDelete:
-		return "delete"
-	case shard.KindBatch:
-		return "batch"
-	case shard.KindDeleteRange:
-		return "delete-range"
 	case shard.KindDecide:
-		return "transaction" // a client's batch over several shards, and the kinds below are what it asks of them
-	case shard.KindPrepare:
-		return "prepare"
-	case shard.KindResolve:
-		return "resolve"
-	case shard.KindFence:
-		return "fence"
-	case shard.KindFindLeased:
-		return "find-leased"
-	case shard.KindEvaluate:
-		return "evaluate"
+		return "transaction" // a client's batch over several shards
+	case shard.KindIncrement, shard.KindCompareAndPut:
+		return "internal" // a write of the system keyspace
 	}
-	return "internal" // a write that only nodes send
+	return k.Name()
 }

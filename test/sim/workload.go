@@ -379,7 +379,7 @@ func (wc *workloadClient) traceOp(o *Op, err error) {
 	if i := strings.IndexByte(value, '|'); i >= 0 {
 		value = value[:i]
 	}
-	kind := map[shard.Kind]string{shard.KindPut: "put", shard.KindDelete: "delete", shard.KindGet: "get"}[o.Kind]
+	kind := o.Kind.Name()
 	wc.workload.cluster.trace.Detail(wc.workload.cluster.loop.now, wc.env.name, "%s %s %q revision %d, called at %v: %v", kind, shard.FormatKey([]byte(o.Key)), value, o.Revision, o.Time, err)
 }
 

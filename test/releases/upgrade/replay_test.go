@@ -51,8 +51,8 @@ func expectCoverage(t *testing.T, lines []string) {
 	}
 	t.Logf("%d lines are the same: %v", len(lines), counts)
 	wanted := []string{"membership", "retry", "lease", "dead-lease", "deletes-leased", "ranges", "else", "refused"}
-	for kind := shard.KindPut; kind <= shard.KindForget; kind++ {
-		if kind.IsWrite() {
+	for kind := range 256 {
+		if shard.Kind(kind).IsWrite() {
 			wanted = append(wanted, fmt.Sprintf("kind=%d", kind))
 		}
 	}
