@@ -68,7 +68,7 @@ func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.Del
 }
 
 func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	slotDone, err := s.host.TakeScanSlot(ctx)
+	slotDone, err := s.host.ReserveScanSlot(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -105,7 +105,7 @@ func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanRes
 // readPage is Client.ScanPage within the budget. Most pages end within unreservedBytes. The rest of a larger one is reserved before
 // it is read.
 func (s *deprecatedKV) readPage(ctx context.Context, o client.ScanOptions) (rows []client.KeyValue, resume []byte, err error) {
-	done, err := s.host.TakeScanSlot(ctx)
+	done, err := s.host.ReserveScanSlot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // What an open call costs in stacks and in gRPC.
@@ -112,7 +113,7 @@ type call struct {
 	cancel      context.CancelCauseFunc // with a status; nil unless the monitor has the call
 	method      *method
 	needsLeader bool // the caller has sent hasleader
-	memory      claim
+	memory      admission.Reservation
 	transport   transportStream
 	prefix      [5]byte // of the request that is being read: compression and size
 }
@@ -134,7 +135,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		return statusOf(err)
 	}
 	c := &call{
-		Context: ctx, method: m, memory: claim{share: s.budgetOf(ctx).shareOf(connectionOf(ctx))},
+		Context: ctx, method: m, memory: s.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation(),
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
 	}
@@ -145,10 +146,10 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	if m.unary {
 		bytes = unaryCallBytes
 	}
-	if err := c.memory.grow(bytes); err != nil {
+	if err := c.memory.Reserve(bytes); err != nil {
 		return err
 	}
-	defer c.memory.end()
+	defer c.memory.Close()
 	if m.waits || c.needsLeader {
 		c.Context, c.cancel = context.WithCancelCause(ctx)
 		defer c.cancel(nil)

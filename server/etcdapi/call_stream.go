@@ -91,7 +91,7 @@ func (s *callStream) RecvMsg(request any) error {
 	if !s.call.method.clientStreams {
 		return s.call.receiveOnly(request)
 	}
-	s.call.memory.shrink(s.lastBytes)
+	s.call.memory.Release(s.lastBytes)
 	s.lastBytes = 0
 	encoded, err := s.nextRequest()
 	if err != nil {

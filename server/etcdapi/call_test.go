@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -59,7 +59,7 @@ func (r *callRig) Watch(stream pb.Watch_WatchServer) error {
 func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	r := &callRig{Server: New(Config{Admit: func(context.Context, string) error { return nil }}), t: t, ctx: ctx}
-	r.budget.bytesMax = 8 << 20
+	r.budget = admission.NewBudget(8 << 20)
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)
 	pb.RegisterLeaseServer(registrar{Server: r.Server, rpc: rpc}, r)
@@ -85,10 +85,20 @@ func startCallRig(t *testing.T) *callRig {
 func (r *callRig) waitForUsage(what string, reached func(bytes int) bool) {
 	r.t.Helper()
 	for end := time.Now().Add(20 * time.Second); ; time.Sleep(time.Millisecond) {
-		if bytes, _ := r.budget.usage(); reached(bytes) {
+		if bytes, _ := r.budget.Usage(); reached(bytes) {
 			return
 		} else if time.Now().After(end) {
 			r.t.Fatalf("%d bytes are held; want that %s", bytes, what)
+		}
+	}
+}
+
+// exhaust reserves the last byte of a budget, by connections that end with the test.
+func exhaust(t *testing.T, b *admission.Budget) {
+	for bytes := 1 << 20; bytes > 0; {
+		memory := b.Connection(context.WithValue(t.Context(), t, bytes)).NewReservation()
+		if memory.Reserve(bytes) != nil {
+			bytes /= 2
 		}
 	}
 }
@@ -241,27 +251,6 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 	expect(r.ask(withLeader, pb.KV_Range_FullMethodName, &pb.RangeRequest{}), io.EOF) // calls under way are served
 }
 
-func TestGreedyConnectionsLeaveMemoryForOthers(t *testing.T) {
-	const budgetBytesMin = 256 << 20
-	b := newBudget(budgetBytesMin)
-	for i := range 20 {
-		connection, disconnect := context.WithCancel(t.Context())
-		defer disconnect()
-		c := claim{share: b.shareOf(connection)}
-		for c.grow(modestBytes) == nil {
-		}
-		if want := max(budgetBytesMin>>(i+1), modestBytes); c.bytes != want {
-			t.Errorf("connection %d got %d bytes, want %d", i, c.bytes, want)
-		}
-	}
-	for range 100 {
-		_ = (&claim{share: &share{budget: b}}).grow(modestBytes)
-	}
-	if bytes, _ := b.usage(); bytes != budgetBytesMin+reserveBytes {
-		t.Errorf("%d bytes are held", bytes)
-	}
-}
-
 func TestStatusOf(t *testing.T) {
 	for _, c := range []struct {
 		err  error
@@ -288,24 +277,6 @@ func TestStatusOf(t *testing.T) {
 			t.Errorf("%v after an attempt with an open outcome becomes %v", c.err, got)
 		}
 	}
-}
-
-func TestScansOfAConnectionTakeTurns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := &call{Context: t.Context(), memory: claim{share: newBudget(0).shareOf(t.Context())}}
-		began := time.Now()
-		for i := range 2 * scanSlots {
-			if done, _ := takeScanSlot(c); i < scanSlots {
-				done()
-			}
-		}
-		if time.Since(began) != 0 {
-			t.Error("a scan has waited although slots were free")
-		}
-		if _, err := takeScanSlot(c); err != nil || time.Since(began) != scanSlotTime {
-			t.Errorf("behind scans that hang: %v after %v", err, time.Since(began))
-		}
-	})
 }
 
 func TestOverloadEndsAWatchSoThatItsClientResumes(t *testing.T) {

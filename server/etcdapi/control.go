@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // controlBudgetBytes lets one connection have the largest response that a caller accepts.
@@ -37,13 +38,13 @@ type ControlConfig struct {
 type Control struct {
 	cfg        ControlConfig
 	registrar  registrar
-	privileged *budget
+	privileged *admission.Budget
 }
 
 // NewControl returns a Control that adds services to rpc.
 func NewControl(rpc grpc.ServiceRegistrar, cfg ControlConfig) *Control {
-	c := &Control{cfg: cfg, privileged: newBudget(controlBudgetBytes)}
-	s := &Server{cfg: Config{Admit: cfg.Admit}, control: c, budget: newBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
+	c := &Control{cfg: cfg, privileged: admission.NewBudget(controlBudgetBytes)}
+	s := &Server{cfg: Config{Admit: cfg.Admit}, control: c, budget: admission.NewBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
 	c.registrar = registrar{Server: s, rpc: rpc, guest: true}
 	return c
 }
@@ -57,7 +58,7 @@ func (c *Control) RegisterService(desc *grpc.ServiceDesc, service any) {
 func (c *Control) Wait() { c.registrar.Wait() }
 
 // budgetOf returns the budget against which a call counts.
-func (s *Server) budgetOf(ctx context.Context) *budget {
+func (s *Server) budgetOf(ctx context.Context) *admission.Budget {
 	if s.control != nil && s.control.cfg.Privileged(ctx) {
 		return s.control.privileged
 	}

@@ -23,7 +23,7 @@ func TestClientsCannotUseUpTheBudgetOfNodesAndAdmins(t *testing.T) {
 		RequestBytesMax: func(string) int { return 100 },
 	})
 	healthpb.RegisterHealthServer(control, health.NewServer())
-	control.registrar.budget.bytes = controlBudgetBytes + reserveBytes
+	exhaust(t, control.registrar.budget)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

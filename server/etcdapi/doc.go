@@ -15,7 +15,7 @@
 // # A call
 //
 //	call.go         checks the caller's role, and runs the steps below
-//	message.go      counts the request against the budget (budget.go), then reads, decompresses (gzip.go) and decodes it
+//	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
 //	call_stream.go  does so for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
@@ -29,7 +29,7 @@
 //
 // # Duties of a handler
 //
-//  1. Reserve memory for what grows with the data (Server.reserve). Watches have a budget of their own (ledger.go).
+//  1. Reserve memory for what grows with the data (Server.reserve). Watches have a budget of their own (budgets.go).
 //  2. Return the errors of package client as they are, or those of package rpctypes.
 //  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
 //  4. Return when the context ends.
@@ -37,8 +37,8 @@
 //
 // # Large reads
 //
-// A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection take
-// turns (scan_slots.go). Large pages and counts over many shards take turns on the whole node, and yield to writes (pacer.go).
+// A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection wait
+// for slots (package admission). Large pages and counts over many shards take turns on the whole node, and yield to writes (pacer.go).
 //
 // # Time
 //

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // These have etcd's codes and texts.
@@ -85,11 +86,11 @@ func (s electionService) Leader(ctx context.Context, q *concurrencypb.LeaderRequ
 
 // leaderAt returns the first key of a queue, or the zero value. Revision 0 is the newest one, which it returns.
 func (s electionService) leaderAt(ctx context.Context, prefix []byte, at client.Revision) (leader client.KeyValue, _ client.Revision, err error) {
-	done, err := takeScanSlot(ctx)
+	release, err := reserveScanSlot(ctx)
 	if err != nil {
 		return leader, 0, err
 	}
-	defer done()
+	defer release()
 	if at == 0 {
 		if at, err = s.client.Revision(ctx); err != nil {
 			return leader, 0, err
@@ -112,9 +113,9 @@ func (s electionService) leaderAt(ctx context.Context, prefix []byte, at client.
 // Observe implements concurrencypb.ElectionServer.
 func (s electionService) Observe(q *concurrencypb.LeaderRequest, rpc concurrencypb.Election_ObserveServer) error {
 	ctx := rpc.Context()
-	a := s.ledger.open(ctx)
-	defer a.close()
-	o := observer{electionService: s, rpc: rpc, account: a, prefix: queuePrefix(q.Name)}
+	memory := s.newWatchReservation(ctx)
+	defer memory.Close()
+	o := observer{electionService: s, rpc: rpc, memory: memory, prefix: queuePrefix(q.Name)}
 	for {
 		if err := o.follow(ctx); !errors.Is(err, client.ErrCompacted) {
 			return err
@@ -125,9 +126,9 @@ func (s electionService) Observe(q *concurrencypb.LeaderRequest, rpc concurrency
 // observer is one call of Observe.
 type observer struct {
 	electionService
-	rpc     concurrencypb.Election_ObserveServer
-	account *account
-	prefix  []byte
+	rpc    concurrencypb.Election_ObserveServer
+	memory *admission.EvictableReservation
+	prefix []byte
 
 	at      client.Revision // of the last look
 	key     []byte          // of the leader then; nil: none
@@ -139,9 +140,9 @@ func (o *observer) follow(ctx context.Context) error {
 	if err := o.look(ctx, 0); err != nil {
 		return err
 	}
-	watches := &o.account.call.memory.share.watches
+	watches := &o.memory.Connection().Watches
 	defer watches.Add(-1)
-	w, err := o.clientForWatch(watches.Add(1)).Watch(ctx, client.WatchOptions{Start: o.prefix, End: client.PrefixEnd(o.prefix), From: o.at + 1, BufferBytes: watchBufferBytesMin, Meter: o.account.add})
+	w, err := o.clientForWatch(watches.Add(1)).Watch(ctx, client.WatchOptions{Start: o.prefix, End: client.PrefixEnd(o.prefix), From: o.at + 1, BufferBytes: watchBufferBytesMin, Meter: o.memory.Reserve})
 	if err != nil {
 		return err
 	}
@@ -160,8 +161,8 @@ func (o *observer) follow(ctx context.Context) error {
 // lookAtEvents looks at each revision that may have changed the leader or its value.
 func (o *observer) lookAtEvents(ctx context.Context, events []client.Event) error {
 	size := sizeOfEvents(events)
-	defer o.account.release(size)
-	err := o.account.add(size)
+	defer o.memory.Release(size)
+	err := o.memory.Reserve(size)
 	for _, e := range events {
 		if err == nil && e.Revision > o.at && (o.key == nil || bytes.Equal(e.Key, o.key)) {
 			err = o.look(ctx, e.Revision)

@@ -31,8 +31,10 @@ func (s *Server) Reserve(ctx context.Context, bytes int, rows ...client.KeyValue
 	return s.reserve(ctx, bytes+rowBytes(rows...))
 }
 
-// TakeScanSlot waits until the connection of a guest's call may read many keys. The guest calls done after the cluster's answer.
-func (s *Server) TakeScanSlot(ctx context.Context) (done func(), err error) { return takeScanSlot(ctx) }
+// ReserveScanSlot waits until the connection of a guest's call may read many keys. The guest calls release after the cluster's answer.
+func (s *Server) ReserveScanSlot(ctx context.Context) (release func(), err error) {
+	return reserveScanSlot(ctx)
+}
 
 // guestStatus returns the status for an error of a guest's handler, or of the path to it.
 func guestStatus(err error) error {

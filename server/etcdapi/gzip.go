@@ -26,7 +26,7 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	if c.transport.RecvCompress() != gzip.Name {
 		return nil, errNotGzip
 	}
-	if err := c.memory.grow(inflaterBytes); err != nil {
+	if err := c.memory.Reserve(inflaterBytes); err != nil {
 		return nil, err
 	}
 	in := compressed.Reader()
@@ -39,7 +39,7 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	for err == nil && len(request) <= c.method.requestBytesMax {
 		if len(request) == cap(request) {
 			size := min(max(2*len(request), inflatedBytesMin), c.method.requestBytesMax+1)
-			if err := c.memory.grow(size - len(request)); err != nil {
+			if err := c.memory.Reserve(size - len(request)); err != nil {
 				return nil, err
 			}
 			request = append(make([]byte, 0, size), request...)
@@ -57,6 +57,6 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	case err != io.EOF:
 		return nil, errNotGzip
 	}
-	defer c.memory.shrink(inflaterBytes + cap(request) - len(request))
+	defer c.memory.Release(inflaterBytes + cap(request) - len(request))
 	return mem.SliceBuffer(append(make([]byte, 0, len(request)), request...)), nil
 }

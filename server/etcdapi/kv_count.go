@@ -43,7 +43,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	if keys.kind == noKeys {
 		return 0, nil
 	}
-	done, err := takeScanSlot(ctx)
+	done, err := reserveScanSlot(ctx)
 	if err != nil {
 		return 0, err
 	}

@@ -152,7 +152,7 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 		}
 		return []client.KeyValue{kv}, false, nil
 	}
-	done, err := takeScanSlot(ctx)
+	done, err := reserveScanSlot(ctx)
 	if err != nil {
 		return nil, false, err
 	}

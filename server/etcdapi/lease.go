@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -113,33 +114,33 @@ func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 // LeaseKeepAlive implements pb.LeaseServer. All requests that arrive during one command share the next one.
 func (s leaseService) LeaseKeepAlive(rpc pb.Lease_LeaseKeepAliveServer) error {
 	ctx := rpc.Context()
-	a := s.ledger.open(ctx)
-	defer a.close()
-	requests, ended := newInbox[int64](a), make(chan error, 1)
+	memory := s.newWatchReservation(ctx)
+	defer memory.Close()
+	requests, ended := admission.NewQueue[int64](memory), make(chan error, 1)
 	go func() {
 		q, err := rpc.Recv()
 		for ; err == nil; q, err = rpc.Recv() {
-			requests.put(q.ID, leaseItemBytes)
+			requests.Put(q.ID, leaseItemBytes)
 		}
 		ended <- err
 	}()
 	for {
 		select {
-		case <-requests.ready:
-			if err := s.answerKeepAlives(ctx, rpc, requests); err != nil {
+		case <-requests.Ready():
+			if err := s.answerKeepAlives(ctx, rpc, requests, memory); err != nil {
 				return err
 			}
 		case err := <-ended:
 			if errors.Is(err, io.EOF) {
-				err = s.answerKeepAlives(ctx, rpc, requests)
+				err = s.answerKeepAlives(ctx, rpc, requests, memory)
 			}
 			return err
 		}
 	}
 }
 
-func (s leaseService) answerKeepAlives(ctx context.Context, rpc pb.Lease_LeaseKeepAliveServer, requests *inbox[int64]) error {
-	all, bytes := requests.take()
+func (s leaseService) answerKeepAlives(ctx context.Context, rpc pb.Lease_LeaseKeepAliveServer, requests *admission.Queue[int64], memory *admission.EvictableReservation) error {
+	all, bytes := requests.Take()
 	for ids := range slices.Chunk(all, shard.LeaseIDsMax) {
 		leases, header, err := s.keepAlive(ctx, ids)
 		for i := 0; err == nil && i < len(ids); i++ {
@@ -149,7 +150,7 @@ func (s leaseService) answerKeepAlives(ctx context.Context, rpc pb.Lease_LeaseKe
 			return err
 		}
 	}
-	return requests.account.add(-bytes)
+	return memory.Reserve(-bytes) // releases them, and tells of an eviction
 }
 
 // keepAlive asks for the revision first. So a lease that it finds alive had not ended at the header's revision.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -63,8 +64,8 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 	if len(name) == 0 { // every key that begins with a slash would be ahead in its queue
 		return own, 0, &client.InvalidError{Field: "name", Reason: "is empty; give the lock or election one"}
 	}
-	a := s.ledger.open(ctx)
-	defer a.close()
+	memory := s.newWatchReservation(ctx)
+	defer memory.Close()
 	prefix := queuePrefix(name)
 	if own, err = s.enqueue(ctx, prefix, lease, value); err != nil {
 		return own, 0, err
@@ -74,7 +75,7 @@ func (s *Server) acquire(ctx context.Context, name []byte, lease int64, value []
 		if predecessor, at, err = s.predecessor(ctx, prefix, own); predecessor.Key == nil {
 			break
 		}
-		err = s.awaitDelete(ctx, a, predecessor.Key, at)
+		err = s.awaitDelete(ctx, memory, predecessor.Key, at)
 	}
 	if err != nil {
 		s.dequeue(ctx, own, predecessor)
@@ -118,11 +119,11 @@ func (s *Server) dequeue(ctx context.Context, own, predecessor client.KeyValue) 
 
 // predecessor returns the key just before one in its queue, and the revision at which it was. The first key has the zero value.
 func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyValue) (before client.KeyValue, at client.Revision, err error) {
-	done, err := takeScanSlot(ctx)
+	release, err := reserveScanSlot(ctx)
 	if err != nil {
 		return client.KeyValue{}, 0, err
 	}
-	defer done()
+	defer release()
 	queued := false
 	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix), KeysOnly: true, At: &at}) {
 		switch {
@@ -141,8 +142,8 @@ func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyV
 }
 
 // awaitDelete returns nil when a key may have been deleted after a revision.
-func (s *Server) awaitDelete(ctx context.Context, a *account, key []byte, after client.Revision) error {
-	w, err := s.client.Watch(ctx, client.WatchOptions{Key: key, From: after + 1, NoPuts: true, Meter: a.add})
+func (s *Server) awaitDelete(ctx context.Context, memory *admission.EvictableReservation, key []byte, after client.Revision) error {
+	w, err := s.client.Watch(ctx, client.WatchOptions{Key: key, From: after + 1, NoPuts: true, Meter: memory.Reserve})
 	if err != nil {
 		return err
 	}

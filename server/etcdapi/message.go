@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -64,7 +65,7 @@ func (c *call) readRequest() (mem.Buffer, error) {
 	if size > uint32(c.method.requestBytesMax) {
 		return nil, c.method.tooLarge()
 	}
-	if err := c.memory.grow(int(size) + queuedBytes); err != nil {
+	if err := c.memory.Reserve(int(size) + queuedBytes); err != nil {
 		return nil, err
 	}
 	pieces, err := c.transport.Read(int(size))
@@ -75,7 +76,7 @@ func (c *call) readRequest() (mem.Buffer, error) {
 	}
 	defer pieces.Free()
 	if c.prefix[0] != 0 {
-		defer c.memory.shrink(int(size))
+		defer c.memory.Release(int(size))
 		return c.inflate(pieces)
 	}
 	if c.method.clientStreams { // it waits in a queue, where it must not keep a larger buffer
@@ -118,7 +119,7 @@ func (c *call) decode(encoded []byte, request proto.Message) (held int, err erro
 			return 0, err
 		}
 		held = len(encoded) + fields*decodedFieldBytes
-		if err := c.memory.grow(held); err != nil {
+		if err := c.memory.Reserve(held); err != nil {
 			return 0, err
 		}
 	}
@@ -174,13 +175,13 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	if hasTail {
 		size += tailed.tailSize()
 	}
-	out := &encodedResponse{memory: claim{share: c.memory.share}}
+	out := &encodedResponse{memory: c.memory.Connection().NewReservation()}
 	missing := size + queuedBytes
 	if c.method.unary {
-		missing = c.memory.pass(&out.memory, missing)
+		missing = c.memory.Transfer(&out.memory, missing)
 	}
-	if missing > 0 && out.memory.grow(missing) != nil {
-		out.memory.end()
+	if missing > 0 && out.memory.Reserve(missing) != nil {
+		out.memory.Close()
 		return errResponseDropped
 	}
 	var err error
@@ -191,7 +192,7 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 		err = stream.SendMsg(out)
 	}
 	if err != nil || stream.Context().Err() != nil {
-		out.memory.end() // gRPC does not free what was queued after the stream was reset
+		out.memory.Close() // gRPC does not free what was queued after the stream was reset
 	}
 	return err
 }
@@ -200,7 +201,7 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 type encodedResponse struct {
 	mem.SliceBuffer
 	references atomic.Int32
-	memory     claim
+	memory     admission.Reservation
 }
 
 // Ref implements mem.Buffer.
@@ -209,7 +210,7 @@ func (r *encodedResponse) Ref() { r.references.Add(1) }
 // Free implements mem.Buffer.
 func (r *encodedResponse) Free() {
 	if r.references.Add(-1) == 0 {
-		r.memory.end()
+		r.memory.Close()
 	}
 }
 

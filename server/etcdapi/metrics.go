@@ -27,7 +27,7 @@ func (s *Server) Collect(out chan<- prometheus.Metric) {
 			}
 		}
 	}
-	bytes, _ := s.budget.usage()
+	bytes, _ := s.budget.Usage()
 	out <- prometheus.MustNewConstMetric(memoryMetric, prometheus.GaugeValue, float64(bytes))
-	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.bytesMax))
+	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.BytesMax()))
 }

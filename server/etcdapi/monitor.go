@@ -151,7 +151,7 @@ func (s *Server) Monitor() {
 // reportMemory calls Config.OnMemory if there is a change, and returns what it knows now.
 func (s *Server) reportMemory(reported int) int {
 	const stepBytes = 16 << 20
-	bytes, _ := s.budget.usage()
+	bytes, _ := s.budget.Usage()
 	if bytes -= bytes % stepBytes; bytes != reported && s.cfg.OnMemory != nil {
 		s.cfg.OnMemory(int64(bytes))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -55,8 +56,8 @@ type Server struct {
 
 	control     *Control  // nil unless the server is that of a Control
 	methods     []*method // set by Register
-	budget      *budget
-	ledger      *ledger
+	budget      *admission.Budget
+	watchBudget *admission.EvictingBudget
 	watchGroups watchGroups
 	monitor     monitor
 	handlers    sync.WaitGroup // goroutines of streams
@@ -67,8 +68,8 @@ func New(cfg Config) *Server {
 	calls, watches := cfg.budgetBytes()
 	return &Server{
 		cfg: cfg, client: cfg.Client,
-		budget:      newBudget(calls),
-		ledger:      newLedger(watches),
+		budget:      admission.NewBudget(calls),
+		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		monitor:     monitor{calls: map[*call]time.Time{}},
 	}

@@ -8,7 +8,7 @@ package etcdapi
 //   - A revision is divided only into fragments. Nothing is sent between them.
 //   - A watch has one delivery in the stream at a time. If the client does not read, the watch's buffer fills, and later
 //     events wait on the disks.
-//   - Requests, watches and their events count in the stream's account.
+//   - Requests, watches and their events count in the stream's reservation.
 
 import (
 	"context"
@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 const (
@@ -32,9 +33,8 @@ const (
 	watchRequestBytes = 256
 	eventBytes        = 128
 
-	// ledgerBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the
-	// ledger.
-	ledgerBytesPerWatch = 8 << 10
+	// budgetBytesPerWatch gives the limit of a connection's watches. Those of single keys then fill less than half the budget.
+	budgetBytesPerWatch = 8 << 10
 	// modestWatches of a connection share the node's own client with all calls.
 	modestWatches = 16
 	// The nth watch of a stream has a buffer of watchBufferBytesMax/n. So a stream with many is slowed, not evicted.
@@ -55,16 +55,16 @@ type watchService struct {
 	pb.UnimplementedWatchServer
 }
 
-// watchStream belongs to the goroutine of run, except for its inboxes.
+// watchStream belongs to the goroutine of run, except for its queues.
 type watchStream struct {
 	*Server
 	ctx        context.Context
 	fail       context.CancelCauseFunc // ends ctx, and with it the stream and its watches
-	account    *account
-	connection *share
+	memory     *admission.EvictableReservation
+	connection *admission.Connection
 	rpc        pb.Watch_WatchServer
-	requests   *inbox[*pb.WatchRequest] // nil follows the last one
-	deliveries *inbox[delivery]
+	requests   *admission.Queue[*pb.WatchRequest] // nil follows the last one
+	deliveries *admission.Queue[delivery]
 
 	watches    map[int64]*watch
 	nextID     int64
@@ -103,21 +103,21 @@ type delivery struct {
 	closed client.Revision
 	watch  *watch
 	err    error
-	bytes  int // in the account
+	bytes  int // in the reservation
 }
 
 // Watch implements pb.WatchServer.
 func (s watchService) Watch(rpc pb.Watch_WatchServer) error {
 	ctx := rpc.Context()
-	a := s.ledger.open(ctx)
-	defer a.close()
-	return s.newWatchStream(ctx, a, rpc).run()
+	memory := s.newWatchReservation(ctx)
+	defer memory.Close()
+	return s.newWatchStream(ctx, memory, rpc).run()
 }
 
-func (s *Server) newWatchStream(ctx context.Context, a *account, rpc pb.Watch_WatchServer) *watchStream {
+func (s *Server) newWatchStream(ctx context.Context, memory *admission.EvictableReservation, rpc pb.Watch_WatchServer) *watchStream {
 	ctx, fail := context.WithCancelCause(ctx)
-	return &watchStream{Server: s, ctx: ctx, fail: fail, account: a, connection: a.call.memory.share, rpc: rpc, watches: map[int64]*watch{},
-		requests: newInbox[*pb.WatchRequest](a), deliveries: newInbox[delivery](a), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
+	return &watchStream{Server: s, ctx: ctx, fail: fail, memory: memory, connection: memory.Connection(), rpc: rpc, watches: map[int64]*watch{},
+		requests: admission.NewQueue[*pb.WatchRequest](memory), deliveries: admission.NewQueue[delivery](memory), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
 }
 
 func (s *watchStream) run() error {
@@ -127,9 +127,9 @@ func (s *watchStream) run() error {
 	for s.ctx.Err() == nil && (!s.halfClosed || len(s.watches) > 0) {
 		select {
 		case <-s.ctx.Done():
-		case <-s.requests.ready:
+		case <-s.requests.Ready():
 			s.serveRequests()
-		case <-s.deliveries.ready:
+		case <-s.deliveries.Ready():
 			s.serveDeliveries()
 		case <-ticks:
 			s.endNotifyInterval()
@@ -145,16 +145,16 @@ func (s *watchStream) closeWatches() {
 	for _, w := range s.watches { //order-free: watches are independent
 		w.Close()
 	}
-	s.connection.watches.Add(-int64(len(s.watches)))
+	s.connection.Watches.Add(-int64(len(s.watches)))
 }
 
 func (s *watchStream) receive() {
 	q, err := s.rpc.Recv()
 	for ; err == nil; q, err = s.rpc.Recv() {
-		s.requests.put(q, watchRequestBytes+proto.Size(q))
+		s.requests.Put(q, watchRequestBytes+proto.Size(q))
 	}
 	if errors.Is(err, io.EOF) {
-		s.requests.put(nil, 0)
+		s.requests.Put(nil, 0)
 	} else {
 		s.fail(err)
 	}
@@ -188,8 +188,8 @@ func (s *watchStream) refresh() bool {
 
 // serveRequests serves all requests that wait. Those that create watches share one question for the revisions.
 func (s *watchStream) serveRequests() {
-	requests, bytes := s.requests.take()
-	defer s.account.release(bytes)
+	requests, bytes := s.requests.Take()
+	defer s.memory.Release(bytes)
 	if slices.ContainsFunc(requests, func(q *pb.WatchRequest) bool { return q.GetCreateRequest() != nil }) && !s.refresh() || !s.refreshRequested(requests) {
 		return
 	}
@@ -212,9 +212,9 @@ func (s *watchStream) serveRequests() {
 }
 
 func (s *watchStream) create(q *pb.WatchCreateRequest) {
-	opened, err := s.open(q, s.connection.watches.Add(1))
+	opened, err := s.open(q, s.connection.Watches.Add(1))
 	if err != nil {
-		s.connection.watches.Add(-1)
+		s.connection.Watches.Add(-1)
 	}
 	switch {
 	case errors.Is(err, client.ErrClosed):
@@ -240,7 +240,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 		return nil, errWatchRangeEmpty
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
-	case n > int64(s.ledger.bytesMax/ledgerBytesPerWatch):
+	case n > int64(s.watchBudget.BytesMax()/budgetBytesPerWatch):
 		return nil, rpctypes.ErrTooManyRequests
 	}
 	start, end := keys.bounds()
@@ -251,11 +251,11 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 		o.From = s.known.Newest + 1
 	}
 	if o.Previous && s.isBelowCompacted(q.StartRevision) {
-		o.Meter = s.account.watchMeter()
+		o.Meter = s.memory.WatchMeter()
 		return openResumed(s.ctx, s.clientForWatch(n), o)
 	}
 	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
-		memberConfig{ctx: s.ctx, account: s.account, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes})
+		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes})
 }
 
 // clientForWatch returns the client for the nth watch of a connection. Watches of other keys get their own copies of an event, and a node answers
@@ -276,7 +276,7 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 	for taken := w.id == 0; taken; s.nextID++ {
 		w.id, taken = s.nextID, s.watches[s.nextID] != nil
 	}
-	if err := s.account.add(watchBytes); err != nil {
+	if err := s.memory.Reserve(watchBytes); err != nil {
 		s.fail(err)
 	}
 	s.watches[w.id] = w
@@ -297,9 +297,9 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 func (s *watchStream) cancel(w *watch, compacted client.Revision) {
 	w.Close()
 	delete(s.watches, w.id)
-	s.connection.watches.Add(-1)
+	s.connection.Watches.Add(-1)
 	delete(s.progress.behind, w)
-	s.account.release(watchBytes)
+	s.memory.Release(watchBytes)
 	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted)})
 }
 
@@ -307,15 +307,15 @@ func (s *watchStream) cancel(w *watch, compacted client.Revision) {
 func (s *watchStream) next(w *watch) {
 	w.next(func(list eventList, closed client.Revision, err error) {
 		d := delivery{eventList: list, closed: closed, watch: w, err: err, bytes: sizeOfEvents(list.events)}
-		if d.bytes > 0 && d.bytes < s.ledger.bytesMax/2 { // a larger revision may never fit
-			s.account.resumable.Store(true)
+		if d.bytes > 0 && d.bytes < s.watchBudget.BytesMax()/2 { // a larger revision may never fit
+			s.memory.SetResumable()
 		}
-		s.deliveries.put(d, d.bytes)
+		s.deliveries.Put(d, d.bytes)
 	})
 }
 
 func (s *watchStream) serveDeliveries() {
-	deliveries, _ := s.deliveries.take() // each releases its own bytes
+	deliveries, _ := s.deliveries.Take() // each releases its own bytes
 	for i := range deliveries {
 		s.deliver(deliveries[i])
 		deliveries[i] = delivery{}
@@ -330,8 +330,8 @@ func (s *watchStream) deliver(d delivery) {
 		if s.refresh() {
 			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))
 		}
-	case errors.Is(d.err, errRevisionTooLarge):
-		s.fail(errRevisionTooLarge)
+	case errors.Is(d.err, admission.ErrRevisionTooLarge):
+		s.fail(admission.ErrRevisionTooLarge)
 	case d.err != nil:
 		s.fail(d.err)
 	case w.meetsCompacted(d.events):
@@ -342,7 +342,7 @@ func (s *watchStream) deliver(d delivery) {
 		s.notifyIfDue(w)
 		s.next(w)
 	}
-	s.account.release(d.bytes)
+	s.memory.Release(d.bytes)
 }
 
 // sendEvents sends whole revisions. A header has the revision of the last event: some clients resume after the one, and some

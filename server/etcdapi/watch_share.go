@@ -16,10 +16,10 @@ package etcdapi
 // Invariants:
 //   - A member was delivered exactly the events up to its position.
 //   - The queue of an attached member has every event above attachedAt and its position, up to the source's closed revision.
-//   - A queue counts in its stream's account, as if it were not shared. It holds at most the watch's buffer, or one delivery.
+//   - A queue counts in its stream's reservation, as if it were not shared. It holds at most the watch's buffer, or one delivery.
 //     A delivery of several revisions exceeds the buffer only while the stream holds little. So a burst slows a stream with many
 //     watches, and does not evict it.
-//   - All sources together hold at most a quarter of what the ledger allows.
+//   - All sources together hold at most a quarter of the budget of watches.
 
 import (
 	"context"
@@ -29,9 +29,10 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
-// burstFraction: a stream may fill this fraction of the ledger with deliveries that exceed the buffers of their watches.
+// burstFraction: a stream may fill this fraction of the budget with deliveries that exceed the buffers of their watches.
 const burstFraction = 8
 
 var errNoRoomToShare = errors.New("the shared watches of the node hold too much memory")
@@ -50,7 +51,7 @@ func openerOf(c *client.Client) watchOpener {
 	return func(ctx context.Context, o client.WatchOptions) (clientWatcher, error) { return c.Watch(ctx, o) }
 }
 
-// watchGroups has the groups of a node. It is safe for concurrent use. Lock order: its mu, that of a group, that of the ledger.
+// watchGroups has the groups of a node. It is safe for concurrent use. Lock order: its mu, that of a group, that of the budget.
 type watchGroups struct {
 	sourceBytes atomic.Int64
 
@@ -82,7 +83,7 @@ type watchGroup struct {
 // memberConfig is what a watch brings to its group.
 type memberConfig struct {
 	ctx         context.Context // of its stream
-	account     *account
+	memory      *admission.EvictableReservation
 	open        watchOpener
 	bufferBytes int
 }
@@ -130,7 +131,7 @@ func (all *watchGroups) add(key watchGroupKey, after, newest client.Revision, cf
 	m = &groupMember{memberConfig: cfg, group: g, position: after}
 	g.members[m] = struct{}{}
 	if g.source == nil && len(g.members) > 1 {
-		if source, err = cfg.open(context.Background(), key.options(newest, watchBufferBytesMax, all.meter(cfg.account.ledger.bytesMax/4))); err != nil {
+		if source, err = cfg.open(context.Background(), key.options(newest, watchBufferBytesMax, all.meter(cfg.memory.Budget().BytesMax()/4))); err != nil {
 			return m, nil, err
 		}
 		g.source, g.closed, g.asked = source, newest, 0
@@ -243,7 +244,7 @@ func (m *groupMember) chooseLocked() error {
 	if m.own != nil {
 		return nil
 	}
-	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.account.watchMeter()))
+	own, err := m.open(m.ctx, m.group.key.options(m.position, m.bufferBytes, m.memory.WatchMeter()))
 	if err != nil {
 		return err
 	}
@@ -280,7 +281,7 @@ func (m *groupMember) detachLocked() {
 
 func (m *groupMember) clearQueueLocked() {
 	if m.queuedBytes > 0 {
-		m.account.release(m.queuedBytes)
+		m.memory.Release(m.queuedBytes)
 	}
 	clear(m.queue)
 	m.queue, m.queuedBytes = m.queue[:0], 0
@@ -293,7 +294,7 @@ func (m *groupMember) enqueueLocked(list eventList, bytes int) bool {
 		return false
 	}
 	if m.waiting == nil {
-		if m.account.add(bytes) != nil {
+		if m.memory.Reserve(bytes) != nil {
 			return false
 		}
 		m.queuedBytes += bytes
@@ -307,7 +308,7 @@ func (m *groupMember) hasRoomLocked(events []client.Event, bytes int) bool {
 		return true
 	}
 	oneRevision := events[0].Revision == events[len(events)-1].Revision // a watcher of its own would hold it whole, too
-	return len(m.queue) == 0 && (oneRevision || m.account.held()+bytes <= m.account.ledger.bytesMax/burstFraction)
+	return len(m.queue) == 0 && (oneRevision || m.memory.Bytes()+bytes <= m.memory.Budget().BytesMax()/burstFraction)
 }
 
 // flushLocked delivers to a member that waits, if there are events or requested progress.

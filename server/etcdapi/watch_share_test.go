@@ -9,13 +9,14 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // shareTest plays a cluster in which the watched keys have an event at every revision that is no multiple of 3.
 type shareTest struct {
 	t        *testing.T
 	all      *watchGroups
-	account  *account
+	memory   *admission.EvictableReservation
 	newest   client.Revision
 	reach    client.Revision   // the most revisions of a delivery
 	watchers []*clusterWatcher // the open ones
@@ -31,7 +32,7 @@ type clusterWatcher struct {
 }
 
 func newShareTest(t *testing.T) *shareTest {
-	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, account: openAccount(t, newLedger(ledgerBytesMax), new(share)), newest: 10, reach: 3}
+	return &shareTest{t: t, all: &watchGroups{groups: map[watchGroupKey]*watchGroup{}}, memory: watchReservation(watchBudgetBytesMax), newest: 10, reach: 3}
 }
 
 func (x *shareTest) open(_ context.Context, o client.WatchOptions) (clientWatcher, error) {
@@ -74,11 +75,11 @@ type memberReader struct {
 	closed, wanted client.Revision
 	waiting, ended bool
 	last           eventList
-	held           int // in the account, like a delivery in a stream's inbox
+	held           int // in the reservation, like a delivery in a stream's queue
 }
 
 func (x *shareTest) join(after client.Revision) *memberReader {
-	w, err := x.all.join(watchGroupKey{}, after, x.newest, memberConfig{ctx: x.t.Context(), account: x.account, open: x.open, bufferBytes: 5 * eventBytes})
+	w, err := x.all.join(watchGroupKey{}, after, x.newest, memberConfig{ctx: x.t.Context(), memory: x.memory, open: x.open, bufferBytes: 5 * eventBytes})
 	if err != nil {
 		x.t.Fatal(err)
 	}
@@ -109,12 +110,12 @@ func (r *memberReader) read() {
 		}
 		r.closed, r.waiting, r.last = max(r.closed, closed), false, list
 		r.held = sizeOfEvents(list.events)
-		_ = r.x.account.add(r.held)
+		_ = r.x.memory.Reserve(r.held)
 	})
 }
 
 func (r *memberReader) release() {
-	r.x.account.release(r.held)
+	r.x.memory.Release(r.held)
 	r.held = 0
 }
 
@@ -160,8 +161,8 @@ func TestWatchThatIsNotReadHoldsUpNobodyAndNoMemory(t *testing.T) {
 	x := newShareTest(t)
 	quick, stopped := x.join(x.newest), x.join(x.newest)
 	x.newest += 1000
-	if x.run(quick); quick.closed != x.newest || x.account.bytes != 0 {
-		t.Errorf("the other watch is closed up to %d of %d, and queues hold %d bytes", quick.closed, x.newest, x.account.bytes)
+	if x.run(quick); quick.closed != x.newest || x.memory.Bytes() != 0 {
+		t.Errorf("the other watch is closed up to %d of %d, and queues hold %d bytes", quick.closed, x.newest, x.memory.Bytes())
 	}
 	if x.run(quick, stopped); stopped.closed != x.newest || len(x.watchers) != 1 {
 		t.Errorf("read again, it is closed up to %d of %d, with %d watchers", stopped.closed, x.newest, len(x.watchers))
@@ -171,7 +172,7 @@ func TestWatchThatIsNotReadHoldsUpNobodyAndNoMemory(t *testing.T) {
 func TestBurstSlowsAStreamWithManyWatchesAndDoesNotEvictIt(t *testing.T) {
 	for _, waiting := range []bool{true, false} {
 		x := newShareTest(t)
-		x.account = openAccount(t, newLedger(1000*eventBytes), new(share))
+		x.memory = watchReservation(1000 * eventBytes)
 		var readers []*memberReader
 		for range 100 {
 			readers = append(readers, x.join(x.newest))
@@ -182,8 +183,9 @@ func TestBurstSlowsAStreamWithManyWatchesAndDoesNotEvictIt(t *testing.T) {
 		}
 		x.newest, x.reach = x.newest+30, 30
 		x.watchers[0].step()
-		if x.reach = 3; x.account.err != nil {
-			t.Fatalf("waiting %t: %v", waiting, x.account.err)
+		x.reach = 3
+		if err := x.memory.Reserve(0); err != nil {
+			t.Fatalf("waiting %t: %v", waiting, err)
 		}
 		x.run(readers...)
 		for _, r := range readers {
@@ -227,8 +229,8 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 				}
 				r.end()
 			}
-			if x.run(); len(x.watchers)+len(x.all.groups)+x.account.bytes > 0 {
-				t.Errorf("left over: %d watchers, %d groups, %d bytes", len(x.watchers), len(x.all.groups), x.account.bytes)
+			if x.run(); len(x.watchers)+len(x.all.groups)+x.memory.Bytes() > 0 {
+				t.Errorf("left over: %d watchers, %d groups, %d bytes", len(x.watchers), len(x.all.groups), x.memory.Bytes())
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,14 +31,19 @@ func (w *fakeWatcher) next(done deliverFunc)               { w.done = done }
 func (w *fakeWatcher) RequestProgressTo(r client.Revision) { w.wanted = r }
 func (w *fakeWatcher) Close()                              {}
 
+func watchReservation(budgetBytes int) *admission.EvictableReservation {
+	return admission.NewEvictingBudget(budgetBytes).NewReservation(new(admission.Connection), func(error) {})
+}
+
 func newStreamTest(t *testing.T) *streamTest {
-	s, x := &Server{ledger: newLedger(ledgerBytesMax)}, &streamTest{t: t}
+	memory := watchReservation(watchBudgetBytesMax)
+	s, x := &Server{watchBudget: memory.Budget()}, &streamTest{t: t}
 	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
-	x.watchStream = s.newWatchStream(t.Context(), openAccount(t, s.ledger, new(share)), x)
+	x.watchStream = s.newWatchStream(t.Context(), memory, x)
 	x.known.Newest = 10
 	t.Cleanup(func() {
-		if s.ledger.bytes != len(x.watches)*watchBytes || x.connection.watches.Load() != int64(len(x.watches)) {
-			t.Errorf("%d watches hold %d bytes and count as %d", len(x.watches), s.ledger.bytes, x.connection.watches.Load())
+		if memory.Bytes() != len(x.watches)*watchBytes || x.connection.Watches.Load() != int64(len(x.watches)) {
+			t.Errorf("%d watches hold %d bytes and count as %d", len(x.watches), memory.Bytes(), x.connection.Watches.Load())
 		}
 	})
 	return x
@@ -58,7 +64,7 @@ func (x *streamTest) SendMsg(message any) error {
 
 func (x *streamTest) watch(q *pb.WatchCreateRequest) *fakeWatcher {
 	w := new(fakeWatcher)
-	x.connection.watches.Add(1)
+	x.connection.Watches.Add(1)
 	x.add(q, w)
 	return w
 }

@@ -59,7 +59,7 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 	}
 }
 
-// A client cannot deliver or drop the events of a revision that is not closed. A node's ledger would evict it.
+// A client cannot deliver or drop the events of a revision that is not closed. A node's budget of watches would evict it.
 func TestLargeRevisionIsClosedForOneSubscriptionAfterTheOther(t *testing.T) {
 	h := newHarness(t, 0)
 	open, most, events := map[uint64]bool{}, 0, 0

@@ -1,0 +1,83 @@
+package etcdapi
+
+import (
+	"context"
+	"net"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+)
+
+const (
+	// crampedBytesMin lets one connection make the largest request.
+	crampedBytesMin = 48 << 20
+	// watchBudgetBytesMax keeps the node's router within the subscriptions that package feed allows one client.
+	watchBudgetBytesMax = 256 << 20
+)
+
+// budgetBytes returns the sizes of the budgets.
+func (c *Config) budgetBytes() (calls, watches int) {
+	b := memory.Divide(c.MemoryBytes)
+	if c.BytesMax > 0 {
+		most := max(c.BytesMax, crampedBytesMin)
+		b.Calls, b.Watches = min(b.Calls, most), min(b.Watches, most/2)
+	}
+	return int(b.Calls), int(b.Watches)
+}
+
+// Connection is the local address of a connection that tells of its end. The node's listener provides it. gRPC shows handlers
+// nothing else of a connection, except through a stats handler, which costs every call several allocations.
+type Connection interface {
+	net.Addr
+	// Closed returns a context that ends with the connection.
+	Closed() context.Context
+}
+
+// connectionOf returns Connection.Closed for a call. All connections of another kind count as one.
+func connectionOf(ctx context.Context) context.Context {
+	if p, ok := peer.FromContext(ctx); ok {
+		if c, ok := p.LocalAddr.(Connection); ok {
+			return c.Closed()
+		}
+	}
+	return context.Background()
+}
+
+// Connections returns the number of open connections that have called etcd's API.
+func (s *Server) Connections() int {
+	_, connections := s.budget.Usage()
+	return connections
+}
+
+// reserve counts memory that a call holds against the node's budget, until release or the end of the handler. ctx is that of the
+// call, or derived from it. The error is "too many requests", which a call that has written something must not return. Messages
+// that were sent count by themselves until they have left.
+func (s *Server) reserve(ctx context.Context, bytes int) error {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		return c.memory.Reserve(bytes)
+	}
+	return nil
+}
+
+// release returns bytes of reserve before the call ends. A stream does so for each message that it has sent.
+func (s *Server) release(ctx context.Context, bytes int) {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		c.memory.Release(bytes)
+	}
+}
+
+// newWatchReservation returns a reservation in the budget of watches for the call of ctx, whose method waits. The caller closes it.
+func (s *Server) newWatchReservation(ctx context.Context) *admission.EvictableReservation {
+	c := ctx.Value(callKey{}).(*call)
+	return s.watchBudget.NewReservation(c.memory.Connection(), c.cancel)
+}
+
+// reserveScanSlot waits for a slot of the connection of a call. The caller calls release after the cluster's answer.
+func reserveScanSlot(ctx context.Context) (release func(), err error) {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		return c.memory.Connection().ReserveScanSlot(ctx)
+	}
+	return func() {}, nil
+}

@@ -1,0 +1,128 @@
+package admission
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+)
+
+// A connection that holds at most modestBytes may overdraw the budget by overdraftBytes.
+const (
+	modestBytes    = 1 << 20
+	overdraftBytes = 32 << 20
+)
+
+// Budget bounds the memory of calls: their requests, what their handlers collect, and responses that have not left.
+type Budget struct {
+	bytesMax int
+
+	mu          sync.Mutex // also of all connections and reservations
+	bytes       int
+	connections map[context.Context]*Connection // the open ones, by the context that ends with them
+}
+
+// Connection is what the calls of one connection hold together. A closed one holds nothing, because gRPC drops its queued
+// responses without telling.
+type Connection struct {
+	Watches atomic.Int64 // of all its streams, which count them
+
+	budget *Budget
+	bytes  int
+	closed bool
+	scans  chan struct{} // has an element for each slot that is reserved
+}
+
+// Reservation is what one call or one message holds of a Budget. It must not be copied after its first use.
+type Reservation struct {
+	connection *Connection
+	bytes      int
+	closed     bool
+}
+
+// NewBudget returns a budget of which nothing is reserved.
+func NewBudget(bytesMax int) *Budget {
+	return &Budget{bytesMax: bytesMax, connections: map[context.Context]*Connection{}}
+}
+
+// BytesMax returns the size of the budget.
+func (b *Budget) BytesMax() int { return b.bytesMax }
+
+// Usage returns the reserved bytes, and the number of open connections.
+func (b *Budget) Usage() (bytes, connections int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.bytes, len(b.connections)
+}
+
+// Connection returns the connection with which closed ends, always the same.
+func (b *Budget) Connection(closed context.Context) *Connection {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c := b.connections[closed]; c != nil {
+		return c
+	}
+	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots)}
+	b.connections[closed] = c
+	context.AfterFunc(closed, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.bytes -= c.bytes
+		c.closed = true
+		delete(b.connections, closed)
+	})
+	return c
+}
+
+// NewReservation returns an empty reservation. It is a value, so that a call can contain it without an allocation.
+func (c *Connection) NewReservation() Reservation { return Reservation{connection: c} }
+
+// Connection returns the connection that r counts for.
+func (r *Reservation) Connection() *Connection { return r.connection }
+
+// Reserve adds bytes, or returns "too many requests".
+func (r *Reservation) Reserve(bytes int) error {
+	c, b := r.connection, r.connection.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	held, free := c.bytes+bytes, b.bytesMax-b.bytes-bytes
+	fits := held <= free || held <= modestBytes && free+overdraftBytes >= 0
+	if !fits || r.closed || c.closed {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	r.addLocked(bytes)
+	return nil
+}
+
+// Release returns bytes to the budget, at most all that r holds.
+func (r *Reservation) Release(bytes int) {
+	r.connection.budget.mu.Lock()
+	defer r.connection.budget.mu.Unlock()
+	r.addLocked(-min(bytes, r.bytes))
+}
+
+// Transfer moves up to bytes to an empty reservation of the same connection, and returns how many are missing.
+func (r *Reservation) Transfer(target *Reservation, bytes int) (missing int) {
+	r.connection.budget.mu.Lock()
+	defer r.connection.budget.mu.Unlock()
+	target.bytes = min(bytes, r.bytes)
+	r.bytes -= target.bytes
+	return bytes - target.bytes
+}
+
+// Close releases all that r holds, for good. It may be called again.
+func (r *Reservation) Close() {
+	r.connection.budget.mu.Lock()
+	defer r.connection.budget.mu.Unlock()
+	r.addLocked(-r.bytes)
+	r.closed = true
+}
+
+func (r *Reservation) addLocked(bytes int) {
+	r.bytes += bytes
+	if c := r.connection; !c.closed {
+		c.bytes += bytes
+		c.budget.bytes += bytes
+	}
+}

@@ -1,0 +1,34 @@
+// Package admission decides which calls get a node's memory and CPUs, so that no client can exhaust them or starve the others.
+//
+//	budget := admission.NewBudget(bytesMax)                // one for the node
+//	memory := budget.Connection(closed).NewReservation()   // one for each call
+//	defer memory.Close()
+//	if err := memory.Reserve(len(request)); err != nil {
+//		return err
+//	}
+//
+// A budget is a bound. A reservation is what one call holds of it. A caller reserves before it uses something, and releases
+// afterwards. Closing a reservation releases the rest. All types are safe for concurrent use, and their errors are the statuses
+// that etcd's clients should get.
+//
+// # Refusing (budget.go)
+//
+// In the simple case a call knows a size before it allocates: a request has a length prefix, and a page has a limit. The Budget
+// refuses what does not fit. It never waits, because two calls that each hold half of their response would wait for each other.
+//
+// One greedy client would then have all others refused. So reservations count by Connection, and a connection gets memory only if
+// as much stays free as it then holds. One takes at most half of the budget, the next one half of the rest. Many greedy ones still
+// use it up, so a connection that holds little may overdraw the budget by a fixed amount.
+//
+// # Evicting (evicting_budget.go)
+//
+// Refusing fails for watches. An event has arrived before it can be counted, and a watch holds its memory as long as its client
+// wants. A refusal would hit whoever asks next, not the client that does not read. So an EvictingBudget grants first, and then
+// makes room: it ends the largest call of the connection that holds the most. A Queue keeps its items in such a reservation.
+//
+// # Waiting (scan_slots.go)
+//
+// Memory does not bound time. Nodes serve reads in the order of arrival, so a client with 1,000 ranges under way would put 1,000
+// pages before every get of another client. A scan therefore reserves one of its connection's slots, and waits if none is free.
+// A slot expires, because a scan that waits for a shard without a majority must not stop the others.
+package admission

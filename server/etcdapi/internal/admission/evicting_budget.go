@@ -1,0 +1,143 @@
+package admission
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// errUnread has a code after which etcd's clients resume their watches.
+var errUnread = status.Error(codes.Unavailable, "the node has no memory for the unread events of this stream; watch again after the last revision received")
+
+// ErrRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
+var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
+
+// EvictingBudget bounds the memory of watches, their events, and requests that a stream collects. Its open reservations hold at
+// most its size. Nothing of it blocks.
+type EvictingBudget struct {
+	bytesMax int
+
+	mu           sync.Mutex
+	bytes        int
+	reservations map[*EvictableReservation]struct{} // the open ones
+}
+
+// EvictableReservation is what one call holds of an EvictingBudget.
+type EvictableReservation struct {
+	budget     *EvictingBudget
+	connection *Connection
+	cancel     context.CancelCauseFunc
+	resumable  atomic.Bool
+
+	// Guarded by the budget's lock:
+	bytes int
+	err   error // nil while the reservation is open
+}
+
+// NewEvictingBudget returns a budget of which nothing is reserved.
+func NewEvictingBudget(bytesMax int) *EvictingBudget {
+	return &EvictingBudget{bytesMax: bytesMax, reservations: map[*EvictableReservation]struct{}{}}
+}
+
+// BytesMax returns the size of the budget.
+func (b *EvictingBudget) BytesMax() int { return b.bytesMax }
+
+// NewReservation returns an empty reservation for a call, which an eviction ends by cancel. The caller closes it.
+func (b *EvictingBudget) NewReservation(connection *Connection, cancel context.CancelCauseFunc) *EvictableReservation {
+	r := &EvictableReservation{budget: b, connection: connection, cancel: cancel}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.reservations[r] = struct{}{}
+	return r
+}
+
+// Budget returns the budget that r belongs to.
+func (r *EvictableReservation) Budget() *EvictingBudget { return r.budget }
+
+// Connection returns the connection that r counts for.
+func (r *EvictableReservation) Connection() *Connection { return r.connection }
+
+// SetResumable notes that the call makes progress, so that its client should come back after an eviction.
+func (r *EvictableReservation) SetResumable() { r.resumable.Store(true) }
+
+// Reserve adds bytes, and evicts until the budget holds. It fails if r is evicted or closed. Negative bytes are released, so it
+// can be a client.WatchOptions.Meter.
+func (r *EvictableReservation) Reserve(bytes int) error {
+	b := r.budget
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if r.err == nil {
+		r.bytes += bytes
+		b.bytes += bytes
+	}
+	for b.bytes > b.bytesMax {
+		b.largestLocked().evictLocked()
+	}
+	return r.err
+}
+
+// Release returns bytes to the budget.
+func (r *EvictableReservation) Release(bytes int) { _ = r.Reserve(-bytes) }
+
+// WatchMeter returns the client.WatchOptions.Meter of one watch. A watch that nearly fills the budget before its call is resumable
+// waits for a revision that will never fit, and gets ErrRevisionTooLarge.
+func (r *EvictableReservation) WatchMeter() func(bytes int) error {
+	held, reserved := 0, 0
+	return func(bytes int) error {
+		if held += bytes; held > r.budget.bytesMax/4*3 && !r.resumable.Load() {
+			return ErrRevisionTooLarge
+		}
+		bytes, reserved = held-reserved, held
+		return r.Reserve(bytes)
+	}
+}
+
+// Bytes returns what r holds.
+func (r *EvictableReservation) Bytes() int {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	return r.bytes
+}
+
+// Close releases all that r holds, for good.
+func (r *EvictableReservation) Close() {
+	r.budget.mu.Lock()
+	defer r.budget.mu.Unlock()
+	r.closeLocked(context.Canceled)
+}
+
+func (r *EvictableReservation) evictLocked() {
+	cause := rpctypes.ErrGRPCRequestTooManyRequests
+	if r.resumable.Load() {
+		cause = errUnread
+	}
+	r.closeLocked(cause)
+	go r.cancel(cause) // takes long with many watches, and the caller may be the router
+}
+
+func (r *EvictableReservation) closeLocked(cause error) {
+	if r.err == nil {
+		r.err = cause
+		r.budget.bytes -= r.bytes
+		delete(r.budget.reservations, r)
+	}
+}
+
+// largestLocked returns the largest reservation of the connection that holds the most.
+func (b *EvictingBudget) largestLocked() (largest *EvictableReservation) {
+	sums := map[*Connection]int{}
+	for r := range b.reservations { //order-free: sums
+		sums[r.connection] += r.bytes
+	}
+	most := -1
+	for r := range b.reservations { //order-free: any of equals will do
+		if sum := sums[r.connection]; sum > most || sum == most && r.bytes > largest.bytes {
+			largest, most = r, sum
+		}
+	}
+	return largest
+}
