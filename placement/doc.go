@@ -52,7 +52,8 @@
 //
 // # A node's life
 //
-// A node that serves is a candidate for replicas and leaders. A draining node leads nothing and
+// A node that serves is a candidate for replicas and leaders. After a start with many keys it gets
+// leaders back once it has indexed them, so that no count waits. A draining node leads nothing and
 // gets nothing, until it is started again. A node that is being decommissioned also loses its
 // replicas; package driver removes it from the cluster when it has none left, and its ID is never
 // used again. A node that is silent for long is declared dead, and its replicas are replaced as

@@ -194,6 +194,9 @@ func (p *Plan) leaderText(s *Shard) string {
 	if target.slow {
 		return text + fmt.Sprintf("; node %d and all others with a voter are slow", target.id)
 	}
+	if target.indexing {
+		return text + fmt.Sprintf("; node %d gets leaders when it has indexed its keys", target.id)
+	}
 	text += fmt.Sprintf("; all leaders on node %d count as %d operations per second, those on node %d as %d", source.id, source.leaderCost, target.id, target.leaderCost)
 	switch {
 	case !p.isTransferWorthwhile(source, target, s.leaderCost()):
@@ -238,6 +241,9 @@ func (p *Plan) ExplainNode(id shard.NodeID) (lines []string) {
 	add("it takes part in %s for rebalancing; the limit is %d (setting placement.moves_max)", plural(n.moves, "move"), p.limits.MovesMax)
 	if n.slow {
 		add("it is slow, as most other nodes find: it gets no leaders, and those that it has leave if a faster node has a voter")
+	}
+	if n.indexing {
+		add("it is indexing its keys for counts, and gets no leaders to balance load until then")
 	}
 	if !n.isCandidate() {
 		return lines

@@ -80,6 +80,7 @@ type nodeStats struct {
 	dead     bool
 	silence  time.Duration
 	slow     bool
+	indexing bool
 	state    shard.NodeState
 	locality int // index into localityIndex
 
@@ -100,12 +101,15 @@ type nodeStats struct {
 func (n *nodeStats) isCandidate() bool { return n.live && n.state == shard.Serving }
 
 // mayLead reports whether the node may be given leaders to balance load.
-func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow }
+func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow && !n.indexing }
 
 // leadsBetterThan reports whether a leader is better off on n than on o.
 func (n *nodeStats) leadsBetterThan(o *nodeStats) bool {
 	if n.slow != o.slow {
 		return o.slow
+	}
+	if n.indexing != o.indexing {
+		return o.indexing
 	}
 	return n.leaderCost < o.leaderCost || n.leaderCost == o.leaderCost && n.id < o.id
 }
@@ -114,7 +118,7 @@ func (n *nodeStats) leadsBetterThan(o *nodeStats) bool {
 func NewPlan(v View, limits Limits) *Plan {
 	p := &Plan{limits: limits.withDefaults(), awaitingNodes: v.AwaitingNodes, awaitingInitialNodes: v.AwaitingInitialNodes, paused: v.Paused, rebalance: v.Rebalance, deadAfter: v.DeadAfter}
 	for _, n := range v.Nodes {
-		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, state: n.State, processors: n.Processors})
+		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors})
 		if n.Live && n.State == shard.Serving {
 			p.candidates++
 		}

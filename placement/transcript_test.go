@@ -16,7 +16,7 @@ import (
 // TestTranscripts reads views of a cluster and compares what placement makes of them. A view has
 // one line for its nodes,
 //
-//	nodes 1 2 !3 !!4 5:draining 6:leaving 7:at=LOCALITY:disk=FREE/CAPACITY !8:silent=12s 9:slow
+//	nodes 1 2 !3 !!4 5:draining 6:leaving 7:at=LOCALITY:disk=FREE/CAPACITY !8:silent=12s 9:slow 10:indexing
 //	  10:cpu=USED/COUNT[:idle=N][:idlest-worker=PART]
 //
 // where ! marks a node that does not answer, !! a dead one, and disks are in GiB. Lines with paused,
@@ -156,6 +156,8 @@ func parseNode(t *testing.T, word string) Node {
 			n.Silence = duration(t, value)
 		case "slow":
 			n.Slow = time.Minute
+		case "indexing":
+			n.Indexing = true
 		case "at":
 			n.Locality = shard.Locality(value)
 		case "cpu":

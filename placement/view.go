@@ -36,8 +36,11 @@ type Node struct {
 	Silence time.Duration
 	// Slow is how long most other nodes have found the node slow; 0: it is not. It leads only
 	// what no other node can lead.
-	Slow  time.Duration
-	State shard.NodeState
+	Slow time.Duration
+	// Indexing is set while the node reads millions of keys for its index of counts, as after a start. A count would wait for
+	// that, so the node gets no leaders to balance load. It keeps those that it has.
+	Indexing bool
+	State    shard.NodeState
 	// Locality is where the node is; "" if that is not known.
 	Locality shard.Locality
 	// Capacity is the size of the node's disk, Available what is free of it, and StoreBytes

@@ -3699,6 +3699,7 @@ type NodeReportResponse struct {
 	SlowPeers     []*SlowPeer            `protobuf:"bytes,5,rep,name=slow_peers,json=slowPeers,proto3" json:"slow_peers,omitempty"`  // nodes whose answers to this one are slow
 	Stopping      bool                   `protobuf:"varint,6,opt,name=stopping,proto3" json:"stopping,omitempty"`                    // the node hands its leaders over and takes none
 	IdleSince     uint64                 `protobuf:"varint,7,opt,name=idle_since,json=idleSince,proto3" json:"idle_since,omitempty"` // while all replicas sleep: a number that changes when one wakes; else 0
+	Indexing      bool                   `protobuf:"varint,8,opt,name=indexing,proto3" json:"indexing,omitempty"`                    // the node's counts would wait for its index, so other nodes are better leaders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3780,6 +3781,13 @@ func (x *NodeReportResponse) GetIdleSince() uint64 {
 		return x.IdleSince
 	}
 	return 0
+}
+
+func (x *NodeReportResponse) GetIndexing() bool {
+	if x != nil {
+		return x.Indexing
+	}
+	return false
 }
 
 type SlowPeer struct {
@@ -5718,7 +5726,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aleading\x18\x06 \x01(\bR\aleading\x12\x14\n" +
 	"\x05count\x18\a \x01(\bR\x05count\x12#\n" +
 	"\rstopping_node\x18\b \x01(\x04R\fstoppingNode\x12\x10\n" +
-	"\x03key\x18\t \x01(\fR\x03key\"\xc1\x02\n" +
+	"\x03key\x18\t \x01(\fR\x03key\"\xdd\x02\n" +
 	"\x12NodeReportResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12)\n" +
@@ -5729,7 +5737,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"slow_peers\x18\x05 \x03(\v2\x15.kiloraft.v1.SlowPeerR\tslowPeers\x12\x1a\n" +
 	"\bstopping\x18\x06 \x01(\bR\bstopping\x12\x1d\n" +
 	"\n" +
-	"idle_since\x18\a \x01(\x04R\tidleSince\"8\n" +
+	"idle_since\x18\a \x01(\x04R\tidleSince\x12\x1a\n" +
+	"\bindexing\x18\b \x01(\bR\bindexing\"8\n" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xac\x03\n" +

@@ -68,6 +68,8 @@ type Report struct {
 	IdleSince uint64
 	// Stopping: the node hands its leaders over, and takes none.
 	Stopping bool
+	// Indexing is placement.Node.Indexing.
+	Indexing bool
 	// Capacity is the size of the node's disk in bytes, Available what is free of it; both are
 	// 0 if not known. StoreBytes is what the node's store takes up.
 	Capacity, Available, StoreBytes uint64

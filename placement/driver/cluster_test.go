@@ -16,11 +16,12 @@ import (
 // cluster implements Cluster in memory. Its shards change some milliseconds after a request, and a
 // node receives few snapshots at a time.
 type cluster struct {
-	t      testing.TB
-	env    *fake.Env
-	nodes  map[shard.NodeID]bool // live
-	silent map[shard.NodeID]bool // live, but does not answer polls
-	shards []*fakeShard
+	t        testing.TB
+	env      *fake.Env
+	nodes    map[shard.NodeID]bool // live
+	silent   map[shard.NodeID]bool // live, but does not answer polls
+	indexing shard.NodeID
+	shards   []*fakeShard
 
 	snapshots    map[shard.NodeID]int // being received
 	snapshotTime time.Duration        // that one takes
@@ -133,7 +134,7 @@ func (w *cluster) Reports(only []shard.ID, done func([]Report)) {
 			if !live || w.silent[n] {
 				continue
 			}
-			r := Report{Node: n, ReplicaCount: w.extraReplicas[n], Capacity: w.disks[n][0], Available: w.disks[n][1], Processors: w.processors[n]}
+			r := Report{Node: n, ReplicaCount: w.extraReplicas[n], Capacity: w.disks[n][0], Available: w.disks[n][1], Processors: w.processors[n], Indexing: n == w.indexing}
 			if w.quiet {
 				r.IdleSince = 1
 			}

@@ -52,6 +52,7 @@ type nodeState struct {
 	empty     bool   // it answered the last full poll and had no replica
 	removing  bool   // its removal is being recorded
 	stopping  bool   // until its first report after the next start
+	indexing  bool   // in its last report
 	idleSince uint64 // of its last report
 
 	capacity, available, storeBytes uint64 // of its last report
@@ -85,7 +86,7 @@ func (d *Driver) nodeAnswered(r *Report, now time.Duration) {
 	}
 	n.lastSeen, n.everSeen, n.silence, n.empty = now, true, 0, r.ReplicaCount == 0
 	d.poll.idle = d.poll.idle && r.IdleSince != 0 && r.IdleSince == n.idleSince && len(r.SlowPeers) == 0
-	n.stopping, n.idleSince = r.Stopping, r.IdleSince
+	n.stopping, n.indexing, n.idleSince = r.Stopping, r.Indexing, r.IdleSince
 	n.capacity, n.available, n.storeBytes, n.slowPeers, n.processors = r.Capacity, r.Available, r.StoreBytes, r.SlowPeers, r.Processors
 }
 
@@ -156,7 +157,7 @@ func (d *Driver) slowFor(id shard.NodeID, now time.Duration) time.Duration {
 func (d *Driver) viewNodes(now time.Duration) (nodes []placement.Node) {
 	for id, n := range d.nodes.byID { //order-free: the plan sorts nodes
 		v := placement.Node{ID: id, Live: n.isLive(now) && !n.stopping, Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now), State: n.record.State, Locality: n.record.Locality,
-			Capacity: n.capacity, Available: n.available, StoreBytes: n.storeBytes}
+			Indexing: n.indexing, Capacity: n.capacity, Available: n.available, StoreBytes: n.storeBytes}
 		if n.loadMovedAt == 0 || now >= n.loadMovedAt+processorsGrace {
 			v.Processors = n.processors
 		}

@@ -456,6 +456,17 @@ func TestAStoppingNodeGetsNoLeaders(t *testing.T) {
 	}
 }
 
+func TestANodeGetsLeadersWhenItHasIndexedItsKeys(t *testing.T) {
+	w := newCluster(t, 3, 30)
+	w.indexing = 2
+	w.newDriver().Start(1)
+	if w.env.RunFor(30 * time.Second); w.leaders()[1] != 0 || w.leaders()[2] == 0 {
+		t.Errorf("leaders while node 2 indexes: %v", w.leaders())
+	}
+	w.indexing = 0
+	w.until(10*time.Second, "leaders on all nodes", w.upReplicated)
+}
+
 // A drain that cannot go on says what it waits for.
 func TestADrainSaysWhatItWaitsFor(t *testing.T) {
 	w := newCluster(t, 3, 6)

@@ -122,7 +122,7 @@ func (g *reportCollector) add(r *pb.NodeReportResponse, err error) {
 // initialized and those whose descriptor does not decode.
 func toReport(r *pb.NodeReportResponse) driver.Report {
 	out := driver.Report{Node: shard.NodeID(r.GetNode().GetId()), ReplicaCount: int(r.GetNode().GetShards()),
-		Stopping: r.GetStopping(), IdleSince: r.GetIdleSince(),
+		Stopping: r.GetStopping(), Indexing: r.GetIndexing(), IdleSince: r.GetIdleSince(),
 		Capacity: r.GetNode().GetCapacityBytes(), Available: r.GetNode().GetAvailableBytes(), StoreBytes: r.GetNode().GetBytes(), Processors: ToProcessors(r.GetNode().GetProcessors())}
 	for _, peer := range r.SlowPeers {
 		out.SlowPeers = append(out.SlowPeers, driver.SlowPeer{Node: shard.NodeID(peer.Node), Since: time.Duration(peer.Seconds * float64(time.Second))})

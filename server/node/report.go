@@ -32,6 +32,10 @@ type ReportQuery struct {
 // estimated. Otherwise a report on thousands of shards that are being written would read them all.
 const countedReplicasMax = 64
 
+// indexingKeysMin is the number of keys without an index of counts from which a node asks for no leaders. Fewer are indexed in a
+// quarter of a second.
+const indexingKeysMin = 250_000
+
 // isPoll reports whether the placement driver asks. It needs no metrics, some of which visit every replica.
 func (q *ReportQuery) isPoll() bool { return q.LeadingOnly && !q.Placement }
 
@@ -78,7 +82,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	}
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
-		Stopping: n.stopping.Load() || stalled}
+		Stopping: n.stopping.Load() || stalled, Indexing: n.store.UnindexedKeys() > indexingKeysMin}
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
 	}

@@ -43,6 +43,13 @@ func (x *Index) NeedsBuild() bool {
 	return x.firstToBuild() >= 0
 }
 
+// Incomplete reports whether a count of the whole span would wait for a build.
+func (x *Index) Incomplete() bool {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return !x.stalled && slices.ContainsFunc(x.segments, func(s segment) bool { return !s.built })
+}
+
 func (x *Index) needsBuild(s *segment) bool {
 	return !x.stalled && (!s.built || s.keys > 2*x.segmentKeys)
 }

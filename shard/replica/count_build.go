@@ -63,7 +63,8 @@ type countBuilder struct {
 	pause env.Timer // while pausing
 	// queued has a queue for each priority. An entry counts only while its replica has that priority.
 	queued [forCount + 1][]*Replica
-	view   view // from begin to walk
+	latest *Replica // that was dequeued; nil while the builder is idle
+	view   view     // from begin to walk
 }
 
 func (b *countBuilder) init(s *Store) {
@@ -149,13 +150,30 @@ func (b *countBuilder) dequeue() (*Replica, buildPriority) {
 			r := (*q)[0]
 			(*q)[0], *q = nil, (*q)[1:]
 			if r.counts.priority == priority {
-				r.counts.priority, b.state = notQueued, builderBusy
+				r.counts.priority, b.state, b.latest = notQueued, builderBusy, r
 				return r, priority
 			}
 		}
 	}
-	b.state = builderIdle
+	b.state, b.latest = builderIdle, nil
 	return nil, notQueued
+}
+
+// unfinished returns the replicas that are being built or wait for a build.
+func (b *countBuilder) unfinished() (replicas []*Replica) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.latest != nil && b.latest.counts.priority == notQueued {
+		replicas = append(replicas, b.latest)
+	}
+	for priority, queue := range b.queued {
+		for _, r := range queue {
+			if r.counts.priority == buildPriority(priority) {
+				replicas = append(replicas, r)
+			}
+		}
+	}
+	return replicas
 }
 
 // next starts the next build, if there is one.

@@ -106,6 +106,17 @@ func (m stateMachine) recordCounts() {
 	}
 }
 
+// UnindexedKeys returns about how many keys the replicas have whose counts would wait for a build, as after a start or a snapshot.
+func (s *Store) UnindexedKeys() (keys uint64) {
+	for _, r := range s.countBuilder.unfinished() {
+		if x := r.counts.index.Load(); x != nil && x.Incomplete() {
+			n, _ := r.Estimate()
+			keys += n
+		}
+	}
+	return keys
+}
+
 // trimCountIndexes is a part of the maintenance.
 func (s *Store) trimCountIndexes() {
 	crowded := s.countBuilder.budget.Crowded()

@@ -266,3 +266,25 @@ func TestGetDoesNotWaitBehindScans(t *testing.T) {
 	scans.Drain()
 	page.response(t)
 }
+
+// Placement gives a node no leaders while this is large, so it must stay so between two builds and during one.
+func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
+	const keys = 2000 // four builds
+	h := newCountTest(t)
+	h.fill(0, keys)
+	h.settle()
+	h.restart()
+	h.g.lead(term)
+	before, steps := h.store.Stats().KeysIndexed, 0
+	for ; h.store.Stats().KeysIndexed < before+keys; steps++ {
+		if n := h.store.UnindexedKeys(); n != keys || steps > 100 {
+			t.Fatalf("%d keys without an index after %d steps", n, steps)
+		}
+		if h.g.runTurns() == 0 {
+			h.env.run()
+		}
+	}
+	if n := h.store.UnindexedKeys(); n != 0 || steps < 4 {
+		t.Errorf("%d keys without an index after the last of %d steps", n, steps)
+	}
+}
