@@ -29,19 +29,14 @@
 // Calls of etcd's API go from access.go to package server/etcdapi (etcd.go). So do those of the service
 // kiloraft.v1.KV. The files deprecated_*.go have that service, and all else that is kept for programs of earlier releases.
 //
+// The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
+//
 // A client that cannot reach a node asks another one to relay its connection (relay.go). The call then arrives
 // at its target as above, with the client's certificate.
 //
 // # Stopping
 //
 // A node that stops hands its leaders over, asks its clients to leave, and then ends (stop.go).
-//
-// # Questions about the cluster
-//
-// Any node answers them. It asks all nodes for their reports at the same time and merges these
-// with the meta shard's records (cluster_view.go). Requests that change the cluster are checked
-// against that view first (preconditions.go). So an operator learns at once what the shard's
-// leader or placement would find out later. Safety does not depend on these checks.
 //
 // Functions of this package may block. Package server/node and the packages below it consist of
 // steps, which do not block.

@@ -7,11 +7,12 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // newEtcdAPI returns the services of etcd's API for this node.
-func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
+func (s *server) newEtcdAPI() *etcdapi.Server {
 	return etcdapi.New(etcdapi.Config{
 		Client:     client.FromRouter(s.node.Router()),
 		BulkClient: sync.OnceValue(s.openBulkClient),
@@ -23,7 +24,7 @@ func (s *server) newEtcdAPI(cluster *clusterService) *etcdapi.Server {
 		Stopping:   s.signals.ending,
 
 		RequestedCompaction: func(ctx context.Context) (client.Revision, error) {
-			cutoffs, err := await(ctx, s.node.ReadCutoffs)
+			cutoffs, err := await.Result(ctx, s.node.ReadCutoffs)
 			return cutoffs.Requested, err
 		},
 

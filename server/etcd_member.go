@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -13,7 +14,7 @@ type etcdMember struct{ *server }
 func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error) {
 	nodes := m.node.Addresses()
 	if linearizable {
-		records, err := await(ctx, m.node.Catalog().ListNodes)
+		records, err := await.Result(ctx, m.node.Catalog().ListNodes)
 		if err != nil {
 			return nil, err
 		}
@@ -40,7 +41,7 @@ func (m etcdMember) ReadStale(ctx context.Context, key []byte) (client.KeyValue,
 		row shard.Row
 		at  shard.Revision
 	}
-	a, err := await(ctx, func(done func(answer, error)) {
+	a, err := await.Result(ctx, func(done func(answer, error)) {
 		m.node.Store().ReadStale(shard.UserKey(key), func(row shard.Row, at shard.Revision, err error) { done(answer{row, at}, err) })
 	})
 	a.row.Key = key

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
 )
@@ -43,7 +44,7 @@ func (n *secureServer) do(role certs.Role, c shard.Command) (shard.Result, error
 	defer dialer.Close()
 	r := router.New(router.Config{Env: env, Dialer: dialer, Endpoints: []string{n.address}})
 	defer r.Close()
-	return await(n.t.Context(), func(done func(shard.Result, error)) { r.Do(c, time.Minute, done) })
+	return await.Result(n.t.Context(), func(done func(shard.Result, error)) { r.Do(c, time.Minute, done) })
 }
 
 func TestClientsCannotTakeANodesSession(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -47,7 +48,7 @@ func (h *health) ready(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, standingWait)
 	defer cancel()
 	// Without an answer in time, CheckStanding judges by the last one.
-	_, _ = await(ctx, func(done func(struct{}, error)) { n.RefreshStanding(func() { done(struct{}{}, nil) }) })
+	_, _ = await.Result(ctx, func(done func(struct{}, error)) { n.RefreshStanding(func() { done(struct{}{}, nil) }) })
 	return n.CheckStanding()
 }
 

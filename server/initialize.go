@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"fmt"
 	"net"
 	"slices"
 	"sync"
@@ -17,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -91,19 +91,13 @@ func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResp
 }
 
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {
-	id, err := await(ctx, func(done func(storage.Identity, error)) {
+	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
 		u.InitAt(int(q.Shards), clusterversion.Version(q.ClusterVersion), done)
 	})
 	if err != nil {
 		return nil, api.Status(err)
 	}
 	return &pb.InitResponse{ClusterId: id.Cluster[:], NodeId: uint64(id.Node), ClusterVersion: uint32(u.gate.State().Active)}, nil
-}
-
-// Init refuses: the node has a cluster.
-func (s *adminService) Init(context.Context, *pb.InitRequest) (*pb.InitResponse, error) {
-	id := s.cluster.node.Identity()
-	return nil, api.Status(&shard.InvalidError{Field: "the node", Reason: fmt.Sprintf("is node %d of cluster %v already", id.Node, id.Cluster)})
 }
 
 // lentListener is a port that one server has until the next one takes it. Connections that arrive
@@ -130,32 +124,3 @@ func (l *lentListener) Close() error {
 
 // takeBack makes the port usable for the next server. It is called after the last Accept.
 func (l *lentListener) takeBack() { _ = l.SetDeadline(time.Time{}) } // if the port is broken the next Accept fails
-
-// sameCluster returns an error if the store belongs to another cluster than the nodes at the
-// addresses, which are those of other nodes. One node of the right cluster among them is enough. So
-// is one that does not answer: after a power failure the nodes of the right cluster are all silent
-// until one of them starts.
-func sameCluster(peers node.Introducer, store string, own shard.ClusterID, addresses []string) error {
-	type answer struct {
-		node.Introduction
-		address string
-		err     error
-	}
-	answers := make(chan answer, len(addresses))
-	for _, address := range addresses {
-		peers.Introduce(address, clusterCheckTimeout, func(said node.Introduction, err error) { answers <- answer{said, address, err} })
-	}
-	var foreign error
-	for range addresses {
-		switch a := <-answers; {
-		case a.err != nil || a.Cluster == own:
-			return nil
-		case !a.Cluster.IsZero():
-			foreign = fmt.Errorf("store %s belongs to cluster %v, but %s is cluster %v; use another --store, or --join the right cluster", store, own, a.address, a.Cluster)
-		}
-	}
-	return foreign
-}
-
-// clusterCheckTimeout bounds sameCluster.
-const clusterCheckTimeout = 2 * time.Second

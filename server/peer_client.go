@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -96,7 +97,7 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 
 // running is transport.Config.Running.
 func (p *peerClient) running(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration) (incarnation uint64, answers bool) {
-	info, err := await(context.Background(), func(done func(*pb.InfoResponse, error)) {
+	info, err := await.Result(context.Background(), func(done func(*pb.InfoResponse, error)) {
 		ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
 			return pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{})
 		}, done)

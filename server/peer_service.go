@@ -2,14 +2,14 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
-	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/admin"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,48 +18,6 @@ import (
 type peerService struct {
 	pb.UnimplementedPeerServer
 	node *node.Node
-}
-
-// await calls start and blocks until its callback is called or ctx ends.
-func await[T any](ctx context.Context, start func(done func(T, error))) (T, error) {
-	type outcome struct {
-		value T
-		err   error
-	}
-	ch := make(chan outcome, 1)
-	start(func(v T, err error) { ch <- outcome{v, err} })
-	select {
-	case o := <-ch:
-		return o.value, o.err
-	case <-ctx.Done():
-		var zero T
-		return zero, ctx.Err()
-	}
-}
-
-// awaitMeta is await for a read of the meta shard. It returns shortly before the caller's deadline, so
-// that the caller learns why there is no answer.
-func awaitMeta[T any](ctx context.Context, start func(done func(T, error))) (T, error) {
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)*9/10)
-		defer cancel()
-	}
-	v, err := await(ctx, start)
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = &shard.NotLeaderError{Shard: shard.MetaID}
-	}
-	return v, err
-}
-
-// awaitMetaWrite is awaitMeta for a write, which may still take effect after the error.
-func awaitMetaWrite[T any](ctx context.Context, start func(done func(T, error))) (T, error) {
-	v, err := awaitMeta(ctx, start)
-	var silent *shard.NotLeaderError
-	if errors.As(err, &silent) {
-		err = fmt.Errorf("%w: %w", silent, shard.ErrUndetermined)
-	}
-	return v, err
 }
 
 func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResponse, error) {
@@ -72,7 +30,7 @@ func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResp
 	if q.Token == 0 { // in commit f564b88 the field has bytes, which the decoder drops
 		return nil, api.Status(api.ErrFormat1Node)
 	}
-	m, err := awaitMeta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
+	m, err := await.Meta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
 	if err != nil {
 		return nil, api.Status(err)
 	}
@@ -98,18 +56,8 @@ func (s *peerService) NodeReport(ctx context.Context, q *pb.NodeReportRequest) (
 	for _, id := range q.Shards {
 		query.Shards = append(query.Shards, shard.ID(id))
 	}
-	r, err := explained(ctx, s.node, query)
-	if err != nil {
-		return nil, api.Status(err)
-	}
-	return r, nil
-}
-
-// explained returns a node's report with the explanations that the query asks for.
-func explained(ctx context.Context, n *node.Node, q node.ReportQuery) (*pb.NodeReportResponse, error) {
-	return await(ctx, func(done func(*pb.NodeReportResponse, error)) {
-		n.Explain(q, n.Report(q), func(r *pb.NodeReportResponse) { done(r, nil) })
-	})
+	r, err := admin.Report(ctx, s.node, query)
+	return r, api.Status(err)
 }
 
 func (s *peerService) ChangeMembership(ctx context.Context, q *pb.ChangeMembershipRequest) (*pb.ChangeMembershipResponse, error) {
@@ -117,7 +65,7 @@ func (s *peerService) ChangeMembership(ctx context.Context, q *pb.ChangeMembersh
 	if err != nil {
 		return nil, api.Status(err)
 	}
-	d, err := await(ctx, func(done func(shard.Descriptor, error)) { s.node.ChangeMembership(m, done) })
+	d, err := await.Result(ctx, func(done func(shard.Descriptor, error)) { s.node.ChangeMembership(m, done) })
 	if err != nil {
 		return nil, api.Status(err)
 	}
@@ -127,7 +75,7 @@ func (s *peerService) ChangeMembership(ctx context.Context, q *pb.ChangeMembersh
 func (s *peerService) SplitShard(ctx context.Context, q *pb.PeerSplitShardRequest) (*pb.PeerSplitShardResponse, error) {
 	split := shard.SplitRequest{Shard: shard.ID(q.Shard), Keys: q.Keys, Child: shard.ID(q.Child),
 		Epoch: shard.Epoch{Version: q.Epoch.GetVersion(), ConfVersion: q.Epoch.GetConfVersion()}}
-	after, err := await(ctx, func(done func([]shard.Descriptor, error)) { s.node.SplitShard(split, done) })
+	after, err := await.Result(ctx, func(done func([]shard.Descriptor, error)) { s.node.SplitShard(split, done) })
 	if err != nil {
 		return nil, api.Status(err)
 	}
@@ -139,7 +87,7 @@ func (s *peerService) SplitShard(ctx context.Context, q *pb.PeerSplitShardReques
 }
 
 func (s *peerService) TransferShard(ctx context.Context, q *pb.TransferShardRequest) (*pb.TransferShardResponse, error) {
-	_, err := await(ctx, func(done func(struct{}, error)) {
+	_, err := await.Result(ctx, func(done func(struct{}, error)) {
 		s.node.TransferLeadership(shard.ID(q.Shard), shard.ReplicaID(q.TargetReplica), func(err error) { done(struct{}{}, err) })
 	})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -75,7 +76,7 @@ func (o *Offline) PlanRecovery(lost []shard.NodeID) ([]node.Recovery, error) {
 
 // Recover carries out plans and returns once the result is durable.
 func (o *Offline) Recover(ctx context.Context, plans []node.Recovery) error {
-	_, err := await(ctx, func(done func(struct{}, error)) {
+	_, err := await.Result(ctx, func(done func(struct{}, error)) {
 		if err := node.Recover(o.engine, plans, func() { done(struct{}{}, nil) }); err != nil {
 			done(struct{}{}, err)
 		}
@@ -91,7 +92,7 @@ func AcceptLoss(ctx context.Context, dir string) (id storage.Identity, damage st
 		return id, "", err
 	}
 	defer func() { err = errors.Join(err, o.Close()) }()
-	id, err = await(ctx, func(done func(storage.Identity, error)) {
+	id, err = await.Result(ctx, func(done func(storage.Identity, error)) {
 		if err := node.AcceptLoss(o.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
 			done(storage.Identity{}, err)
 		}

@@ -24,6 +24,8 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/admin"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -215,7 +217,7 @@ func (s *server) identify(ctx context.Context) error {
 			return err
 		}
 	}
-	id, err := await(ctx, func(done func(storage.Identity, error)) {
+	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
 		if err := node.Resume(s.engine, func(id storage.Identity) { done(id, nil) }); err != nil {
 			done(storage.Identity{}, err)
 		}
@@ -328,12 +330,16 @@ const callWorkers = 512
 
 func (s *server) newRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
-	cluster := &clusterService{node: s.node, peers: s.peers, introducer: s.peers, join: s.cfg.Join, advertise: s.advertise}
+	service := admin.New(admin.Config{
+		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
+		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers,
+		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
+	})
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
-	pb.RegisterClusterServer(s.control, cluster)
-	pb.RegisterAdminServer(s.control, &adminService{cluster: cluster})
+	pb.RegisterClusterServer(s.control, service)
+	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
-	s.etcd = s.newEtcdAPI(cluster)
+	s.etcd = s.newEtcdAPI()
 	s.etcd.Register(rpc)
 	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
@@ -377,3 +383,6 @@ func (s *server) close() {
 		}
 	}
 }
+
+// unixNow returns the wall clock, for records that operators read.
+func unixNow() uint64 { return uint64(max(0, time.Now().Unix())) }

@@ -17,8 +17,8 @@ var layers = [][]string{
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
-	{"server/node", "client"},
-	{"server/etcdapi", "internal/etcdimport", "internal/format1"},
+	{"server/node", "server/internal/await", "client"},
+	{"server/etcdapi", "server/internal/admin", "internal/etcdimport", "internal/format1"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }
@@ -37,7 +37,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "cmd"}},
 	// Snapshots of etcd need real files.
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
-	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "internal/etcdimport"}},
+	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/internal/admin", "internal/etcdimport"}},
 	"internal/lint":         {},
 	"internal/porttest":     {imports: []string{"internal/child"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},

@@ -1,16 +1,15 @@
-package server
+package admin
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
-	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,10 +26,10 @@ const (
 
 // ListOperations returns the recorded operations, with the progress that the placement driver
 // reports for running ones.
-func (s *clusterService) ListOperations(ctx context.Context, q *pb.ListOperationsRequest) (*pb.ListOperationsResponse, error) {
+func (s *Service) ListOperations(ctx context.Context, q *pb.ListOperationsRequest) (*pb.ListOperationsResponse, error) {
 	ops, err := s.operations(ctx)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r := &pb.ListOperationsResponse{}
 	for _, op := range ops {
@@ -41,12 +40,12 @@ func (s *clusterService) ListOperations(ctx context.Context, q *pb.ListOperation
 	return r, nil
 }
 
-func (s *clusterService) operations(ctx context.Context) ([]*pb.Operation, error) {
-	records, err := awaitMeta(ctx, s.node.Catalog().ListOperations)
+func (s *Service) operations(ctx context.Context) ([]*pb.Operation, error) {
+	records, err := await.Meta(ctx, s.cfg.Catalog.ListOperations)
 	if err != nil {
 		return nil, err
 	}
-	nodes, err := awaitMeta(ctx, s.node.Catalog().ListNodes)
+	nodes, err := await.Meta(ctx, s.cfg.Catalog.ListNodes)
 	if err != nil {
 		return nil, err
 	}
@@ -171,70 +170,70 @@ func nodeOperation(n *router.NodeRecord, driver *pb.PlacementReport) *pb.Operati
 
 // ChangeReplicas checks a request against the cluster view and records it as an operation. The
 // placement driver checks again before every step.
-func (s *adminService) ChangeReplicas(ctx context.Context, q *pb.ChangeReplicasRequest) (*pb.OperationResponse, error) {
+func (s *Service) ChangeReplicas(ctx context.Context, q *pb.ChangeReplicasRequest) (*pb.OperationResponse, error) {
 	query := replicasOfShards(shard.ID(q.Shard))
 	if q.DryRun { // the forecast is about the balance of all shards
 		query = allShards
 	}
-	v, err := s.cluster.view(ctx, query)
+	v, err := s.view(ctx, query)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if err := v.checkChange(q); err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if q.DryRun {
 		if err := s.mayBegin(ctx, shard.ID(q.Shard)); err != nil {
-			return nil, api.Status(err)
+			return nil, err
 		}
 		return &pb.OperationResponse{Forecast: v.forecastChange(q)}, nil
 	}
-	op, err := awaitMetaWrite(ctx, func(done func(catalog.Operation, error)) {
-		s.cluster.node.Catalog().BeginOperation(catalog.Operation{
-			Shard: shard.ID(q.Shard), Source: shard.NodeID(q.SourceNode), Target: shard.NodeID(q.TargetNode), Began: unixNow(),
+	op, err := await.MetaWrite(ctx, func(done func(catalog.Operation, error)) {
+		s.cfg.Catalog.BeginOperation(catalog.Operation{
+			Shard: shard.ID(q.Shard), Source: shard.NodeID(q.SourceNode), Target: shard.NodeID(q.TargetNode), Began: s.cfg.UnixNow(),
 		}, done)
 	})
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return &pb.OperationResponse{Operation: shardOperation(&op, nil)}, nil
 }
 
 // mayBegin returns an error if an operation on the shard is running already.
-func (s *adminService) mayBegin(ctx context.Context, id shard.ID) error {
-	_, err := awaitMeta(ctx, func(done func(struct{}, error)) {
-		s.cluster.node.Catalog().CheckBeginOperation(id, func(err error) { done(struct{}{}, err) })
+func (s *Service) mayBegin(ctx context.Context, id shard.ID) error {
+	_, err := await.Meta(ctx, func(done func(struct{}, error)) {
+		s.cfg.Catalog.CheckBeginOperation(id, func(err error) { done(struct{}{}, err) })
 	})
 	return err
 }
 
 // DrainNode changes the node's record. Placement moves the leaders.
-func (s *adminService) DrainNode(ctx context.Context, q *pb.DrainNodeRequest) (*pb.OperationResponse, error) {
+func (s *Service) DrainNode(ctx context.Context, q *pb.DrainNodeRequest) (*pb.OperationResponse, error) {
 	if q.Undo {
 		if err := s.refuseUndo(ctx, q.Node); err != nil {
-			return nil, api.Status(err)
+			return nil, err
 		}
 		return s.setState(ctx, nil, q.Node, shard.Serving, q.DryRun)
 	}
-	v, err := s.cluster.view(ctx, allShards)
+	v, err := s.view(ctx, allShards)
 	if err == nil {
 		err = v.checkDrain(q.Node)
 	}
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return s.setState(ctx, v, q.Node, shard.Draining, q.DryRun)
 }
 
 // refuseUndo refuses `node drain --undo` for a node that is being decommissioned.
-func (s *adminService) refuseUndo(ctx context.Context, id uint64) error {
-	nodes, err := awaitMeta(ctx, s.cluster.node.Catalog().ListNodes)
+func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
+	nodes, err := await.Meta(ctx, s.cfg.Catalog.ListNodes)
 	if err != nil {
 		return err
 	}
 	for i := range nodes {
 		if n := &nodes[i]; uint64(n.ID) == id && n.State == shard.Decommissioning {
-			return &shard.InvalidError{Field: "node", Reason: fmt.Sprintf("%d is being decommissioned, not drained; `kiloraft ops cancel %d` cancels that", id, n.Operation)}
+			return invalidf("node", "%d is being decommissioned, not drained; `kiloraft ops cancel %d` cancels that", id, n.Operation)
 		}
 	}
 	return nil
@@ -242,33 +241,33 @@ func (s *adminService) refuseUndo(ctx context.Context, id uint64) error {
 
 // DecommissionNode changes the node's record. Placement moves the replicas and then removes the
 // node from the cluster.
-func (s *adminService) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
-	v, err := s.cluster.view(ctx, allShards)
+func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
+	v, err := s.view(ctx, allShards)
 	if err == nil {
 		err = v.checkDecommission(q.Node)
 	}
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return s.setState(ctx, v, q.Node, shard.Decommissioning, q.DryRun)
 }
 
 // setState changes a node's state, or returns a forecast of the consequences for a dry run.
-func (s *adminService) setState(ctx context.Context, v *clusterView, id uint64, to shard.NodeState, dry bool) (*pb.OperationResponse, error) {
+func (s *Service) setState(ctx context.Context, v *clusterView, id uint64, to shard.NodeState, dry bool) (*pb.OperationResponse, error) {
 	if dry {
-		_, err := awaitMeta(ctx, func(done func(router.NodeRecord, error)) {
-			s.cluster.node.Catalog().CheckSetNodeState(shard.NodeID(id), to, done)
+		_, err := await.Meta(ctx, func(done func(router.NodeRecord, error)) {
+			s.cfg.Catalog.CheckSetNodeState(shard.NodeID(id), to, done)
 		})
 		if err != nil {
-			return nil, api.Status(err)
+			return nil, err
 		}
 		return &pb.OperationResponse{Forecast: v.forecastState(id, to)}, nil
 	}
-	n, err := awaitMetaWrite(ctx, func(done func(router.NodeRecord, error)) {
-		s.cluster.node.Catalog().SetNodeState(shard.NodeID(id), to, unixNow(), done)
+	n, err := await.MetaWrite(ctx, func(done func(router.NodeRecord, error)) {
+		s.cfg.Catalog.SetNodeState(shard.NodeID(id), to, s.cfg.UnixNow(), done)
 	})
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if n.State == shard.Serving {
 		return &pb.OperationResponse{Operation: &pb.Operation{Kind: kindDrain, Node: id, State: catalog.OperationCancelled.String()}}, nil
@@ -277,22 +276,22 @@ func (s *adminService) setState(ctx context.Context, v *clusterView, id uint64, 
 }
 
 // CancelOperation cancels a running operation.
-func (s *adminService) CancelOperation(ctx context.Context, q *pb.CancelOperationRequest) (*pb.OperationResponse, error) {
-	ops, err := s.cluster.operations(ctx)
+func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequest) (*pb.OperationResponse, error) {
+	ops, err := s.operations(ctx)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	i := slices.IndexFunc(ops, func(op *pb.Operation) bool { return op.Id == q.Id })
 	if i < 0 || q.Id == 0 {
-		return nil, api.Status(&shard.InvalidError{Field: "operation", Reason: fmt.Sprintf("%d does not exist; `kiloraft ops list` shows the last operation of each shard and node", q.Id)})
+		return nil, invalidf("operation", "%d does not exist; `kiloraft ops list` shows the last operation of each shard and node", q.Id)
 	}
 	op := ops[i]
 	over := op.State != catalog.OperationRunning.String()
 	switch {
 	case over && op.Kind == kindDrain:
-		err = &shard.InvalidError{Field: "operation", Reason: fmt.Sprintf("%d is done; `kiloraft node drain %d --undo` lets the node lead again", q.Id, op.Node)}
+		err = invalidf("operation", "%d is done; `kiloraft node drain %d --undo` lets the node lead again", q.Id, op.Node)
 	case over:
-		err = &shard.InvalidError{Field: "operation", Reason: fmt.Sprintf("%d is %s already", q.Id, op.State)}
+		err = invalidf("operation", "%d is %s already", q.Id, op.State)
 	case op.Node != 0:
 		_, err = s.setState(ctx, nil, op.Node, shard.Serving, false)
 	default:
@@ -300,26 +299,26 @@ func (s *adminService) CancelOperation(ctx context.Context, q *pb.CancelOperatio
 			break
 		}
 		var record catalog.Operation
-		record, err = awaitMetaWrite(ctx, func(done func(catalog.Operation, error)) {
-			s.cluster.node.Catalog().EndOperation(shard.ID(op.Shard), op.Id, catalog.OperationCancelled, "", unixNow(), done)
+		record, err = await.MetaWrite(ctx, func(done func(catalog.Operation, error)) {
+			s.cfg.Catalog.EndOperation(shard.ID(op.Shard), op.Id, catalog.OperationCancelled, "", s.cfg.UnixNow(), done)
 		})
 		if err == nil && (record.ID != op.Id || record.State != catalog.OperationCancelled) {
-			err = &shard.InvalidError{Field: "operation", Reason: fmt.Sprintf("%d ended in the meantime", q.Id)}
+			err = invalidf("operation", "%d ended in the meantime", q.Id)
 		}
 	}
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	op.State, op.Progress = catalog.OperationCancelled.String(), ""
 	op.BytesDone, op.BytesTotal, op.ReplicasLeft, op.LeadersLeft = 0, 0, 0, 0
-	op.EndedUnix = unixNow()
+	op.EndedUnix = s.cfg.UnixNow()
 	return &pb.OperationResponse{Operation: op}, nil
 }
 
 // mayCancel returns an error if an operation can no longer be cancelled. After its joint change
 // the shard has the voters that were asked for, and only cleaning up remains.
-func (s *adminService) mayCancel(ctx context.Context, op *pb.Operation) error {
-	v, err := s.cluster.view(ctx, replicasOfShards(shard.ID(op.Shard)))
+func (s *Service) mayCancel(ctx context.Context, op *pb.Operation) error {
+	v, err := s.view(ctx, replicasOfShards(shard.ID(op.Shard)))
 	if err != nil {
 		return err
 	}
@@ -329,6 +328,3 @@ func (s *adminService) mayCancel(ctx context.Context, op *pb.Operation) error {
 	}
 	return checkCancel(sh, op)
 }
-
-// unixNow returns the wall clock, for records that operators read.
-func unixNow() uint64 { return uint64(max(0, time.Now().Unix())) }

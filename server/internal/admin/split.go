@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -24,19 +25,19 @@ const (
 )
 
 // SplitShard splits shards at the given keys. It checks all keys first.
-func (s *adminService) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.SplitShardResponse, error) {
+func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.SplitShardResponse, error) {
 	ctx, cancel := beforeDeadline(ctx)
 	defer cancel()
 	keys, err := splitKeys(q.Keys)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	splits, err := s.planSplits(ctx, q.Shard, keys)
 	if err == nil && !q.DryRun {
 		splits, err = s.splitAll(ctx, keys)
 	}
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return &pb.SplitShardResponse{Splits: splits}, nil
 }
@@ -63,12 +64,12 @@ func splitKeys(users [][]byte) (keys [][]byte, err error) {
 
 // planSplits returns the result of splits at the keys, or an error if one is not possible. id 0:
 // each key splits the shard that covers it.
-func (s *adminService) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*pb.ShardSplit, error) {
-	v, err := s.cluster.view(ctx, allShards)
+func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*pb.ShardSplit, error) {
+	v, err := s.view(ctx, allShards)
 	if err != nil {
 		return nil, err
 	}
-	running, err := awaitMeta(ctx, s.cluster.node.Catalog().ListOperations)
+	running, err := await.Meta(ctx, s.cfg.Catalog.ListOperations)
 	if err != nil {
 		return nil, err
 	}
@@ -129,11 +130,11 @@ func splitShard(shards []*pb.ShardInfo, id uint64, key []byte) (*pb.ShardInfo, e
 
 // splitAll splits shards until one starts at each key. It repeats that until ctx ends. Every round
 // starts with a new view, so it notices which splits of the last one took effect.
-func (s *adminService) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit, error) {
+func (s *Service) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit, error) {
 	done := make(map[string]*pb.ShardSplit, len(keys))
 	var last error
 	for {
-		v, err := s.cluster.view(ctx, allShards)
+		v, err := s.view(ctx, allShards)
 		if err == nil {
 			err = s.splitRound(ctx, v.shards(), keys, done)
 		}
@@ -166,7 +167,7 @@ func (s *adminService) splitAll(ctx context.Context, keys [][]byte) ([]*pb.Shard
 
 // splitRound asks the leader of each shard to split it at those of the keys that are not done, at most
 // shard.SplitKeysMax of them, and adds to done. It returns the first error.
-func (s *adminService) splitRound(ctx context.Context, shards []*pb.ShardInfo, keys [][]byte, done map[string]*pb.ShardSplit) error {
+func (s *Service) splitRound(ctx context.Context, shards []*pb.ShardInfo, keys [][]byte, done map[string]*pb.ShardSplit) error {
 	byShard := make(map[*pb.ShardInfo][][]byte)
 	var order []*pb.ShardInfo
 	for _, key := range keys {
@@ -210,7 +211,7 @@ func (s *adminService) splitRound(ctx context.Context, shards []*pb.ShardInfo, k
 }
 
 // startSplit asks the leader of a shard to split it at keys. done is called exactly once.
-func (s *adminService) startSplit(sh *pb.ShardInfo, keys [][]byte, done func([]*pb.ShardSplit, error)) {
+func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, done func([]*pb.ShardSplit, error)) {
 	if sh.LeaderNode == 0 { // an election is under way
 		done(nil, fmt.Errorf("shard %d has no leader: %w", sh.Descriptor_.Id, shard.ErrUnavailable))
 		return
@@ -220,7 +221,7 @@ func (s *adminService) startSplit(sh *pb.ShardInfo, keys [][]byte, done func([]*
 		done(nil, err)
 		return
 	}
-	s.cluster.node.Catalog().AllocateShards(len(keys), func(first shard.ID, err error) {
+	s.cfg.Catalog.AllocateShards(len(keys), func(first shard.ID, err error) {
 		if err != nil {
 			done(nil, err)
 			return
@@ -248,13 +249,12 @@ func fromSplits(keys [][]byte, after []shard.Descriptor) []*pb.ShardSplit {
 }
 
 // askSplit asks the shard's leader, which is on the given node.
-func (s *adminService) askSplit(leader shard.NodeID, q shard.SplitRequest, done func(after []shard.Descriptor, err error)) {
-	n := s.cluster.node
-	if leader == n.Identity().Node {
-		n.SplitShard(q, done)
+func (s *Service) askSplit(leader shard.NodeID, q shard.SplitRequest, done func(after []shard.Descriptor, err error)) {
+	if leader == s.cfg.Identity.Node {
+		s.cfg.Node.SplitShard(q, done)
 		return
 	}
-	s.cluster.peers.SplitShard(n.Address(leader), q, splitTimeout, done)
+	s.cfg.Peers.SplitShard(s.cfg.Node.Address(leader), q, splitTimeout, done)
 }
 
 // partialSplitError adds to err how many of the keys are done.

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"fmt"
@@ -26,11 +26,11 @@ type joinAnswer struct {
 }
 
 // askJoinList asks all other addresses of --join at once. The function waits for their answers.
-func (s *clusterService) askJoinList() (wait func() []joinAnswer) {
-	others := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(s.join))), func(a string) bool { return a == s.advertise })
+func (s *Service) askJoinList() (wait func() []joinAnswer) {
+	others := slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(s.cfg.Join))), func(a string) bool { return a == s.cfg.Advertise })
 	answers, done := make([]joinAnswer, len(others)), make(chan struct{}, len(others))
 	for i, address := range others {
-		s.introducer.Introduce(address, joinAnswerTimeout, func(said node.Introduction, err error) {
+		s.cfg.Peers.Introduce(address, joinAnswerTimeout, func(said node.Introduction, err error) {
 			answers[i] = joinAnswer{address, said, err}
 			done <- struct{}{}
 		})

@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"cmp"
@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -19,14 +20,14 @@ import (
 const scatterConcurrency = 16
 
 // ScatterShards chooses random nodes for shards and records an operation for each that moves.
-func (s *adminService) ScatterShards(ctx context.Context, q *pb.ScatterShardsRequest) (*pb.ScatterShardsResponse, error) {
-	v, err := s.cluster.view(ctx, allShards)
+func (s *Service) ScatterShards(ctx context.Context, q *pb.ScatterShardsRequest) (*pb.ScatterShardsResponse, error) {
+	v, err := s.view(ctx, allShards)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r, spots, err := v.scatter(q.Shard, rand.IntN)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if q.DryRun {
 		for _, spot := range spots {
@@ -36,7 +37,7 @@ func (s *adminService) ScatterShards(ctx context.Context, q *pb.ScatterShardsReq
 	}
 	s.beginScatter(ctx, spots, r)
 	if q.Shard != 0 && len(r.Refused) > 0 {
-		return nil, api.Status(invalidf("shard", "%s", r.Refused[0].Text))
+		return nil, invalidf("shard", "%s", r.Refused[0].Text)
 	}
 	return r, nil
 }
@@ -110,7 +111,7 @@ func (v *clusterView) limits() placement.Limits {
 }
 
 // beginScatter records the operations, scatterConcurrency at a time.
-func (s *adminService) beginScatter(ctx context.Context, spots []placement.ScatterTarget, r *pb.ScatterShardsResponse) {
+func (s *Service) beginScatter(ctx context.Context, spots []placement.ScatterTarget, r *pb.ScatterShardsResponse) {
 	var mu sync.Mutex
 	var under sync.WaitGroup
 	places := make(chan struct{}, scatterConcurrency)
@@ -118,8 +119,8 @@ func (s *adminService) beginScatter(ctx context.Context, spots []placement.Scatt
 		places <- struct{}{}
 		under.Go(func() {
 			defer func() { <-places }()
-			op, err := awaitMetaWrite(ctx, func(done func(catalog.Operation, error)) {
-				s.cluster.node.Catalog().BeginOperation(catalog.Operation{Shard: spot.Shard, Nodes: spot.Nodes, Began: unixNow()}, done)
+			op, err := await.MetaWrite(ctx, func(done func(catalog.Operation, error)) {
+				s.cfg.Catalog.BeginOperation(catalog.Operation{Shard: spot.Shard, Nodes: spot.Nodes, Began: s.cfg.UnixNow()}, done)
 			})
 			mu.Lock()
 			defer mu.Unlock()

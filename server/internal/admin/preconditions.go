@@ -1,4 +1,4 @@
-package server
+package admin
 
 import (
 	"fmt"
@@ -10,8 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// These checks tell an operator at once what placement or the shard's leader would find out later.
-// Safety does not depend on them. Each returns nil or a shard.InvalidError.
+// Each check returns nil or a shard.InvalidError.
 
 func invalidf(field, format string, args ...any) error {
 	return &shard.InvalidError{Field: field, Reason: fmt.Sprintf(format, args...)}

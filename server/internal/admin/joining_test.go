@@ -1,13 +1,11 @@
-package server
+package admin
 
 import (
 	"errors"
 	"slices"
-	"strings"
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -60,21 +58,5 @@ func TestFindJoining(t *testing.T) {
 		if got := v.findJoining(test.answers, test.listsSelf); !slices.Equal(got, test.want) {
 			t.Errorf("%s: %v, want %v", name, got, test.want)
 		}
-	}
-}
-
-func TestFounderIsNotHealthyWithoutItsJoinList(t *testing.T) {
-	others := []string{porttest.Reserve(t), porttest.Reserve(t)}
-	slices.Sort(others)
-	conn := startServerWith(t, 1, func(c *Config) { c.Join = append([]string{c.Listen}, others...) })
-	for {
-		s := succeed(pb.NewClusterClient(conn).Status(t.Context(), &pb.StatusRequest{}))
-		if s.Leaderless > 0 || s.CompactedRevision == nil {
-			continue
-		}
-		if s.Healthy || !slices.Equal(s.Joining, others) || !strings.Contains(strings.Join(s.Problems, "\n"), "have not joined yet") {
-			t.Errorf("healthy: %t, joining: %v, problems: %q", s.Healthy, s.Joining, s.Problems)
-		}
-		return
 	}
 }

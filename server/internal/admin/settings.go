@@ -1,20 +1,20 @@
-package server
+package admin
 
 import (
 	"context"
 	"time"
 
-	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 )
 
 // ListSettings reads all settings from the meta shard.
-func (s *clusterService) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (*pb.ListSettingsResponse, error) {
-	values, err := awaitMeta(ctx, s.node.Catalog().ListSettings)
+func (s *Service) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (*pb.ListSettingsResponse, error) {
+	values, err := await.Meta(ctx, s.cfg.Catalog.ListSettings)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r := &pb.ListSettingsResponse{}
 	for i := range values {
@@ -24,15 +24,15 @@ func (s *clusterService) ListSettings(ctx context.Context, _ *pb.ListSettingsReq
 }
 
 // SetSetting writes a setting to the meta shard. All nodes apply it within seconds.
-func (s *adminService) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.SetSettingResponse, error) {
-	v, err := awaitMetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
-		s.cluster.node.Catalog().SetSetting(q.Name, q.Value, done)
+func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.SetSettingResponse, error) {
+	v, err := await.MetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
+		s.cfg.Catalog.SetSetting(q.Name, q.Value, done)
 	})
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if v.Name == catalog.PlacementPaused {
-		s.cluster.awaitPaused(ctx, v.Value != 0)
+		s.awaitPaused(ctx, v.Value != 0)
 	}
 	return &pb.SetSettingResponse{Setting: toSetting(&v)}, nil
 }
@@ -42,7 +42,7 @@ const pauseTimeout = 5 * time.Second
 
 // awaitPaused waits until placement has applied the setting. Otherwise somebody who pauses it, and then adds
 // a node, could find replicas there.
-func (s *clusterService) awaitPaused(ctx context.Context, paused bool) {
+func (s *Service) awaitPaused(ctx context.Context, paused bool) {
 	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
 	defer cancel()
 	for ctx.Err() == nil {

@@ -1,4 +1,4 @@
-package server
+package await
 
 import (
 	"context"
@@ -18,10 +18,10 @@ func TestAwaitMetaAnswersInTime(t *testing.T) {
 		defer cancel()
 		silent := func(func(int, error)) {}
 		var noLeader *shard.NotLeaderError
-		if _, err := awaitMeta(ctx, silent); !errors.As(err, &noLeader) || noLeader.Shard != shard.MetaID || errors.Is(err, shard.ErrUndetermined) || ctx.Err() != nil {
+		if _, err := Meta(ctx, silent); !errors.As(err, &noLeader) || noLeader.Shard != shard.MetaID || errors.Is(err, shard.ErrUndetermined) || ctx.Err() != nil {
 			t.Errorf("a read: %v", err)
 		}
-		if _, err := awaitMetaWrite(ctx, silent); !errors.Is(err, shard.ErrUndetermined) || ctx.Err() != nil {
+		if _, err := MetaWrite(ctx, silent); !errors.Is(err, shard.ErrUndetermined) || ctx.Err() != nil {
 			t.Errorf("a write: %v", err)
 		}
 	})

@@ -1,11 +1,11 @@
-package server
+package admin
 
 import (
 	"context"
 	"time"
 
-	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -17,14 +17,14 @@ const cutoffsSpread = 1500 * time.Millisecond
 
 // AdvanceRevision makes the newest and the compacted revision at least the given one. When it returns, nodes that hear from the meta
 // shard refuse native reads and watches below it, too.
-func (s *adminService) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequest) (*pb.AdvanceRevisionResponse, error) {
-	_, err := awaitMetaWrite(ctx, func(done func(shard.Result, error)) {
-		s.cluster.node.Router().Do(shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}, advanceTimeout, done)
+func (s *Service) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisionRequest) (*pb.AdvanceRevisionResponse, error) {
+	_, err := await.MetaWrite(ctx, func(done func(shard.Result, error)) {
+		s.cfg.Router.Do(shard.Command{Kind: shard.KindAdvanceRevision, Revision: shard.Revision(q.Revision)}, advanceTimeout, done)
 	})
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
-	if len(s.cluster.node.Addresses()) > 1 {
+	if len(s.cfg.Node.Addresses()) > 1 {
 		select {
 		case <-time.After(cutoffsSpread):
 		case <-ctx.Done():
@@ -34,9 +34,9 @@ func (s *adminService) AdvanceRevision(ctx context.Context, q *pb.AdvanceRevisio
 }
 
 // addRevisions adds the newest and the compacted revision to a status, if the meta shard answers in time.
-func (s *clusterService) addRevisions(ctx context.Context, status *pb.StatusResponse) {
+func (s *Service) addRevisions(ctx context.Context, status *pb.StatusResponse) {
 	res, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Result, error)) {
-		s.node.Router().Do(shard.Command{Kind: shard.KindAllocate}, catalogTimeout, done)
+		s.cfg.Router.Do(shard.Command{Kind: shard.KindAllocate}, catalogTimeout, done)
 	})
 	if err != nil {
 		return

@@ -1,10 +1,11 @@
-package server
+package admin
 
 import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -12,13 +13,13 @@ import (
 const inspectedVersionsMax = 1000
 
 // InspectKey returns the versions of a key in this node's own replica.
-func (s *clusterService) InspectKey(_ context.Context, q *pb.InspectKeyRequest) (*pb.InspectKeyResponse, error) {
-	seen, err := s.node.Store().InspectKey(shard.UserKey(q.Key))
+func (s *Service) InspectKey(_ context.Context, q *pb.InspectKeyRequest) (*pb.InspectKeyResponse, error) {
+	seen, err := s.cfg.Store.InspectKey(shard.UserKey(q.Key))
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r := &pb.InspectKeyResponse{
-		Node: uint64(s.node.Identity().Node), Shard: uint64(seen.Shard), Replica: uint64(seen.Replica), Leading: seen.Leading,
+		Node: uint64(s.cfg.Identity.Node), Shard: uint64(seen.Shard), Replica: uint64(seen.Replica), Leading: seen.Leading,
 		GcThreshold: uint64(seen.GCThreshold), LastRevision: uint64(seen.LastRevision), Applied: seen.Applied,
 		More: len(seen.Versions) > inspectedVersionsMax,
 	}
@@ -38,4 +39,13 @@ func (s *clusterService) InspectKey(_ context.Context, q *pb.InspectKeyRequest) 
 		r.Decisions = append(r.Decisions, &pb.KeyDecision{Attempt: d.Attempt.String(), Revision: uint64(d.Revision), Held: d.Held, Parts: d.Parts})
 	}
 	return r, nil
+}
+
+// CheckShard starts a consistency check of a shard that this node leads.
+func (s *Service) CheckShard(ctx context.Context, q *pb.CheckShardRequest) (*pb.CheckShardResponse, error) {
+	index, err := await.Result(ctx, func(done func(uint64, error)) { s.cfg.Store.CheckConsistency(shard.ID(q.Shard), done) })
+	if err != nil {
+		return nil, err
+	}
+	return &pb.CheckShardResponse{Index: index}, nil
 }

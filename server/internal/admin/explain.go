@@ -1,17 +1,16 @@
-package server
+package admin
 
 import (
 	"context"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // ExplainPlacement merges the reasons of the placement driver with the nodes' reports.
-func (s *clusterService) ExplainPlacement(ctx context.Context, q *pb.ExplainPlacementRequest) (*pb.ExplainPlacementResponse, error) {
+func (s *Service) ExplainPlacement(ctx context.Context, q *pb.ExplainPlacementRequest) (*pb.ExplainPlacementResponse, error) {
 	query := node.ReportQuery{Placement: true}
 	switch {
 	case q.Shard != 0:
@@ -22,7 +21,7 @@ func (s *clusterService) ExplainPlacement(ctx context.Context, q *pb.ExplainPlac
 	query.ExplainShard, query.ExplainNode = shard.ID(q.Shard), shard.NodeID(q.Node)
 	v, err := s.view(ctx, query)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	var lines []string
 	switch {
@@ -34,7 +33,7 @@ func (s *clusterService) ExplainPlacement(ctx context.Context, q *pb.ExplainPlac
 		lines = v.explainAll()
 	}
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r := &pb.ExplainPlacementResponse{Lines: lines, Running: v.placement() != nil}
 	if q.Shard == 0 && q.Node == 0 {

@@ -1,0 +1,56 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusResponse, error) {
+	joinAnswers := s.askJoinList()
+	v, err := s.view(ctx, allWithKeys)
+	if err != nil {
+		return nil, err
+	}
+	v.joining = v.findJoining(joinAnswers(), slices.Contains(s.cfg.Join, s.cfg.Advertise))
+	r := v.status()
+	if !v.metaSilent {
+		s.addRevisions(ctx, r)
+	}
+	if q.Shards {
+		r.ShardInfos = v.shards()
+	}
+	return r, nil
+}
+
+func (s *Service) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.ListNodesResponse, error) {
+	v, err := s.view(ctx, node.ReportQuery{Placement: true})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.ListNodesResponse{Nodes: v.nodeInfos()}, nil
+}
+
+func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.ListShardsResponse, error) {
+	query := allWithKeys
+	if q.Id != 0 {
+		query.Shards, query.LeadingOnly = []shard.ID{shard.ID(q.Id)}, false
+	}
+	if len(q.Key) > 0 {
+		query.Key, query.LeadingOnly = shard.UserKey(q.Key), false
+	}
+	v, err := s.view(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	r := &pb.ListShardsResponse{}
+	for _, sh := range v.shards() {
+		if (q.Id == 0 || sh.Descriptor_.Id == q.Id) && (len(q.Key) == 0 || spanOf(sh).Contains(query.Key)) {
+			r.Shards = append(r.Shards, sh)
+		}
+	}
+	return r, nil
+}

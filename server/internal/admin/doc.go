@@ -1,0 +1,19 @@
+// Package admin answers operators: the service Cluster reads the cluster's state, and the service Admin changes it. Any node
+// answers for the whole cluster.
+//
+// A call asks all nodes for their reports at the same time (gather.go), and merges these with the meta shard's records into a view
+// (cluster_view.go). What follows is a function of the view, and is tested without a node:
+//
+//	status.go, explain.go  summarize it, and give placement's reasons
+//	preconditions.go       checks a request that changes the cluster
+//	forecast.go            says what placement would do after the request, for a dry run
+//
+// The checks tell an operator at once what the shard's leader or placement would find out later. Safety does not depend on them.
+// A request that passes is recorded for placement to execute (operations.go, scatter.go), or is sent to the shard's leader
+// (split.go, transfer_leader.go).
+//
+// # Errors
+//
+// Methods return the errors of package shard, and whoever registers the service makes statuses of them (api.Status). An error names
+// what is wrong in the request, and no flag. Where the command line has a flag for that, the error has a shard.Input.
+package admin

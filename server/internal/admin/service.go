@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Config is what the service needs from its node. Its functions are called concurrently.
+type Config struct {
+	Identity  storage.Identity
+	Advertise string   // the node's address
+	Join      []string // the addresses at which the node was told to find its cluster
+	Node      Node
+	Store     Store
+	Router    Router
+	Catalog   *catalog.Catalog
+	Peers     Peers
+	// Info returns what the node says of itself.
+	Info func() *pb.InfoResponse
+	// SupportedBy reports whether another node is heard at present.
+	SupportedBy func(shard.NodeID) bool
+	// UnixNow returns the wall clock, for records that operators read.
+	UnixNow func() uint64
+}
+
+// Node is the part of *node.Node that the service uses.
+type Node interface {
+	Address(shard.NodeID) string
+	Addresses() map[shard.NodeID]string
+	Report(node.ReportQuery) *pb.NodeReportResponse
+	Explain(q node.ReportQuery, report *pb.NodeReportResponse, done func(*pb.NodeReportResponse))
+	SplitShard(q shard.SplitRequest, done func(after []shard.Descriptor, err error))
+	Finalize(o node.FinalizeOptions, done func(node.Finalization, error))
+}
+
+// Store is the part of *replica.Store that the service uses.
+type Store interface {
+	Replicas() []*replica.Replica
+	InspectKey(key []byte) (replica.Inspection, error)
+	CheckConsistency(id shard.ID, done func(index uint64, err error))
+}
+
+// Router sends commands with the role of a node, as the node's *router.Router does.
+type Router interface {
+	Do(cmd shard.Command, timeout time.Duration, done func(shard.Result, error)) (cancel func())
+}
+
+// Peers is the part of node.Peers that the service uses.
+type Peers interface {
+	node.Introducer
+	Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error))
+	SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error))
+	TransferLeadership(address string, id shard.ID, target shard.ReplicaID, timeout time.Duration, done func(error))
+}
+
+// Service implements pb.ClusterServer and pb.AdminServer. It is safe for concurrent use.
+type Service struct {
+	pb.UnimplementedClusterServer
+	pb.UnimplementedAdminServer
+	cfg Config
+}
+
+// New returns the service of a node that has a cluster.
+func New(cfg Config) *Service { return &Service{cfg: cfg} }
+
+// Info says who the node is.
+func (s *Service) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
+	return s.cfg.Info(), nil
+}
+
+// Init refuses: the node has a cluster.
+func (s *Service) Init(context.Context, *pb.InitRequest) (*pb.InitResponse, error) {
+	return nil, invalidf("the node", "is node %d of cluster %v already", s.cfg.Identity.Node, s.cfg.Identity.Cluster)
+}
+
+// beforeDeadline returns the context for a change that is tried until it works. It ends shortly before the caller's
+// deadline, so that the caller learns why it has not, or after ten seconds if there is none.
+func beforeDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if deadline, limited := ctx.Deadline(); limited {
+		return context.WithTimeout(ctx, time.Until(deadline)*9/10)
+	}
+	return context.WithTimeout(ctx, 10*time.Second)
+}

@@ -1,0 +1,103 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// info is the answer to Cluster.Info.
+func (s *server) info() *pb.InfoResponse {
+	r := fromIntroduction(s.node.Introduce())
+	r.Incarnation = s.node.Identity().Incarnation
+	if meta, leader, ok := s.node.Meta(); ok {
+		r.Meta = api.FromDescriptor(&meta)
+		r.MetaLeaderNode = uint64(leader)
+	}
+	return r
+}
+
+func fromIntroduction(said node.Introduction) *pb.InfoResponse {
+	if said.Cluster.IsZero() {
+		return &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor}, NewestClusterVersion: uint32(said.Newest)}
+	}
+	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes), NewestClusterVersion: uint32(said.Newest)}
+}
+
+func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
+	if err := api.CheckNodeVersion(r); err != nil {
+		return node.Introduction{}, err
+	}
+	newest := api.ToClusterVersion(r.NewestClusterVersion)
+	if u := r.Uninitialized; u != nil {
+		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest}, nil
+	}
+	cluster, err := api.ToClusterID(r.ClusterId)
+	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err
+}
+
+func fromNodeAddresses(m map[shard.NodeID]storage.NodeAddress) []*pb.NodeAddress {
+	var out []*pb.NodeAddress
+	for id, a := range m {
+		out = append(out, &pb.NodeAddress{NodeId: uint64(id), Address: a.Address, Incarnation: a.Incarnation})
+	}
+	return out
+}
+
+func toNodeAddresses(list []*pb.NodeAddress) map[shard.NodeID]storage.NodeAddress {
+	m := make(map[shard.NodeID]storage.NodeAddress, len(list))
+	for _, n := range list {
+		m[shard.NodeID(n.NodeId)] = storage.NodeAddress{Address: n.Address, Incarnation: n.Incarnation}
+	}
+	return m
+}
+
+// sameCluster returns an error if the store belongs to another cluster than the nodes at the
+// addresses, which are those of other nodes. One node of the right cluster among them is enough. So
+// is one that does not answer: after a power failure the nodes of the right cluster are all silent
+// until one of them starts.
+func sameCluster(peers node.Introducer, store string, own shard.ClusterID, addresses []string) error {
+	type answer struct {
+		node.Introduction
+		address string
+		err     error
+	}
+	answers := make(chan answer, len(addresses))
+	for _, address := range addresses {
+		peers.Introduce(address, clusterCheckTimeout, func(said node.Introduction, err error) { answers <- answer{said, address, err} })
+	}
+	var foreign error
+	for range addresses {
+		switch a := <-answers; {
+		case a.err != nil || a.Cluster == own:
+			return nil
+		case !a.Cluster.IsZero():
+			foreign = fmt.Errorf("store %s belongs to cluster %v, but %s is cluster %v; use another --store, or --join the right cluster", store, own, a.address, a.Cluster)
+		}
+	}
+	return foreign
+}
+
+// clusterCheckTimeout bounds sameCluster.
+const clusterCheckTimeout = 2 * time.Second
+
+// logRefusingNodes asks each known node once who it is, and logs those that this one cannot work with. The
+// transport learns no reason from a node that does not know its protocol.
+func (s *server) logRefusingNodes() {
+	for id, address := range s.node.Addresses() {
+		if id == s.identity.Node {
+			continue
+		}
+		s.peers.Introduce(address, clusterCheckTimeout, func(_ node.Introduction, err error) {
+			if denied := (*shard.DeniedError)(nil); errors.As(err, &denied) {
+				s.log.Error("this node cannot work with another one", "peer", uint64(id), "address", address, "err", err)
+			}
+		})
+	}
+}
