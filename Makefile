@@ -43,13 +43,13 @@ demo: build ## build, then run a three-node cluster in a temporary folder until 
 	@bin/kiloraft demo $(ARGS)
 
 # The longest package begins first, and the others run beside it.
-test: ## run every test
+test: ## test the packages, a few simulated clusters and real processes; other targets have the longer suites
 	$(GO) test $(ARGS) ./test/e2e ./...
 
 e2e: ## run the tests with real processes alone
 	$(GO) test -count=1 $(ARGS) ./test/e2e/...
 
-race: ## run every test under the race detector (needs a C compiler)
+race: ## run these tests under the race detector (needs a C compiler)
 	CGO_ENABLED=1 $(GO) test -race $(ARGS) ./...
 
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)
@@ -88,7 +88,7 @@ lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
 	$(GOTOOL) staticcheck -tags releases ./...
 	$(GO) test -count=1 ./internal/lint/...
 
-generate: ## reproduce the generated code with pinned tools
+generate: ## reproduce the generated code with pinned tools, and the reference pages
 	$(GO) generate ./...
 
 bench: build ## puts and gets on a three-node cluster with 48 shards

@@ -24,8 +24,8 @@
 // If an answer is lost and no later attempt can find out more, the call ends with
 // ErrUndetermined.
 //
-// Put, Delete, CompareAndSwap, Batch and Transact are atomic. A batch lies within one shard. DeleteRange and
-// MultiPut are not atomic.
+// Put, Delete, CompareAndSwap, Batch and Transact are atomic, in whichever shards their keys are. DeleteRange is
+// atomic up to shard.DeleteRangeMax keys. MultiPut is not atomic.
 //
 // Transact runs a function that reads and writes keys one after the other, and commits all of it at once, or
 // calls the function again if other writes came between. It makes a Batch of what the function did:

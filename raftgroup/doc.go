@@ -88,7 +88,8 @@
 // Past them proposals fail with shard.ErrBusy, and messages are dropped and counted: raft
 // repeats them. config.go has all other bounds.
 //
-// The package knows nothing of keys, revisions or commands: an operation is a byte slice.
+// The package decodes no command: an operation is a byte slice, and a Result's revision only passes through. Of keys it knows
+// the spans of descriptors, which splits divide and snapshots replace.
 //
 // # Reading order
 //

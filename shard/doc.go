@@ -5,6 +5,10 @@
 //   - commands, which a client encodes once, except for the retry fields, and which enter the
 //     log of a group in that encoding (command.go), with their limits (limits.go,
 //     command_check.go)
+//   - batches of compares and operations (command_batch.go), and their shares and two-phase
+//     commit over several shards (batch_share.go, transaction.go)
+//   - leases on keys (lease.go), and what a key records beside its value (key_meta.go)
+//   - the flags, positions and events of watches (watch.go)
 //   - the frames of a client stream (frame.go)
 //   - the closed set of errors, each with what the caller does next (errors.go)
 //
@@ -14,6 +18,6 @@
 //	frame := shard.AppendRequest(shard.BeginRequests(nil), &shard.Request{ID: 1, Target: target, Command: command})
 //
 // The package has no goroutines and no state, and imports no other package of Kiloraft but
-// internal/codec and internal/planted. Every decoder refuses malformed input with an error
-// that wraps ErrMalformed. None panics, and none allocates more than a multiple of its input.
+// internal/codec, internal/clusterversion and internal/planted. Every decoder refuses malformed input with
+// an error that wraps ErrMalformed. None panics, and none allocates more than a multiple of its input.
 package shard

@@ -56,9 +56,10 @@
 //	0x02 key 0x00 revision(8) 0x09             user keyspace: a version, newest first
 //
 // key is a full key: the byte of its keyspace, then the user's key. A version consists of
-// flags, the ID of the operation that wrote it, and the value; a tombstone has no value,
-// and a marker names the version that holds the value (version.go). The system keyspace
-// holds the meta shard's records: nodes, directory, ID counters, settings, the cluster version, and the
+// flags, the ID of the operation that wrote it, the key's version number and create revision,
+// its lease if it has one, and the value. A tombstone ends after the ID. A marker has the
+// revision of the version that holds the value instead (version.go). The system keyspace
+// holds the meta shard's records: nodes, directory, ID counters, settings, leases, the cluster version, and the
 // last placement operation of each shard. They are unversioned because revisions are allocated
 // by that very shard.
 //

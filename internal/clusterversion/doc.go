@@ -20,5 +20,5 @@
 //
 // While binaries are replaced, minimum and active stay as they are. So nothing new is written, and
 // every node can go back. `kiloraft upgrade finalize` then raises both; package server/node has that
-// protocol. CONTRIBUTING.md says how to change a format.
+// protocol. docs/internals/formats.md says how to change a format.
 package clusterversion

@@ -1,5 +1,5 @@
 // Package goldentest pins formats on disk and on the wire to golden files, and golden files to cluster
-// versions. CONTRIBUTING.md says how to change a format.
+// versions. docs/internals/formats.md says how to change a format.
 //
 // Samples pin what an encoder writes:
 //

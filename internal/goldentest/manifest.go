@@ -91,7 +91,7 @@ func CheckManifests(tree, manifests fs.FS, versions []clusterversion.Version) ([
 	}
 	for _, f := range c.unlisted {
 		c.report("%s is in no manifest; its line is\n%s\nA new format needs a new cluster version N, and files named vN_*. "+
-			`A further sample of an unchanged format needs a supplement. See "How to change a format" in CONTRIBUTING.md.`, f.path, f.line())
+			`A further sample of an unchanged format needs a supplement. See "How to change a format" in docs/internals/formats.md.`, f.path, f.line())
 	}
 	return c.problems, nil
 }

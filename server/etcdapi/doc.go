@@ -1,5 +1,5 @@
 // Package etcdapi serves etcd's v3 API on all keys of the store: KV, Watch, Lease, Lock, Election, Cluster, Maintenance and Auth.
-// docs/etcd.md lists the differences to etcd.
+// docs/etcd/differences.md lists the differences to etcd.
 //
 //	s := etcdapi.New(config)
 //	s.Register(rpc)

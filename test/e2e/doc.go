@@ -16,6 +16,10 @@
 // TestBadInput sends what a node must refuse, over every interface. Its inputs are in the files
 // badinput_*_test.go.
 //
+// The files manual_*_test.go type the commands of all pages, check their links, and generate the reference pages.
+//
 // Each cluster has free ports and a temporary folder. Its processes are killed when the test ends,
 // and also if the test process dies.
 package e2e
+
+//go:generate go test -count=1 -run ^TestManualReference$ . -update

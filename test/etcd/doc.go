@@ -3,7 +3,7 @@
 //	make etcd-suites
 //	make etcd-suites SUITES=etcd3,cacher ARGS='-run TestWatch'
 //
-// suites.go lists the suites, and docs/testing.md describes them. Binaries and logs go to $SUITES_BIN. The command runs in
+// suites.go lists the suites, and docs/internals/testing.md describes them. Binaries and logs go to $SUITES_BIN. The command runs in
 // its own folder, and needs Linux.
 //
 // This is a module of its own, so that Kiloraft does not depend on etcd's server. The folder kubernetes is another one,

@@ -1,4 +1,4 @@
-// Package migration moves data between real processes of etcd and Kiloraft, with the commands of docs/migrating.md.
+// Package migration moves data between real processes of etcd and Kiloraft, with the commands of docs/etcd/migrating.md.
 // KILORAFT names the binary, and SUITES_BIN the folder of etcd, etcdctl and etcdutl.
 package migration
 

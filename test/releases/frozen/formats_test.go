@@ -25,7 +25,7 @@ func TestManifestsNeverChange(t *testing.T) {
 	for _, first := range addedManifests(r) {
 		if text, exists := today[path.Base(first.path)]; !exists || text != r.read(first) {
 			t.Errorf("the manifest %s is gone, or differs from the one of commit %s. Restore it (git show %s:%s), and put the change under a new "+
-				`cluster version. See "How to change a format" in CONTRIBUTING.md.`, path.Base(first.path), first.commit, first.commit, first.path)
+				`cluster version. See "How to change a format" in docs/internals/formats.md.`, path.Base(first.path), first.commit, first.commit, first.path)
 		}
 	}
 }

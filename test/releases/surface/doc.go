@@ -13,7 +13,7 @@
 //
 // testdata/releases has the surface of each release. The test fails if one of its lines is missing from today's surface, unless
 // testdata/exceptions.txt lists the line with a reason. It also fails if an exception is not missing, or if
-// docs/operating/upgrading.md does not name it. A surface shows names and types. The tests beside each deprecated.go show behaviour.
+// docs/using/deprecations.md does not name it. A surface shows names and types. The tests beside each deprecated.go show behaviour.
 //
 // To add a release, run this in its checkout, and commit the new file:
 //

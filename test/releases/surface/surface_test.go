@@ -19,7 +19,7 @@ var (
 const (
 	root           = "../../.."
 	exceptionsFile = "testdata/exceptions.txt"
-	pageFile       = "docs/operating/upgrading.md"
+	pageFile       = "docs/using/deprecations.md"
 )
 
 func TestSurface(t *testing.T) {

@@ -10,47 +10,58 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
 )
 
-// TestReadme types the commands of README.md, from the first line to the last, as a newcomer does:
-// in one shell in an empty folder, with `start` and the demo in terminals of their own. Every command
-// must succeed, and print what its comment says.
+// TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
+// folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
+// A block whose first line begins with "# Needs" is left out.
 //
-// Three things differ. Nodes listen on other loopback addresses than 127.0.0.1, so that nothing else
-// is in the way. Benchmarks take a second. Of `make`, only the target is checked.
-func TestReadme(t *testing.T) {
-	r := newReader(t)
-	for _, line := range readmeCommands(t) {
-		r.typeLine(line)
+// Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
+// Benchmarks take a second. `make` and `go` only say what they would do.
+func TestManual(t *testing.T) {
+	total := 0
+	for i, p := range readPages(t) {
+		lines := p.commands()
+		if total += len(lines); len(lines) == 0 {
+			continue
+		}
+		t.Run(p.path, func(t *testing.T) {
+			t.Parallel()
+			r := newReader(t, fmt.Sprintf("127.77.%d.1", i))
+			if strings.Contains(p.text, "[`make demo` running]") {
+				r.imitateDemo()
+			}
+			for _, line := range lines {
+				r.typeLine(line)
+			}
+		})
 	}
-	if r.typed < 50 {
-		t.Errorf("only %d commands were found", r.typed)
+	if total < 100 {
+		t.Errorf("only %d commands were found", total)
 	}
 }
 
-// readmeCommands returns the lines of all code blocks without a language.
-func readmeCommands(t *testing.T) (lines []string) {
-	inBlock, isShell := false, false
-	for line := range strings.Lines(readFile(t, "../../README.md")) {
-		line = strings.TrimSpace(line)
-		switch {
-		case strings.HasPrefix(line, "```"):
-			inBlock, isShell = !inBlock, line == "```"
-		case inBlock && isShell && line != "":
-			lines = append(lines, line)
+// commands returns the lines of the code blocks that have the language sh, or none.
+func (p page) commands() (lines []string) {
+	for _, block := range codeBlock.FindAllStringSubmatch(p.text, -1) {
+		language, code := block[1], strings.TrimSpace(block[2])
+		if (language == "sh" || language == "") && !strings.HasPrefix(code, "# Needs") {
+			lines = append(lines, strings.Split(strings.ReplaceAll(code, "\\\n", ""), "\n")...)
 		}
 	}
-	return lines
+	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 
 // reader is somebody who types.
 type reader struct {
 	t       *testing.T
 	dir     string
+	host    string // in place of 127.0.0.1
 	shell   *exec.Cmd
 	input   io.Writer      // of the shell
 	results *bufio.Scanner // exit codes of the shell's commands
@@ -63,8 +74,8 @@ type reader struct {
 	revisions map[string]string // those that were printed, by those in the text
 }
 
-func newReader(t *testing.T) *reader {
-	r := &reader{t: t, dir: t.TempDir(), revisions: map[string]string{}}
+func newReader(t *testing.T, host string) *reader {
+	r := &reader{t: t, dir: t.TempDir(), host: host, revisions: map[string]string{}}
 	if err := os.MkdirAll(filepath.Join(r.dir, "bin"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -89,6 +100,11 @@ func newReader(t *testing.T) *reader {
 		_ = shell.Wait()
 	})
 	r.shell, r.input, r.results = shell, input, bufio.NewScanner(output)
+	root, err := filepath.Abs(moduleRoot)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.run(fmt.Sprintf(`make() { command make -C %[1]q -n "$@"; }; go() { command go -C %[1]q "$1" -n "${@:2}"; }`, root))
 	return r
 }
 
@@ -101,6 +117,8 @@ func (r *reader) command(line string) *exec.Cmd {
 			cmd.Env = append(cmd.Env, e)
 		}
 	}
+	cmd.Env = append(cmd.Env, "PATH="+filepath.Join(r.dir, "bin")+":"+os.Getenv("PATH"),
+		r.translate("KILORAFT_ENDPOINTS=127.0.0.1:7400,127.0.0.1:7402,127.0.0.1:7404"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	return cmd
 }
@@ -133,9 +151,9 @@ func (r *reader) translate(line string) string {
 	if r.demo != "" && strings.HasPrefix(line, "export KILORAFT_ENDPOINTS=") {
 		return "export KILORAFT_ENDPOINTS=" + r.demo
 	}
-	line = exampleHost.ReplaceAllString(strings.ReplaceAll(line, "127.0.0.1", "127.0.77.1"), "127.0.77.1$1")
+	line = exampleHost.ReplaceAllString(strings.ReplaceAll(line, "127.0.0.1", r.host), r.host+"$1")
 	if node := certsOfNode.FindStringSubmatch(line); node != nil { // on a machine of its own
-		line = strings.NewReplacer("0.0.0.0", "127.0.77.1"+node[1], "/var/lib/kiloraft", "./var"+node[1]).Replace(line)
+		line = strings.NewReplacer("0.0.0.0", r.host+node[1], "/var/lib/kiloraft", "./var"+node[1]).Replace(line)
 	}
 	return revisionFlag.ReplaceAllStringFunc(line, func(flag string) string {
 		if printed, ok := r.revisions[strings.TrimPrefix(flag, "revision ")]; ok {
@@ -151,16 +169,16 @@ func (r *reader) typeLine(text string) {
 	line, comment, _ := strings.Cut(text, " #")
 	line, comment = strings.TrimSpace(r.translate(line)), strings.TrimSpace(comment)
 	switch {
-	case strings.HasPrefix(line, "make"):
-		if out, err := exec.Command("make", append([]string{"-C", "../..", "-n"}, strings.Fields(line)[1:]...)...).CombinedOutput(); err != nil {
-			r.t.Errorf("%s: %v\n%s", text, err, out)
-		}
-		if line == "make demo" {
-			r.startDemo()
-		}
-	case strings.Contains(line, "kiloraft start "):
-		r.startNode(line)
-	case strings.Contains(line, "kiloraft bench "):
+	case line == "make demo":
+		r.check(text, comment, r.run(line))
+		r.startDemo()
+	case strings.HasPrefix(line, "kiloraft start "):
+		r.startTerminal(line)
+		r.nodes++
+		r.awaitNodes()
+	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
+		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
+	case strings.HasPrefix(line, "kiloraft bench "):
 		r.check(text, comment, r.run(line+" --duration 1s --warmup 0s --clients 16"))
 	default:
 		r.check(text, comment, r.run(line))
@@ -200,7 +218,7 @@ func (r *reader) startTerminal(line string) (log string) {
 		r.t.Fatal(err)
 	}
 	defer f.Close()
-	cmd := r.command(`PATH=$PWD/bin:$PATH; exec ` + line)
+	cmd := r.command("exec " + strings.TrimSuffix(line, "&"))
 	cmd.Stdout, cmd.Stderr = f, f
 	if err := cmd.Start(); err != nil {
 		r.t.Fatal(err)
@@ -222,7 +240,6 @@ func (r *reader) closeTerminals() {
 		_ = cmd.Wait()
 		hangs.Stop()
 	}
-	r.terminals, r.nodes, r.cluster = nil, 0, ""
 }
 
 func (r *reader) startDemo() {
@@ -235,17 +252,13 @@ func (r *reader) startDemo() {
 	})
 }
 
-// startNode starts a node. The demo, or the cluster of another section, is stopped before.
-func (r *reader) startNode(line string) {
+// imitateDemo starts the cluster that the demo does. Demos that start at the same time would race for their ports.
+func (r *reader) imitateDemo() {
 	r.t.Helper()
-	if r.demo != "" || strings.Contains(line, "--certs-dir") && r.cluster != "" {
-		r.closeTerminals()
-		r.demo = ""
-		r.run(r.translate("export KILORAFT_ENDPOINTS=127.0.0.1:7400,127.0.0.1:7402,127.0.0.1:7404")) // the demo's in the text
-	}
-	r.startTerminal(line)
-	r.nodes++
-	r.awaitNodes()
+	r.typeLine("kiloraft start --insecure --store demo1 --listen 127.0.0.1:7400 --http 127.0.0.1:7401")
+	r.typeLine("kiloraft start --insecure --store demo2 --listen 127.0.0.1:7402 --http 127.0.0.1:7403 --join 127.0.0.1:7400")
+	r.typeLine("kiloraft start --insecure --store demo3 --listen 127.0.0.1:7404 --http 127.0.0.1:7405 --join 127.0.0.1:7400")
+	r.typeLine("kiloraft init --endpoints 127.0.0.1:7400 --shards 8")
 }
 
 // awaitNodes waits until all nodes are part of the cluster and all shards are replicated, if the

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+
+	"github.com/kiloraft/kiloraft/placement/catalog"
+)
+
+var update = flag.Bool("update", false, "write the tables of the reference pages")
+
+// generatedBelow divides a reference page. What follows it is generated.
+const generatedBelow = "<!-- make generate writes the rest of this page. -->\n"
+
+// TestManualReference fails if a reference page differs from the code. With -update it writes the pages.
+func TestManualReference(t *testing.T) {
+	for name, tables := range map[string]string{"settings.md": settingsTable(), "metrics.md": metricsTables(scrapeAllMetrics(t))} {
+		file := filepath.Join(moduleRoot, "docs/operating", name)
+		head, old, _ := strings.Cut(readFile(t, file), generatedBelow)
+		if *update {
+			writeFile(t, file, head+generatedBelow+tables)
+		} else if old != tables {
+			t.Errorf("%s is stale: run make generate", file)
+		}
+	}
+}
+
+func settingsTable() string {
+	table := "\n| setting | default | allowed | meaning |\n|---|---|---|---|\n"
+	for _, s := range catalog.Settings() {
+		allowed := s.Format(s.Min) + " to " + s.Format(s.Max)
+		if s.Kind == catalog.SettingBoolean {
+			allowed = s.Allowed()
+		} else if s.Off {
+			allowed = "0, or " + allowed
+		}
+		table += fmt.Sprintf("| `%s` | %s | %s | %s |\n", s.Name, s.Format(s.Default), allowed, s.Doc)
+	}
+	return table
+}
+
+// scrapeAllMetrics returns /metrics of a node that has certificates and has served etcd's API. Other nodes lack some metrics.
+func scrapeAllMetrics(t *testing.T) string {
+	c := startSecureCluster(t, 1, 1)
+	file := func(name string) string { return filepath.Join(c.clientCerts, name) }
+	secure, err := transport.TLSInfo{TrustedCAFile: file("ca.crt"), CertFile: file("client.app.crt"), KeyFile: file("client.app.key")}.ClientConfig()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := etcdClientOf(t, secure.Clone(), c.nodes...).Put(t.Context(), "k", "v"); err != nil {
+		t.Fatal(err)
+	}
+	web := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
+	response, err := web.Get("https://" + c.nodes[0].http + "/metrics")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("%s, %v: %s", response.Status, err, text)
+	}
+	return string(text)
+}
+
+var (
+	// metricFamily matches a metric's name, help and type, and the labels of its first sample.
+	metricFamily = regexp.MustCompile(`# HELP (kiloraft_\w+) (.*)\n# TYPE \w+ (\w+)\n\w+(?:\{(.*)\})?`)
+	labelValue   = regexp.MustCompile(`="[^"]*"`)
+)
+
+// metricsTables keeps the order of a scrape, which is by name.
+func metricsTables(scrape string) string {
+	const head = "\n\n| metric | type | labels | meaning |\n|---|---|---|---|\n"
+	current, deprecated := "\n## Current"+head, "\n## Deprecated"+head
+	for _, m := range metricFamily.FindAllStringSubmatch(scrape, -1) {
+		name, help, kind, labels := m[1], m[2], m[3], strings.ReplaceAll(labelValue.ReplaceAllString(m[4], ""), ",", ", ")
+		row := fmt.Sprintf("| `%s` | %s | %s | %s |\n", name, kind, labels, help)
+		if strings.HasPrefix(help, "Deprecated") {
+			deprecated += row
+		} else {
+			current += row
+		}
+	}
+	return current + deprecated
+}
