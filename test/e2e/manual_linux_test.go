@@ -22,7 +22,7 @@ import (
 // A block whose first line begins with "# Needs" is left out.
 //
 // Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
-// Benchmarks take a second. `make` and `go` only say what they would do.
+// Benchmarks are small and take a second. `make` and `go` only say what they would do.
 func TestManual(t *testing.T) {
 	total := 0
 	for i, p := range readPages(t) {
@@ -179,7 +179,7 @@ func (r *reader) typeLine(text string) {
 	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
 		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
 	case strings.HasPrefix(line, "kiloraft bench "):
-		r.check(text, comment, r.run(line+" --duration 1s --warmup 0s --clients 16"))
+		r.check(text, comment, r.run(line+" --duration 1s --warmup 0s --clients 16 --keys 1000"))
 	default:
 		r.check(text, comment, r.run(line))
 		if _, flags, ok := strings.Cut(line, "kiloraft init "); ok {
