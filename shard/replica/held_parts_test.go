@@ -98,13 +98,13 @@ func TestStatsAndSlowRequestsOfATransaction(t *testing.T) {
 	if s := h.store.Stats(); s.TransactionsRunning != 1 || s.Transactions != 0 {
 		t.Errorf("%+v", s)
 	}
-	h.env.Skip(2 * time.Second)
+	h.env.Jump(2 * time.Second)
 	og.apply(t) // the prepare
 	checkLog(t, log, `level=WARN msg="slow request" shard=8 kind=prepare took=2s queue=0s quorum=2s apply=0s`)
 	blockedGet, blockedPut := h.send(target(8), get("\x02n")), h.send(target(8), put("\x02n", "w"))
 	og.confirm(nil)
 	h.env.Drain()
-	h.env.Skip(3 * time.Second)
+	h.env.Jump(3 * time.Second)
 	g.apply(t) // the decision
 	checkLog(t, log, `level=WARN msg="slow request" shard=7 kind=transaction took=5s queue=0s prepare=2s revision=0s quorum=3s apply=0s`)
 	if seen, err := h.store.InspectKey([]byte("\x02c")); err != nil || len(seen.Decisions) != 1 || seen.Decisions[0].Revision != 1 || len(seen.Parts) != 0 {

@@ -22,7 +22,7 @@ func newSlowTest(t *testing.T) (*testStore, *strings.Builder) {
 	h := newTestStore(t, func(c *Config) {
 		c.Logger = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{ReplaceAttr: withoutTime}))
 	})
-	h.env.Skip(time.Hour)
+	h.env.Jump(time.Hour)
 	h.store.SetSlowRequests(time.Second)
 	return h, log
 }
@@ -38,7 +38,7 @@ func checkLog(t *testing.T, log *strings.Builder, want string) {
 func TestSlowWriteIsLogged(t *testing.T) {
 	h, log := newSlowTest(t)
 	_, g := h.addShard(7, "\x02b", "\x02m")
-	wait := func(d time.Duration) { h.env.Skip(d) }
+	wait := func(d time.Duration) { h.env.Jump(d) }
 
 	h.revisions.held = true
 	h.send(target(7), put("\x02c", "secret"))
@@ -70,14 +70,14 @@ func TestSlowReadIsLogged(t *testing.T) {
 	_, g := h.addShard(7, "\x02b", "\x02m")
 	h.write(g, "\x02c", "secret")
 	h.send(target(7), get("\x02c"))
-	h.env.Skip(2 * time.Second)
+	h.env.Jump(2 * time.Second)
 	g.confirm(nil)
-	h.env.Skip(3 * time.Second)
+	h.env.Jump(3 * time.Second)
 	h.env.Drain()
 	checkLog(t, log, `level=WARN msg="slow request" shard=7 kind=get took=5s confirm=2s queue=3s view=0s`)
 
 	h.send(target(7), get("\x02c"))
-	h.env.Skip(2 * time.Second)
+	h.env.Jump(2 * time.Second)
 	g.confirm(shard.ErrUnavailable)
 	checkLog(t, log, `level=WARN msg="slow request" shard=7 kind=get took=2s confirm=2s error="`+shard.ErrUnavailable.Error()+`"`)
 }
@@ -90,7 +90,7 @@ func TestSlowRequestsAreLoggedAtABoundedRate(t *testing.T) {
 		for range count {
 			h.send(target(7), get("\x02c"))
 		}
-		h.env.Skip(2 * time.Second)
+		h.env.Jump(2 * time.Second)
 		g.confirm(nil)
 		h.env.Drain()
 		return strings.Count(log.String(), "\n")

@@ -26,7 +26,7 @@ func (e *Env) Drain() (steps int) {
 func (e *Env) Run(d time.Duration, stop func() bool) bool {
 	for end := e.Now() + d; !stop(); {
 		if !e.stepUntil(end) {
-			e.Skip(end - e.Now())
+			e.Jump(end - e.Now())
 			return false
 		}
 	}
@@ -36,8 +36,8 @@ func (e *Env) Run(d time.Duration, stop func() bool) bool {
 // Advance runs the steps of the next d.
 func (e *Env) Advance(d time.Duration) { e.Run(d, func() bool { return false }) }
 
-// Skip adds d to the clock and runs nothing, as if the process had been paused.
-func (e *Env) Skip(d time.Duration) {
+// Jump adds d to the clock and runs nothing, as if the process had been paused.
+func (e *Env) Jump(d time.Duration) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.now += d
