@@ -19,7 +19,7 @@ import (
 
 // TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
 // folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
-// A block whose first line begins with "# Needs" is left out.
+// A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed.
 //
 // Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
 // Benchmarks are small and take a second. `make` and `go` only say what they would do.
@@ -50,7 +50,13 @@ func TestManual(t *testing.T) {
 func (p page) commands() (lines []string) {
 	for _, block := range codeBlock.FindAllStringSubmatch(p.text, -1) {
 		language, code := block[1], strings.TrimSpace(block[2])
-		if (language == "sh" || language == "") && !strings.HasPrefix(code, "# Needs") {
+		if needs, ok := strings.CutPrefix(code, "# Needs "); ok {
+			needs, code, _ = strings.Cut(needs, ".\n")
+			if _, err := exec.LookPath(needs); err != nil {
+				continue
+			}
+		}
+		if language == "sh" || language == "" {
 			lines = append(lines, strings.Split(strings.ReplaceAll(code, "\\\n", ""), "\n")...)
 		}
 	}
