@@ -74,7 +74,7 @@ func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.Batch
 // toBatchRequest converts a batch. The client checks the rest.
 func toBatchRequest(q *pb.BatchRequest) (b client.BatchRequest, err error) {
 	if n := len(q.Compares) + len(q.Then) + len(q.Otherwise); n > shard.BatchOpsMax {
-		return b, &shard.InvalidError{Field: "batch", Reason: fmt.Sprintf("has %d compares and operations, the limit is %d", n, shard.BatchOpsMax)}
+		return b, shard.InputBatch.Invalidf("has %d compares and operations, the limit is %d", n, shard.BatchOpsMax)
 	}
 	for i, c := range q.Compares {
 		compare := client.Compare{Key: c.GetKey()}
@@ -117,7 +117,7 @@ func toBatchOps(list string, operations []*pb.BatchOperation) ([]client.BatchOp,
 			return nil, &shard.InvalidError{Field: fmt.Sprintf("%s[%d]", list, i), Reason: "is no operation: put, delete or get"}
 		}
 		if seen[string(ops[i].Key)] {
-			return nil, &shard.InvalidError{Field: "batch", Reason: `names key "` + client.FormatKey(ops[i].Key) + `" twice in one list`}
+			return nil, shard.InputBatch.Invalidf(`names key "%s" twice in one list`, client.FormatKey(ops[i].Key))
 		}
 		seen[string(ops[i].Key)] = true
 	}

@@ -121,15 +121,14 @@ func (c *Config) check() error {
 	case !c.Insecure:
 		return nil
 	}
-	for _, a := range []struct{ flag, address string }{{"--listen", c.Listen}, {"--http", c.HTTP}, {"--advertise", c.Advertise}} {
-		if a.address == "" && a.flag != "--listen" {
-			continue
-		}
-		if err := checkLoopbackAddress(a.flag, a.address); err != nil {
-			return err
-		}
+	err := checkLoopbackAddress("--listen", c.Listen)
+	if err == nil && c.HTTP != "" {
+		err = checkLoopbackAddress("--http", c.HTTP)
 	}
-	return nil
+	if err == nil && c.Advertise != "" {
+		err = checkLoopbackAddress("--advertise", c.Advertise)
+	}
+	return err
 }
 
 // server is a running process. Its fields are set in the order of the calls in Run.

@@ -213,9 +213,9 @@ func (c *Command) checkBatch() error {
 	n := len(c.Compares) + len(c.Then) + len(c.Else)
 	switch {
 	case len(c.Then)+len(c.Else) == 0:
-		return &InvalidError{Field: "batch", Reason: "has no operation in either list"}
+		return InputBatch.Invalidf("has no operation in either list")
 	case n > BatchOpsMax:
-		return &InvalidError{Field: "batch", Reason: fmt.Sprintf("has %s compares and operations, the limit is %s", withCommas(n), withCommas(BatchOpsMax))}
+		return InputBatch.Invalidf("has %s compares and operations, the limit is %s", withCommas(n), withCommas(BatchOpsMax))
 	}
 	bytes := 0
 	for i := range c.Compares {
@@ -241,7 +241,7 @@ func (c *Command) checkBatch() error {
 		}
 	}
 	if most := RequestBytesMax - batchOverhead; bytes > most {
-		return &InvalidError{Field: "batch", Reason: fmt.Sprintf("has %s bytes, the limit is %s", withCommas(bytes), withCommas(most))}
+		return InputBatch.Invalidf("has %s bytes, the limit is %s", withCommas(bytes), withCommas(most))
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (o *BatchOp) check() error {
 	switch o.Kind {
 	case KindPut, KindDelete, KindDeleteLeased, KindGet:
 		if o.End != nil {
-			return &InvalidError{Field: "batch", Reason: "has an operation on one key with the end of a range"}
+			return InputBatch.Invalidf("has an operation on one key with the end of a range")
 		}
 		return checkBatchKey(o.Key, o.Value)
 	case KindScan, KindDeleteRange:
@@ -283,7 +283,7 @@ func (o *BatchOp) check() error {
 		}
 		return checkRange(o.Key, o.End)
 	}
-	return &InvalidError{Field: "batch", Reason: "has an operation that is not a put, delete, get or scan"}
+	return InputBatch.Invalidf("has an operation that is not a put, delete, get or scan")
 }
 
 func checkBatchKey(key, value []byte) error {
@@ -326,7 +326,7 @@ func checkWrites(ops []BatchOp) error {
 			deleted = MaxKey(deleted, w.End)
 			continue
 		case bytes.Equal(w.Start, written), bytes.Compare(w.Start, deleted) < 0:
-			return &InvalidError{Field: "batch", Reason: "writes key \"" + FormatKey(w.Start) + "\" twice in one list"}
+			return InputBatch.Invalidf("writes key \"%s\" twice in one list", FormatKey(w.Start))
 		}
 		written = w.Start
 	}

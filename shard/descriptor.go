@@ -73,8 +73,14 @@ func (d *Descriptor) SpanError() error {
 	if d.Epoch.Version == FirstVersion {
 		return ErrSpansShards
 	}
-	return &OutcomeLostError{Reason: "a split may have separated its keys since an earlier attempt"}
+	return &OutcomeLostError{Reason: splitReason}
 }
+
+// splitReason is frozen: on the wire nothing else tells that cause from others.
+const splitReason = "a split may have separated its keys since an earlier attempt"
+
+// BySplit reports whether e is that of SpanError.
+func (e *OutcomeLostError) BySplit() bool { return e.Reason == splitReason }
 
 // Replica returns the replica with the given ID.
 func (d *Descriptor) Replica(id ReplicaID) (Replica, bool) {

@@ -57,7 +57,7 @@ var (
 	ErrCompacted = errors.New("the revision is compacted: it is older than the retention, and its versions may be gone")
 )
 
-// InvalidError is bad input: the call can never succeed as it is. Nothing was done.
+// InvalidError is bad input: the call can never succeed as it is. Nothing was done. Its texts are for people; code asks RefusedInput.
 type InvalidError struct {
 	Field  string // what is wrong: "key", "value", "request", a flag
 	Reason string // what is wrong with it, and the limit

@@ -40,7 +40,7 @@ func CheckKey(key []byte) error {
 // CheckValue returns an InvalidError if a value is too long.
 func CheckValue(value []byte) error {
 	if len(value) > ValueBytesMax {
-		return &InvalidError{Field: "value", Reason: fmt.Sprintf("has %s bytes, the limit is %s", withCommas(len(value)), withCommas(ValueBytesMax))}
+		return InputValue.Invalidf("has %s bytes, the limit is %s", withCommas(len(value)), withCommas(ValueBytesMax))
 	}
 	return nil
 }

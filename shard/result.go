@@ -2,7 +2,6 @@ package shard
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 )
@@ -91,18 +90,15 @@ func (s *BatchSize) Add(results []Result) {
 
 // Refusal returns the error of a batch that is too large, or nil.
 func (s *BatchSize) Refusal() error {
-	reason := ""
 	switch {
 	case s.Rows > PageRowsMax:
-		reason = fmt.Sprintf("reads ranges with more than %d keys; set a limit", PageRowsMax)
+		return InputBatch.Invalidf("reads ranges with more than %d keys; set a limit", PageRowsMax)
 	case s.Bytes > PageBytesMax:
-		reason = fmt.Sprintf("gets more than %d bytes of values", PageBytesMax)
+		return InputBatch.Invalidf("gets more than %d bytes of values", PageBytesMax)
 	case s.Deleted > DeleteRangeMax:
-		reason = fmt.Sprintf("deletes ranges with more than %d keys", DeleteRangeMax)
-	default:
-		return nil
+		return InputBatch.Invalidf("deletes ranges with more than %d keys", DeleteRangeMax)
 	}
-	return &InvalidError{Field: "batch", Reason: reason}
+	return nil
 }
 
 // Clone returns a copy of r that shares no memory with it.

@@ -48,7 +48,7 @@ func statusOf(err error) error {
 	if _, ok := errors.AsType[*client.DiskFullError](err); ok {
 		return rpctypes.ErrGRPCNoSpace
 	}
-	if invalid, ok := errors.AsType[*client.InvalidError](err); ok && invalid.Field == "value" { // only its size can be wrong
+	if shard.RefusedInput(err) == shard.InputValue {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
 	own := status.Convert(api.Status(err))

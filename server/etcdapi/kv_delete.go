@@ -14,7 +14,7 @@ func (s *kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (
 		return nil, err
 	}
 	response, err := s.deleteAtOnce(ctx, r)
-	if !exceedsBatch(err) {
+	if shard.RefusedInput(err) != shard.InputBatch {
 		return response, err
 	}
 	response = &pb.DeleteRangeResponse{}
@@ -51,7 +51,7 @@ func (s *kvService) deleteInPieces(ctx context.Context, r *pb.DeleteRangeRequest
 		piece, err := s.deleteAtOnce(ctx, &pb.DeleteRangeRequest{Key: keys[0].start, RangeEnd: keyAfter(last), PrevKv: r.PrevKv})
 		v.close(ctx)
 		switch {
-		case exceedsBatch(err) && len(keys) > 1: // too many shards, or new keys
+		case shard.RefusedInput(err) == shard.InputBatch && len(keys) > 1: // too many shards, or new keys
 			size = len(keys) / 2
 		case err != nil:
 			return err

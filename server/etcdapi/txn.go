@@ -72,7 +72,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		return nil, err
 	}
 	response, err := s.runTxn(ctx, r)
-	if exceedsBatch(err) {
+	if shard.RefusedInput(err) == shard.InputBatch {
 		if wrapped, ok := errors.AsType[*client.OpError](err); ok {
 			err = wrapped.Err
 		}
@@ -108,7 +108,7 @@ func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespon
 			return response, nil
 		case errors.Is(err, errPlanAgain):
 			mode = max(mode, atNewest)
-		case exceedsBatch(err) && mode != keyByKey:
+		case shard.RefusedInput(err) == shard.InputBatch && mode != keyByKey:
 			mode = keyByKey
 		default:
 			return nil, err
@@ -230,12 +230,6 @@ func (t *txn) batch() client.BatchRequest {
 		}
 	}
 	return b
-}
-
-// exceedsBatch reports whether a batch was refused for its size, and has written nothing.
-func exceedsBatch(err error) bool {
-	invalid, ok := errors.AsType[*client.InvalidError](err)
-	return (ok && invalid.Field == "batch" || errors.Is(err, shard.ErrRangeTooWide)) && !errors.Is(err, client.ErrUndetermined)
 }
 
 // afterWrite returns the error of a request that has changed keys and then failed. It must not look like a refusal.

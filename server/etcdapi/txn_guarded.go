@@ -7,7 +7,6 @@ package etcdapi
 import (
 	"bytes"
 	"context"
-	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -54,7 +53,7 @@ func (s *kvService) runGuarded(ctx context.Context, r *pb.TxnRequest, write clie
 	}
 	res, err := s.client.Batch(ctx, batch)
 	switch {
-	case isRefusedInput(err): // only a plan knows whether the branch with that input is taken
+	case shard.RefusedInput(err) != shard.NoInput: // only a plan knows whether the branch with that input is taken
 		return nil, errPlanAgain
 	case err != nil:
 		return nil, err
@@ -81,10 +80,4 @@ func guardedResponse(header *pb.ResponseHeader, write client.BatchOp) *pb.TxnRes
 		op.Response = &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{Header: header, Deleted: 1}}
 	}
 	return &pb.TxnResponse{Header: header, Succeeded: true, Responses: []*pb.ResponseOp{op}}
-}
-
-// isRefusedInput reports whether a batch was refused as invalid, and has written nothing.
-func isRefusedInput(err error) bool {
-	_, invalid := errors.AsType[*client.InvalidError](err)
-	return invalid && !errors.Is(err, client.ErrUndetermined)
 }

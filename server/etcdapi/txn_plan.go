@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -129,7 +128,7 @@ func (t *txn) guard(key []byte, condition client.Condition) {
 	t.guards = append(t.guards, client.Compare{Key: key, If: condition})
 }
 
-var errTooManyDeletes = &client.InvalidError{Field: "batch", Reason: fmt.Sprintf("deletes more than %d keys", shard.DeleteRangeMax)}
+var errTooManyDeletes = shard.InputBatch.Invalidf("deletes more than %d keys", shard.DeleteRangeMax)
 
 func (t *txn) planDelete(ctx context.Context, keys keySpan) (writes []keySpan, err error) {
 	switch {

@@ -24,7 +24,7 @@ func permitClient(c *shard.Command) error {
 		}
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
 	case c.Kind == shard.KindBatch && c.DeletesLeased():
-		return &shard.InvalidError{Field: "batch", Reason: "has an operation of a kind that only nodes send"}
+		return shard.InputBatch.Invalidf("has an operation of a kind that only nodes send")
 	case c.Kind == shard.KindAllocate && c.Limit > 1:
 		return &shard.InvalidError{Field: "allocation", Reason: "is of more than one revision, which only nodes request"}
 	}

@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -263,7 +262,7 @@ func (t *transaction) ask(alone bool, next func(), shares ...int) {
 	}
 }
 
-var errTooManyShards = &shard.InvalidError{Field: "batch", Reason: fmt.Sprintf("has keys in more than %d shards", shard.TransactionShardsMax)}
+var errTooManyShards = shard.InputBatch.Invalidf("has keys in more than %d shards", shard.TransactionShardsMax)
 
 // refused ends the attempt if a shard has refused its share. Perhaps it ends the transaction, too.
 func (t *transaction) refused() bool {

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/sim"
 )
 
 // configure changes settings for a short run: a node counts as dead, and replicas are compared,
@@ -107,7 +109,7 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	}
 	r.histories = wl.recorder.Keys()
 	if err := wl.recorder.Check(porcupineTimeout); err != nil {
-		if strings.Contains(err.Error(), "(Unknown)") {
+		if errors.Is(err, sim.ErrUnknown) {
 			r.unknown++
 		}
 		wl.failures.fail("%v", err)

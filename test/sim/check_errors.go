@@ -19,7 +19,7 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	var full *shard.DiskFullError
 	switch {
 	case err == nil, errors.As(err, &gaveUp):
-	case errors.Is(err, shard.ErrSpansShards), errors.As(err, &lost) && lost.Reason == splitReason:
+	case errors.Is(err, shard.ErrSpansShards), errors.As(err, &lost) && lost.BySplit():
 		// Shards never merge: a span that one shard covers now was never covered by two.
 		if covers := w.cluster.descriptorOf(c.RoutingKey()); c.Within(covers.Span) {
 			checker.Fail("a caller got %q, but shard %d covers all keys of %+v", err, covers.ID, *c)
@@ -42,11 +42,3 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 		checker.Fail("an error reaches a caller: %w, of %+v", err, *c)
 	}
 }
-
-// splitReason is the reason in the error for a write whose keys a split may have separated.
-var splitReason = func() string {
-	var lost *shard.OutcomeLostError
-	split := shard.Descriptor{Epoch: shard.Epoch{Version: shard.FirstVersion + 1}}
-	errors.As(split.SpanError(), &lost)
-	return lost.Reason
-}()

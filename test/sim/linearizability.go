@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -42,11 +43,18 @@ func checkKey(key string, ops []*Op, revs map[keyValue]shard.Revision, timeout t
 	if err := narrowIntervals(history); err != nil {
 		return fmt.Errorf("the history of key %q is not linearizable: %w%s", key, err, formatOps(ops))
 	}
-	if res := porcupine.CheckOperationsTimeout(registerModel, history, timeout); res != porcupine.Ok {
+	switch res := porcupine.CheckOperationsTimeout(registerModel, history, timeout); res {
+	case porcupine.Ok:
+		return nil
+	case porcupine.Unknown:
+		return fmt.Errorf("the history of key %q is not linearizable (%w):%s", key, ErrUnknown, formatOps(ops))
+	default:
 		return fmt.Errorf("the history of key %q is not linearizable (%s):%s", key, res, formatOps(ops))
 	}
-	return nil
 }
+
+// ErrUnknown says that the search for a linearization has run out of time.
+var ErrUnknown = errors.New(string(porcupine.Unknown))
 
 // registerModel is porcupine's model of one key. It includes revisions: writes take effect in the
 // order of their revisions, and a read returns the revision with its value.

@@ -72,7 +72,7 @@ func (r *Recorder) Keys() int {
 }
 
 // Check returns an error unless all recorded operations could have happened on one copy of the
-// data. timeout bounds the search for one key; if it is exceeded, the error contains "(Unknown)".
+// data. timeout bounds the search for one key; if it is exceeded, the error wraps ErrUnknown.
 // Operations that have not returned count as undetermined.
 func (r *Recorder) Check(timeout time.Duration) error {
 	r.mu.Lock()

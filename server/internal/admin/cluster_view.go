@@ -185,7 +185,9 @@ func (v *clusterView) nodeInfos() []*pb.NodeInfo {
 		if r := v.reports[id]; r != nil {
 			info = r.Node
 		}
-		info.State = v.state(id)
+		if state, read := v.states[id]; read {
+			info.State = state.String()
+		}
 		for _, n := range v.placement().GetNodes() {
 			switch {
 			case n.Id != id:
@@ -223,14 +225,6 @@ func (v *clusterView) notAsked(asked map[uint64]*pb.NodeAddress) map[uint64]*pb.
 		return v.reports[id] != nil || asked[id].GetAddress() == n.Address
 	})
 	return rest
-}
-
-// state returns a node's state as text, or "" if its record was not read.
-func (v *clusterView) state(id uint64) string {
-	if s, ok := v.states[id]; ok {
-		return s.String()
-	}
-	return ""
 }
 
 // placement returns the report of the placement driver, or nil. If two nodes report one, that of

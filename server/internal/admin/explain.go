@@ -75,8 +75,8 @@ func (v *clusterView) explainShard(id uint64) ([]string, error) {
 		}
 		if v.reports[m.Node] == nil {
 			line += ", its node does not answer"
-		} else if state := v.state(m.Node); state != "" && state != shard.Serving.String() {
-			line += ", its node is " + state
+		} else if state := v.states[m.Node]; state != shard.Serving {
+			line += ", its node is " + state.String()
 		}
 		lines = append(lines, line)
 	}

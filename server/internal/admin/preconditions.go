@@ -150,8 +150,8 @@ func (v *clusterView) checkHost(field string, id uint64) error {
 	switch {
 	case v.nodes[id] == nil:
 		return unknownNodeError(field, id)
-	case v.state(id) != shard.Serving.String() && v.state(id) != "":
-		return invalidf(field, "node %d is %s and takes no replicas", id, v.state(id))
+	case v.states[id] != shard.Serving:
+		return invalidf(field, "node %d is %v and takes no replicas", id, v.states[id])
 	case v.reports[id] == nil:
 		return invalidf(field, "node %d does not answer; start it, or choose another node", id)
 	}
