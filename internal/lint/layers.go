@@ -14,6 +14,7 @@ var layers = [][]string{
 	{"storage", "placement", "api"},
 	{"raftgroup", "router"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
+	{"shard/internal/maintenance"},
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},

@@ -7,7 +7,6 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
-	"github.com/kiloraft/kiloraft/shard/splitkey"
 )
 
 // instantGroup is a group that applies nothing and answers at once.
@@ -105,69 +104,4 @@ func BenchmarkApplyPut(b *testing.B) {
 		}
 	}
 	batch.Close()
-}
-
-// BenchmarkLoad measures how a request is counted, without and with sampling, by one goroutine
-// and by all processors at once.
-func BenchmarkLoad(b *testing.B) {
-	for _, sampled := range []bool{false, true} {
-		h := newTestStore(b)
-		r, _ := h.addShard(7, "\x02b", "\x02m")
-		r.load.monitored.Store(true)
-		name := "unsampled"
-		if sampled {
-			name = "sampled"
-			r.load.sampler.Store(splitkey.NewSampler(1))
-		}
-		c := get("\x02k234567890123456789012345678901")
-		b.Run(name, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				r.load.read(&c, nil)
-			}
-		})
-		b.Run(name+"/parallel", func(b *testing.B) {
-			b.ReportAllocs()
-			b.RunParallel(func(p *testing.PB) {
-				for p.Next() {
-					r.load.read(&c, nil)
-				}
-			})
-		})
-	}
-}
-
-// BenchmarkEvaluate measures the end of a window, every two seconds of each busy shard.
-func BenchmarkEvaluate(b *testing.B) {
-	h := newTestStore(b)
-	h.store.SetSplitLoad(500)
-	r, _ := h.addShard(7, "\x02b", "\x02m")
-	h.serveGets(r, 15*time.Second, 1000, evenly)
-	w := h.store.maintenance.loadMonitor.replicas[0]
-	b.ReportAllocs()
-	for b.Loop() {
-		w.evaluate(500)
-	}
-	if w.splitKey == nil {
-		b.Fatal(w.refusal)
-	}
-}
-
-// BenchmarkMeasurement measures the time per key of 256 bytes.
-func BenchmarkMeasurement(b *testing.B) {
-	h := newTestStore(b)
-	_, g := h.addShard(7, "\x02b", "\x02m")
-	h.fill(g, 10_000, 256, "c")
-	run, keys := &measurement{}, 0
-	b.ReportAllocs()
-	for b.Loop() {
-		if run.next == nil {
-			*run = measurement{next: []byte("\x02b")}
-		}
-		if err := run.readPart(h.store.openView(), []byte("\x02m")); err != nil {
-			b.Fatal(err)
-		}
-		keys += run.part.Visited
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(keys), "ns/key")
 }

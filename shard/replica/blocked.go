@@ -202,7 +202,7 @@ const expireGrid = 100 * time.Millisecond
 // armLocked makes sure that expire runs at a time, or before.
 func (q *blockedQueue) armLocked(at, now time.Duration) {
 	if q.timer == nil || at+expireGrid < q.timerAt && q.timer.Stop() {
-		q.timer, q.timerAt = q.r.store.cfg.Env.AfterFunc(at-now, q.r.store.maintenance.queue, q.expire), at
+		q.timer, q.timerAt = q.r.store.cfg.Env.AfterFunc(at-now, q.r.store.timerQueue, q.expire), at
 	}
 }
 

@@ -155,9 +155,7 @@ type view interface {
 	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)
 	KeyHistories(o storage.KeyHistoryOptions, each func(*storage.KeyHistory)) (resume []byte, err error)
-	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
 	Versions(key []byte, max int) ([]storage.Version, error)
 	RangeCost(span shard.Span, above shard.Revision, max int) (steps int, err error)
 	RangeCostWithTombstones(span shard.Span, above shard.Revision, max int) (steps int, err error)
-	Sizes(o storage.SizesOptions, each func(key []byte, bytes int)) (storage.Sizes, error)
 }

@@ -95,28 +95,27 @@ func TestPeriodicChecks(t *testing.T) {
 // The number of digests of a node is bounded, and their views are closed with the store. A
 // follower begins no check.
 func TestDigestsAreBounded(t *testing.T) {
+	const digestsMax = 8
 	h := newTestStore(t)
 	r, g := h.addShard(7, "\x02b", "\x02m")
-	for range digestsMax + 2 {
+	for i := range digestsMax + 2 {
 		h.store.CheckConsistency(7, func(_ uint64, err error) {
 			if err != nil {
 				t.Error(err)
 			}
 		})
 		g.apply(t)
-	}
-	if n := len(h.store.checker.jobs); n != digestsMax {
-		t.Errorf("%d digests in line", n)
-	}
-	if c := r.LastCheck(); c.State != CheckNotCompared || !strings.Contains(c.Reason, "too many") {
-		t.Errorf("%+v", c)
+		c := r.LastCheck()
+		if i < digestsMax && c.State != CheckComputing || i >= digestsMax && (c.State != CheckNotCompared || !strings.Contains(c.Reason, "too many")) {
+			t.Errorf("check %d: %+v", i, c)
+		}
 	}
 	h.store.Close() // the engine's own closing fails the test if a view is left open
 	h.env.Drain()
 	h.store.CheckConsistency(7, func(uint64, error) {})
 	g.apply(t)
-	if n := len(h.store.checker.jobs); n != 0 {
-		t.Errorf("%d digests in line of a closed store", n)
+	if c := r.LastCheck(); c.State != CheckNotCompared {
+		t.Errorf("in a closed store: %+v", c)
 	}
 	g.follow()
 	var notLeader *shard.NotLeaderError

@@ -8,7 +8,6 @@ package replica
 // records where these end.
 
 import (
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -62,34 +61,4 @@ func (r *Replica) checkHistory(v *storage.View, span shard.Span, start shard.Rev
 		return &shard.CompactedError{Threshold: q.GCThreshold}
 	}
 	return err
-}
-
-// beginCollected gives the replica a summary of collected tombstones when its GC threshold has risen from before, and nothing
-// above that is collected yet. It runs on the group's turn. A replica that gets none only serves fewer watches.
-func (r *Replica) beginCollected(before shard.Revision) {
-	engine := r.store.cfg.Engine
-	if _, stable := r.seq.begin(); !stable || !engine.Gate().IsActive(clusterversion.V3) {
-		return
-	}
-	if c, err := engine.Collected(r.shardID); c == nil && err == nil {
-		b := engine.NewBatch()
-		b.PutCollected(r.shardID, &storage.Collected{UnknownUpTo: before})
-		_ = engine.Commit(b) // a failure stops the engine
-	}
-}
-
-// stageCollected adds the tombstones of garbage to the replica's summary, if it has one. It runs on the group's turn.
-func (r *Replica) stageCollected(b *storage.Batch, g *storage.Garbage) {
-	if !g.HasTombstones() {
-		return
-	}
-	switch c, err := r.store.cfg.Engine.Collected(r.shardID); {
-	case err != nil:
-		r.store.cfg.Logger.Error("the summary of collected tombstones is unreadable, and is dropped", "shard", uint64(r.shardID), "error", err)
-		b.PutCollected(r.shardID, nil)
-	case c != nil:
-		c.Narrow(r.descriptor.Load().Span)
-		c.Add(g)
-		b.PutCollected(r.shardID, c)
-	}
 }

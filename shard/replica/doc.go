@@ -80,31 +80,9 @@
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go).
 //
-// # Garbage collection
+// # Background work
 //
-// Leaders remember which revision their shard had at which time, and propose as the GC threshold
-// the one that is as old as the retention (gc_threshold.go). Reads below the threshold get
-// ErrCompacted. Each replica then removes by itself what newer versions at or below the threshold
-// shadow (gc.go), and gives the space back to the disk (reclaim.go). Before a threshold rises, the
-// node advances the cluster's compacted revision above it (compaction.go).
-//
-// # Where a shard is split
-//
-// A leader only suggests a key, which package splitkey finds. Placement decides, and calls Split.
-//
-//   - By load: requests are counted, and turned into rates once a second (load.go). For each of
-//     the busiest shards, 128 requests are sampled uniformly every two seconds. If a shard had much load for
-//     ten seconds, the sample shows the key that divides it best. The suggestion counts only while
-//     processors are the bottleneck, and placement follows it only if that helps.
-//   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
-//     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
-//
-// A suggested key is for one span, and is forgotten with the next split.
-//
-// # Consistency checks
-//
-// Two commands in a shard's log make all its replicas compute a digest of the same content, and
-// compare it with the leader's. A difference is reported and not repaired (consistency_check.go).
+// Package shard/internal/maintenance collects garbage, suggests splits and checks consistency (maintenance.go).
 //
 // # Invariants
 //
@@ -118,9 +96,6 @@
 //     view that belongs to the current descriptor.
 //   - A read or write of a key that a transaction holds waits for the end of the part (blocked.go). Only an
 //     entry of the shard's own log ends one.
-//   - The GC threshold is published before anything below it is removed. All garbage of a key is
-//     removed together, or the oldest first: a key's tombstone never before the versions that it
-//     hides.
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).
 //   - No step waits for another one, and no request is kept past its reply.

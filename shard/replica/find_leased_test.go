@@ -69,11 +69,11 @@ func TestOrphansAreLookedForAfterARecovery(t *testing.T) {
 		if recovered == "own shard" {
 			r.descriptor.Load().NextReplica += 2 * shard.RecoveryJump
 		}
-		h.env.Advance(2 * maintenanceIntervalMax) // the index is found empty
+		h.env.Advance(time.Minute) // the index is found empty
 		leased := put("\x02c", "v")
 		leased.Lease = 5
 		h.do(g, leased)
-		h.env.Advance(2 * maintenanceIntervalMax)
+		h.env.Advance(time.Minute)
 		if slices.Contains(reports.ids, 5) != (recovered != "nothing") {
 			t.Errorf("%s was recovered, and %v are reported", recovered, reports.ids)
 		}

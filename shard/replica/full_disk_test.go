@@ -18,7 +18,9 @@ func TestFullDiskRefusesValues(t *testing.T) {
 	}
 	refused := []shard.Command{put("\x02k", "v"), batch(shard.BatchOp{Kind: shard.KindPut, Key: []byte("\x02k")})}
 
-	h.store.SetFullNodes([]shard.NodeID{9, 1})
+	if h.store.SetFullNodes([]shard.NodeID{9, 1}); !(maintainedStore{h.store}).AnyDiskFull() {
+		t.Error("garbage collection does not learn of the full disk")
+	}
 	for _, c := range refused {
 		var full *shard.DiskFullError
 		if a := h.send(target(7), c); !errors.As(a.Err, &full) || full.Node != 1 {

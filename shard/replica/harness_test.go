@@ -32,10 +32,6 @@ type fakeRevisions struct {
 	checks     []func()
 	checkError error
 	checked    []shard.Revision
-
-	alone       bool // else other nodes keep the compacted revision above all writes of this one
-	compacted   shard.Revision
-	compactions int
 }
 
 type allocation struct {
@@ -43,15 +39,9 @@ type allocation struct {
 	done func(shard.Revision, error)
 }
 
-func (x *fakeRevisions) Compact(r shard.Revision, done func(shard.Revision, error)) {
-	if !x.alone {
-		done(shard.MaxRevision, nil)
-		return
-	}
-	if x.compactions++; x.fail == nil {
-		x.compacted = max(x.compacted, r)
-	}
-	done(x.compacted, x.fail)
+// Compact answers as if other nodes kept the compacted revision above all writes of this one.
+func (x *fakeRevisions) Compact(_ shard.Revision, done func(shard.Revision, error)) {
+	done(shard.MaxRevision, nil)
 }
 
 func (x *fakeRevisions) Newest() shard.Revision { return 0 }

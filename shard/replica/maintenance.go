@@ -1,139 +1,153 @@
 package replica
 
 import (
-	"sync/atomic"
+	"cmp"
+	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 )
 
-// maintenance is what a store does periodically by itself: it advances the GC thresholds of its
-// shards, collects garbage, finds split keys, begins consistency checks, and sends the newest
-// revision to its clients. All of it runs on one queue, with one timer for all replicas and
-// streams, so thousands of idle ones cost little.
-type maintenance struct {
-	store *Store
-	queue env.Queue
+// The results of background work. Package maintenance describes their fields.
+type (
+	Load            = maintenance.Load            // a replica's recent requests
+	SplitSuggestion = maintenance.SplitSuggestion // the key at which a leader suggests to split its shard
+	CheckReport     = maintenance.CheckReport     // a replica's part in the last consistency check of its shard
+	CheckState      = maintenance.CheckState      // how far that part has come
+)
 
-	retention atomic.Int64 // nanoseconds
-	gcRate    atomic.Int64 // versions per second; 0: paused
-	closed    atomic.Bool
-	// diskPressure says how far the disk is from low on space, 0, to full, 100.
-	diskPressure atomic.Int32
-
-	// Owned by the queue:
-	timer        env.Timer
-	timerNumber  uint64 // of the last timer; the steps of earlier ones do nothing
-	compaction   compaction
-	collector    collector
-	reclaimer    reclaimer
-	measurer     sizeMeasurer
-	loadMonitor  loadMonitor
-	leaseSweeper leaseSweeper
-}
-
-// The interval between ticks is a tenth of the retention, within these bounds. A GC threshold
-// lags behind the retention by two or three ticks.
+// The values of SplitSuggestion.Reason and CheckReport.State, and a value of CheckReport.Reason.
 const (
-	maintenanceIntervalMin = 100 * time.Millisecond
-	maintenanceIntervalMax = 30 * time.Second
+	SplitBySize      = maintenance.SplitBySize
+	SplitByLoad      = maintenance.SplitByLoad
+	CheckNone        = maintenance.CheckNone
+	CheckComputing   = maintenance.CheckComputing
+	CheckWaiting     = maintenance.CheckWaiting
+	CheckSame        = maintenance.CheckSame
+	CheckDiffers     = maintenance.CheckDiffers
+	CheckNotCompared = maintenance.CheckNotCompared
+	ReasonOtherIndex = maintenance.ReasonOtherIndex
 )
 
-func (m *maintenance) init(s *Store) {
-	m.store = s
-	m.queue = s.cfg.Env.NewQueue("replica/maintenance")
-	m.retention.Store(int64(s.cfg.Retention))
-	m.gcRate.Store(max(s.cfg.GCRate, 0))
-	m.collector.m, m.measurer.m, m.loadMonitor.m, m.leaseSweeper.m = m, m, m, m
-	m.compaction.m = m
-	m.reclaimer.init(m)
-	m.queue.Submit(m.arm)
-}
-
-// close does not wait for steps of the queue or of the read pool that run now.
-func (m *maintenance) close() {
-	m.closed.Store(true)
-	m.reclaimer.cancel()
-	m.queue.Submit(func() {
-		m.timer.Stop()
-		m.collector.stop()
-		m.measurer.stop()
-		m.loadMonitor.stop()
-	})
-}
-
-// SetRetention sets how long a revision stays readable after it was allocated, at least. It
-// applies at once, to earlier revisions too, but a GC threshold never goes back. A negative d
-// counts as 0.
-func (s *Store) SetRetention(d time.Duration) {
-	d = max(d, 0)
-	if s.maintenance.retention.Swap(int64(d)) != int64(d) {
-		s.maintenance.queue.Submit(s.maintenance.tick)
-	}
-}
+// SetRetention sets how long a revision stays readable after it was allocated, at least. It applies at once, to earlier
+// revisions too, but a GC threshold never goes back. A negative d counts as 0.
+func (s *Store) SetRetention(d time.Duration) { s.maintenance.SetRetention(d) }
 
 // Retention returns what SetRetention has set.
-func (s *Store) Retention() time.Duration { return time.Duration(s.maintenance.retention.Load()) }
+func (s *Store) Retention() time.Duration { return s.maintenance.Retention() }
 
-// SetGCRate bounds how many versions of keys GC removes per second on this node, in all replicas
-// together. 0 or less pauses GC.
-func (s *Store) SetGCRate(versions int64) {
-	versions = max(versions, 0)
-	if s.maintenance.gcRate.Swap(versions) != versions {
-		s.maintenance.queue.Submit(s.maintenance.collector.schedule)
+// SetGCRate bounds how many versions of keys GC removes per second on this node, in all replicas together. 0 or less pauses GC.
+func (s *Store) SetGCRate(versions int64) { s.maintenance.SetGCRate(versions) }
+
+// SetDiskPressure says how far the disk is from low on space, 0, to full, 100.
+func (s *Store) SetDiskPressure(percent int) { s.maintenance.SetDiskPressure(percent) }
+
+// SetSplitSize sets the bytes of keys and values that a shard may have before its leader suggests to split it; 0 or less: unlimited.
+func (s *Store) SetSplitSize(bytes int64) { s.maintenance.SetSplitSize(bytes) }
+
+// SetSplitLoad sets the requests per second that a shard may have before its leader suggests to split it; 0 or less: unlimited.
+func (s *Store) SetSplitLoad(requestsPerSecond int64) { s.maintenance.SetSplitLoad(requestsPerSecond) }
+
+// SetCheckInterval sets how often each shard that this node leads is checked; 0: never.
+func (s *Store) SetCheckInterval(d time.Duration) { s.maintenance.SetCheckInterval(d) }
+
+// Load returns the replica's load. HotKeys is shared: do not modify it.
+func (r *Replica) Load() Load { return r.tracker.Load() }
+
+// Estimate returns about how many keys the replica holds, and how many bytes of keys and newest values.
+func (r *Replica) Estimate() (keys, bytes uint64) { return r.tracker.Estimate() }
+
+// Count replaces the estimate by a count if the shard is small and was written since the last one. It reports whether it has read the disk.
+func (r *Replica) Count() bool { return r.tracker.Count() }
+
+// SplitSuggestion returns the replica's suggestion, or the zero value if it does not lead. byLoad allows one by load:
+// processors are the bottleneck of what the replica serves. Key is shared: do not modify it.
+func (r *Replica) SplitSuggestion(byLoad bool) SplitSuggestion {
+	return r.tracker.SplitSuggestion(byLoad)
+}
+
+// LastCheck returns the replica's part in the last consistency check.
+func (r *Replica) LastCheck() CheckReport { return r.tracker.LastCheck() }
+
+// Differs reports whether the last comparison of this replica with its leader found a difference.
+func (r *Replica) Differs() bool { return r.tracker.Differs() }
+
+// CheckConsistency begins a check of a shard that this node leads. done is called once. index
+// identifies the check in the replicas' reports, which become ready later.
+func (s *Store) CheckConsistency(id shard.ID, done func(index uint64, err error)) {
+	r, ok := s.replicas.get(id)
+	if !ok {
+		done(0, &shard.WrongShardError{Shard: id})
+		return
 	}
-}
-
-// interval returns the time between two ticks.
-func (m *maintenance) interval() time.Duration {
-	return min(max(time.Duration(m.retention.Load())/10, maintenanceIntervalMin), maintenanceIntervalMax)
-}
-
-func (m *maintenance) arm() {
-	m.timerNumber++
-	n := m.timerNumber
-	m.timer = m.store.cfg.Env.AfterFunc(m.interval(), m.queue, func() {
-		if n == m.timerNumber {
-			m.tick()
+	l, d := r.leadership.Load(), r.descriptor.Load()
+	if d == nil {
+		done(0, r.notLeader())
+		return
+	}
+	r.proposeInternal(l.Term, d.Epoch.Version, &shard.Command{Kind: shard.KindComputeDigest}, func(res raftgroup.Result, err error) {
+		if err = cmp.Or(err, res.Err); err != nil {
+			done(0, r.withAddress(err))
+			return
 		}
+		index, _ := res.Detail.(uint64)
+		done(index, nil)
 	})
 }
 
-func (m *maintenance) tick() {
-	if m.closed.Load() {
-		return
+// maintainedReplica is a replica as a maintenance.Replica.
+type maintainedReplica struct{ *Replica }
+
+func (r maintainedReplica) Status() maintenance.Status {
+	sequence, stable := r.seq.begin()
+	l := r.leadership.Load()
+	s := maintenance.Status{Sequence: sequence, Stable: stable, Stopped: r.seq.stopped.Load(), Descriptor: r.descriptor.Load(), Leading: l.Leading, Term: l.Term,
+		GCThreshold: shard.Revision(r.gcThreshold.Load()), LastRevision: shard.Revision(r.lastRevision.Load()), NeededByWatches: shard.MaxRevision}
+	if x := r.source.Load(); x != nil {
+		s.NeededByWatches = x.feed.Needed()
 	}
-	m.timer.Stop()
-	m.compaction.advanceThresholds(m.store.cfg.Env.Now(), m.store.Retention())
-	m.collector.schedule()
-	m.reclaimer.tick()
-	m.measurer.startAny()
-	m.leaseSweeper.start()
-	m.store.trimCountIndexes()
-	m.store.NotifyStreams()
-	m.store.feeds.Tick()
-	m.store.checker.startDue()
-	m.arm()
+	return s
 }
 
-// proposeInternal proposes a command of the leader itself (shard.Kind.IsInternal), for one term
-// and one version of the epoch. done is called exactly once, on the group's turn or before the
-// call returns.
-func (r *Replica) proposeInternal(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) {
-	if l := r.leadership.Load(); !l.Leading || l.Term != term {
-		done(raftgroup.Result{}, r.notLeader())
+func (r maintainedReplica) Propose(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {
+	return r.proposeInternal(term, version, c, done)
+}
+
+func (r maintainedReplica) RunOnTurn(run func(), abandoned func(error)) {
+	r.group.RunOnTurn(run, abandoned)
+}
+
+// maintainedStore is a store as a maintenance.Store.
+type maintainedStore struct{ *Store }
+
+func (s maintainedStore) Trackers() []*maintenance.Tracker { return s.replicas.inOrder().trackers }
+func (s maintainedStore) AnyDiskFull() bool                { return s.fullNodes.Load() != nil }
+
+func (s maintainedStore) Tick() {
+	s.trimCountIndexes()
+	s.NotifyStreams()
+	s.feeds.Tick()
+}
+
+const endOrphansTimeout = 5 * time.Second
+
+// ReportOrphans names to the lessor the leases of those keys that this node leads and a recovery may have
+// concerned. If that fails, the next pass over the index repeats it.
+func (s maintainedStore) ReportOrphans(keys []shard.LeasedKey) {
+	if len(keys) == 0 || s.cfg.MetaRecovered == nil {
 		return
 	}
-	if err := r.store.checkGate(c); err != nil {
-		done(raftgroup.Result{}, err)
-		return
+	var ids []shard.LeaseID
+	metaRecovered := s.cfg.MetaRecovered()
+	for _, k := range keys {
+		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: k.Key})
+		if r != nil && r.leadership.Load().Leading && (metaRecovered || r.descriptor.Load().WasRecovered()) {
+			ids = append(ids, k.Lease)
+		}
 	}
-	p := &raftgroup.Proposal{Header: r.store.appendHeader(make([]byte, 0, machine.HeaderBytesMax), machine.Header{EpochVersion: version}),
-		Body: shard.AppendCommand(nil, c), Term: term, Done: done}
-	if err := r.group.Propose(p); err != nil {
-		done(raftgroup.Result{}, err)
+	if len(ids) > 0 {
+		s.cfg.Shards.Do(shard.Command{Kind: shard.KindEndOrphans, Leases: &shard.LeaseRequest{IDs: slices.Compact(ids)}}, endOrphansTimeout, func(shard.Result, error) {})
 	}
 }

@@ -117,7 +117,7 @@ func (rd *read) begin() bool {
 			return true
 		}
 		r.seq.mu.Lock()
-		if r.seq.stopped {
+		if r.seq.stopped.Load() {
 			r.seq.mu.Unlock()
 			rd.fail(shard.ErrUnavailable)
 			return false
@@ -176,7 +176,7 @@ func (rd *read) serve(v view) {
 		return
 	}
 	if err == nil && rd.command.Kind != shard.KindFindLeased {
-		r.load.read(&rd.command, res.Resume)
+		r.tracker.CountRead(&rd.command, res.Resume)
 	}
 	rd.finish(shard.Response{Err: err, Result: res})
 }

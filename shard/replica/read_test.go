@@ -353,21 +353,12 @@ func (brokenView) KeyHistories(storage.KeyHistoryOptions, func(*storage.KeyHisto
 	return nil, errBroken
 }
 func (brokenView) Scan(storage.ScanOptions) ([]shard.Row, []byte, error) { return nil, nil, errBroken }
-func (brokenView) Garbage(storage.GarbageOptions) (storage.Garbage, error) {
-	return storage.Garbage{}, errBroken
-}
-func (brokenView) KeyMeta([]byte) (shard.KeyMeta, error) {
-	return shard.KeyMeta{}, errBroken
-}
-func (brokenView) Versions([]byte, int) ([]storage.Version, error) { return nil, errBroken }
+func (brokenView) Versions([]byte, int) ([]storage.Version, error)       { return nil, errBroken }
 func (brokenView) RangeCostWithTombstones(shard.Span, shard.Revision, int) (int, error) {
 	return 0, errBroken
 }
 func (brokenView) RangeCost(shard.Span, shard.Revision, int) (int, error) { return 0, errBroken }
-func (brokenView) Sizes(storage.SizesOptions, func([]byte, int)) (storage.Sizes, error) {
-	return storage.Sizes{}, errBroken
-}
-func (brokenView) Close() error { return errBroken }
+func (brokenView) Close() error                                           { return errBroken }
 
 func TestFifo(t *testing.T) {
 	var f fifo

@@ -245,7 +245,7 @@ func TestGCOverRealGroups(t *testing.T) {
 	advance := func(round int) { // the GC threshold to what is written
 		n.store.SetRetention(time.Duration(round % 2))
 		looked := make(chan struct{})
-		n.store.maintenance.queue.Submit(func() { close(looked) })
+		n.store.timerQueue.Submit(func() { close(looked) })
 		<-looked
 	}
 	var left atomic.Int64

@@ -3,13 +3,13 @@ package replica
 import (
 	"bytes"
 	"cmp"
-	"iter"
 	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 )
 
 // registry finds a node's replicas: by shard ID for every request, and by key to redirect a
@@ -31,8 +31,9 @@ type registry struct {
 
 // sortedReplicas is the list that all returns, until the registry changes.
 type sortedReplicas struct {
-	changes uint64
-	list    []*Replica // in order of shard ID
+	changes  uint64
+	list     []*Replica             // in order of shard ID
+	trackers []*maintenance.Tracker // of list
 }
 
 type indexEntry struct {
@@ -74,10 +75,12 @@ func (g *registry) get(id shard.ID) (*Replica, bool) {
 
 // all returns the replicas in order of shard ID. Callers share the slice and must not modify it: with
 // thousands of replicas, sorting costs more than what most callers do with them.
-func (g *registry) all() []*Replica {
+func (g *registry) all() []*Replica { return g.inOrder().list }
+
+func (g *registry) inOrder() *sortedReplicas {
 	changes := g.changes.Load() // before the parts are read: a change in the meantime makes the list stale
 	if s := g.sorted.Load(); s != nil && s.changes == changes {
-		return s.list
+		return s
 	}
 	var all []*Replica
 	for i := range g.parts {
@@ -89,21 +92,12 @@ func (g *registry) all() []*Replica {
 		p.mu.RUnlock()
 	}
 	slices.SortFunc(all, func(a, b *Replica) int { return cmp.Compare(a.shardID, b.shardID) })
-	g.sorted.Store(&sortedReplicas{changes, all})
-	return all
-}
-
-// takeTurns yields all replicas, beginning with the one that follows the shard after.
-func (g *registry) takeTurns(after shard.ID) iter.Seq[*Replica] {
-	return func(yield func(*Replica) bool) {
-		all := g.all()
-		first := sort.Search(len(all), func(i int) bool { return all[i].shardID > after })
-		for i := range all {
-			if !yield(all[(first+i)%len(all)]) {
-				return
-			}
-		}
+	s := &sortedReplicas{changes, all, make([]*maintenance.Tracker, len(all))}
+	for i, r := range all {
+		s.trackers[i] = r.tracker
 	}
+	g.sorted.Store(s)
+	return s
 }
 
 // overlapping returns a shard other than id that has a replica here whose span overlaps span.

@@ -125,9 +125,6 @@ func TestGCDuringARemoval(t *testing.T) {
 		c.abandoned(g.refusal)
 	}
 	h.env.Advance(2 * time.Second)
-	if h.store.maintenance.collector.run != nil || h.store.maintenance.collector.partPending {
-		t.Error("the GC run goes on")
-	}
 	_, other := h.addShard(8, "\x02b", "\x02m")
 	for range 200 {
 		h.write(other, "\x02k", "v")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -52,12 +53,8 @@ type Replica struct {
 	source    atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
 	splitting atomic.Bool                // a split waits for the end of transactions, and none may begin
 
-	history  revisionHistory
-	counts   countState
-	gc       gcState
-	check    checkState
-	load     loadCounters
-	measured atomic.Pointer[measuredSize] // nil until the first measurement
+	counts  countState
+	tracker *maintenance.Tracker
 
 	// changeInFlight: a membership change or a split is proposed and has no outcome yet.
 	changeInFlight atomic.Bool
@@ -71,8 +68,7 @@ func (s *Store) newReplica(g group, id shard.ID, replicaID shard.ReplicaID, stat
 	r.leadership.Store(&raftgroup.Leadership{})
 	r.allocator.init(r)
 	r.blocked.r, r.resolver.r = r, r
-	r.history.init(r)
-	r.load.r = r
+	r.tracker = s.maintenance.NewTracker(maintainedReplica{r}, id, replicaID)
 	if state != nil {
 		d := state.Descriptor
 		r.descriptor.Store(&d)
@@ -126,4 +122,22 @@ func (r *Replica) ChangeMembership(m shard.MembershipChange, done func(error)) {
 		r.changeInFlight.Store(false)
 		done(r.withAddress(err))
 	})
+}
+
+// proposeInternal proposes a command of the leader itself (shard.Kind.IsInternal), for one term and one version of the
+// epoch. It reports whether the group has taken the proposal. done is called exactly once, on the group's turn or before
+// the call returns.
+func (r *Replica) proposeInternal(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {
+	err := r.store.checkGate(c)
+	if l := r.leadership.Load(); !l.Leading || l.Term != term {
+		err = r.notLeader()
+	}
+	if err == nil {
+		header := r.store.appendHeader(make([]byte, 0, machine.HeaderBytesMax), machine.Header{EpochVersion: version})
+		err = r.group.Propose(&raftgroup.Proposal{Header: header, Body: shard.AppendCommand(nil, c), Term: term, Done: done})
+	}
+	if err != nil {
+		done(raftgroup.Result{}, err)
+	}
+	return err == nil
 }

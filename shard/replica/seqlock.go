@@ -23,8 +23,8 @@ type seqlock struct {
 	writes   int           // writes under way, which may overlap; owned by the group's turn
 
 	mu      sync.Mutex
-	waiting []*read // until the sequence is even
-	stopped bool    // the replica has stopped, and the sequence stays odd
+	waiting []*read     // until the sequence is even
+	stopped atomic.Bool // the replica has stopped, and the sequence stays odd; stored under mu
 }
 
 // begin returns the sequence to compare with afterwards. ok is false while a write is under way.
@@ -62,14 +62,8 @@ func (l *seqlock) endWrite() []*read {
 func (l *seqlock) stop() []*read {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.stopped = true
+	l.stopped.Store(true)
 	waiting := l.waiting
 	l.waiting = nil
 	return waiting
-}
-
-func (l *seqlock) hasStopped() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.stopped
 }

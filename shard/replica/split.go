@@ -8,69 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
-
-// SplitSuggestion is the key at which a leader suggests to split its shard. The zero value
-// suggests no split.
-type SplitSuggestion struct {
-	Key    []byte // a full key within the shard, past its start; empty if no key is good enough
-	Reason string // SplitBySize or SplitByLoad: what the shard has too much of
-	// Refusal explains why a split would not help, if Key is empty.
-	Refusal string
-}
-
-const (
-	SplitBySize = "size"
-	SplitByLoad = "load"
-)
-
-// SplitSuggestion returns the replica's suggestion, or the zero value if it does not lead. byLoad allows
-// one by load: processors are the bottleneck of what the replica serves. It takes precedence over one by
-// size: it is more urgent, and the split divides the bytes too. Key is shared: do not modify it.
-func (r *Replica) SplitSuggestion(byLoad bool) SplitSuggestion {
-	if !r.canSuggestSplit() {
-		return SplitSuggestion{}
-	}
-	var load SplitSuggestion
-	if byLoad {
-		load = r.suggestionByLoad()
-	}
-	size := r.suggestionBySize()
-	if len(load.Key) > 0 || load.Reason != "" && len(size.Key) == 0 {
-		return load
-	}
-	return size
-}
-
-// canSuggestSplit reports whether this is the leader of a shard that may be split. The meta
-// shard is never split.
-func (r *Replica) canSuggestSplit() bool {
-	d := r.descriptor.Load()
-	return d != nil && d.Span.Start[0] == shard.UserKeyspace && r.leadership.Load().Leading
-}
-
-// A suggestion is for one span: both functions ignore a key that was found before the last
-// split.
-
-func (r *Replica) suggestionByLoad() SplitSuggestion {
-	l := r.load.report.Load()
-	if l == nil || l.version != r.descriptor.Load().Epoch.Version || l.splitKey == nil && l.refusal == "" {
-		return SplitSuggestion{}
-	}
-	return SplitSuggestion{Key: l.splitKey, Reason: SplitByLoad, Refusal: l.refusal}
-}
-
-func (r *Replica) suggestionBySize() SplitSuggestion {
-	m, limit := r.measured.Load(), uint64(r.store.maintenance.measurer.limit.Load())
-	if m == nil || m.version != r.descriptor.Load().Epoch.Version || limit == 0 {
-		return SplitSuggestion{}
-	}
-	if _, bytes := r.Estimate(); bytes <= limit {
-		return SplitSuggestion{}
-	}
-	return SplitSuggestion{Key: m.splitKey, Reason: SplitBySize, Refusal: m.refusal}
-}
 
 // Split splits the shard at the keys of q if this replica leads it. done is called exactly once,
 // perhaps before the call returns: with the descriptors of the parent and of the children, in order of
@@ -94,7 +32,7 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 		done(nil, err)
 		return
 	}
-	shares, err := r.childShares(q.Keys)
+	shares, err := r.tracker.ChildShares(q.Keys)
 	if err != nil {
 		done(nil, &shard.InternalError{Reason: "estimating the data of the new shards: " + err.Error()})
 		return
@@ -113,7 +51,7 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 	ended := func(err error) {
 		var notReady *shard.NotReadyError
 		if errors.As(err, &notReady) && r.store.cfg.Env.Now()-began < splitWaitMax {
-			r.store.cfg.Env.AfterFunc(splitWaitInterval, r.store.maintenance.queue, try)
+			r.store.cfg.Env.AfterFunc(splitWaitInterval, r.store.timerQueue, try)
 			return
 		}
 		r.splitting.Store(false)
@@ -187,23 +125,9 @@ func (p *splitProposals) ended(err error) {
 func (m stateMachine) childrenCreated() {
 	for _, child := range m.children {
 		m.store.reserveChildSpan(child)
-		m.gc.childCreated(m.Replica, child)
+		m.tracker.ChildCreated(child)
 	}
 	m.children = nil
-}
-
-// childCreated subtracts the child's keys and bytes from the parent's estimate, and makes the next
-// GC run count the parent's garbage anew.
-func (s *gcState) childCreated(r *Replica, child *storage.ReplicaState) {
-	keys, bytes := r.Estimate()
-	next := &sizeEstimate{keysPerVersion: 1, bytesPerByte: 1} // as before the first GC run
-	if e := s.estimate.Load(); e != nil {
-		next.keysPerVersion, next.bytesPerByte = e.keysPerVersion, e.bytesPerByte
-	}
-	next.keys, next.bytes = keys-min(keys, child.Versions), bytes-min(bytes, child.Bytes)
-	next.versions, next.bytesWritten = r.machine.State().Versions, r.machine.State().Bytes
-	s.estimate.Store(next)
-	s.countsStale.Store(true)
 }
 
 // Covers is the raft host's Config.Covers.

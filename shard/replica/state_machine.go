@@ -122,7 +122,7 @@ func (m stateMachine) Published() {
 	threshold := shard.Revision(m.gcThreshold.Load())
 	m.publish()
 	if checks := m.machine.TakeChecks(); len(checks) > 0 {
-		m.checksApplied(checks, m.machine.State().Applied)
+		m.tracker.ChecksApplied(checks)
 	}
 	if m.descriptorChanging {
 		m.descriptorChanging = false
@@ -132,7 +132,7 @@ func (m stateMachine) Published() {
 		m.endWrite()
 	}
 	if m.machine.State().GCThreshold > threshold {
-		m.beginCollected(threshold)
+		m.tracker.ThresholdRose(threshold)
 	}
 	m.indexIfLarge()
 	m.updateFeed()
@@ -158,7 +158,7 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 		return
 	}
 	m.machine.Reset(state)
-	m.gc.countsStale.Store(true)
+	m.tracker.SnapshotInstalled()
 	m.publish()
 	m.publishDescriptor()
 	m.store.releaseChildSpan(m.shardID)

@@ -45,8 +45,6 @@ type counters struct {
 	puts, deletes, systemWrites, gets, scans, reallocations, readRetries atomic.Uint64
 	keysWalked, keysIndexed                                              atomic.Uint64
 	batches, rangeDeletes                                                atomic.Uint64
-	gcThresholdsProposed, gcRuns, versionsCollected                      atomic.Uint64
-	digests, checksSame, checksDiffer                                    atomic.Uint64
 	transactions, transactionConflicts, partsRecovered                   atomic.Uint64
 	blockedReads, blockedWrites                                          atomic.Uint64
 	transactionsRunning                                                  atomic.Int64
@@ -126,17 +124,17 @@ func errorKind(err error) int {
 
 // Stats returns the current values of the counters.
 func (s *Store) Stats() Stats {
-	c := &s.stats
+	c, m := &s.stats, s.maintenance.Stats()
 	failed := func(kind int) uint64 { return c.errors[kind].Load() }
 	stats := Stats{
 		Puts: c.puts.Load(), Deletes: c.deletes.Load(), SystemWrites: c.systemWrites.Load(),
 		Batches: c.batches.Load(), RangeDeletes: c.rangeDeletes.Load(),
 		Gets: c.gets.Load(), Scans: c.scans.Load(), Reallocations: c.reallocations.Load(), ReadRetries: c.readRetries.Load(),
-		GCThresholdsProposed: c.gcThresholdsProposed.Load(), GCRuns: c.gcRuns.Load(), VersionsCollected: c.versionsCollected.Load(),
+		GCThresholdsProposed: m.GCThresholdsProposed, GCRuns: m.GCRuns, VersionsCollected: m.VersionsCollected,
 		Transactions: c.transactions.Load(), TransactionConflicts: c.transactionConflicts.Load(), PartsRecovered: c.partsRecovered.Load(),
 		BlockedReads: c.blockedReads.Load(), BlockedWrites: c.blockedWrites.Load(), TransactionsRunning: c.transactionsRunning.Load(),
 		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
-		Digests: c.digests.Load(), ChecksSame: c.checksSame.Load(), ChecksDiffer: c.checksDiffer.Load(),
+		Digests: m.Digests, ChecksSame: m.ChecksSame, ChecksDiffer: m.ChecksDiffer,
 		Errors: ErrorStats{
 			Invalid: failed(errorInvalid), NotLeader: failed(errorNotLeader), WrongShard: failed(errorWrongShard),
 			Busy: failed(errorBusy), Dropped: failed(errorDropped), Undetermined: failed(errorUndetermined),

@@ -5,9 +5,11 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -38,8 +40,8 @@ type Store struct {
 
 	openView func() view
 
-	maintenance maintenance
-	checker     consistencyChecker
+	maintenance *maintenance.Manager
+	timerQueue  env.Queue // of the maintenance, and of the timers of splits and blocked operations
 }
 
 // NewStore returns a store without replicas. The raft host adds them by NewMachine. The caller
@@ -60,16 +62,15 @@ func NewStore(cfg Config) *Store {
 	s.transactions.init(s)
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }
-	s.checker.store = s
-	s.checker.interval.Store(int64(max(cfg.CheckInterval, 0)))
-	s.maintenance.init(s)
+	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")
+	s.maintenance = maintenance.NewManager(maintenance.Config{Store: maintainedStore{s}, Revisions: cfg.Revisions, Env: cfg.Env, Engine: cfg.Engine,
+		Queue: s.timerQueue, DiskPool: cfg.DiskPool, Logger: cfg.Logger, Retention: cfg.Retention, CheckInterval: cfg.CheckInterval, GCRate: cfg.GCRate})
 	return s
 }
 
 // Close ends the store's maintenance. Requests are ended by their groups.
 func (s *Store) Close() {
-	s.maintenance.close()
-	s.checker.close()
+	s.maintenance.Close()
 	s.countBuilder.close()
 }
 

@@ -71,7 +71,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		return
 	}
 	s.stats.write(c)
-	r.load.write(c, len(q.Command))
+	r.tracker.CountWrite(c, len(q.Command))
 	w := s.writePool.Get().(*write)
 	w.r, w.id, w.reply, w.command = r, q.ID, reply, q.Command
 	w.bytes, w.budgeted, w.epochVersion, w.term, w.allocations = bytes, budgeted, q.Target.EpochVersion, q.Target.Term, 0

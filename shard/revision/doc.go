@@ -67,7 +67,7 @@
 // The record also has the compacted revision: the oldest one that all shards can still serve. Every
 // answer to a command carries it. A compaction is answered when its write is applied, so this leader and
 // all later ones know it. Clients compact, and so do nodes when revisions are older than the retention
-// (shard/replica/compaction.go). shard.KindAdvanceRevision takes the bound and the counter along. A second
+// (shard/internal/maintenance/compaction.go). shard.KindAdvanceRevision takes the bound and the counter along. A second
 // record says which compactions somebody has asked for (cutoffs.go).
 //
 // # Many nodes

@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"bytes"
@@ -14,27 +14,22 @@ import (
 )
 
 // fill writes n keys with values of so many bytes.
-func (h *testStore) fill(g *fakeGroup, n, size int, key string) {
-	h.t.Helper()
+func (r *fakeReplica) fill(n, size int, key string) {
 	for i := range n {
-		h.send(target(g.id), put(fmt.Sprintf("\x02%s%05d", key, i), strings.Repeat("v", size)))
-		if i%500 == 499 {
-			g.applyAll(h.t)
-		}
+		r.put(fmt.Sprintf("\x02%s%05d", key, i), strings.Repeat("v", size))
 	}
-	g.applyAll(h.t)
 }
 
 func TestSplitSuggestionBySize(t *testing.T) {
-	h := newTestStore(t)
-	h.store.SetSplitSize(64 << 10)
-	r, g := h.addShard(7, "\x02b", "\x02m")
-	h.fill(g, 500, 94, "c") // 100 bytes each, with the key
+	h := newTestStore(t, longRetention)
+	h.SetSplitSize(64 << 10)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.fill(500, 94, "c") // 100 bytes each, with the key
 	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); w.Reason != "" || r.measured.Load() != nil {
 		t.Errorf("below the limit %+v", w)
 	}
-	h.fill(g, 500, 94, "d")
+	r.fill(500, 94, "d")
 	h.env.Advance(2 * time.Second)
 	w := r.SplitSuggestion(true)
 	if w.Reason != SplitBySize || w.Refusal != "" || bytes.Compare(w.Key, []byte("\x02c00450")) < 0 || bytes.Compare(w.Key, []byte("\x02d00050")) > 0 {
@@ -44,15 +39,15 @@ func TestSplitSuggestionBySize(t *testing.T) {
 	if share := shareBelow(t, r, string(w.Key)); share != float64(m.bytesBelow)/float64(m.bytes) || share < 0.45 || share == 0.5 || share > 0.55 {
 		t.Errorf("%v of the bytes are below %q, measured were %d of %d", share, w.Key, m.bytesBelow, m.bytes)
 	}
-	g.follow()
+	r.status.Leading = false
 	if w := r.SplitSuggestion(true); w.Reason != "" {
 		t.Errorf("a follower suggests %+v", w)
 	}
-	g.lead(term)
+	r.status.Leading = true
 	// A limit that is not reached, or none, withdraws it; it is found again without another
 	// measurement.
 	for limit, want := range map[int64]string{1 << 20: "", 0: "", -1: "", 64 << 10: SplitBySize} { //order-free: each is checked on its own
-		h.store.SetSplitSize(limit)
+		h.SetSplitSize(limit)
 		h.env.Advance(time.Second)
 		if w := r.SplitSuggestion(true); w.Reason != want {
 			t.Errorf("with a limit of %d: %+v", limit, w)
@@ -61,20 +56,19 @@ func TestSplitSuggestionBySize(t *testing.T) {
 	if r.measured.Load() != m {
 		t.Error("measured again, for nothing")
 	}
-	h.checkIdle()
 }
 
 // Overwritten and deleted keys make a shard look larger than it is. One measurement corrects
 // that.
 func TestMeasurementCorrectsTheEstimate(t *testing.T) {
-	h := newTestStore(t)
-	h.store.SetSplitSize(64 << 10)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h := newTestStore(t, longRetention)
+	h.SetSplitSize(64 << 10)
+	r := h.addShard(7, "\x02b", "\x02m")
 	for range 20 {
-		h.fill(g, 100, 94, "c")
+		r.fill(100, 94, "c")
 	}
 	for i := range 50 {
-		h.do(g, del(fmt.Sprintf("\x02c%05d", i)))
+		r.delete(fmt.Sprintf("\x02c%05d", i))
 	}
 	if _, bytes := r.Estimate(); bytes < 128<<10 {
 		t.Fatalf("estimated %d", bytes)
@@ -85,7 +79,7 @@ func TestMeasurementCorrectsTheEstimate(t *testing.T) {
 	}
 	first := r.measured.Load()
 	for range 20 {
-		h.fill(g, 50, 94, "c")
+		r.fill(50, 94, "c")
 		h.env.Advance(2 * time.Second)
 	}
 	if r.measured.Load() != first {
@@ -94,8 +88,8 @@ func TestMeasurementCorrectsTheEstimate(t *testing.T) {
 }
 
 func TestSmallShardsAreCounted(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
 	check := func(what string, wantKeys, wantBytes uint64) {
 		t.Helper()
 		if keys, bytes := r.Estimate(); keys != wantKeys || bytes != wantBytes {
@@ -103,34 +97,33 @@ func TestSmallShardsAreCounted(t *testing.T) {
 		}
 	}
 	for range 3 {
-		h.fill(g, 10, 94, "c")
+		r.fill(10, 94, "c")
 	}
 	for i := range 4 {
-		h.do(g, del(fmt.Sprintf("\x02c%05d", i)))
+		r.delete(fmt.Sprintf("\x02c%05d", i))
 	}
 	r.Count()
 	check("after overwrites and deletions", 6, 6*101)
-	h.fill(g, 10, 94, "d")
+	r.fill(10, 94, "d")
 	check("every write since the count is a new key", 16, 16*101)
-	h.fill(g, measurePartKeys, 94, "e")
+	r.fill(measurePartKeys, 94, "e")
 	r.Count()
 	check("a shard that is too large keeps its estimate", 16+measurePartKeys, (16+measurePartKeys)*101)
-	h.checkIdle()
 }
 
 func TestOneKeyHasTheBytes(t *testing.T) {
-	h := newTestStore(t)
-	h.store.SetSplitSize(64 << 10)
-	r, g := h.addShard(7, "\x02b", "\x02m")
-	h.fill(g, 20, 100, "c")
-	h.do(g, put("\x02huge", strings.Repeat("v", 100<<10)))
-	h.fill(g, 20, 100, "k")
+	h := newTestStore(t, longRetention)
+	h.SetSplitSize(64 << 10)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.fill(20, 100, "c")
+	r.put("\x02huge", strings.Repeat("v", 100<<10))
+	r.fill(20, 100, "k")
 	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); len(w.Key) != 0 || w.Reason != SplitBySize || !strings.HasPrefix(w.Refusal, "key huge has 96 % of the bytes") {
 		t.Errorf("%+v", w)
 	}
 	// Once there are enough other keys, one is good.
-	h.fill(g, 400, 400, "d")
+	r.fill(400, 400, "d")
 	h.env.Advance(2 * time.Second)
 	if w := r.SplitSuggestion(true); len(w.Key) == 0 {
 		t.Errorf("%+v", w)
@@ -139,28 +132,26 @@ func TestOneKeyHasTheBytes(t *testing.T) {
 
 // One shard at a time is measured, and they take turns. A split ends the measurement.
 func TestOneShardAtATimeIsMeasured(t *testing.T) {
-	h := newTestStore(t)
-	var all []*Replica
-	var groups []*fakeGroup
+	h := newTestStore(t, longRetention)
 	for i := range 3 {
 		start := string(rune('b' + i))
-		r, g := h.addShard(shard.ID(7+i), "\x02"+start, "\x02"+start+"\xff")
-		h.fill(g, 1000, 94, start)
-		all, groups = append(all, r), append(groups, g)
+		r := h.addShard(shard.ID(7+i), "\x02"+start, "\x02"+start+"\xff")
+		r.fill(1000, 94, start)
 	}
-	h.store.SetSplitSize(64 << 10)
-	z := &h.store.maintenance.measurer
+	all := h.replicas
+	h.SetSplitSize(64 << 10)
+	z := &h.measurer
 	for z.run == nil && h.env.StepQueued() {
 	}
-	if z.run == nil || z.run.r != all[0] {
+	if z.run == nil || z.run.t != all[0].Tracker {
 		t.Fatalf("%+v", z.run)
 	}
 	first := z.run
 	if z.startAny(); z.run != first {
 		t.Error("a second one is measured at the same time")
 	}
-	all[0].nextVersion()
-	groups[1].follow()
+	all[0].state.Descriptor.Epoch.Version++
+	all[1].status.Leading = false
 	h.env.Drain()
 	if all[0].measured.Load() != nil || all[1].measured.Load() != nil {
 		t.Error("measured, and the one was split, the other one follows")
@@ -175,40 +166,31 @@ func TestOneShardAtATimeIsMeasured(t *testing.T) {
 		t.Errorf("%+v", all[0].measured.Load())
 	}
 	// What is still too large after another split is measured anew.
-	all[0].nextVersion()
+	all[0].state.Descriptor.Epoch.Version++
 	h.env.Advance(time.Minute)
 	if all[0].measured.Load().version != 4 || len(all[0].SplitSuggestion(true).Key) == 0 {
 		t.Errorf("%+v", all[0].measured.Load())
 	}
 }
 
-// nextVersion increases the epoch's version as a split does, and changes nothing else.
-func (r *Replica) nextVersion() {
-	d := *r.descriptor.Load()
-	d.Epoch.Version++
-	r.descriptor.Store(&d)
-}
-
 // A split between the last part of a measurement and its end has divided the estimate. The
 // measurement of the whole must not replace it.
 func TestSplitAtTheEndOfAMeasurement(t *testing.T) {
 	for _, published := range []bool{true, false} {
-		h := newTestStore(t)
-		r, g := h.addShard(7, "\x02b", "\x02m")
-		h.fill(g, 1000, 94, "c")
-		h.store.SetSplitSize(64 << 10)
-		z := &h.store.maintenance.measurer
+		h := newTestStore(t, longRetention)
+		r := h.addShard(7, "\x02b", "\x02m")
+		r.fill(1000, 94, "c")
+		h.SetSplitSize(64 << 10)
+		z := &h.measurer
 		for z.run == nil || !z.run.complete {
 			if !h.env.StepQueued() {
 				t.Fatal("the measurement did not complete")
 			}
 		}
-		g.machine.(stateMachine).beginDescriptorChange()
+		r.status.Stable = published
 		r.gc.estimate.Store(&sizeEstimate{keys: 500, bytes: 50_500})
 		if published {
-			r.machine.State().Descriptor.Epoch.Version++
-			r.publishDescriptor()
-			r.endWrite()
+			r.state.Descriptor.Epoch.Version++
 		}
 		h.env.Drain()
 		if keys, _ := r.Estimate(); keys > 1500 || r.measured.Load() != nil { // versions since the estimate count
@@ -222,10 +204,10 @@ func TestSplitAtTheEndOfAMeasurement(t *testing.T) {
 
 // A measurement keeps to its rate however large the shard is, and ends with the store.
 func TestMeasurementIsPaced(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
-	h.fill(g, 20, 1<<20, "c")
-	h.store.SetSplitSize(1 << 20)
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.fill(20, 1<<20, "c")
+	h.SetSplitSize(1 << 20)
 	h.env.Advance(time.Second / 5)
 	if r.measured.Load() != nil {
 		t.Error("20 MiB are measured within a fifth of a second")
@@ -234,9 +216,9 @@ func TestMeasurementIsPaced(t *testing.T) {
 	if m := r.measured.Load(); m == nil || m.bytes < 20<<20 {
 		t.Errorf("%+v", m)
 	}
-	h.fill(g, 5, 1<<20, "d")
+	r.fill(5, 1<<20, "d")
 	h.env.Advance(time.Second) // it has begun
-	h.store.Close()
+	h.Close()
 	h.env.Drain()
 	if h.env.Timers() != 0 {
 		t.Errorf("%d timers", h.env.Timers())
@@ -245,26 +227,26 @@ func TestMeasurementIsPaced(t *testing.T) {
 
 // If the disk cannot be read nothing changes, and the next attempt waits for the next tick.
 func TestMeasurementOfABrokenDisk(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
-	h.fill(g, 1000, 94, "c")
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.fill(1000, 94, "c")
 	opened := 0
-	h.store.openView = func() view { opened++; return brokenView{} }
-	h.store.SetSplitSize(64 << 10)
+	h.openView = func() view { opened++; return brokenView{} }
+	h.SetSplitSize(64 << 10)
 	h.env.Drain()
 	if opened != 1 || r.SplitSuggestion(true).Reason != "" {
 		t.Errorf("%d views, %+v", opened, r.SplitSuggestion(true))
 	}
-	h.store.openView = func() view { return h.engine.NewView() }
+	h.openView = func() view { return h.cfg.Engine.NewView() }
 	h.env.Advance(time.Minute)
 	if w := r.SplitSuggestion(true); len(w.Key) == 0 {
 		t.Errorf("%+v", w)
 	}
 }
 
-func shareBelow(t *testing.T, r *Replica, key string) float64 {
+func shareBelow(t *testing.T, r *fakeReplica, key string) float64 {
 	t.Helper()
-	shares, err := r.childShares([][]byte{[]byte(key)})
+	shares, err := r.ChildShares([][]byte{[]byte(key)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -272,12 +254,12 @@ func shareBelow(t *testing.T, r *Replica, key string) float64 {
 }
 
 func TestChildShares(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h := newTestStore(t, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
 	if s := shareBelow(t, r, "\x02c00100"); s != 0.5 {
 		t.Errorf("of an empty shard %.2f", s)
 	}
-	h.fill(g, 100, 10, "c")
+	r.fill(100, 10, "c")
 	if s := shareBelow(t, r, "\x02c00001"); s != 0.5 {
 		t.Errorf("of a small one %.2f", s)
 	}
@@ -287,7 +269,7 @@ func TestChildShares(t *testing.T) {
 		for len(value) < 60<<10 {
 			value = binary.BigEndian.AppendUint32(value, random.Uint32())
 		}
-		h.do(g, put(fmt.Sprintf("\x02d%05d", i), string(value)))
+		r.put(fmt.Sprintf("\x02d%05d", i), string(value))
 		if i == 20 { // more than one table
 			if s := shareBelow(t, r, "\x02d00002"); s != 0.5 {
 				t.Errorf("while most may be in memory %.2f", s)
@@ -302,8 +284,8 @@ func TestChildShares(t *testing.T) {
 }
 
 func TestEstimate(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h := newTestStore(t, time.Second)
+	r := h.addShard(7, "\x02b", "\x02m")
 	size := uint64(len("\x02b key 00000") + len("value"))
 	check := func(what string, want, tolerance uint64) {
 		t.Helper()
@@ -314,25 +296,60 @@ func TestEstimate(t *testing.T) {
 		}
 	}
 	check("empty", 0, 0)
-	h.overwrite(g, 400, 400)
+	r.overwrite(400, 400)
 	check("before the first run", 400, 0)
-	h.overwrite(g, 400, 400)
+	r.overwrite(400, 400)
 	check("overwritten before the first run", 800, 0)
-	h.runFor(3*time.Second, g)
+	h.runFor(3 * time.Second)
 	check("collected", 400, 0)
-	h.overwrite(g, 100, 100)
+	r.overwrite(100, 100)
 	check("overwritten in part", 400, 50)
-	h.overwrite(g, 400, 400)
-	h.runFor(3*time.Second, g)
+	r.overwrite(400, 400)
+	h.runFor(3 * time.Second)
 	check("collected again", 400, 0)
-	h.overwrite(g, 390, 390)
+	r.overwrite(390, 390)
 	check("overwritten", 400, 0)
 	for i := range 10 {
-		h.do(g, del(fmt.Sprintf("\x02b key %05d", i)))
+		r.delete(fmt.Sprintf("\x02b key %05d", i))
 	}
-	h.runFor(3*time.Second, g)
+	h.runFor(3 * time.Second)
 	check("some are removed", 390, 0)
 	if e := (*sizeEstimate)(nil).updated(0, 0, &storage.ReplicaState{}); e.keysPerVersion != 0 {
 		t.Errorf("%+v", e)
+	}
+}
+
+// BenchmarkMeasurement measures the time per key of 256 bytes.
+func BenchmarkMeasurement(b *testing.B) {
+	h := newTestStore(b, longRetention)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.fill(10_000, 256, "c")
+	run, keys := &measurement{}, 0
+	b.ReportAllocs()
+	for b.Loop() {
+		if run.next == nil {
+			*run = measurement{next: []byte("\x02b")}
+		}
+		if err := run.readPart(h.openView(), []byte("\x02m")); err != nil {
+			b.Fatal(err)
+		}
+		keys += run.part.Visited
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(keys), "ns/key")
+}
+
+// A report on many shards that are being written counts the keys of a few. It looks at the disk only for
+// those that have any.
+func TestOnlyWrittenShardsAreCounted(t *testing.T) {
+	h := newTestStore(t, longRetention)
+	for i := range 3 {
+		r := h.addShard(shard.ID(7+i), fmt.Sprintf("\x02%d", i), fmt.Sprintf("\x02%d", i+1))
+		if r.Count() {
+			t.Error("an empty shard was counted")
+		}
+		r.put(fmt.Sprintf("\x02%dk", i), "value")
+		if !r.Count() || r.Count() {
+			t.Error("a written shard is counted once")
+		}
 	}
 }

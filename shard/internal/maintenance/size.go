@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"bytes"
@@ -32,6 +32,15 @@ func (e *sizeEstimate) updated(keys, bytes uint64, state *storage.ReplicaState) 
 		bytesPerByte:   addedShare(e.bytes, bytes, e.bytesWritten, state.Bytes)}
 }
 
+// rebased is like updated, but keeps the shares of e. If e is nil, every write counts as a new key.
+func (e *sizeEstimate) rebased(keys, bytes uint64, state *storage.ReplicaState) *sizeEstimate {
+	next := &sizeEstimate{keys: keys, bytes: bytes, versions: state.Versions, bytesWritten: state.Bytes, keysPerVersion: 1, bytesPerByte: 1}
+	if e != nil {
+		next.keysPerVersion, next.bytesPerByte = e.keysPerVersion, e.bytesPerByte
+	}
+	return next
+}
+
 // addedShare returns the growth between two counts as a share of what was written in between.
 func addedShare(before, after, writtenBefore, writtenAfter uint64) float64 {
 	if after <= before || writtenAfter <= writtenBefore {
@@ -43,9 +52,9 @@ func addedShare(before, after, writtenBefore, writtenAfter uint64) float64 {
 // Estimate returns about how many keys the replica holds, and how many bytes of keys and
 // newest values. Until the replica was counted for the first time, every write counts as a new
 // key.
-func (r *Replica) Estimate() (keys, bytes uint64) {
-	s, ok := r.State()
-	e := r.gc.estimate.Load()
+func (t *Tracker) Estimate() (keys, bytes uint64) {
+	s, ok := t.replica.State()
+	e := t.gc.estimate.Load()
 	if !ok || e == nil {
 		return s.Versions, s.Bytes
 	}
@@ -60,45 +69,50 @@ func (r *Replica) Estimate() (keys, bytes uint64) {
 
 // Count replaces the estimate by a count if the shard is small and was written since the last one. A
 // person who has just written ten keys then sees ten. It reports whether it has read the disk for that.
-func (r *Replica) Count() bool {
-	sequence, ok := r.seq.begin()
-	state, initialized := r.State()
-	e := r.gc.estimate.Load()
-	if !ok || !initialized || r.shardID == shard.MetaID || e == nil && state.Versions == 0 || e != nil && (e.versions == state.Versions || e.keys > measurePartKeys) {
+func (t *Tracker) Count() bool {
+	status := t.replica.Status()
+	state, initialized := t.replica.State()
+	e := t.gc.estimate.Load()
+	if !status.Stable || !initialized || t.shardID == shard.MetaID || e == nil && state.Versions == 0 || e != nil && (e.versions == state.Versions || e.keys > measurePartKeys) {
 		return false
 	}
-	v := r.store.openView()
+	v := t.m.openView()
 	var sketch splitkey.BySize
 	part, err := v.Sizes(storage.SizesOptions{Span: state.Descriptor.Span, KeysMax: measurePartKeys, BytesMax: measurePartBytes}, sketch.Add)
 	// After an error the estimate stays. Whoever reads the data next reports it.
-	if closeErr := v.Close(); err != nil || closeErr != nil || part.Resume != nil || r.seq.changed(sequence) {
+	if closeErr := v.Close(); err != nil || closeErr != nil || part.Resume != nil || t.changed(status.Sequence) {
 		return true
 	}
 	// What the counts say about the share of new keys among the writes stays as it is: the writes
 	// between two calls are too few for a guess on which a split depends.
-	counted := &sizeEstimate{keys: sketch.Keys, bytes: sketch.Bytes, versions: state.Versions, bytesWritten: state.Bytes, keysPerVersion: 1, bytesPerByte: 1}
-	if e != nil {
-		counted.keysPerVersion, counted.bytesPerByte = e.keysPerVersion, e.bytesPerByte
-	}
-	r.gc.estimate.CompareAndSwap(e, counted)
+	t.gc.estimate.CompareAndSwap(e, e.rebased(sketch.Keys, sketch.Bytes, &state))
 	return true
+}
+
+// ChildCreated subtracts a child's keys and bytes from the parent's estimate, and makes the next GC run count the
+// parent's garbage anew. It runs on the group's turn: the state after the split is published, and the descriptor is not.
+func (t *Tracker) ChildCreated(child *storage.ReplicaState) {
+	keys, bytes := t.Estimate()
+	state, _ := t.replica.State()
+	t.gc.estimate.Store(t.gc.estimate.Load().rebased(keys-min(keys, child.Versions), bytes-min(bytes, child.Bytes), &state))
+	t.gc.countsStale.Store(true)
 }
 
 // tableBytesMin is the smallest size at which a shard's tables in the engine show how its bytes
 // are distributed. A smaller shard may have as many bytes in memtables.
 const tableBytesMin = 4 << 20
 
-// childShares returns about which share of the replica's bytes each child of a split gets, from 0 to 1.
+// ChildShares returns about which share of the replica's bytes each child of a split gets, from 0 to 1.
 // keys are where the children start, in order. The share above the key that the last measurement found
 // was measured. Other shares are estimated from the engine's tables, or equal if these are too small. It
 // may read the disk.
-func (r *Replica) childShares(keys [][]byte) ([]float64, error) {
-	d := r.descriptor.Load()
-	if m := r.measured.Load(); len(keys) == 1 && m != nil && m.version == d.Epoch.Version && bytes.Equal(m.splitKey, keys[0]) {
+func (t *Tracker) ChildShares(keys [][]byte) ([]float64, error) {
+	d := t.replica.Status().Descriptor
+	if m := t.measured.Load(); len(keys) == 1 && m != nil && m.version == d.Epoch.Version && bytes.Equal(m.splitKey, keys[0]) {
 		return []float64{1 - float64(m.bytesBelow)/float64(m.bytes)}, nil
 	}
 	shares := make([]float64, len(keys))
-	total, err := r.store.cfg.Engine.SpanBytes(d.Span)
+	total, err := t.m.cfg.Engine.SpanBytes(d.Span)
 	if err != nil || total < tableBytesMin {
 		for i := range shares {
 			shares[i] = 1 / float64(1+len(keys))
@@ -110,7 +124,7 @@ func (r *Replica) childShares(keys [][]byte) ([]float64, error) {
 		if i+1 < len(keys) {
 			end = keys[i+1]
 		}
-		above, err := r.store.cfg.Engine.SpanBytes(shard.Span{Start: keys[i], End: end})
+		above, err := t.m.cfg.Engine.SpanBytes(shard.Span{Start: keys[i], End: end})
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +146,7 @@ func (r *Replica) childShares(keys [][]byte) ([]float64, error) {
 //
 // The maintenance queue owns the fields, except limit. While a part is read, that step owns run.
 type sizeMeasurer struct {
-	m     *maintenance
+	m     *Manager
 	limit atomic.Int64 // bytes that a shard may have; 0: unlimited
 	after shard.ID     // the shard that was measured last
 	run   *measurement // nil while none is under way
@@ -148,7 +162,7 @@ const (
 
 // measurement is a measurement that is under way. While a part is read it belongs to that step.
 type measurement struct {
-	r       *Replica
+	t       *Tracker
 	version uint64               // of the epoch
 	state   storage.ReplicaState // when it began
 	next    []byte               // where the next part starts
@@ -168,71 +182,60 @@ type measuredSize struct {
 	refusal           string // why no key is good enough
 }
 
-// SetSplitSize sets the bytes of keys and values that a shard may have, by its estimate, before
-// its leader suggests to split it; 0 or less: unlimited.
-func (s *Store) SetSplitSize(bytes int64) {
+// SetSplitSize sets the bytes from which on a shard is measured, and a split is suggested; 0 or less: unlimited.
+func (m *Manager) SetSplitSize(bytes int64) {
 	bytes = max(bytes, 0)
-	if s.maintenance.measurer.limit.Swap(bytes) != bytes {
-		s.maintenance.queue.Submit(s.maintenance.measurer.startAny)
+	if m.measurer.limit.Swap(bytes) != bytes {
+		m.cfg.Queue.Submit(m.measurer.startAny)
 	}
 }
 
-func (z *sizeMeasurer) stop() {
-	if z.timer != nil {
-		z.timer.Stop()
-	}
-}
-
-func (z *sizeMeasurer) startAny() { z.startNext(z.m.store.replicas.all()) }
+func (z *sizeMeasurer) startAny() { z.startNext(z.m.cfg.Store.Trackers()) }
 
 // startNext begins a measurement, unless one is under way or none of the replicas needs one.
 // They are in order of shard ID, and take turns.
-func (z *sizeMeasurer) startNext(replicas []*Replica) {
+func (z *sizeMeasurer) startNext(replicas []*Tracker) {
 	limit := uint64(z.limit.Load())
 	if z.run != nil || limit == 0 || z.m.closed.Load() {
 		return
 	}
-	var next *Replica
-	for _, r := range replicas {
-		if r.needsMeasurement(limit) && (next == nil || next.shardID <= z.after && r.shardID > z.after) {
-			next = r
+	for t := range takeTurns(replicas, z.after) {
+		if t.needsMeasurement(limit) {
+			d := t.replica.Status().Descriptor
+			state, _ := t.replica.State()
+			z.run = &measurement{t: t, version: d.Epoch.Version, state: state, next: d.Span.Start}
+			z.submit()
+			return
 		}
 	}
-	if next == nil {
-		return
-	}
-	d := next.descriptor.Load()
-	state, _ := next.State()
-	z.run = &measurement{r: next, version: d.Epoch.Version, state: state, next: d.Span.Start}
-	z.submit()
 }
 
 // needsMeasurement reports whether the replica is too large by its estimate, and was not
 // measured since the last split or since it had much fewer bytes.
-func (r *Replica) needsMeasurement(limit uint64) bool {
-	if !r.canSuggestSplit() {
+func (t *Tracker) needsMeasurement(limit uint64) bool {
+	status := t.replica.Status()
+	if !status.canSuggestSplit() {
 		return false
 	}
-	_, bytes := r.Estimate()
-	m := r.measured.Load()
-	return bytes > limit && (m == nil || m.version != r.descriptor.Load().Epoch.Version || bytes > m.bytes+m.bytes/8)
+	_, bytes := t.Estimate()
+	m := t.measured.Load()
+	return bytes > limit && (m == nil || m.version != status.Descriptor.Epoch.Version || bytes > m.bytes+m.bytes/8)
 }
 
-func (z *sizeMeasurer) submit() { z.m.store.cfg.DiskPool.Submit(z.measurePart) }
+func (z *sizeMeasurer) submit() { z.m.cfg.DiskPool.Submit(z.measurePart) }
 
 // measurePart runs on the read pool.
 func (z *sizeMeasurer) measurePart() {
-	run, s := z.run, z.m.store
-	began := s.cfg.Env.Now()
-	d := run.r.descriptor.Load()
-	if z.m.closed.Load() || run.r.seq.hasStopped() || !run.r.canSuggestSplit() || d.Epoch.Version != run.version {
+	run, m := z.run, z.m
+	began, status := m.cfg.Env.Now(), run.t.replica.Status()
+	if d := status.Descriptor; m.closed.Load() || status.Stopped || !status.canSuggestSplit() || d.Epoch.Version != run.version {
 		run.failed = true
-	} else if err := run.readPart(s.openView(), d.Span.End); err != nil {
+	} else if err := run.readPart(m.openView(), d.Span.End); err != nil {
 		run.failed = true
-		s.cfg.Logger.Error("measuring the size of a shard", "shard", uint64(run.r.shardID), "error", err)
+		m.cfg.Logger.Error("measuring the size of a shard", "shard", uint64(run.t.shardID), "error", err)
 	}
-	run.took = s.cfg.Env.Now() - began
-	z.m.queue.Submit(z.partEnded)
+	run.took = m.cfg.Env.Now() - began
+	m.cfg.Queue.Submit(z.partEnded)
 }
 
 func (run *measurement) readPart(v view, end []byte) (err error) {
@@ -250,10 +253,10 @@ func (z *sizeMeasurer) partEnded() {
 	run := z.run
 	if !run.failed && !run.complete {
 		seconds := max(float64(run.part.Bytes)/measureBytesPerSecond, float64(run.part.Visited)/measureKeysPerSecond)
-		z.timer = z.m.store.cfg.Env.AfterFunc(time.Duration(seconds*float64(time.Second))-run.took, z.m.queue, z.submit)
+		z.timer = z.m.cfg.Env.AfterFunc(time.Duration(seconds*float64(time.Second))-run.took, z.m.cfg.Queue, z.submit)
 		return
 	}
-	z.run, z.after = nil, run.r.shardID
+	z.run, z.after = nil, run.t.shardID
 	if run.failed { // the next one starts with the next tick, because it may fail again at once
 		return
 	}
@@ -266,14 +269,14 @@ func (z *sizeMeasurer) partEnded() {
 // before the estimate was loaded here, the sequence is odd or the descriptor has changed. If the
 // split is after that, the swap fails.
 func (run *measurement) finish() {
-	r, k := run.r, &run.sketch
-	e := r.gc.estimate.Load()
-	if _, ok := r.seq.begin(); !ok || r.descriptor.Load().Epoch.Version != run.version ||
-		!r.gc.estimate.CompareAndSwap(e, e.updated(k.Keys, k.Bytes, &run.state)) {
+	t, k := run.t, &run.sketch
+	e := t.gc.estimate.Load()
+	if status := t.replica.Status(); !status.Stable || status.Descriptor.Epoch.Version != run.version ||
+		!t.gc.estimate.CompareAndSwap(e, e.updated(k.Keys, k.Bytes, &run.state)) {
 		return
 	}
 	m := &measuredSize{version: run.version, bytes: k.Bytes}
 	m.splitKey, m.bytesBelow, m.refusal = k.SplitKey()
-	r.measured.Store(m)
-	r.store.cfg.Logger.Info("a shard was measured", "shard", uint64(r.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)
+	t.measured.Store(m)
+	t.m.cfg.Logger.Info("a shard was measured", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)
 }

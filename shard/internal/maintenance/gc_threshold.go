@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"sync/atomic"
@@ -6,7 +6,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/machine"
 )
 
 // revisionHistory records samples of a replica's last revision with their times, to propose the GC
@@ -22,14 +21,12 @@ import (
 // revision. So a new leader can advance the threshold at once. Otherwise a shard whose leader
 // changes more often than once per retention would keep all versions.
 //
-// The maintenance queue owns the fields, except the last two.
+// The maintenance queue owns the fields, except proposing.
 type revisionHistory struct {
-	r       *Replica
 	samples []revisionSample // oldest first; times and revisions strictly increase
 	reached revisionSample   // the newest sample that is not above the GC threshold
 
-	proposing atomic.Bool // a threshold is in flight, and owns proposal
-	proposal  raftgroup.Proposal
+	proposing atomic.Bool // a threshold is in flight
 }
 
 type revisionSample struct {
@@ -43,15 +40,10 @@ type revisionSample struct {
 // threshold does not advance. Then the sample that is closest to its neighbours is dropped.
 const revisionSamplesMax = 32
 
-func (h *revisionHistory) init(r *Replica) {
-	h.r = r
-	h.proposal.Done = func(raftgroup.Result, error) { h.proposing.Store(false) }
-}
-
 // record takes a sample if the replica's last revision is newer than that of the last sample,
 // and drops the samples that the threshold has reached.
-func (h *revisionHistory) record(now, retention time.Duration) {
-	s, ok := h.r.State()
+func (h *revisionHistory) record(replica Replica, now, retention time.Duration) {
+	s, ok := replica.State()
 	if !ok || s.LastRevision <= shard.InitialRevision {
 		return
 	}
@@ -120,25 +112,16 @@ const watchHoldMax = time.Minute
 
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
 // until, if this replica leads and the threshold is lower. It stays below compacted.
-func (h *revisionHistory) proposeThreshold(until time.Duration, compacted shard.Revision) {
-	r := h.r
-	l, d := r.leadership.Load(), r.descriptor.Load()
-	threshold := h.revisionAt(until, compacted)
-	if x := r.source.Load(); x != nil {
-		threshold = max(min(threshold, x.feed.Needed()), h.revisionAt(until-watchHoldMax, compacted))
-	}
+func (t *Tracker) proposeThreshold(until time.Duration, compacted shard.Revision) {
+	h, status := &t.history, t.replica.Status()
+	threshold := max(min(h.revisionAt(until, compacted), status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
 	threshold = min(threshold, max(compacted, 1)-1)
-	if !l.Leading || d == nil || threshold <= shard.Revision(r.gcThreshold.Load()) || !h.proposing.CompareAndSwap(false, true) {
+	if !status.Leading || status.Descriptor == nil || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}
-	p := &h.proposal
-	p.Header = r.store.appendHeader(nil, machine.Header{EpochVersion: d.Epoch.Version})
-	p.Body = shard.AppendCommand(nil, &shard.Command{Kind: shard.KindSetGCThreshold, Revision: threshold})
-	p.Term = l.Term
 	// The replicated state shows the outcome. If the proposal is lost, the next tick repeats it.
-	if r.group.Propose(p) != nil {
-		h.proposing.Store(false)
-		return
+	c := &shard.Command{Kind: shard.KindSetGCThreshold, Revision: threshold}
+	if t.replica.Propose(status.Term, status.Descriptor.Epoch.Version, c, func(raftgroup.Result, error) { h.proposing.Store(false) }) {
+		t.m.stats.gcThresholdsProposed.Add(1)
 	}
-	r.store.stats.gcThresholdsProposed.Add(1)
 }

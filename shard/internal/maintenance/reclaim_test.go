@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 // A replica whose tables cannot be compacted, because that needs more space than there is, is tried
 // again and again. The others get their turns in between.
 func TestReplicasAreCompactedInTurn(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	c := &h.store.maintenance.reclaimer
+	h := newTestStore(t, time.Second)
+	c := &h.reclaimer
 	var compacted []shard.ID
 	c.spanBytes = func(shard.Span) (uint64, error) { return 1 << 30, nil }
 	c.compactReplica = func(_ context.Context, id shard.ID, _ shard.Span) error {
@@ -26,7 +26,7 @@ func TestReplicasAreCompactedInTurn(t *testing.T) {
 		return nil
 	}
 	for i := range 3 {
-		r, _ := h.addShard(shard.ID(7+i), fmt.Sprintf("\x02%d", i), fmt.Sprintf("\x02%d", i+1))
+		r := h.addShard(shard.ID(7+i), fmt.Sprintf("\x02%d", i), fmt.Sprintf("\x02%d", i+1))
 		r.gc.reclaim = true
 	}
 	h.env.Advance(300 * time.Millisecond)
@@ -39,26 +39,26 @@ func TestReplicasAreCompactedInTurn(t *testing.T) {
 // tables stay as they are. On a full one they are compacted, because values are refused until there
 // is space. They are compacted once, and not for a single key.
 func TestFullDiskLeavesLittleGarbage(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	_, g := h.addShard(7, "\x02b", "\x02m")
-	c, compactions := &h.store.maintenance.reclaimer, 0
+	h := newTestStore(t, time.Second)
+	r := h.addShard(7, "\x02b", "\x02m")
+	c, compactions := &h.reclaimer, 0
 	c.spanBytes = func(shard.Span) (uint64, error) { return 1 << 20, nil } // compressed
 	c.compactReplica = func(context.Context, shard.ID, shard.Span) error { compactions++; return nil }
 	remove := func(from, to int) {
 		for i := from; i < to; i++ {
-			h.do(g, del(fmt.Sprintf("\x02c%03d", i)))
+			r.delete(fmt.Sprintf("\x02c%03d", i))
 		}
-		h.runFor(5*time.Second, g)
+		h.runFor(5 * time.Second)
 	}
 	for i := range 500 {
-		h.write(g, fmt.Sprintf("\x02c%03d", i), "value")
+		r.put(fmt.Sprintf("\x02c%03d", i), "value")
 	}
 	remove(0, 200)
-	if collected := h.store.Stats().VersionsCollected; collected != 400 || compactions != 0 {
+	if collected := h.Stats().VersionsCollected; collected != 400 || compactions != 0 {
 		t.Fatalf("with free space: %d versions removed, %d compactions", collected, compactions)
 	}
-	h.store.SetDiskPressure(100)
-	h.runFor(5*time.Second, g)
+	h.SetDiskPressure(100)
+	h.runFor(5 * time.Second)
 	remove(200, 201)
 	if compactions != 1 {
 		t.Errorf("%d compactions on the full disk", compactions)

@@ -1,10 +1,12 @@
-package replica
+package maintenance
 
 import (
 	"bytes"
+	"cmp"
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -40,7 +42,7 @@ import (
 //
 // The maintenance queue owns the fields.
 type collector struct {
-	m           *maintenance
+	m           *Manager
 	after       shard.ID // the shard that was collected last
 	run         *gcRun   // nil while none is under way
 	partPending bool     // a part is under way, or the timer is armed
@@ -66,7 +68,7 @@ const (
 
 // gcRun is one pass over a replica. While a part is under way it belongs to that part.
 type gcRun struct {
-	r         *Replica
+	t         *Tracker
 	threshold shard.Revision
 	reached   revisionSample       // of the history, for the threshold
 	state     storage.ReplicaState // when it began
@@ -109,13 +111,8 @@ type gcState struct {
 	estimate    atomic.Pointer[sizeEstimate]
 }
 
-func (w *collector) stop() {
-	for _, t := range [...]env.Timer{w.timer, w.finalTimer} {
-		if t != nil {
-			t.Stop()
-		}
-	}
-}
+// SnapshotInstalled makes the next GC run count the replica's garbage anew. It runs on the group's turn.
+func (t *Tracker) SnapshotInstalled() { t.gc.countsStale.Store(true) }
 
 // schedule starts a run, or continues one that was paused.
 func (w *collector) schedule() {
@@ -127,7 +124,7 @@ func (w *collector) schedule() {
 		switch {
 		case worthwhile != nil:
 			w.begin(worthwhile, false)
-		case final != nil && w.m.store.cfg.Env.Now() >= w.finalNotBefore:
+		case final != nil && w.m.cfg.Env.Now() >= w.finalNotBefore:
 			w.begin(final, true)
 		default:
 			return
@@ -139,14 +136,14 @@ func (w *collector) schedule() {
 // pickReplica returns the next replica for a run that is worthwhile or, if there is none, the next one
 // for a final run. Replicas take turns in order of shard ID. When thousands need a run, each choice looks
 // at a few of them.
-func (w *collector) pickReplica() (worthwhile, final *Replica) {
-	for r := range w.m.store.replicas.takeTurns(w.after) {
-		switch r.gcNeed() {
+func (w *collector) pickReplica() (worthwhile, final *Tracker) {
+	for t := range takeTurns(w.m.cfg.Store.Trackers(), w.after) {
+		switch t.gcNeed() {
 		case gcWorthwhile:
-			return r, nil
+			return t, nil
 		case gcFinal:
 			if final == nil {
-				final = r
+				final = t
 			}
 		}
 	}
@@ -161,19 +158,16 @@ const (
 	gcFinal                    // perhaps some garbage, and there will not be more
 )
 
-func (r *Replica) gcNeed() gcNeed {
-	s, d := &r.gc, r.descriptor.Load()
-	threshold := shard.Revision(r.gcThreshold.Load())
-	if d == nil || threshold == 0 || d.Span.Start[0] == shard.SystemKeyspace {
-		return gcNotNeeded
-	}
-	if _, ok := r.seq.begin(); !ok {
+func (t *Tracker) gcNeed() gcNeed {
+	s, status := &t.gc, t.replica.Status()
+	threshold, last := status.GCThreshold, status.LastRevision
+	if d := status.Descriptor; d == nil || threshold == 0 || d.Span.Start[0] == shard.SystemKeyspace || !status.Stable {
 		return gcNotNeeded
 	}
 	if !s.ran || s.countsStale.Load() {
 		return gcWorthwhile
 	}
-	reached, m, last := &r.history.reached, &r.store.maintenance, shard.Revision(r.lastRevision.Load())
+	reached, m := &t.history.reached, t.m
 	switch {
 	case threshold <= s.threshold || reached.versions <= s.reached.versions:
 		return gcNotNeeded
@@ -181,66 +175,59 @@ func (r *Replica) gcNeed() gcNeed {
 		return gcWorthwhile
 	case threshold >= last:
 		return gcFinal
-	case threshold+1 == last && r.history.revisionAt(r.store.cfg.Env.Now()-r.store.Retention()-m.interval(), last) == last:
+	case threshold+1 == last && t.history.revisionAt(m.cfg.Env.Now()-m.Retention()-m.interval(), last) == last:
 		return gcFinal // the last write is overdue: the compacted revision holds it back
 	}
 	return gcNotNeeded
 }
 
-func (w *collector) begin(r *Replica, final bool) {
-	r.gc.countsStale.Store(false)
-	threshold := shard.Revision(r.gcThreshold.Load())
-	r.history.forget(threshold)
-	state, _ := r.State()
-	w.run = &gcRun{r: r, state: state, threshold: threshold, reached: r.history.reached, final: final}
+func (w *collector) begin(t *Tracker, final bool) {
+	t.gc.countsStale.Store(false)
+	threshold := t.replica.Status().GCThreshold
+	t.history.forget(threshold)
+	state, _ := t.replica.State()
+	w.run = &gcRun{t: t, state: state, threshold: threshold, reached: t.history.reached, final: final}
 }
 
 func (w *collector) submit() {
 	w.partPending = true
-	w.run.began = w.m.store.cfg.Env.Now()
-	w.m.store.cfg.DiskPool.Submit(w.findGarbage)
+	w.run.began = w.m.cfg.Env.Now()
+	w.m.cfg.DiskPool.Submit(w.findGarbage)
 }
 
 // findGarbage is the first half of a part. It runs on the read pool.
 func (w *collector) findGarbage() {
 	run := w.run
-	r := run.r
-	run.removed, run.garbage = 0, storage.Garbage{}
-	var ok bool
-	run.sequence, ok = r.seq.begin()
-	d := r.descriptor.Load()
-	if w.m.closed.Load() || r.seq.hasStopped() {
+	t, status := run.t, run.t.replica.Status()
+	run.removed, run.garbage, run.sequence = 0, storage.Garbage{}, status.Sequence
+	if w.m.closed.Load() || status.Stopped {
 		w.partEnded(partFailed)
 		return
 	}
-	if !ok {
+	if !status.Stable {
 		w.partEnded(partDiscarded)
 		return
 	}
-	span := shard.Span{Start: shard.MaxKey(run.next, d.Span.Start), End: d.Span.End}
+	span := shard.Span{Start: shard.MaxKey(run.next, status.Descriptor.Span.Start), End: status.Descriptor.Span.End}
 	if bytes.Compare(span.Start, span.End) >= 0 {
 		w.partEnded(partDone) // a split has narrowed the span
 		return
 	}
-	v := r.store.openView()
+	v := t.m.openView()
 	g, err := v.Garbage(w.partOptions(run, span))
-	if err == nil {
-		err = v.Close()
-	} else {
-		_ = v.Close()
-	}
+	err = cmp.Or(err, v.Close())
 	switch {
-	case r.seq.changed(run.sequence):
+	case t.changed(run.sequence):
 		w.partEnded(partDiscarded)
 	case err != nil:
-		r.store.cfg.Logger.Error("looking for versions to remove", "shard", uint64(r.shardID), "error", err)
+		t.m.cfg.Logger.Error("looking for versions to remove", "shard", uint64(t.shardID), "error", err)
 		w.partEnded(partFailed)
 	case g.Deletes() == 0:
 		run.garbage = g
 		w.partEnded(partDone)
 	default:
 		run.garbage = g
-		r.group.RunOnTurn(w.removeGarbage, func(error) { w.partEnded(partFailed) })
+		t.replica.RunOnTurn(w.removeGarbage, func(error) { w.partEnded(partFailed) })
 	}
 }
 
@@ -254,26 +241,25 @@ func (w *collector) partOptions(run *gcRun, span shard.Span) storage.GarbageOpti
 // removeGarbage is the second half of a part. It runs on the group's turn.
 func (w *collector) removeGarbage() {
 	run := w.run
-	if run.r.seq.changed(run.sequence) && !planted.On(planted.TombstoneCollectedFirst) {
+	if run.t.changed(run.sequence) && !planted.On(planted.TombstoneCollectedFirst) {
 		w.partEnded(partDiscarded)
 		return
 	}
-	s := run.r.store
-	b := s.cfg.Engine.NewBatch()
+	b := w.m.cfg.Engine.NewBatch()
 	b.DeleteGarbage(&run.garbage)
-	run.r.stageCollected(b, &run.garbage)
-	if err := s.cfg.Engine.Commit(b); err != nil {
+	run.t.stageCollected(b, &run.garbage)
+	if err := w.m.cfg.Engine.Commit(b); err != nil {
 		w.partEnded(partFailed)
 		return
 	}
 	run.removed = run.garbage.Deletes()
-	s.stats.versionsCollected.Add(uint64(run.removed))
+	w.m.stats.versionsCollected.Add(uint64(run.removed))
 	w.partEnded(partDone)
 }
 
 func (w *collector) partEnded(outcome partOutcome) {
 	w.run.outcome = outcome
-	w.m.queue.Submit(w.continueRun)
+	w.m.cfg.Queue.Submit(w.continueRun)
 }
 
 // continueRun begins the next part when the rate allows it, or ends the run.
@@ -297,13 +283,13 @@ func (w *collector) continueRun() {
 			return
 		}
 		run.next = run.garbage.Resume
-		pause = w.timeFor(run.partCost()) - (w.m.store.cfg.Env.Now() - run.began)
+		pause = w.timeFor(run.partCost()) - (w.m.cfg.Env.Now() - run.began)
 	}
 	if pause <= 0 {
 		w.resume()
 		return
 	}
-	w.timer = w.m.store.cfg.Env.AfterFunc(pause, w.m.queue, w.resume)
+	w.timer = w.m.cfg.Env.AfterFunc(pause, w.m.cfg.Queue, w.resume)
 }
 
 // partCost returns what the last part takes from the rate, in removals.
@@ -325,20 +311,20 @@ func (w *collector) resume() {
 // finish ends a run that has seen the whole replica.
 func (w *collector) finish() {
 	run := w.run
-	s := &run.r.gc
+	s := &run.t.gc
 	s.ran, s.threshold, s.reached, s.versionsLeft = true, run.threshold, run.reached, run.versions
 	s.bytesLeft = run.bytes / max(run.keys, 1) * run.versions
 	s.estimate.Store(s.estimate.Load().updated(run.keys, run.bytes, &run.state))
 	s.removed += run.collected
 	s.reclaim = true
-	w.m.store.stats.gcRuns.Add(1)
+	w.m.stats.gcRuns.Add(1)
 	w.m.reclaimer.startAny()
 	w.end()
 }
 
 // end ends a run and looks for the next one.
 func (w *collector) end() {
-	w.after = w.run.r.shardID
+	w.after = w.run.t.shardID
 	failed := w.run.outcome == partFailed
 	if w.run.final {
 		w.delayFinalRuns(w.run)
@@ -351,8 +337,38 @@ func (w *collector) end() {
 
 // delayFinalRuns sets when the next final run may begin. Runs that are worthwhile do not wait.
 func (w *collector) delayFinalRuns(run *gcRun) {
-	e := w.m.store.cfg.Env
+	e := w.m.cfg.Env
 	d := max(finalRunSpacing*w.timeFor(run.removals), partInterval)
 	w.finalNotBefore = e.Now() + d
-	w.finalTimer = e.AfterFunc(d, w.m.queue, w.schedule)
+	w.finalTimer = e.AfterFunc(d, w.m.cfg.Queue, w.schedule)
+}
+
+// ThresholdRose gives the replica a summary of collected tombstones when its GC threshold has risen from before, and nothing
+// above that is collected yet. It runs on the group's turn. A replica that gets none only serves fewer watches.
+func (t *Tracker) ThresholdRose(before shard.Revision) {
+	engine := t.m.cfg.Engine
+	if !t.replica.Status().Stable || !engine.Gate().IsActive(clusterversion.V3) {
+		return
+	}
+	if c, err := engine.Collected(t.shardID); c == nil && err == nil {
+		b := engine.NewBatch()
+		b.PutCollected(t.shardID, &storage.Collected{UnknownUpTo: before})
+		_ = engine.Commit(b) // a failure stops the engine
+	}
+}
+
+// stageCollected adds the tombstones of garbage to the replica's summary, if it has one. It runs on the group's turn.
+func (t *Tracker) stageCollected(b *storage.Batch, g *storage.Garbage) {
+	if !g.HasTombstones() {
+		return
+	}
+	switch c, err := t.m.cfg.Engine.Collected(t.shardID); {
+	case err != nil:
+		t.m.cfg.Logger.Error("the summary of collected tombstones is unreadable, and is dropped", "shard", uint64(t.shardID), "error", err)
+		b.PutCollected(t.shardID, nil)
+	case c != nil:
+		c.Narrow(t.replica.Status().Descriptor.Span)
+		c.Add(g)
+		b.PutCollected(t.shardID, c)
+	}
 }

@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"bytes"
@@ -18,8 +18,6 @@ import (
 // never reads the clock. Rates and samples are computed from them by loadMonitor, once a second
 // and only for replicas that have requests, so an idle replica costs nothing.
 type loadCounters struct {
-	r *Replica
-
 	// Since the start.
 	reads, writes, bytesWritten atomic.Uint64
 
@@ -41,46 +39,47 @@ type Load struct {
 func (l *Load) requests() float64 { return l.Reads + l.Writes }
 
 // Load returns the replica's load. HotKeys is shared: do not modify it.
-func (r *Replica) Load() Load {
-	l := r.load.report.Load()
+func (t *Tracker) Load() Load {
+	l := t.load.report.Load()
 	if l == nil {
 		return Load{}
 	}
 	return l.load
 }
 
-// read counts a read that was served; resume is where the next page of a scan begins.
-func (l *loadCounters) read(c *shard.Command, resume []byte) {
-	l.reads.Add(1)
-	l.request(c, resume)
+// CountRead counts a read that was served; resume is where the next page of a scan begins.
+func (t *Tracker) CountRead(c *shard.Command, resume []byte) {
+	t.load.reads.Add(1)
+	t.countRequest(c, resume)
 }
 
-// write counts a write that was accepted, with the bytes of its command. What ends a part of a transaction was
+// CountWrite counts a write that was accepted, with the bytes of its command. What ends a part of a transaction was
 // counted when the part was prepared.
-func (l *loadCounters) write(c *shard.Command, bytes int) {
+func (t *Tracker) CountWrite(c *shard.Command, bytes int) {
 	if c.Kind == shard.KindResolve || c.Kind == shard.KindFence {
 		return
 	}
-	l.writes.Add(1)
-	l.bytesWritten.Add(uint64(bytes))
-	l.request(c, nil)
+	t.load.writes.Add(1)
+	t.load.bytesWritten.Add(uint64(bytes))
+	t.countRequest(c, nil)
 }
 
-func (l *loadCounters) request(c *shard.Command, resume []byte) {
+func (t *Tracker) countRequest(c *shard.Command, resume []byte) {
+	l := &t.load
 	if s := l.sampler.Load(); s != nil && s.ShouldSample() {
-		s.Add(splitkey.AccessedKeys(l.ownShare(c), resume))
+		s.Add(splitkey.AccessedKeys(t.ownShare(c), resume))
 	}
 	if !l.monitored.Load() && l.monitored.CompareAndSwap(false, true) {
-		l.r.store.maintenance.loadMonitor.add(l.r)
+		t.m.loadMonitor.add(t)
 	}
 }
 
 // ownShare returns what this shard has of a batch over several shards. Other commands are returned as they are.
-func (l *loadCounters) ownShare(c *shard.Command) *shard.Command {
+func (t *Tracker) ownShare(c *shard.Command) *shard.Command {
 	if c.Kind != shard.KindBatch {
 		return c
 	}
-	own := c.Share(l.r.descriptor.Load().Span)
+	own := c.Share(t.replica.Status().Descriptor.Span)
 	if len(own.Compares)+len(own.Then)+len(own.Else) == 0 {
 		return c // the shard was split a moment ago
 	}
@@ -100,11 +99,11 @@ func (c requestCounts) requests() uint64 { return c.reads + c.writes }
 // split keys of shards with too much load. It looks only at replicas that have requests; while
 // there are none it has no timer.
 type loadMonitor struct {
-	m     *maintenance
+	m     *Manager
 	limit atomic.Int64 // requests per second that a shard may have; 0: unlimited
 
 	mu      sync.Mutex
-	added   []*Replica // since the last tick
+	added   []*Tracker // since the last tick
 	ticking bool       // a timer is armed, or about to be
 
 	// Owned by the maintenance queue:
@@ -134,38 +133,29 @@ const (
 	idleRate = 0.05
 )
 
-// SetSplitLoad sets the requests per second that a shard may have before its leader suggests to
-// split it; 0 or less: unlimited.
-func (s *Store) SetSplitLoad(requestsPerSecond int64) {
-	s.maintenance.loadMonitor.limit.Store(max(requestsPerSecond, 0))
-}
+// SetSplitLoad sets the requests per second from which on a split is suggested; 0 or less: unlimited.
+func (m *Manager) SetSplitLoad(rate int64) { m.loadMonitor.limit.Store(max(rate, 0)) }
 
-// add starts to monitor r. The first request calls it.
-func (k *loadMonitor) add(r *Replica) {
+// add starts to monitor t. The first request calls it.
+func (k *loadMonitor) add(t *Tracker) {
 	k.mu.Lock()
-	k.added = append(k.added, r)
+	k.added = append(k.added, t)
 	start := !k.ticking
 	k.ticking = true
 	k.mu.Unlock()
 	if start {
-		k.m.queue.Submit(k.start)
+		k.m.cfg.Queue.Submit(k.start)
 	}
 }
 
 func (k *loadMonitor) start() {
-	k.lastTick = k.m.store.cfg.Env.Now()
+	k.lastTick = k.m.cfg.Env.Now()
 	k.arm()
 }
 
 func (k *loadMonitor) arm() {
 	if !k.m.closed.Load() {
-		k.timer = k.m.store.cfg.Env.AfterFunc(env.UntilNext(k.m.store.cfg.Env, loadInterval), k.m.queue, k.tick)
-	}
-}
-
-func (k *loadMonitor) stop() {
-	if k.timer != nil {
-		k.timer.Stop()
+		k.timer = k.m.cfg.Env.AfterFunc(env.UntilNext(k.m.cfg.Env, loadInterval), k.m.cfg.Queue, k.tick)
 	}
 }
 
@@ -173,7 +163,7 @@ func (k *loadMonitor) tick() {
 	if k.m.closed.Load() {
 		return
 	}
-	now := k.m.store.cfg.Env.Now()
+	now := k.m.cfg.Env.Now()
 	passed := now - k.lastTick
 	k.lastTick = now
 	k.takeAdded()
@@ -181,10 +171,10 @@ func (k *loadMonitor) tick() {
 		w.updateRates(passed)
 	}
 	k.chooseSampled(now)
-	all := make([]*Replica, 0, len(k.replicas))
+	all := make([]*Tracker, 0, len(k.replicas))
 	for _, w := range k.replicas {
 		w.update(now, float64(k.limit.Load()))
-		all = append(all, w.r)
+		all = append(all, w.t)
 	}
 	k.m.measurer.startNext(all)
 	if k.removeIdle() {
@@ -197,10 +187,10 @@ func (k *loadMonitor) takeAdded() {
 	added := k.added
 	k.added = nil
 	k.mu.Unlock()
-	for _, r := range added {
-		k.replicas = append(k.replicas, &monitoredReplica{r: r, counts: r.load.lastCounts})
+	for _, t := range added {
+		k.replicas = append(k.replicas, &monitoredReplica{t: t, counts: t.load.lastCounts})
 	}
-	slices.SortFunc(k.replicas, func(a, b *monitoredReplica) int { return cmp.Compare(a.r.shardID, b.r.shardID) })
+	slices.SortFunc(k.replicas, func(a, b *monitoredReplica) int { return cmp.Compare(a.t.shardID, b.t.shardID) })
 }
 
 // removeIdle removes the replicas without requests, and reports whether others are left.
@@ -217,7 +207,7 @@ func (k *loadMonitor) removeIdle() bool {
 func (k *loadMonitor) chooseSampled(now time.Duration) {
 	var busy []*monitoredReplica
 	for _, w := range k.replicas {
-		if w.r.canSuggestSplit() && w.load.requests() >= sampledRateMin {
+		if w.t.replica.Status().canSuggestSplit() && w.load.requests() >= sampledRateMin {
 			busy = append(busy, w)
 		} else {
 			w.stopSampling()
@@ -235,7 +225,7 @@ func (k *loadMonitor) chooseSampled(now time.Duration) {
 
 // monitoredReplica is a replica with requests. The maintenance queue owns it.
 type monitoredReplica struct {
-	r      *Replica
+	t      *Tracker
 	counts requestCounts // at the last tick
 	load   Load
 
@@ -268,7 +258,7 @@ func (w *monitoredReplica) updateRates(passed time.Duration) {
 	if passed <= 0 {
 		return
 	}
-	counts := w.r.load.counts()
+	counts := w.t.load.counts()
 	weight := 1 - math.Exp(-passed.Seconds()/loadDecay.Seconds())
 	follow := func(rate *float64, counts, then uint64) {
 		*rate += (float64(counts-then)/passed.Seconds() - *rate) * weight
@@ -281,29 +271,29 @@ func (w *monitoredReplica) updateRates(passed time.Duration) {
 
 // startSampling starts to sample keys, unless that is under way for the current span.
 func (w *monitoredReplica) startSampling(now time.Duration) {
-	l := &w.r.load
-	version := w.r.descriptor.Load().Epoch.Version
+	l := &w.t.load
+	version := w.t.replica.Status().Descriptor.Epoch.Version
 	if l.sampler.Load() != nil && w.version == version {
 		return
 	}
 	w.stopSampling()
 	w.version, w.windowStart, w.requestsBefore = version, now, w.counts.requests()
-	l.sampler.Store(splitkey.NewSampler(w.r.store.cfg.Env.Uint64()))
+	l.sampler.Store(splitkey.NewSampler(w.t.m.cfg.Env.Uint64()))
 }
 
 // stopSampling also discards the samples and the split key.
 func (w *monitoredReplica) stopSampling() {
-	w.r.load.sampler.Store(nil)
+	w.t.load.sampler.Store(nil)
 	w.windows, w.splitKey, w.refusal, w.load.HotKeys = nil, nil, "", nil
 }
 
 // update ends the window when its time is over, and publishes the report.
 func (w *monitoredReplica) update(now time.Duration, limit float64) {
-	if s := w.r.load.sampler.Load(); s != nil && now-w.windowStart >= windowLength {
+	if s := w.t.load.sampler.Load(); s != nil && now-w.windowStart >= windowLength {
 		w.endWindow(s, now)
 		w.evaluate(limit)
 	}
-	w.r.load.report.Store(&loadReport{load: w.load, version: w.version, splitKey: w.splitKey, refusal: w.refusal})
+	w.t.load.report.Store(&loadReport{load: w.load, version: w.version, splitKey: w.splitKey, refusal: w.refusal})
 }
 
 // endWindow ends the window and begins the next one.
@@ -325,10 +315,10 @@ func (w *monitoredReplica) evaluate(limit float64) {
 	before := w.splitKey != nil || w.refusal != ""
 	w.splitKey, w.refusal = nil, ""
 	if limit > 0 && len(w.windows) == windowsKept && w.lowestRate() >= limit {
-		key, refusal := splitkey.ByLoad(sample, w.r.descriptor.Load().Span)
+		key, refusal := splitkey.ByLoad(sample, w.t.replica.Status().Descriptor.Span)
 		w.splitKey, w.refusal = bytes.Clone(key), refusal // the windows' memory is reused
 		if !before {
-			w.r.store.cfg.Logger.Info("a shard has the load to be split, should processors be its bottleneck", "shard", uint64(w.r.shardID), "requests_per_second", int(w.load.requests()),
+			w.t.m.cfg.Logger.Info("a shard has the load to be split, should processors be its bottleneck", "shard", uint64(w.t.shardID), "requests_per_second", int(w.load.requests()),
 				"split_at", shard.AbbreviateKey(w.splitKey), "refusal", refusal)
 		}
 	}
@@ -362,11 +352,11 @@ func (w *monitoredReplica) lowestRate() float64 {
 
 // stopIfIdle ends the monitoring of a replica without requests, and reports whether it did.
 func (w *monitoredReplica) stopIfIdle() bool {
-	if w.load.requests() >= idleRate && !w.r.seq.hasStopped() {
+	if w.load.requests() >= idleRate && !w.t.replica.Status().Stopped {
 		return false
 	}
 	w.stopSampling()
-	l := &w.r.load
+	l := &w.t.load
 	l.lastCounts = w.counts // requests since then count when monitoring begins again
 	l.report.Store(nil)
 	l.monitored.Store(false)

@@ -1,11 +1,8 @@
-package replica
+package maintenance
 
 import (
 	"errors"
-	"slices"
-	"time"
 
-	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -21,20 +18,17 @@ import (
 //
 // It belongs to the queue of the maintenance.
 type leaseSweeper struct {
-	m       *maintenance
+	m       *Manager
 	running bool
 	empty   bool   // the last page was the whole index, and left nothing
 	added   uint64 // storage.Engine.LeaseEntriesAdded at the last start
 	resume  []byte
 }
 
-const (
-	addedPerValid     = 8
-	endOrphansTimeout = 5 * time.Second
-)
+const addedPerValid = 8
 
 func (w *leaseSweeper) start() {
-	added := w.m.store.cfg.Engine.LeaseEntriesAdded()
+	added := w.m.cfg.Engine.LeaseEntriesAdded()
 	if w.running || w.empty && added == w.added {
 		return
 	}
@@ -45,14 +39,14 @@ func (w *leaseSweeper) start() {
 
 // sweep reads pages until it has read more than a number of valid entries, or the last page.
 func (w *leaseSweeper) sweep(entries int) {
-	s, resume := w.m.store, w.resume
-	s.cfg.DiskPool.Submit(func() {
+	resume := w.resume
+	w.m.cfg.DiskPool.Submit(func() {
 		if w.m.closed.Load() {
 			return
 		}
-		page, err := s.cfg.Engine.SweepLeaseIndex(resume)
-		s.reportPossibleOrphans(page.Valid)
-		w.m.queue.Submit(func() { w.swept(&page, entries-len(page.Valid), err) })
+		page, err := w.m.cfg.Engine.SweepLeaseIndex(resume)
+		w.m.cfg.Store.ReportOrphans(page.Valid)
+		w.m.cfg.Queue.Submit(func() { w.swept(&page, entries-len(page.Valid), err) })
 	})
 }
 
@@ -64,28 +58,9 @@ func (w *leaseSweeper) swept(page *storage.LeaseSweep, entriesLeft int, err erro
 	case errors.Is(err, storage.ErrReplaced):
 		w.added -= uint64(max(entriesLeft, 0) * addedPerValid) // the next tick makes up for it
 	default:
-		w.m.store.cfg.Logger.Warn("the index of leased keys could not be swept; trying again", "error", err)
+		w.m.cfg.Logger.Warn("the index of leased keys could not be swept; trying again", "error", err)
 	}
 	if w.running = err == nil && page.Resume != nil && entriesLeft >= 0; w.running {
 		w.sweep(entriesLeft)
-	}
-}
-
-// reportPossibleOrphans names to the lessor the leases of those keys that this node leads and a recovery may have
-// concerned. If that fails, the next pass over the index repeats it.
-func (s *Store) reportPossibleOrphans(keys []shard.LeasedKey) {
-	if len(keys) == 0 || s.cfg.MetaRecovered == nil {
-		return
-	}
-	var ids []shard.LeaseID
-	metaRecovered := s.cfg.MetaRecovered()
-	for _, k := range keys {
-		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: k.Key})
-		if r != nil && r.leadership.Load().Leading && (metaRecovered || r.descriptor.Load().WasRecovered()) {
-			ids = append(ids, k.Lease)
-		}
-	}
-	if len(ids) > 0 {
-		s.cfg.Shards.Do(shard.Command{Kind: shard.KindEndOrphans, Leases: &shard.LeaseRequest{IDs: slices.Compact(ids)}}, endOrphansTimeout, func(shard.Result, error) {})
 	}
 }

@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"time"
@@ -21,7 +21,7 @@ import (
 //
 // The maintenance queue owns the fields.
 type compaction struct {
-	m         *maintenance
+	m         *Manager
 	asking    bool
 	learned   shard.Revision // C in the last answer
 	learnedAt time.Duration
@@ -34,29 +34,29 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 		c.aged = c.learned
 	}
 	var due, dueOfLeaders shard.Revision
-	for _, r := range c.m.store.replicas.all() {
-		r.history.record(now, retention)
-		r.history.proposeThreshold(now-retention, c.aged)
-		own := r.history.revisionAt(now-retention, shard.MaxRevision)
-		if due = max(due, own); r.leadership.Load().Leading {
+	for _, t := range c.m.cfg.Store.Trackers() {
+		t.history.record(t.replica, now, retention)
+		t.proposeThreshold(now-retention, c.aged)
+		own := t.history.revisionAt(now-retention, shard.MaxRevision)
+		if due = max(due, own); t.replica.Status().Leading {
 			dueOfLeaders = max(dueOfLeaders, own)
 		}
 	}
 	switch {
 	case c.asking || c.aged != c.learned || due == 0:
-	case due == c.learned && (c.m.diskPressure.Load() > 0 || c.m.store.fullNodes.Load() != nil):
+	case due == c.learned && (c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
 		c.advancePast(due)
 	case dueOfLeaders == 0 || dueOfLeaders < c.learned:
 	case due > c.learned || now-c.learnedAt >= retention:
 		c.asking = true
-		c.m.store.cfg.Revisions.Compact(due, c.answered)
+		c.m.cfg.Revisions.Compact(due, c.answered)
 	}
 }
 
 // advancePast spends a revision to advance C above the last write. That may be a delete which is to free
 // a full disk, and no put can follow it before it has. The disk may be that of another node, which leads nothing.
 func (c *compaction) advancePast(due shard.Revision) {
-	revisions := c.m.store.cfg.Revisions
+	revisions := c.m.cfg.Revisions
 	c.asking = true
 	revisions.Allocate(1, func(_ shard.Revision, err error) {
 		if err != nil {
@@ -69,9 +69,9 @@ func (c *compaction) advancePast(due shard.Revision) {
 
 // answered may be called from any step. After an error the next tick asks again.
 func (c *compaction) answered(compacted shard.Revision, err error) {
-	c.m.queue.Submit(func() {
+	c.m.cfg.Queue.Submit(func() {
 		if c.asking = false; err == nil {
-			c.learned, c.learnedAt = compacted, c.m.store.cfg.Env.Now()
+			c.learned, c.learnedAt = compacted, c.m.cfg.Env.Now()
 		}
 	})
 }

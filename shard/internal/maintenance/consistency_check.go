@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"bytes"
@@ -36,7 +36,7 @@ import (
 // A replica is not compared if it did not exist yet, received a snapshot that covers the command,
 // or has too many digests to compute. That is not a difference.
 type consistencyChecker struct {
-	store    *Store
+	m        *Manager
 	interval atomic.Int64 // nanoseconds between the checks of a shard; 0: none
 
 	mu          sync.Mutex
@@ -60,7 +60,7 @@ const ReasonOtherIndex = "the leader's digest is of another applied index"
 
 // digestJob is a digest to compute.
 type digestJob struct {
-	r       *Replica
+	t       *Tracker
 	check   machine.Check
 	applied uint64 // index, in the view
 	view    *storage.Snapshot
@@ -102,84 +102,54 @@ type checkState struct {
 }
 
 // SetCheckInterval sets how often each shard that this node leads is checked; 0: never.
-func (s *Store) SetCheckInterval(d time.Duration) { s.checker.interval.Store(int64(max(d, 0))) }
+func (m *Manager) SetCheckInterval(d time.Duration) { m.checker.interval.Store(int64(max(d, 0))) }
 
 // LastCheck returns the replica's part in the last check.
-func (r *Replica) LastCheck() CheckReport {
-	r.check.mu.Lock()
-	defer r.check.mu.Unlock()
-	return r.check.report
+func (t *Tracker) LastCheck() CheckReport {
+	t.check.mu.Lock()
+	defer t.check.mu.Unlock()
+	return t.check.report
 }
 
 // Differs reports whether the last comparison of this replica with its leader found a difference.
-func (r *Replica) Differs() bool {
-	r.check.mu.Lock()
-	defer r.check.mu.Unlock()
-	return r.check.differs
+func (t *Tracker) Differs() bool {
+	t.check.mu.Lock()
+	defer t.check.mu.Unlock()
+	return t.check.differs
 }
 
-// CheckConsistency begins a check of a shard that this node leads. done is called once. index
-// identifies the check in the replicas' reports, which become ready later.
-func (s *Store) CheckConsistency(id shard.ID, done func(index uint64, err error)) {
-	r, ok := s.replicas.get(id)
-	if !ok {
-		done(0, &shard.WrongShardError{Shard: id})
-		return
-	}
-	r.proposeCheck(done)
-}
-
-func (r *Replica) proposeCheck(done func(index uint64, err error)) {
-	l, d := r.leadership.Load(), r.descriptor.Load()
-	if d == nil {
-		done(0, r.notLeader())
-		return
-	}
-	r.proposeInternal(l.Term, d.Epoch.Version, &shard.Command{Kind: shard.KindComputeDigest}, func(res raftgroup.Result, err error) {
-		if err == nil {
-			err = res.Err
-		}
-		if err != nil {
-			done(0, r.withAddress(err))
-			return
-		}
-		index, _ := res.Detail.(uint64)
-		done(index, nil)
-	})
-}
-
-// checksApplied handles the check commands of a batch that is visible now. It runs on the group's
-// turn.
-func (r *Replica) checksApplied(checks []machine.Check, applied uint64) {
+// ChecksApplied handles the check commands of a batch whose state has just been published. It runs on the group's turn.
+func (t *Tracker) ChecksApplied(checks []machine.Check) {
+	state, _ := t.replica.State()
 	for i := range checks {
 		switch c := checks[i]; {
 		case c.State == nil:
-			r.leaderDigestApplied(&c)
-		case c.State.Descriptor.Epoch.Version != r.machine.State().Descriptor.Epoch.Version:
+			t.leaderDigestApplied(&c)
+		case c.State.Descriptor.Epoch.Version != state.Descriptor.Epoch.Version:
 			// A part of the content belongs to another shard by now, or was removed.
-			r.setCheckReport(CheckReport{Index: c.Position.Index, State: CheckNotCompared, Applied: applied, Reason: "the shard was split in the batch that has the check"})
+			t.setCheckReport(CheckReport{Index: c.Position.Index, State: CheckNotCompared, Applied: state.Applied, Reason: "the shard was split in the batch that has the check"})
 		default:
-			r.store.checker.startDigest(r, c, applied)
+			t.m.checker.startDigest(t, c, state.Applied)
 		}
 	}
 }
 
-func (r *Replica) setCheckReport(c CheckReport) {
-	r.check.mu.Lock()
-	r.check.report = c
-	r.check.mu.Unlock()
+func (t *Tracker) setCheckReport(c CheckReport) {
+	t.check.mu.Lock()
+	t.check.report = c
+	t.check.mu.Unlock()
 }
 
 // startDigest opens the view for a digest and queues it. It takes constant time.
-func (k *consistencyChecker) startDigest(r *Replica, c machine.Check, applied uint64) {
+func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied uint64) {
 	k.mu.Lock()
 	room := !k.closed && len(k.jobs) < digestsMax
 	if room {
-		view, upTo := k.store.cfg.Engine.NewSnapshot(), c.State.LastFinalRevision()
+		view, upTo := k.m.cfg.Engine.NewSnapshot(), c.State.LastFinalRevision()
 		if planted.On(planted.DigestPassesParts) {
 			upTo = c.State.LastRevision
 		}
-		k.jobs = append(k.jobs, &digestJob{r: r, check: c, applied: applied, view: view,
+		k.jobs = append(k.jobs, &digestJob{t: t, check: c, applied: applied, view: view,
 			digest: view.NewDigest(storage.DigestOptions{Span: c.State.Descriptor.Span, UpTo: upTo, GCThreshold: c.State.GCThreshold})})
 	}
 	start := room && len(k.jobs) == 1
@@ -188,9 +158,9 @@ func (k *consistencyChecker) startDigest(r *Replica, c machine.Check, applied ui
 	if !room {
 		report.State, report.Reason = CheckNotCompared, "the node computes too many digests"
 	}
-	r.setCheckReport(report)
+	t.setCheckReport(report)
 	if start {
-		k.store.cfg.DiskPool.Submit(k.step)
+		k.m.cfg.DiskPool.Submit(k.step)
 	}
 }
 
@@ -205,10 +175,10 @@ func (k *consistencyChecker) step() {
 	k.stepRunning = true
 	k.mu.Unlock()
 
-	began := k.store.cfg.Env.Now()
+	began := k.m.cfg.Env.Now()
 	var read int
 	var err error
-	done := job.r.seq.hasStopped()
+	done := job.t.replica.Status().Stopped
 	if !done {
 		read, done, err = job.digest.Part(digestPartBytes)
 	}
@@ -230,11 +200,11 @@ func (k *consistencyChecker) step() {
 		job.finish(err)
 	}
 	if more {
-		pause := time.Duration(float64(read)/digestBytesPerSecond*float64(time.Second)) - (k.store.cfg.Env.Now() - began)
-		k.store.cfg.Env.AfterFunc(max(pause, 0), k.store.maintenance.queue, func() { k.store.cfg.DiskPool.Submit(k.step) })
+		pause := time.Duration(float64(read)/digestBytesPerSecond*float64(time.Second)) - (k.m.cfg.Env.Now() - began)
+		k.m.cfg.Env.AfterFunc(max(pause, 0), k.m.cfg.Queue, func() { k.m.cfg.DiskPool.Submit(k.step) })
 		return
 	}
-	k.store.maintenance.queue.Submit(k.startDue)
+	k.m.cfg.Queue.Submit(k.startDue)
 }
 
 // close ends all digests. A step that is running ends its own.
@@ -256,41 +226,41 @@ func (k *consistencyChecker) close() {
 
 // finish stores a digest that was computed. The leader proposes its own for comparison.
 func (j *digestJob) finish(err error) {
-	r := j.r
-	r.check.mu.Lock()
-	report := &r.check.report
+	t := j.t
+	t.check.mu.Lock()
+	report := &t.check.report
 	if report.Index != j.check.Position.Index { // another check has begun since
-		r.check.mu.Unlock()
+		t.check.mu.Unlock()
 		return
 	}
 	switch {
 	case errors.Is(err, storage.ErrReplaced):
 		report.State, report.Reason = CheckNotCompared, reasonSnapshot
-		r.check.mu.Unlock()
+		t.check.mu.Unlock()
 		return
 	case err != nil:
 		report.State, report.Reason = CheckNotCompared, "its content cannot be read: "+err.Error()
-		r.check.mu.Unlock()
-		r.store.cfg.Logger.Error("a replica's content cannot be read", "shard", uint64(r.shardID), "replica", uint64(r.replicaID), "error", err)
+		t.check.mu.Unlock()
+		t.m.cfg.Logger.Error("a replica's content cannot be read", "shard", uint64(t.shardID), "replica", uint64(t.replicaID), "error", err)
 		return
-	case r.seq.hasStopped():
+	case t.replica.Status().Stopped:
 		report.State, report.Reason = CheckNotCompared, "the replica has stopped"
-		r.check.mu.Unlock()
+		t.check.mu.Unlock()
 		return
 	}
-	r.store.stats.digests.Add(1)
+	t.m.stats.digests.Add(1)
 	report.Digest = j.digest.Sum(digestedState(j.check.State))
 	report.Versions, report.Bytes = j.digest.Versions, j.digest.Bytes
 	report.State = CheckWaiting
 	compare := report.LeaderDigest != nil
 	digest := report.Digest
-	r.check.mu.Unlock()
+	t.check.mu.Unlock()
 	if compare {
-		r.compareDigests()
+		t.compareDigests()
 		return
 	}
-	if l, d := r.leadership.Load(), r.descriptor.Load(); l.Leading && l.Term == j.check.Position.Term && d != nil {
-		r.proposeInternal(l.Term, d.Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: j.check.Position.Index, DigestApplied: j.applied, Value: digest},
+	if s := t.replica.Status(); s.Leading && s.Term == j.check.Position.Term && s.Descriptor != nil {
+		t.replica.Propose(s.Term, s.Descriptor.Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: j.check.Position.Index, DigestApplied: j.applied, Value: digest},
 			func(raftgroup.Result, error) {}) // if it is lost, this check has no result
 	}
 }
@@ -312,26 +282,26 @@ func digestedState(s *storage.ReplicaState) []byte {
 }
 
 // leaderDigestApplied stores the leader's digest. It runs on the group's turn.
-func (r *Replica) leaderDigestApplied(c *machine.Check) {
-	r.check.mu.Lock()
-	report := &r.check.report
+func (t *Tracker) leaderDigestApplied(c *machine.Check) {
+	t.check.mu.Lock()
+	report := &t.check.report
 	if report.Index != c.DigestIndex {
 		*report = CheckReport{Index: c.DigestIndex, State: CheckNotCompared, Reason: reasonSnapshot}
 	}
 	report.LeaderDigest, report.leaderApplied = c.Digest, c.DigestApplied
 	compare := report.State == CheckWaiting
-	r.check.mu.Unlock()
+	t.check.mu.Unlock()
 	if compare {
-		r.compareDigests()
+		t.compareDigests()
 	}
 }
 
 // compareDigests ends a check once both digests are known.
-func (r *Replica) compareDigests() {
-	d := r.descriptor.Load()
-	r.check.mu.Lock()
-	defer r.check.mu.Unlock()
-	report := &r.check.report
+func (t *Tracker) compareDigests() {
+	d := t.replica.Status().Descriptor
+	t.check.mu.Lock()
+	defer t.check.mu.Unlock()
+	report := &t.check.report
 	system := d != nil && d.Span.Start[0] == shard.SystemKeyspace
 	switch {
 	case report.State != CheckWaiting:
@@ -339,14 +309,14 @@ func (r *Replica) compareDigests() {
 		report.State, report.Reason = CheckNotCompared, ReasonOtherIndex
 	case bytes.Equal(report.Digest, report.LeaderDigest):
 		report.State = CheckSame
-		r.check.differs = false
-		r.store.stats.checksSame.Add(1)
+		t.check.differs = false
+		t.m.stats.checksSame.Add(1)
 	default:
 		report.State = CheckDiffers
-		r.check.differs = true
-		r.store.stats.checksDiffer.Add(1)
-		r.store.cfg.Logger.Error("A REPLICA DIFFERS FROM ITS LEADER'S: one of them has lost or changed data, and reads of it are wrong",
-			"shard", uint64(r.shardID), "replica", uint64(r.replicaID), "index", report.Index, "digest", hex.EncodeToString(report.Digest),
+		t.check.differs = true
+		t.m.stats.checksDiffer.Add(1)
+		t.m.cfg.Logger.Error("A REPLICA DIFFERS FROM ITS LEADER'S: one of them has lost or changed data, and reads of it are wrong",
+			"shard", uint64(t.shardID), "replica", uint64(t.replicaID), "index", report.Index, "digest", hex.EncodeToString(report.Digest),
 			"leaders_digest", hex.EncodeToString(report.LeaderDigest), "versions", report.Versions, "bytes", report.Bytes)
 	}
 }
@@ -361,21 +331,23 @@ func (k *consistencyChecker) startDue() {
 	if interval == 0 || busy {
 		return
 	}
-	now := k.store.cfg.Env.Now()
-	var next *Replica
-	for _, r := range k.store.replicas.all() {
-		c := &r.check
+	now := k.m.cfg.Env.Now()
+	var next *Tracker
+	for _, t := range k.m.cfg.Store.Trackers() {
+		c := &t.check
 		if !c.scheduled { // spread the first checks over half an interval
 			c.scheduled = true
-			c.lastStart = now - time.Duration(k.store.cfg.Env.Uint64()%uint64(interval/2+1))
+			c.lastStart = now - time.Duration(k.m.cfg.Env.Uint64()%uint64(interval/2+1))
 		}
-		if r.leadership.Load().Leading && now-c.lastStart >= interval && (next == nil || c.lastStart < next.check.lastStart) {
-			next = r
+		if t.replica.Status().Leading && now-c.lastStart >= interval && (next == nil || c.lastStart < next.check.lastStart) {
+			next = t
 		}
 	}
 	if next == nil {
 		return
 	}
 	next.check.lastStart = now
-	next.proposeCheck(func(uint64, error) {}) // if it fails, the next one will do
+	if s := next.replica.Status(); s.Descriptor != nil { // if it fails, the next one will do
+		next.replica.Propose(s.Term, s.Descriptor.Epoch.Version, &shard.Command{Kind: shard.KindComputeDigest}, func(raftgroup.Result, error) {})
+	}
 }

@@ -1,4 +1,4 @@
-package replica
+package maintenance
 
 import (
 	"context"
@@ -27,7 +27,7 @@ import (
 //
 // The maintenance queue owns the fields.
 type reclaimer struct {
-	m         *maintenance
+	m         *Manager
 	pool      env.Queue       // its steps wait for compactions, which can take minutes
 	running   bool            // a replica is being compacted
 	keepingUp bool            // the upkeep of blob files is under way
@@ -39,24 +39,23 @@ type reclaimer struct {
 	spanBytes      func(shard.Span) (uint64, error)
 }
 
-func (c *reclaimer) init(m *maintenance) {
-	c.m, c.pool = m, m.store.cfg.Env.NewPool("compactions", 1)
+func (c *reclaimer) init(m *Manager) {
+	c.m, c.pool = m, m.cfg.Env.NewPool("compactions", 1)
 	c.ctx, c.cancel = context.WithCancel(context.Background())
-	c.compactReplica, c.spanBytes = m.store.cfg.Engine.CompactReplica, m.store.cfg.Engine.SpanBytes
+	c.compactReplica, c.spanBytes = m.cfg.Engine.CompactReplica, m.cfg.Engine.SpanBytes
 }
 
 // tick goes on with the replicas, and gives the engine's blob files one step of upkeep if they need it.
 func (c *reclaimer) tick() {
-	store := c.m.store
-	if c.startAny(); c.keepingUp || !store.cfg.Engine.BlobsNeedUpkeep() {
+	if c.startAny(); c.keepingUp || !c.m.cfg.Engine.BlobsNeedUpkeep() {
 		return
 	}
 	c.keepingUp = true
 	c.pool.Submit(func() {
-		if err := store.cfg.Engine.KeepUpBlobs(c.ctx); err != nil { // the next tick tries again
-			store.cfg.Logger.Debug("blob files not kept up", "error", err)
+		if err := c.m.cfg.Engine.KeepUpBlobs(c.ctx); err != nil { // the next tick tries again
+			c.m.cfg.Logger.Debug("blob files not kept up", "error", err)
 		}
-		c.m.queue.Submit(func() { c.keepingUp = false })
+		c.m.cfg.Queue.Submit(func() { c.keepingUp = false })
 	})
 }
 
@@ -67,15 +66,15 @@ func (c *reclaimer) startAny() {
 	if c.running || c.m.closed.Load() {
 		return
 	}
-	for r := range c.m.store.replicas.takeTurns(c.after) {
-		if (r.gc.reclaim || c.m.hasDenseGarbage(&r.gc)) && !r.seq.hasStopped() {
-			c.start(r)
+	for t := range takeTurns(c.m.cfg.Store.Trackers(), c.after) {
+		if (t.gc.reclaim || c.m.hasDenseGarbage(&t.gc)) && !t.replica.Status().Stopped {
+			c.start(t)
 			return
 		}
 	}
 }
 
-func (c *reclaimer) start(next *Replica) {
+func (c *reclaimer) start(next *Tracker) {
 	c.running, c.after, next.gc.reclaim = true, next.shardID, false
 	removed, dense, bytesLeft := next.gc.removed, c.m.hasDenseGarbage(&next.gc), next.gc.bytesLeft
 	c.pool.Submit(func() { c.compact(next, removed, dense, bytesLeft) })
@@ -83,39 +82,39 @@ func (c *reclaimer) start(next *Replica) {
 
 // hasDenseGarbage reports whether the disk is low on space, and GC has removed many versions whose
 // space it did not get back.
-func (m *maintenance) hasDenseGarbage(s *gcState) bool {
+func (m *Manager) hasDenseGarbage(s *gcState) bool {
 	return m.diskPressure.Load() > 0 && s.removed > m.toleratedGarbage(s.versionsLeft)
 }
 
 // toleratedGarbage returns how much garbage may stay beside n versions or bytes: as much again, and
 // down to a twentieth of it as the disk gets full.
-func (m *maintenance) toleratedGarbage(n uint64) uint64 {
+func (m *Manager) toleratedGarbage(n uint64) uint64 {
 	return n * uint64(max(100-m.diskPressure.Load(), 5)) / 100
 }
 
 // SetDiskPressure says how far the disk is from low on space, 0, to full, 100.
-func (s *Store) SetDiskPressure(percent int) {
-	s.maintenance.diskPressure.Store(int32(percent))
-	s.cfg.Engine.SetDiskPressure(percent)
+func (m *Manager) SetDiskPressure(percent int) {
+	m.diskPressure.Store(int32(percent))
+	m.cfg.Engine.SetDiskPressure(percent)
 }
 
 // compact runs on the pool. removed is the number of versions that the compaction is for.
-func (c *reclaimer) compact(r *Replica, removed uint64, dense bool, bytesLeft uint64) {
-	span := r.descriptor.Load().Span
+func (c *reclaimer) compact(t *Tracker, removed uint64, dense bool, bytesLeft uint64) {
+	span := t.replica.Status().Descriptor.Span
 	tables, err := c.spanBytes(span)
 	compacted := err == nil && (dense || tables > 2*bytesLeft+tableBytesMin)
 	if compacted {
-		err = c.compactReplica(c.ctx, r.shardID, span)
+		err = c.compactReplica(c.ctx, t.shardID, span)
 	}
-	c.m.queue.Submit(func() {
+	c.m.cfg.Queue.Submit(func() {
 		c.running = false
 		if err != nil { // most likely the disk has too little space now; the next tick goes on
-			r.store.cfg.Logger.Debug("tables not compacted", "shard", uint64(r.shardID), "error", err)
-			r.gc.reclaim = true
+			t.m.cfg.Logger.Debug("tables not compacted", "shard", uint64(t.shardID), "error", err)
+			t.gc.reclaim = true
 			return
 		}
 		if compacted {
-			r.gc.removed -= removed
+			t.gc.removed -= removed
 		}
 		c.startAny()
 	})

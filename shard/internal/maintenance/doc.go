@@ -1,0 +1,34 @@
+// Package maintenance does a node's background work on its replicas. A [Manager] runs it on one queue, with one timer for
+// all replicas, so thousands of idle ones cost little. It sees a replica through [Replica], and keeps a [Tracker] for each.
+// The replica tells its tracker of requests, and of the splits, snapshots, checks and GC thresholds that it has applied.
+//
+// # Garbage collection
+//
+// Leaders remember which revision their shard had at which time, and propose as the GC threshold
+// the one that is as old as the retention (gc_threshold.go). Reads below the threshold get
+// ErrCompacted. Each replica then removes by itself what newer versions at or below the threshold
+// shadow (gc.go), and gives the space back to the disk (reclaim.go). Before a threshold rises, the
+// node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
+// removed, too (lease_sweep.go).
+//
+// The GC threshold is published before anything below it is removed. All garbage of a key is removed together, or the
+// oldest first: a key's tombstone never before the versions that it hides.
+//
+// # Where a shard is split
+//
+// A leader only suggests a key, which package splitkey finds. Placement decides, and calls replica.Replica.Split.
+//
+//   - By load: requests are counted, and turned into rates once a second (load.go). For each of
+//     the busiest shards, 128 requests are sampled uniformly every two seconds. If a shard had much load for
+//     ten seconds, the sample shows the key that divides it best. The suggestion counts only while
+//     processors are the bottleneck, and placement follows it only if that helps.
+//   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
+//     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
+//
+// A suggested key is for one span, and is forgotten with the next split.
+//
+// # Consistency checks
+//
+// Two commands in a shard's log make all its replicas compute a digest of the same content, and
+// compare it with the leader's. A difference is reported and not repaired (consistency_check.go).
+package maintenance

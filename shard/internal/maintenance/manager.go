@@ -1,0 +1,149 @@
+package maintenance
+
+import (
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Config configures a Manager. All fields are required.
+type Config struct {
+	Store     Store
+	Revisions Revisions
+	Env       env.Env
+	Engine    *storage.Engine
+	Queue     env.Queue // the maintenance queue; it runs one step at a time
+	DiskPool  env.Queue // a pool whose steps may read the disk
+	Logger    *slog.Logger
+
+	// Initial values of settings; see their setters.
+	Retention, CheckInterval time.Duration
+	GCRate                   int64
+}
+
+// Manager runs the background work of one store. Its methods are safe for concurrent use.
+type Manager struct {
+	cfg      Config
+	openView func() view
+	checker  consistencyChecker
+	stats    struct{ gcThresholdsProposed, gcRuns, versionsCollected, digests, checksSame, checksDiffer atomic.Uint64 }
+
+	retention atomic.Int64 // nanoseconds
+	gcRate    atomic.Int64 // versions per second; 0: paused
+	closed    atomic.Bool
+	// diskPressure says how far the disk is from low on space, 0, to full, 100.
+	diskPressure atomic.Int32
+
+	// Owned by the queue:
+	timer        env.Timer
+	timerNumber  uint64 // of the last timer; the steps of earlier ones do nothing
+	compaction   compaction
+	collector    collector
+	reclaimer    reclaimer
+	measurer     sizeMeasurer
+	loadMonitor  loadMonitor
+	leaseSweeper leaseSweeper
+}
+
+// view is a consistent view of the engine; *storage.View is one.
+type view interface {
+	Garbage(o storage.GarbageOptions) (storage.Garbage, error)
+	Sizes(o storage.SizesOptions, each func(key []byte, bytes int)) (storage.Sizes, error)
+	Close() error
+}
+
+// The interval between ticks is a tenth of the retention, within these bounds. A GC threshold
+// lags behind the retention by two or three ticks.
+const (
+	tickIntervalMin = 100 * time.Millisecond
+	tickIntervalMax = 30 * time.Second
+)
+
+// NewManager returns a manager that has begun to tick. The caller closes it.
+func NewManager(cfg Config) *Manager {
+	m := &Manager{cfg: cfg, openView: func() view { return cfg.Engine.NewView() }}
+	m.retention.Store(int64(cfg.Retention))
+	m.gcRate.Store(max(cfg.GCRate, 0))
+	m.SetCheckInterval(cfg.CheckInterval)
+	m.collector.m, m.measurer.m, m.loadMonitor.m = m, m, m
+	m.compaction.m, m.leaseSweeper.m, m.checker.m = m, m, m
+	m.reclaimer.init(m)
+	m.cfg.Queue.Submit(m.arm)
+	return m
+}
+
+// Close ends all work. It does not wait for the steps that are running.
+func (m *Manager) Close() {
+	m.closed.Store(true)
+	m.reclaimer.cancel()
+	m.cfg.Queue.Submit(func() {
+		for _, timer := range [...]env.Timer{m.timer, m.collector.timer, m.collector.finalTimer, m.measurer.timer, m.loadMonitor.timer} {
+			if timer != nil {
+				timer.Stop()
+			}
+		}
+	})
+	m.checker.close()
+}
+
+// Stats counts the work since the start; see the fields of the same names in replica.Stats.
+type Stats struct{ GCThresholdsProposed, GCRuns, VersionsCollected, Digests, ChecksSame, ChecksDiffer uint64 }
+
+// Stats returns the current values of the counters.
+func (m *Manager) Stats() Stats {
+	c := &m.stats
+	return Stats{GCThresholdsProposed: c.gcThresholdsProposed.Load(), GCRuns: c.gcRuns.Load(), VersionsCollected: c.versionsCollected.Load(),
+		Digests: c.digests.Load(), ChecksSame: c.checksSame.Load(), ChecksDiffer: c.checksDiffer.Load()}
+}
+
+// SetRetention sets how long a revision stays readable, and ticks at once if that changes. A negative d counts as 0.
+func (m *Manager) SetRetention(d time.Duration) {
+	d = max(d, 0)
+	if m.retention.Swap(int64(d)) != int64(d) {
+		m.cfg.Queue.Submit(m.tick)
+	}
+}
+
+// Retention returns what SetRetention has set.
+func (m *Manager) Retention() time.Duration { return time.Duration(m.retention.Load()) }
+
+// SetGCRate bounds the versions that GC removes per second. 0 or less pauses GC.
+func (m *Manager) SetGCRate(versions int64) {
+	versions = max(versions, 0)
+	if m.gcRate.Swap(versions) != versions {
+		m.cfg.Queue.Submit(m.collector.schedule)
+	}
+}
+
+// interval returns the time between two ticks.
+func (m *Manager) interval() time.Duration {
+	return min(max(time.Duration(m.retention.Load())/10, tickIntervalMin), tickIntervalMax)
+}
+
+func (m *Manager) arm() {
+	m.timerNumber++
+	n := m.timerNumber
+	m.timer = m.cfg.Env.AfterFunc(m.interval(), m.cfg.Queue, func() {
+		if n == m.timerNumber {
+			m.tick()
+		}
+	})
+}
+
+func (m *Manager) tick() {
+	if m.closed.Load() {
+		return
+	}
+	m.timer.Stop()
+	m.compaction.advanceThresholds(m.cfg.Env.Now(), m.Retention())
+	m.collector.schedule()
+	m.reclaimer.tick()
+	m.measurer.startAny()
+	m.leaseSweeper.start()
+	m.cfg.Store.Tick()
+	m.checker.startDue()
+	m.arm()
+}

@@ -1,0 +1,45 @@
+package maintenance
+
+import "github.com/kiloraft/kiloraft/shard"
+
+// SplitSuggestion is the key at which a leader suggests to split its shard. The zero value
+// suggests no split.
+type SplitSuggestion struct {
+	Key    []byte // a full key within the shard, past its start; empty if no key is good enough
+	Reason string // SplitBySize or SplitByLoad: what the shard has too much of
+	// Refusal explains why a split would not help, if Key is empty.
+	Refusal string
+}
+
+const (
+	SplitBySize = "size"
+	SplitByLoad = "load"
+)
+
+// SplitSuggestion returns the leader's suggestion. One by load, if allowed, takes precedence over one by size: it is more
+// urgent, and the split divides the bytes too. A key that was found before the last split is ignored.
+func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
+	status := t.replica.Status()
+	if !status.canSuggestSplit() {
+		return SplitSuggestion{}
+	}
+	var load, size SplitSuggestion
+	version, limit := status.Descriptor.Epoch.Version, uint64(t.m.measurer.limit.Load())
+	if l := t.load.report.Load(); byLoad && l != nil && l.version == version && (l.splitKey != nil || l.refusal != "") {
+		load = SplitSuggestion{Key: l.splitKey, Reason: SplitByLoad, Refusal: l.refusal}
+	}
+	if m := t.measured.Load(); m != nil && m.version == version && limit != 0 {
+		if _, bytes := t.Estimate(); bytes > limit {
+			size = SplitSuggestion{Key: m.splitKey, Reason: SplitBySize, Refusal: m.refusal}
+		}
+	}
+	if len(load.Key) > 0 || load.Reason != "" && len(size.Key) == 0 {
+		return load
+	}
+	return size
+}
+
+// canSuggestSplit reports whether this is the leader of a shard that may be split. The meta shard is never split.
+func (s Status) canSuggestSplit() bool {
+	return s.Descriptor != nil && s.Descriptor.Span.Start[0] == shard.UserKeyspace && s.Leading
+}
