@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"sync"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
@@ -8,23 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// revisionAllocator gives revisions to the writes of one replica, and proposes them.
-//
-// The simple case is one allocation per write. That costs each write a round trip to the meta
-// shard's leader, so writes share allocations. But an allocation must not serve a write that
-// arrived after it was sent: in the meantime a write on another node may have got a larger
-// revision and been acknowledged, and revisions would not be in real-time order. So:
-//
-//   - One allocation is in flight at a time. It serves all writes that waited when it was sent.
-//   - The next allocation waits until all earlier writes are applied, so the waiting ones share
-//     one entry of the log.
-//
-// One step at a time sends allocations and proposes, so that writes enter the log in the order
-// of their revisions. That step owns batch; state says where it is.
-//
-// Before the allocation the leader takes out the guarded writes that would fail (guard.go). Between the allocation
-// and the proposal it checks the leases that the writes name (put_leases.go), and reads the keys that they
-// replace (previous.go).
+// revisionAllocator gives revisions to the writes of one replica, and proposes them (write_pipeline.go).
 //
 // Reads at a revision wait here for the writes whose revision may not be above it
 // (read_at_revision.go).
@@ -42,22 +27,16 @@ type revisionAllocator struct {
 	lowest shard.Revision
 	reads  []*read // at a revision that is not below lowest
 
-	batch []*write       // the writes of the allocation in flight
-	first shard.Revision // of batch[0], once it is allocated
+	// Owned by the step that runs the current stage:
+	batch     []*write
+	stage     batchStage
+	first     shard.Revision // of batch[0], after stageAllocate
+	leasesErr error          // of stageCheckLeases, if a write has leases
 	previousRead
 }
 
 // noWrites is above every revision that a read may have.
 const noWrites = shard.MaxRevision + 1
-
-type allocatorState int
-
-const (
-	allocatorIdle     allocatorState = iota
-	allocatorRunning                 // a step prepares an allocation, or proposes its writes
-	allocatorCalling                 // screen was called and has not returned
-	allocatorInFlight                // screen has returned; endBatch will be called
-)
 
 // spareMax is the number of writes up to which an idle replica keeps its buffers.
 const spareMax = 256
@@ -77,6 +56,7 @@ func (a *revisionAllocator) add(w *write) {
 		w.finish(shard.Response{Err: a.r.notLeader()})
 		return
 	}
+	w.state = writeWaiting
 	a.waiting = append(a.waiting, w)
 	start := a.startLocked()
 	a.mu.Unlock()
@@ -85,11 +65,169 @@ func (a *revisionAllocator) add(w *write) {
 	}
 }
 
-// isIdle reports whether no write is on its way.
-func (a *revisionAllocator) isIdle() bool {
+// startLocked reports whether the caller must call run.
+func (a *revisionAllocator) startLocked() bool {
+	if a.state != allocatorIdle || a.proposed > 0 || len(a.waiting) == 0 {
+		return false
+	}
+	a.state = allocatorRunning
+	return true
+}
+
+// run takes one batch after the other. It stops when a stage has to wait, when proposed
+// writes have no outcome yet, or when no write waits.
+func (a *revisionAllocator) run() {
+	for a.takeWaiting() {
+		if !a.runBatch() {
+			return
+		}
+	}
+}
+
+// takeWaiting moves all waiting writes to batch.
+func (a *revisionAllocator) takeWaiting() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.state == allocatorIdle && a.proposed == 0
+	if len(a.waiting) == 0 || a.proposed > 0 {
+		a.state = allocatorIdle
+		return false
+	}
+	a.batch, a.waiting, a.spare = a.waiting, a.spare, nil
+	return true
+}
+
+// runBatch begins the stages. It reports whether the batch has ended before it returned.
+func (a *revisionAllocator) runBatch() bool {
+	// Each write is proposed in the term in which its allocation was sent, or never. All entries
+	// of earlier leaders of the shard are applied here by now, so their revisions are smaller than
+	// the ones allocated from now on.
+	l := a.r.leadership.Load()
+	kept := a.batch[:0]
+	for _, w := range a.batch {
+		if !l.Leading || w.term != l.Term {
+			w.finish(shard.Response{Err: a.r.notLeader()})
+			continue
+		}
+		kept = append(kept, w)
+	}
+	clear(a.batch[len(kept):])
+	a.batch, a.stage = kept, stageTaken
+	a.mu.Lock()
+	a.state = allocatorCalling
+	a.mu.Unlock()
+	a.advance()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.state == allocatorCalling {
+		a.state = allocatorInFlight
+		return false
+	}
+	return true
+}
+
+// advance runs the next stage. Each stage ends with one call of advance or endBatch, perhaps from another step.
+func (a *revisionAllocator) advance() {
+	a.stage++
+	stage := a.stage
+	if planted.On(planted.LeaseAtStart) && (stage == stageAllocate || stage == stageCheckLeases) {
+		stage = stageAllocate + stageCheckLeases - stage // the other one
+	}
+	switch stage {
+	case stageReadGuarded:
+		a.readGuarded()
+	case stageScreen:
+		a.screen()
+	case stageAllocate:
+		a.allocate()
+	case stageCheckLeases:
+		a.checkLeases()
+	case stageReadPrevious:
+		a.readPrevious()
+	case stagePropose:
+		a.proposeBatch()
+	default:
+		panic(fmt.Sprintf("shard %d: a batch of writes is in stage %d", a.r.shardID, stage))
+	}
+}
+
+// allocate asks for the revisions of batch.
+func (a *revisionAllocator) allocate() {
+	if len(a.batch) == 0 {
+		a.endBatch()
+		return
+	}
+	now := a.r.store.slow.now()
+	for _, w := range a.batch {
+		w.allocations++
+		w.moveTo(writeAllocating, now)
+		clear(w.enteredAt[writeProposed:]) // of an earlier revision
+	}
+	a.mu.Lock()
+	a.lowest = a.r.store.NewestRevision() + 1
+	a.mu.Unlock()
+	a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
+}
+
+// allocated takes the revisions for batch. It is called once, before Allocate returns or later.
+func (a *revisionAllocator) allocated(first shard.Revision, err error) {
+	lowest := shard.Revision(noWrites)
+	a.mu.Lock()
+	if err == nil {
+		a.proposed, lowest = len(a.batch), first
+	}
+	reads := a.advanceLowest(lowest)
+	a.mu.Unlock()
+	confirmAll(reads)
+	a.first = first
+	if err != nil {
+		refuse(a.batch, nil, err)
+		a.endBatch()
+		return
+	}
+	a.advance()
+}
+
+// proposeBatch proposes the writes of batch, in the order of their revisions.
+func (a *revisionAllocator) proposeBatch() {
+	a.setPrevious()
+	now := a.r.store.slow.now()
+	for i, w := range a.batch {
+		w.revision = a.first + shard.Revision(i)
+		if w.leases != nil && a.leasesErr != nil {
+			w.finish(shard.Response{Err: shard.ErrNoRevision})
+			continue
+		}
+		w.propose(now)
+	}
+	a.endBatch()
+}
+
+// endBatch is called when all writes of batch are proposed or refused.
+func (a *revisionAllocator) endBatch() {
+	clear(a.batch)
+	a.previousRead.reset()
+	a.recycle()
+	a.mu.Lock()
+	inFlight := a.state == allocatorInFlight
+	a.state = allocatorRunning
+	a.mu.Unlock()
+	if inFlight { // else run goes on
+		a.run()
+	}
+}
+
+// recycle keeps the buffer of batch, whose writes were handed on, unless it is large.
+func (a *revisionAllocator) recycle() {
+	buffer := a.batch[:0]
+	a.batch = nil
+	if cap(buffer) > spareMax {
+		return
+	}
+	a.mu.Lock()
+	if a.spare == nil {
+		a.spare = buffer
+	}
+	a.mu.Unlock()
 }
 
 // outcomeKnown is called for each write that had a revision.
@@ -105,6 +243,40 @@ func (a *revisionAllocator) outcomeKnown() {
 	confirmAll(reads)
 	if start {
 		a.run()
+	}
+}
+
+// isIdle reports whether no write is on its way.
+func (a *revisionAllocator) isIdle() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.state == allocatorIdle && a.proposed == 0
+}
+
+// leaderChanged refuses the waiting writes that are not meant for the term of l, and all waiting
+// reads. Otherwise they would wait for the outcome of writes that were proposed in an earlier term,
+// which may take long.
+func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
+	a.mu.Lock()
+	var refused []*write
+	kept := a.waiting[:0]
+	for _, w := range a.waiting {
+		if l.Leading && w.term == l.Term {
+			kept = append(kept, w)
+		} else {
+			refused = append(refused, w)
+		}
+	}
+	clear(a.waiting[len(kept):])
+	a.waiting = kept
+	reads := a.reads
+	a.reads = nil
+	a.mu.Unlock()
+	for _, w := range refused {
+		w.finish(shard.Response{Err: a.r.notLeader()})
+	}
+	for _, rd := range reads {
+		rd.fail(a.r.notLeader())
 	}
 }
 
@@ -155,181 +327,4 @@ func (a *revisionAllocator) advanceLowest(lowest shard.Revision) (ready []*read)
 	clear(a.reads[len(kept):])
 	a.reads = kept
 	return ready
-}
-
-// startLocked reports whether the caller must call run.
-func (a *revisionAllocator) startLocked() bool {
-	if a.state != allocatorIdle || a.proposed > 0 || len(a.waiting) == 0 {
-		return false
-	}
-	a.state = allocatorRunning
-	return true
-}
-
-// leaderChanged refuses the waiting writes that are not meant for the term of l, and all waiting
-// reads. Otherwise they would wait for the outcome of writes that were proposed in an earlier term,
-// which may take long.
-func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
-	a.mu.Lock()
-	var refused []*write
-	kept := a.waiting[:0]
-	for _, w := range a.waiting {
-		if l.Leading && w.term == l.Term {
-			kept = append(kept, w)
-		} else {
-			refused = append(refused, w)
-		}
-	}
-	clear(a.waiting[len(kept):])
-	a.waiting = kept
-	reads := a.reads
-	a.reads = nil
-	a.mu.Unlock()
-	for _, w := range refused {
-		w.finish(shard.Response{Err: a.r.notLeader()})
-	}
-	for _, rd := range reads {
-		rd.fail(a.r.notLeader())
-	}
-}
-
-// run sends allocations one after the other. It stops when an answer is outstanding, when proposed
-// writes have no outcome yet, or when no write waits.
-func (a *revisionAllocator) run() {
-	for a.takeWaiting() {
-		if !a.allocate() {
-			return
-		}
-	}
-}
-
-// takeWaiting moves all waiting writes to batch.
-func (a *revisionAllocator) takeWaiting() bool {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if len(a.waiting) == 0 || a.proposed > 0 {
-		a.state = allocatorIdle
-		return false
-	}
-	a.batch, a.waiting, a.spare = a.waiting, a.spare, nil
-	return true
-}
-
-// allocate asks for revisions for batch. It reports whether the answer arrived and the writes were
-// proposed before it returned.
-func (a *revisionAllocator) allocate() bool {
-	// Each write is proposed in the term in which its allocation was sent, or never. All entries
-	// of earlier leaders of the shard are applied here by now, so their revisions are smaller than
-	// the ones allocated from now on.
-	l := a.r.leadership.Load()
-	kept := a.batch[:0]
-	for _, w := range a.batch {
-		if !l.Leading || w.term != l.Term {
-			w.finish(shard.Response{Err: a.r.notLeader()})
-			continue
-		}
-		kept = append(kept, w)
-	}
-	clear(a.batch[len(kept):])
-	a.batch = kept
-	a.mu.Lock()
-	a.state = allocatorCalling
-	a.mu.Unlock()
-	a.screen()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.state == allocatorCalling {
-		a.state = allocatorInFlight
-		return false
-	}
-	return true
-}
-
-// request sends the allocation for batch.
-func (a *revisionAllocator) request() {
-	if len(a.batch) == 0 {
-		a.endBatch()
-		return
-	}
-	now := a.r.store.slow.now()
-	for _, w := range a.batch {
-		w.allocations++
-		w.allocatingAt, w.proposedAt, w.appliedAt = now, 0, 0
-	}
-	a.mu.Lock()
-	a.lowest = a.r.store.NewestRevision() + 1
-	a.mu.Unlock()
-	if planted.On(planted.LeaseAtStart) {
-		a.checkLeases(func(a *revisionAllocator) { a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated) })
-	} else {
-		a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
-	}
-}
-
-// allocated takes the revisions for batch. It is called once, before Allocate returns or later.
-func (a *revisionAllocator) allocated(first shard.Revision, err error) {
-	lowest := shard.Revision(noWrites)
-	a.mu.Lock()
-	if err == nil {
-		a.proposed, lowest = len(a.batch), first
-	}
-	reads := a.advanceLowest(lowest)
-	a.mu.Unlock()
-	confirmAll(reads)
-	a.first = first
-	switch {
-	case err != nil:
-		refuse(a.batch, nil, err)
-		a.endBatch()
-	case planted.On(planted.LeaseAtStart):
-		a.readAndPropose()
-	default:
-		a.checkLeases((*revisionAllocator).readAndPropose)
-	}
-}
-
-func (a *revisionAllocator) readAndPropose() { a.readPrevious((*revisionAllocator).proposeBatch) }
-
-// proposeBatch proposes the writes of batch, in the order of their revisions.
-func (a *revisionAllocator) proposeBatch() {
-	a.setPrevious()
-	now := a.r.store.slow.now()
-	for i, w := range a.batch {
-		w.hasRevision = true
-		if w.leases != nil && !w.leases.checked {
-			w.finish(shard.Response{Err: shard.ErrNoRevision})
-			continue
-		}
-		w.proposedAt = now
-		w.propose(a.first + shard.Revision(i))
-	}
-	a.endBatch()
-}
-
-// endBatch is called when all writes of batch are proposed or refused.
-func (a *revisionAllocator) endBatch() {
-	clear(a.batch)
-	a.previousRead.reset()
-	a.recycle()
-	a.mu.Lock()
-	inFlight := a.state == allocatorInFlight
-	a.state = allocatorRunning
-	a.mu.Unlock()
-	if inFlight { // else allocate goes on
-		a.run()
-	}
-}
-
-// recycle keeps the buffer of batch, whose writes were handed on, unless it is large.
-func (a *revisionAllocator) recycle() {
-	buffer := a.batch[:0]
-	a.batch = nil
-	if cap(buffer) > spareMax {
-		return
-	}
-	a.mu.Lock()
-	if a.spare == nil {
-		a.spare = buffer
-	}
-	a.mu.Unlock()
 }

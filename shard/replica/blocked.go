@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
@@ -46,19 +47,20 @@ type deferredResolve struct {
 // resolveDelay is the time between two moments at which deferred resolves are proposed.
 const resolveDelay = 20 * time.Millisecond
 
-// deferResolve takes the command that ends the part of a decided attempt, unless somebody waits for a part.
+// deferResolve delays the command that ends the part of a decided attempt, unless somebody waits for a part.
 // A watch of the shard does.
-func (q *blockedQueue) deferResolve(w *write, attempt shard.AttemptID) bool {
+func (q *blockedQueue) deferResolve(w *write, attempt shard.AttemptID) {
 	q.mu.Lock()
-	defer q.mu.Unlock()
 	if len(q.writes)+len(q.reads) > 0 || q.r.source.Load() != nil {
-		return false
+		q.mu.Unlock()
+		w.enter()
+		return
 	}
 	if s := q.r.store; len(q.resolves) == 0 {
 		s.cfg.Env.AfterFunc(env.UntilNext(s.cfg.Env, resolveDelay), s.transactions.queue, q.proposeResolves)
 	}
 	q.resolves = append(q.resolves, deferredResolve{w, attempt})
-	return true
+	q.mu.Unlock()
 }
 
 func (q *blockedQueue) proposeResolves() {
@@ -132,9 +134,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 	late := wait && !q.mayWaitLocked(&w.blockedUntil)
 	if wait && !late {
 		q.r.store.stats.blockedWrites.Add(1)
-		if w.waitedAt == 0 {
-			w.waitedAt = q.r.store.slow.now()
-		}
+		w.moveTo(writeBlocked, cmp.Or(w.enteredAt[writeBlocked], q.r.store.slow.now())) // the first time counts
 		w.age = shard.AttemptID{}
 		if c.Transaction != nil {
 			w.age = c.Transaction.Age

@@ -82,7 +82,7 @@ func TestDeleteRangeOfLongKeysIsBounded(t *testing.T) {
 	g.apply(t)
 	c := deleteRange("\x02b", "\x02m", shard.DeleteRangeMax)
 	q := shard.Request{Command: shard.AppendCommand(nil, &c)}
-	taken := writeBytes(&q, &c)
+	taken := budgetBytes(&q, &c)
 	b := h.engine.NewBatch()
 	defer b.Close()
 	at := raftgroup.Position{Index: g.index + 1, Term: g.term}

@@ -37,13 +37,3 @@ func (s *Store) appendHeader(b []byte, h machine.Header) []byte {
 	}
 	return machine.AppendHeader(b, h)
 }
-
-// plantedOperation returns a logged operation with this node's active version in place of its own.
-func (s *Store) plantedOperation(op []byte) []byte {
-	var h machine.Header
-	var c shard.Command
-	if machine.DecodeOperation(op, &h, &c) != nil {
-		return op
-	}
-	return shard.AppendCommand(s.appendHeader(nil, h), &c)
-}

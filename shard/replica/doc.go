@@ -26,22 +26,13 @@
 //	execute.go:       Store.execute             decode the command
 //	execute.go:       Store.admit               check leader, epoch, term and span
 //	write.go:         Store.write               take the budget, register on the stream
-//	allocate.go:      revisionAllocator.add     wait for a revision
+//	allocate.go:      revisionAllocator.add     wait for the next batch of writes
+//	allocate.go:      revisionAllocator.advance allocate revisions, check leases, read the keys
 //	write.go:         write.propose             propose, in the attempt's term only
 //	state_machine.go: stateMachine.Apply        on every replica, once a quorum has the entry
 //	write.go:         write.done, write.finish  answer
 //
-// Waiting writes share one allocation of revisions, but never one that was sent before they
-// arrived. So revisions are in real-time order. Writes are proposed in the order of their
-// revisions. A revision is stale if the shard has applied a larger one before it. Such a write
-// gets a new revision and is proposed again.
-//
-// The leader evaluates a batch that compares and writes one key. If its compares hold, the log gets a
-// plain write. If not, it is answered as a read, and takes no revision (guard.go).
-//
-// A write to the system keyspace has no revision, and skips the allocation. The width of a
-// delete-range is checked before the allocation, because every replica must read the whole range
-// when it applies the command.
+// write_pipeline.go has the picture of its states, and explains why revisions are in real-time order.
 //
 // # A read
 //

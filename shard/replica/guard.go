@@ -32,7 +32,7 @@ type guard struct {
 	startRevision   shard.Revision
 
 	holds     bool // on write.previous
-	plain     bool // the next or the last proposal is the plain write
+	plain     bool // the last proposal is the plain write
 	postponed int  // times that the write has left an allocation
 }
 
@@ -61,18 +61,19 @@ func (g *guard) evaluate(previous shard.Row) {
 	g.holds = !slices.ContainsFunc(g.compares, func(x shard.Compare) bool { return !x.Holds(previous) })
 }
 
-// screen takes the guarded writes that would fail out of batch, and requests revisions for the others.
-func (a *revisionAllocator) screen() {
+// readGuarded reads the keys of batch before the allocation, if it has a guarded write.
+func (a *revisionAllocator) readGuarded() {
 	if !slices.ContainsFunc(a.batch, (*write).isGuarded) {
-		a.request()
+		a.advance()
 		return
 	}
 	// All writes of an allocation are concurrent. The leader knows nothing of a key behind a write that may write any.
 	slices.SortStableFunc(a.batch, func(x, y *write) int { return min(len(y.key), 1) - min(len(x.key), 1) })
-	a.readPrevious((*revisionAllocator).removeFailing)
+	a.readPrevious()
 }
 
-func (a *revisionAllocator) removeFailing() {
+// screen takes the guarded writes that would fail out of batch. byKey is empty if none is guarded.
+func (a *revisionAllocator) screen() {
 	var failing, behind []*write
 	var written []byte // the key of the last write that stays
 	for _, w := range a.byKey {
@@ -80,25 +81,25 @@ func (a *revisionAllocator) removeFailing() {
 		case !w.isGuarded() || !w.previous.known || w.guard.postponed >= postponementsMax:
 			written = w.key
 		case !w.guard.holds:
-			failing, w.leaving = append(failing, w), true
+			failing, w.state = append(failing, w), writeReading
 		case bytes.Equal(w.key, written) && !planted.On(planted.GuardIgnoresEarlierWrite):
-			behind, w.leaving = append(behind, w), true
+			behind, w.state = append(behind, w), writePostponed
 		default:
 			written = w.key
 		}
 	}
-	a.batch = slices.DeleteFunc(a.batch, func(w *write) bool { return w.leaving })
+	if len(failing)+len(behind) > 0 {
+		a.batch = slices.DeleteFunc(a.batch, func(w *write) bool { return w.state != writeWaiting })
+	}
 	for _, w := range behind {
-		w.leaving = false
 		w.guard.postponed++
 		a.add(w)
 	}
 	for _, w := range failing {
-		w.leaving = false
 		w.guard.postponed++
 		w.answerAsRead()
 	}
-	a.request()
+	a.advance()
 }
 
 // answerAsRead evaluates a guarded write at the newest revision. That is its outcome if a compare fails there.

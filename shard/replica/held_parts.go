@@ -77,3 +77,22 @@ func (s *Store) addPartStats(stats *Stats) {
 		}
 	}
 }
+
+// partBytesMax bounds the parts of one shard, which are in memory.
+const partBytesMax = 16 << 20
+
+// admitsPart reports whether a part of n bytes may be added.
+func (r *Replica) admitsPart(n int) bool {
+	if parts := r.parts.Load(); parts != nil {
+		for _, p := range *parts {
+			n += p.Bytes()
+		}
+	}
+	return n <= partBytesMax
+}
+
+// hasPart reports whether an attempt has left a part here: its coordinator has lost the answer.
+func (r *Replica) hasPart(a shard.AttemptID) bool {
+	s, _ := r.State()
+	return s.Part(a) != nil
+}

@@ -65,7 +65,6 @@ type previousRead struct {
 	unread  []*write // those that wait for previousReader
 	applied uint64   // the published index when readPrevious was called
 	parts   []*shard.Part
-	next    func(*revisionAllocator)
 }
 
 // reset keeps the buffer of a few writes, so that a replica with few does not allocate.
@@ -77,11 +76,11 @@ func (p *previousRead) reset() {
 	*p = previousRead{byKey: byKey}
 }
 
-// readPrevious finds out what the writes of single keys at the start of batch replace, and calls next. A write of another kind is
+// readPrevious finds out what the writes of single keys at the start of batch replace. A write of another kind is
 // taken to write any key.
-func (a *revisionAllocator) readPrevious(next func(*revisionAllocator)) {
-	a.next, a.unread = next, nil
-	a.applied, a.parts = a.r.appliedAndParts()
+func (a *revisionAllocator) readPrevious() {
+	published, _ := a.r.State()
+	a.applied, a.parts, a.unread = published.Applied, published.Parts, nil
 	singles := a.batch
 	if other := slices.IndexFunc(singles, func(w *write) bool { return w.key == nil }); other >= 0 {
 		singles = singles[:other]
@@ -104,7 +103,7 @@ func (a *revisionAllocator) readPrevious(next func(*revisionAllocator)) {
 		}
 	}
 	if len(a.unread) == 0 {
-		next(a)
+		a.advance()
 		return
 	}
 	p := &a.r.store.previous
@@ -155,7 +154,7 @@ func (p *previousReader) serve(taken []*revisionAllocator) {
 	}
 	// Proposals that arrive together share a round of the workers, its sync and its messages.
 	for _, a := range taken {
-		a.next(a)
+		a.advance()
 	}
 }
 
@@ -204,13 +203,6 @@ func (a *revisionAllocator) setPrevious() {
 			w.header.Previous, w.header.HasPrevious = w.previous.meta, true
 		}
 	}
-}
-
-// appliedAndParts returns both of one published state.
-func (r *Replica) appliedAndParts() (applied uint64, parts []*shard.Part) {
-	r.publishedMu.Lock()
-	defer r.publishedMu.Unlock()
-	return r.published.Applied, r.published.Parts
 }
 
 func anyMayWrite(parts []*shard.Part, key []byte) bool {

@@ -19,10 +19,7 @@ import (
 // All writes of a transaction have the revision of its decision. So its coordinator checks the leases of all shares.
 
 // putLeases are the leases that the puts of one write name.
-type putLeases struct {
-	then, otherwise []shard.LeaseID
-	checked         bool // the last check was answered
-}
+type putLeases struct{ then, otherwise []shard.LeaseID }
 
 // newPutLeases returns nil if the command has no lease to check.
 func newPutLeases(c *shard.Command) *putLeases {
@@ -34,8 +31,8 @@ func newPutLeases(c *shard.Command) *putLeases {
 }
 
 // checkLeases asks once for all leases of batch, unless they are known to be alive. It notes the dead ones in the
-// headers, and calls next. Writes without leases wait, too, because the log has the order of revisions.
-func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
+// headers. Writes without leases wait, too, because the log has the order of revisions.
+func (a *revisionAllocator) checkLeases() {
 	var ids []shard.LeaseID
 	for _, w := range a.batch {
 		if l := w.leases; l != nil {
@@ -43,23 +40,20 @@ func (a *revisionAllocator) checkLeases(next func(*revisionAllocator)) {
 		}
 	}
 	if len(ids) == 0 {
-		next(a)
+		a.advance()
 		return
 	}
 	slices.Sort(ids)
 	ids = slices.Compact(ids)
 	if a.r.store.cfg.LeasesKnownAlive(ids, a.first+shard.Revision(len(a.batch))-1) {
-		a.noteDeadLeases(nil, nil)
-		next(a)
+		a.leasesChecked(nil, nil)
 		return
 	}
-	a.r.store.cfg.Leases.Dead(ids, func(dead []shard.LeaseID, err error) {
-		a.noteDeadLeases(dead, err)
-		next(a)
-	})
+	a.r.store.cfg.Leases.Dead(ids, a.leasesChecked)
 }
 
-func (a *revisionAllocator) noteDeadLeases(dead []shard.LeaseID, err error) {
+func (a *revisionAllocator) leasesChecked(dead []shard.LeaseID, err error) {
+	a.leasesErr = err
 	dead = slices.Sorted(slices.Values(dead))
 	isDead := func(id shard.LeaseID) bool {
 		_, found := slices.BinarySearch(dead, id)
@@ -67,10 +61,10 @@ func (a *revisionAllocator) noteDeadLeases(dead []shard.LeaseID, err error) {
 	}
 	for _, w := range a.batch {
 		if l := w.leases; l != nil {
-			l.checked = err == nil
 			w.header.DeadLeaseInThen, w.header.DeadLeaseInElse = slices.ContainsFunc(l.then, isDead), slices.ContainsFunc(l.otherwise, isDead)
 		}
 	}
+	a.advance()
 }
 
 // isUnconditional reports whether a dead lease among its puts is sure to refuse a command.

@@ -111,7 +111,11 @@ func (rd *read) begin() bool {
 		if c := &rd.command; c.Revision == 0 && c.Kind != shard.KindGet {
 			// The last revision is the one to read at, so the parts must be of the same state: one that has ended
 			// since may have written above it.
-			rd.lastRevision, rd.parts = r.lastRevisionAndParts()
+			published, _ := r.State()
+			rd.lastRevision, rd.parts = published.LastRevision, nil
+			if parts := published.Parts; len(parts) > 0 {
+				rd.parts = &parts
+			}
 		}
 		if ok || planted.On(planted.ReadDuringInstall) {
 			return true
@@ -131,16 +135,6 @@ func (rd *read) begin() bool {
 		}
 		r.seq.mu.Unlock()
 	}
-}
-
-// lastRevisionAndParts returns both of one published state.
-func (r *Replica) lastRevisionAndParts() (last shard.Revision, parts *[]*shard.Part) {
-	r.publishedMu.Lock()
-	defer r.publishedMu.Unlock()
-	if all := r.published.Parts; len(all) > 0 {
-		parts = &all
-	}
-	return r.published.LastRevision, parts
 }
 
 // lookInCache follows begin. It reports whether the read needs no view.

@@ -281,7 +281,7 @@ func TestUnindexedKeysLastUntilTheIndexIsComplete(t *testing.T) {
 			t.Fatalf("%d keys without an index after %d steps", n, steps)
 		}
 		if h.g.runTurns() == 0 {
-			h.env.run()
+			h.env.Drain()
 		}
 	}
 	if n := h.store.UnindexedKeys(); n != 0 || steps < 4 {

@@ -33,9 +33,6 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if m.batch == nil {
 		m.batch, m.batchStart, m.applyBegan = b, b.Savepoint(), m.store.slow.now()
 	}
-	if planted.On(planted.ApplyReadsGate) {
-		op = m.store.plantedOperation(op)
-	}
 	if x := m.source.Load(); x != nil {
 		x.applying(machine.KindOf(op))
 	}

@@ -233,7 +233,7 @@ func (t *transaction) prepare(spans []shard.Span, err error) {
 	}
 	t.answers = make([]shareAnswer, len(t.others))
 	t.answerBytes.Store(0)
-	t.w.preparingAt = t.w.r.store.slow.now()
+	t.w.moveTo(writePreparing, t.w.r.store.slow.now())
 	t.w.r.store.transactions.coordinate(t.attempt)
 	first := slices.IndexFunc(t.others, func(s shard.Share) bool { return t.contended != nil && s.Span.Contains(t.contended) })
 	rest := make([]int, 0, len(t.others))

@@ -17,39 +17,42 @@ const allocationsMax = 8
 // plainHeadBytes is room for the plain write of a guarded one without its value, if the key has a usual length.
 const plainHeadBytes = 128
 
-// write is one write between Execute and its reply. The memory is reused after that, so no pointer
+// write is one write between Execute and its reply (write_pipeline.go). The memory is reused after that, so no pointer
 // to it may be kept.
 type write struct {
+	writeAttempt // zero while the write is in the pool
+
+	headerBytes [machine.HeaderBytesMax + plainHeadBytes]byte
+	proposal    raftgroup.Proposal
+}
+
+// writeAttempt is what belongs to one use of a write.
+type writeAttempt struct {
 	r            *Replica
 	id           uint64
 	reply        func(shard.Response)
 	command      []byte
-	key          []byte // of a put, a delete or a guarded write, in command; nil for other writes
-	previous     previousValue
-	guard        guard
-	leaving      bool       // its allocation; see removeFailing
-	leases       *putLeases // nil if no put names a lease
 	op           shard.OpID
-	bytes        int    // taken from the budget
-	budgeted     bool   // false in the system keyspace
-	epochVersion uint64 // of the epoch that the attempt is meant for
-	term         uint64 // that the attempt is meant for
-	allocations  int    // of revisions, so far; always 0 in the system keyspace
-	hasRevision  bool   // has a revision and no outcome yet
-	revision     shard.Revision
+	key          []byte     // of a put, a delete or a guarded write, in command; nil for other writes
+	leases       *putLeases // nil if no put names a lease
+	budgetBytes  int        // taken from the budget; 0 if the write is exempt
+	epochVersion uint64     // of the epoch that the attempt is meant for
+	term         uint64     // that the attempt is meant for
+
+	state       writeState
+	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
+	revision    shard.Revision             // 0 unless revisionAllocator.proposed counts the write
+	allocations int                        // of revisions, so far
+	previous    previousValue
+	guard       guard
+	header      machine.Header // for the next proposal
+
 	transaction  *transaction  // nil for a write within one shard
 	blockedUntil time.Duration // see blockedQueue; with age
 	age          shard.AttemptID
 
-	// When the write came to each stage, for slowRequests.
-	arrivedAt, waitedAt, preparingAt, allocatingAt, proposedAt, appliedAt time.Duration
-
 	stream     *Stream // nil if the request belongs to no stream
 	prev, next *write  // on the stream; under its lock
-
-	header      machine.Header // for the next proposal
-	headerBytes [machine.HeaderBytesMax + plainHeadBytes]byte
-	proposal    raftgroup.Proposal
 }
 
 // newWrite returns a write for the pool. The method value is bound once for all uses.
@@ -59,51 +62,69 @@ func newWrite() any {
 	return w
 }
 
+// write accepts a write and chooses its first step. What passes the checks of its kind goes on with enter.
 func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
-	bytes := writeBytes(q, c)
-	// Writes to the system keyspace are accepted even if the budget is used up. The writes that
-	// use it up may be waiting for revisions, and so for a write to the system keyspace: the one
-	// that advances the upper bound of revisions.
-	// Nor does what ends the parts of transactions depend on it: the writes may be waiting for that.
-	budgeted := !c.System() && c.Kind != shard.KindResolve && c.Kind != shard.KindFence
-	if budgeted && !s.writeBudget.take(bytes) {
+	w := s.acceptWrite(r, q, c, reply)
+	if w == nil {
 		s.fail(q.ID, shard.ErrBusy, reply)
 		return
 	}
-	s.stats.write(c)
-	r.tracker.CountWrite(c, len(q.Command))
-	w := s.writePool.Get().(*write)
-	w.r, w.id, w.reply, w.command = r, q.ID, reply, q.Command
-	w.bytes, w.budgeted, w.epochVersion, w.term, w.allocations = bytes, budgeted, q.Target.EpochVersion, q.Target.Term, 0
-	w.op, w.transaction, w.leases = c.Op, nil, newPutLeases(c)
-	w.blockedUntil = 0
-	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
-		w.key = c.Key
-	}
-	w.setGuard(c)
-	w.arrivedAt, w.waitedAt, w.preparingAt, w.allocatingAt, w.proposedAt, w.appliedAt = s.slow.now(), 0, 0, 0, 0, 0
-	w.proposal.Cancelled.Store(false)
 	if st != nil && !st.add(w, c.Retry) {
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
-	if c.System() {
-		w.proposedAt = w.arrivedAt
-		w.propose(0)
-		return
-	}
 	switch {
+	case c.System():
+		w.proposeWithoutRevision()
 	case c.Kind == shard.KindBatch && !c.Within(r.descriptor.Load().Span):
 		s.beginTransaction(w, c)
-	case c.Kind == shard.KindPrepare && r.splitting.Load() && !r.hasPart(c.Transaction.Attempt):
-		w.finish(shard.Response{Err: shard.ErrConflict}) // it ends its other parts, for which another split may wait
-	case c.Kind == shard.KindPrepare && !r.admitsPart(len(q.Command)), c.Kind == shard.KindFence && s.transactions.coordinates(c.Transaction.Attempt):
+	case c.Kind == shard.KindPrepare:
+		w.beginPrepare(c)
+	case c.Kind == shard.KindFence && s.transactions.coordinates(c.Transaction.Attempt):
 		w.finish(shard.Response{Err: shard.ErrBusy})
-	case c.Kind == shard.KindResolve && c.Revision != 0 && r.blocked.deferResolve(w, c.Transaction.Attempt):
+	case c.Kind == shard.KindResolve && c.Revision != 0:
+		r.blocked.deferResolve(w, c.Transaction.Attempt)
 	case c.HasRanges():
 		w.checkWidth(c)
 	case w.leases != nil && isUnconditional(c) && r.allocator.isIdle():
 		w.checkLeasesEarly()
+	default:
+		w.enter()
+	}
+}
+
+// acceptWrite takes the budget for a request, counts it, and returns its write. It returns nil if the budget is used up.
+func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) *write {
+	bytes := budgetBytes(q, c)
+	if bytes > 0 && !s.writeBudget.take(bytes) {
+		return nil
+	}
+	s.stats.write(c)
+	r.tracker.CountWrite(c, len(q.Command))
+	w := s.writePool.Get().(*write)
+	w.writeAttempt = writeAttempt{r: r, id: q.ID, reply: reply, command: q.Command, op: c.Op, leases: newPutLeases(c),
+		budgetBytes: bytes, epochVersion: q.Target.EpochVersion, term: q.Target.Term}
+	if c.Kind == shard.KindPut || c.Kind == shard.KindDelete {
+		w.key = c.Key
+	}
+	w.setGuard(c)
+	w.moveTo(writeArrived, s.slow.now())
+	w.proposal.Cancelled.Store(false)
+	return w
+}
+
+// moveTo sets a state that slowRequests shows.
+func (w *write) moveTo(state writeState, now time.Duration) { w.state, w.enteredAt[state] = state, now }
+
+// beginPrepare lets a write go on that leaves a part of a transaction, unless the shard takes none now.
+func (w *write) beginPrepare(c *shard.Command) {
+	switch r := w.r; {
+	case r.splitting.Load() && !r.hasPart(c.Transaction.Attempt):
+		w.finish(shard.Response{Err: shard.ErrConflict}) // it ends its other parts, for which another split may wait
+	case !r.admitsPart(len(w.command)):
+		w.finish(shard.Response{Err: shard.ErrBusy})
+	case c.HasRanges():
+		w.checkWidth(c)
 	default:
 		w.enter()
 	}
@@ -120,10 +141,7 @@ func (w *write) enter() {
 	}
 	switch shard.Kind(w.command[0]) {
 	case shard.KindPrepare, shard.KindResolve, shard.KindFence:
-		if w.proposedAt = w.arrivedAt; w.waitedAt != 0 {
-			w.proposedAt = w.r.store.slow.now()
-		}
-		w.propose(0)
+		w.proposeWithoutRevision()
 	default:
 		w.r.allocator.add(w)
 	}
@@ -144,49 +162,45 @@ func (w *write) giveWay() {
 	w.finish(shard.Response{Err: shard.ErrConflict})
 }
 
-// partBytesMax bounds the parts of one shard, which are in memory.
-const partBytesMax = 16 << 20
-
-// admitsPart reports whether a part of n bytes may be added.
-func (r *Replica) admitsPart(n int) bool {
-	if parts := r.parts.Load(); parts != nil {
-		for _, p := range *parts {
-			n += p.Bytes()
-		}
-	}
-	return n <= partBytesMax
-}
-
-// hasPart reports whether an attempt has left a part here: its coordinator has lost the answer.
-func (r *Replica) hasPart(a shard.AttemptID) bool {
-	s, _ := r.State()
-	return s.Part(a) != nil
-}
-
 // tombstoneBytes is the most that the tombstone of one key of a delete-range takes in the storage
 // batch. Without this charge, delete-ranges over the longest keys could share an entry whose batch
 // is too large for any replica to commit.
 const tombstoneBytes = shard.KeyBytesMax + 64
 
-// writeBytes returns what a write takes from the budget: the bytes of its command, and for a
+// budgetBytes returns what a write takes from the budget: the bytes of its command, and for a
 // delete-range those of the tombstones that it becomes.
-func writeBytes(q *shard.Request, c *shard.Command) int {
-	n := len(q.Command)
-	if c.Kind == shard.KindDeleteRange {
-		n += int(c.Limit) * tombstoneBytes
+//
+// Some writes take nothing, because those that use up the budget may be waiting for them: for the write to the system
+// keyspace that advances the upper bound of revisions, or for the end of a transaction's part.
+func budgetBytes(q *shard.Request, c *shard.Command) int {
+	switch {
+	case c.System() || c.Kind == shard.KindResolve || c.Kind == shard.KindFence:
+		return 0
+	case c.Kind == shard.KindDeleteRange:
+		return len(q.Command) + int(c.Limit)*tombstoneBytes
 	}
-	return n
+	return len(q.Command)
+}
+
+// proposeWithoutRevision reads the clock only for a write that was blocked.
+func (w *write) proposeWithoutRevision() {
+	now := w.enteredAt[writeArrived]
+	if w.enteredAt[writeBlocked] != 0 {
+		now = w.r.store.slow.now()
+	}
+	w.propose(now)
 }
 
 // propose hands the write to its group, in the term that the attempt is meant for and in no
 // other. Otherwise a delayed attempt could enter the log after a later attempt of the same
 // operation, and take effect twice (package router).
-func (w *write) propose(rev shard.Revision) {
+func (w *write) propose(now time.Duration) {
+	w.moveTo(writeProposed, now)
 	if w.proposal.Cancelled.Load() {
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
-	w.revision = rev
+	rev := w.revision
 	w.header.Revision, w.header.EpochVersion = rev, w.epochVersion
 	w.proposal.Header = w.r.store.appendHeader(w.headerBytes[:0], w.header)
 	w.proposal.Body = w.command
@@ -211,7 +225,7 @@ func (w *write) propose(rev shard.Revision) {
 // done is the proposal's Done. It runs on the group's turn.
 func (w *write) done(res raftgroup.Result, err error) {
 	if err == nil {
-		w.appliedAt = w.r.applyBegan
+		w.moveTo(writeApplied, w.r.applyBegan)
 	}
 	switch {
 	case err != nil:
@@ -267,8 +281,8 @@ func (w *write) reallocate() {
 // group's turn the allocation would be sent before the other writes of the entry have their
 // outcome.
 func (w *write) repeat(step func()) {
-	r, hadRevision := w.r, w.hasRevision
-	w.hasRevision = false
+	r, hadRevision := w.r, w.revision != 0
+	w.revision = 0
 	r.store.cfg.DiskPool.Submit(step)
 	if hadRevision {
 		r.allocator.outcomeKnown()
@@ -277,18 +291,18 @@ func (w *write) repeat(step func()) {
 
 // releaseRevision is called when the outcome of a write's revision is known, and the write goes on without it.
 func (w *write) releaseRevision() {
-	if w.hasRevision {
-		w.hasRevision = false
+	if w.revision != 0 {
+		w.revision = 0
 		w.r.allocator.outcomeKnown()
 	}
 }
 
 // finish replies. w must not be used afterwards.
 func (w *write) finish(p shard.Response) {
-	r, s, hadRevision, kind := w.r, w.r.store, w.hasRevision, shard.Kind(w.command[0])
+	r, s, hadRevision, kind := w.r, w.r.store, w.revision != 0, shard.Kind(w.command[0])
 	if t := w.transaction; t != nil {
 		t.ended(p.Err)
-		w.transaction, kind = nil, shard.KindDecide // also if it did not come to that
+		kind = shard.KindDecide // also if it did not come to that
 	}
 	if w.stream != nil {
 		w.stream.remove(w)
@@ -297,15 +311,14 @@ func (w *write) finish(p shard.Response) {
 	if p.Err != nil {
 		s.stats.failed(p.Err)
 	}
-	s.slow.finished(r, kind, p.Err,
-		stage{"queue", w.arrivedAt}, stage{"blocked", w.waitedAt}, stage{"prepare", w.preparingAt}, stage{"revision", w.allocatingAt}, stage{"quorum", w.proposedAt}, stage{"apply", w.appliedAt})
+	at := &w.enteredAt
+	s.slow.finished(r, kind, p.Err, stage{"queue", at[writeArrived]}, stage{"blocked", at[writeBlocked]}, stage{"prepare", at[writePreparing]},
+		stage{"revision", at[writeAllocating]}, stage{"quorum", at[writeProposed]}, stage{"apply", at[writeApplied]})
 	w.reply(p)
-	if w.budgeted {
-		s.writeBudget.release(w.bytes)
+	if w.budgetBytes > 0 {
+		s.writeBudget.release(w.budgetBytes)
 	}
-	w.r, w.reply, w.command, w.hasRevision = nil, nil, nil, false
-	w.key, w.leases, w.header = nil, nil, machine.Header{}
-	w.previous, w.guard = previousValue{}, guard{}
+	w.writeAttempt = writeAttempt{}
 	w.proposal.Header, w.proposal.Body = nil, nil
 	s.writePool.Put(w)
 	if hadRevision {

@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"hash/fnv"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -74,7 +76,7 @@ func (m *observedMachine) Apply(b *storage.Batch, position raftgroup.Position, o
 	m.checkEntry(position, op)
 	m.checker.checkOperationVersion(m.host, m.shard, op)
 	before := *m.Machine.Descriptor()
-	res, err := m.Machine.Apply(b, position, op)
+	res, err := m.Machine.Apply(b, position, m.withPlantedBug(op))
 	if err != nil {
 		m.checker.Fail("%s shard %d stops at index %d: %v", m.node, m.shard, position.Index, err)
 		m.current, m.currentOps = raftgroup.Position{}, 0 // no part of the entry counts as applied
@@ -200,4 +202,16 @@ func (m *observedMachine) Stopped(err error) {
 func formatState(s *storage.ReplicaState) string {
 	return fmt.Sprintf("applied %d/%d revision %d GC threshold %d versions %d bytes %d descriptor %x",
 		s.Applied, s.AppliedTerm, s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, shard.AppendDescriptor(nil, &s.Descriptor))
+}
+
+// withPlantedBug returns a logged operation as the replica gets it. With planted.ApplyReadsGate it has the node's active
+// version in place of its own.
+func (m *observedMachine) withPlantedBug(op []byte) []byte {
+	var h machine.Header
+	var c shard.Command
+	if !planted.On(planted.ApplyReadsGate) || machine.DecodeOperation(op, &h, &c) != nil {
+		return op
+	}
+	h.ClusterVersion = m.engine.Gate().State().Active
+	return shard.AppendCommand(machine.AppendHeader(nil, h), &c)
 }
