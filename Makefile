@@ -10,7 +10,6 @@ COMMIT    ?= $(shell git rev-parse --short HEAD 2>/dev/null)
 LDFLAGS   := -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 # What releases ship, and what `make compare` measures.
 RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -ldflags '-s -w $(LDFLAGS)'
-GOTOOL    := $(GO) tool -modfile=internal/tools/go.mod
 # Options of one run, e.g. make demo ARGS='--nodes 5', make test ARGS='-run Key'.
 ARGS      ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/arm64
@@ -80,12 +79,14 @@ etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and th
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
 	$(GO) test -tags releases -count=1 -timeout 20m -parallel 8 ./test/releases/... $(ARGS)
 
-lint: ## gofmt, go vet, staticcheck and the rules of internal/lint
+lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal/lint
 	@unformatted="$$(gofmt -l .)" && \
 	  if [ -n "$$unformatted" ]; then echo "gofmt is needed on:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags releases ./...
-	cd internal/tools && $(GO) vet ./...
-	$(GOTOOL) staticcheck -tags releases ./...
+	$(GO) vet -tags planted $$(grep -rl --include='*.go' '^//go:build planted' . | sed 's|/[^/]*$$||' | sort -u)
+	@$(GO) build -C internal/tools -o $(CURDIR)/bin/staticcheck honnef.co/go/tools/cmd/staticcheck
+	bin/staticcheck -tags releases ./...
+	@GO=$(GO) internal/tools/lint-modules $(CURDIR)/bin/staticcheck
 	$(GO) test -count=1 ./internal/lint/...
 
 generate: ## reproduce the generated code with pinned tools, and the reference pages

@@ -4,5 +4,5 @@
 //	compare-etcd load                            carries out a task of package load
 //
 // It is a module of its own, so that Kiloraft does not depend on etcd's server. `make compare` checks
-// and builds it; `make lint` only looks at its format.
+// and builds it; `make lint` checks it if its Go files differ from lint.sum.
 package main
