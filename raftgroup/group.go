@@ -130,12 +130,7 @@ func (g *Group) startRaft() error {
 // spreads the elections over time and the leaders over the nodes. It disturbs no leader:
 // replicas that hear one refuse pre-votes.
 func (g *Group) startFirstElection() error {
-	var voters []shard.ReplicaID
-	for _, p := range g.replicas.all {
-		if p.role.votes() {
-			voters = append(voters, p.id)
-		}
-	}
+	voters := g.replicas.voters()
 	if len(voters) == 0 || voters[uint64(g.shard)%uint64(len(voters))] != g.replica {
 		return nil
 	}

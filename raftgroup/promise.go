@@ -1,6 +1,8 @@
 package raftgroup
 
 import (
+	"slices"
+
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -72,20 +74,12 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 		return true
 	}
 	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term && !planted.On(planted.LaterEntryIgnored))
-	if !over && g.bound() && !g.breaksPromise() {
+	broken := planted.On(planted.VoteInSpiteOfPromise) || planted.On(planted.LearnerKeepsNoPromise) && !slices.Contains(g.replicas.voters(), g.replica)
+	if !over && g.bound() && !broken {
 		return false
 	}
 	g.endPromise()
 	return true
-}
-
-// breaksPromise returns true with a planted bug only.
-func (g *Group) breaksPromise() bool {
-	if planted.On(planted.LearnerKeepsNoPromise) {
-		own := g.replicas.find(g.replica)
-		return own == nil || !own.role.votes()
-	}
-	return planted.On(planted.VoteInSpiteOfPromise)
 }
 
 // promiseTo is called after a message was stepped. A message of the leader renews the promise. epoch is

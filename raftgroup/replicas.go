@@ -55,6 +55,15 @@ func (p *knownReplicas) find(id shard.ReplicaID) *knownReplica {
 	return nil
 }
 
+func (p *knownReplicas) voters() (voters []shard.ReplicaID) {
+	for _, r := range p.all {
+		if r.role.votes() {
+			voters = append(voters, r.id)
+		}
+	}
+	return voters
+}
+
 // load replaces the members. It keeps others that have sent messages, unless descriptor shows
 // that they were removed.
 func (p *knownReplicas) load(members []Member, descriptor *shard.Descriptor, clock uint64) {

@@ -62,9 +62,6 @@ type connection struct {
 	lastID        uint64
 	subscriptions int            // among outstanding
 	controls      []watchControl // wait to be sent
-
-	plantedFailed *Request // see plantedRecipient; with the ID that it had
-	plantedID     uint64
 }
 
 const (

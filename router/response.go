@@ -3,7 +3,6 @@ package router
 import (
 	"errors"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,9 +29,6 @@ func (r *Router) frameReceived(conn *connection, frame []byte) {
 	n.mu.Lock()
 	newest, err := shard.DecodeResponses(frame, func(p shard.Response) {
 		q := conn.outstanding[p.ID]
-		if planted.On(planted.EarlierAttemptHeard) || planted.On(planted.FailedAttemptHeard) {
-			q = conn.plantedRecipient(&p)
-		}
 		if q == nil {
 			if p.ID == 0 && p.Result.Count != 0 {
 				responses = append(responses, response{result: p.Result})

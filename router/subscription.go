@@ -184,24 +184,6 @@ func (s *subscription) cancel() {
 	q.state = stateDone
 }
 
-// plantedRecipient is for planted bugs. It returns a response's request also if that is a subscription whose attempt has failed.
-func (conn *connection) plantedRecipient(p *shard.Response) *Request {
-	if q := conn.outstanding[p.ID]; q != nil {
-		if q.subscription != nil && p.Err != nil {
-			conn.plantedFailed, conn.plantedID = q, p.ID
-		}
-		return q
-	}
-	q := conn.plantedFailed
-	if q == nil || p.ID != conn.plantedID || p.Err != nil || q.subscription.watch.err != nil {
-		return nil
-	}
-	if q.node == nil || q.state == stateSent && planted.On(planted.EarlierAttemptHeard) {
-		return q
-	}
-	return nil
-}
-
 // watchControl is a command of shard.KindWatchControl. The zero value asks for a sign of life.
 type watchControl struct {
 	id        uint64

@@ -132,12 +132,6 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		next()
 		return
 	}
-	if planted.On(planted.ReportBeforeSync) && n.ClusterVersions().Minimum < record.Minimum {
-		own.Minimum = record.Minimum
-		n.versions.reported.Store(&own)
-		n.after(upgradeInterval, func() { n.raiseTo(record, next) })
-		return
-	}
 	report := func() {
 		n.refuseOlder() // those with old stores
 		raised := n.gate().State()

@@ -130,7 +130,6 @@ func finalizationTarget(minimum clusterversion.Version, members []member) (clust
 type activation struct {
 	target clusterversion.Version
 	raised []shard.NodeID // have reported the target as their minimum, which never falls
-	listed []member       // for planted.MembersNotReread
 }
 
 // activate is step 4. It does nothing unless the record waits for it and this node leads the meta shard.
@@ -150,12 +149,7 @@ func (n *Node) activate(record *catalog.VersionRecord, next func()) {
 		next()
 	}
 	n.listMembers(fail, func(members []member) {
-		if planted.On(planted.MembersNotReread) {
-			if a.listed == nil {
-				a.listed = slices.Clone(members)
-			}
-			members = slices.Clone(a.listed)
-		}
+		members = planted.FirstList(planted.MembersNotReread, a, members)
 		members = slices.DeleteFunc(members, func(m member) bool { return slices.Contains(a.raised, m.id) })
 		if len(members) == 0 {
 			n.writeActive(fail)

@@ -252,10 +252,12 @@ type serverStream struct {
 	sendScheduled bool
 	closed        bool
 	release       func() // see Node.AdmitNodeStream; nil: the client is no node
+
+	lateResults map[string]shard.Result // see responder
 }
 
 func (n *Node) openStream(c *clientStream) *serverStream {
-	d := &serverStream{node: n, env: n.env, client: c}
+	d := &serverStream{node: n, env: n.env, client: c, lateResults: map[string]shard.Result{}}
 	n.streams = append(n.streams, d)
 	return d
 }
@@ -273,7 +275,7 @@ func (s *serverStream) receive(frame []byte) {
 		s.node.cluster.checker.Fail("%s and %s exchange a frame of requests, though one has reported a version that excludes the other", d.name, s.node.Name)
 	}
 	err := shard.DecodeRequests(frame, func(q shard.Request) {
-		answered := false
+		answered, respond := false, s.responder(&q)
 		s.replicaStream.Execute(q, func(p shard.Response) {
 			if answered || p.ID != q.ID {
 				s.node.cluster.checker.Fail("node %d answers request %d with %d, before: %v", s.node.ID, q.ID, p.ID, answered)
@@ -283,7 +285,7 @@ func (s *serverStream) receive(frame []byte) {
 			if net := s.client.net; !answered && len(p.Result.Value) > 0 && net.loop.chance(net.eventsRefusedPerMille) {
 				p = shard.Response{ID: p.ID, Err: shard.ErrBusy}
 			}
-			s.respond(&p)
+			respond(&p)
 		})
 	})
 	if err != nil {
