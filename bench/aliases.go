@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // The types of a run.
@@ -39,7 +40,7 @@ func Run(ctx context.Context, store Store, c Config) (*Report, error) {
 }
 
 // Count returns a number with commas.
-func Count(n uint64) string { return bench.Count(n) }
+func Count(n uint64) string { return words.Count(n) }
 
 // CurrentEnvironment describes this machine. kiloraft is the version to report.
 func CurrentEnvironment(kiloraft string) Environment { return bench.CurrentEnvironment(kiloraft) }

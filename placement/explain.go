@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -68,7 +69,7 @@ func (p *Plan) explainRelocation(s *Shard) string {
 		return text + fmt.Sprintf(": node %d %s", r.Target, p.silenceText(r.Target))
 	}
 	if p.IsQueued(s) {
-		return text + fmt.Sprintf(": queued, because node %d is receiving %s already (setting placement.moves_max)", r.Target, plural(p.node(r.Target).learners, "replica"))
+		return text + fmt.Sprintf(": queued, because node %d is receiving %s already (setting placement.moves_max)", r.Target, words.PlainPlural(p.node(r.Target).learners, "replica"))
 	}
 	if silent, waits := p.relocationWaits(s); waits && r.Target != 0 {
 		return text + ": " + p.blockedText(silent)
@@ -166,17 +167,8 @@ func (p *Plan) silenceText(id shard.NodeID) string {
 	return fmt.Sprintf("has been silent for %s and will be declared dead after %s", durationText(n.silence), durationText(p.deadAfter))
 }
 
-// durationText returns d in whole seconds, without units of zero at the end.
-func durationText(d time.Duration) string {
-	s := d.Round(time.Second).String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return s
-}
+// durationText returns d in whole seconds.
+func durationText(d time.Duration) string { return words.Duration(d.Round(time.Second)) }
 
 // IsUnplaceable reports whether no other node could take the place of a voter of d.
 func (p *Plan) IsUnplaceable(d *shard.Descriptor) bool {
@@ -220,20 +212,9 @@ func itsVoters(replicas []shard.Replica) string {
 
 // nodesText returns text like "node 3" or "nodes 3, 4".
 func nodesText(replicas []shard.Replica) string {
-	var ids []string
+	var ids []shard.NodeID
 	for _, r := range replicas {
-		ids = append(ids, r.Node.String())
+		ids = append(ids, r.Node)
 	}
-	if len(ids) == 1 {
-		return "node " + ids[0]
-	}
-	return "nodes " + strings.Join(ids, ", ")
-}
-
-// plural returns text like "1 voter" or "2 voters".
-func plural(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return fmt.Sprintf("%d %s", n, noun)
+	return words.IDs("node", ids)
 }

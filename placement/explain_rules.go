@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,7 +33,7 @@ func (p *Plan) ExplainShard(s *Shard, blocked bool) (lines []string) {
 	rule("size", "%s", p.sizeText(s, blocked))
 	rule("leader", "%s", p.leaderText(s))
 	if len(s.InitialKeys) > 0 {
-		rule("split", "at %s more, because the cluster was asked for as many shards; when nothing else is to be done", plural(len(s.InitialKeys), "key"))
+		rule("split", "at %s more, because the cluster was asked for as many shards; when nothing else is to be done", words.PlainPlural(len(s.InitialKeys), "key"))
 	} else if len(s.SplitKey) > 0 {
 		rule("split", "suggested by its leader, at %s because of its %s%s", shard.FormatKey(s.SplitKey), s.SplitReason, p.whySplitWaits(s, &need))
 	} else {
@@ -164,7 +165,7 @@ func (p *Plan) whyMoveWaits(s *Shard, source, target *nodeStats, blocked bool) s
 }
 
 func (p *Plan) moveLimitText(n *nodeStats) string {
-	return fmt.Sprintf(": waiting, because node %d takes part in %s already (setting placement.moves_max)", n.id, plural(n.moves, "move"))
+	return fmt.Sprintf(": waiting, because node %d takes part in %s already (setting placement.moves_max)", n.id, words.PlainPlural(n.moves, "move"))
 }
 
 // spaceText returns how much space is left on a node's disk, and what that means for moves.
@@ -238,7 +239,7 @@ func (p *Plan) ExplainNode(id shard.NodeID) (lines []string) {
 	}
 	add("its replicas cost %s, its leaders as %d operations per second; the average of all serving nodes is %s and %d",
 		p.shareText(n), n.leaderCost, bytesText(p.meanReplicaCost), p.meanLeaderCost)
-	add("it takes part in %s for rebalancing; the limit is %d (setting placement.moves_max)", plural(n.moves, "move"), p.limits.MovesMax)
+	add("it takes part in %s for rebalancing; the limit is %d (setting placement.moves_max)", words.PlainPlural(n.moves, "move"), p.limits.MovesMax)
 	if n.slow {
 		add("it is slow, as most other nodes find: it gets no leaders, and those that it has leave if a faster node has a voter")
 	}

@@ -3,6 +3,7 @@ package placement
 import (
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -41,7 +42,7 @@ func (p *Plan) CheckRelocation(s *Shard) (RelocationState, string) {
 	case arrived && voterCount(d) == 1:
 		return RelocationImpossible, fmt.Sprintf("the replica on node %d is the only voter", r.Source)
 	case arrived && voterCount(d)-1 < min(p.replicationFactor(d.ID, p.candidates), p.candidates) && (r.Target != 0 || !p.paused):
-		return RelocationImpossible, fmt.Sprintf("without the replica on node %d only %s would be left", r.Source, plural(voterCount(d)-1, "voter"))
+		return RelocationImpossible, fmt.Sprintf("without the replica on node %d only %s would be left", r.Source, words.PlainPlural(voterCount(d)-1, "voter"))
 	case arrived:
 		return RelocationRunning, ""
 	case r.Source != 0 && !hasSource:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -111,7 +112,7 @@ func (st *Step) Describe() string {
 		return text
 	case Split:
 		if st.SplitReason == SplitInitially {
-			return fmt.Sprintf("split at %s from %s on, towards the initial number of shards", plural(len(st.SplitKeys), "key"), shard.FormatKey(st.SplitKeys[0]))
+			return fmt.Sprintf("split at %s from %s on, towards the initial number of shards", words.PlainPlural(len(st.SplitKeys), "key"), shard.FormatKey(st.SplitKeys[0]))
 		}
 		text := fmt.Sprintf("split at %s because of its %s", shard.FormatKey(st.SplitKeys[0]), st.SplitReason)
 		if st.ChildRelocation != nil {

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // CompareKind is what a Compare requires of a key, or of a range.
@@ -215,7 +216,7 @@ func (c *Command) checkBatch() error {
 	case len(c.Then)+len(c.Else) == 0:
 		return InputBatch.Invalidf("has no operation in either list")
 	case n > BatchOpsMax:
-		return InputBatch.Invalidf("has %s compares and operations, the limit is %s", withCommas(n), withCommas(BatchOpsMax))
+		return InputBatch.Invalidf("has %s compares and operations, the limit is %s", words.Count(n), words.Count(BatchOpsMax))
 	}
 	bytes := 0
 	for i := range c.Compares {
@@ -241,7 +242,7 @@ func (c *Command) checkBatch() error {
 		}
 	}
 	if most := RequestBytesMax - batchOverhead; bytes > most {
-		return InputBatch.Invalidf("has %s bytes, the limit is %s", withCommas(bytes), withCommas(most))
+		return InputBatch.Invalidf("has %s bytes, the limit is %s", words.Count(bytes), words.Count(most))
 	}
 	return nil
 }
@@ -279,7 +280,7 @@ func (o *BatchOp) check() error {
 		return checkBatchKey(o.Key, o.Value)
 	case KindScan, KindDeleteRange:
 		if o.Limit > PageRowsMax {
-			return &InvalidError{Field: "limit", Reason: fmt.Sprintf("of a range in a batch is %d rows, at most %s are possible", o.Limit, withCommas(PageRowsMax))}
+			return &InvalidError{Field: "limit", Reason: fmt.Sprintf("of a range in a batch is %d rows, at most %s are possible", o.Limit, words.Count(PageRowsMax))}
 		}
 		return checkRange(o.Key, o.End)
 	}

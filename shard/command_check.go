@@ -3,6 +3,8 @@ package shard
 import (
 	"bytes"
 	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Check returns an InvalidError if a field exceeds its limit or does not fit the keyspace, or
@@ -43,7 +45,7 @@ func (c *Command) Check() error {
 		}
 	case KindAllocate:
 		if c.Limit > AllocateMax {
-			return &InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limit is %s", c.Limit, withCommas(AllocateMax))}
+			return &InvalidError{Field: "allocation", Reason: fmt.Sprintf("of %d revisions, the limit is %s", c.Limit, words.Count(AllocateMax))}
 		}
 	default:
 		return unknownKind()
@@ -95,7 +97,7 @@ func (c *Command) checkSpan() error {
 	case c.Reverse || c.KeysOnly || c.AnyReplica:
 		return &InvalidError{Field: "range", Reason: "is deleted with options that only scans have"}
 	case c.Limit == 0 || c.Limit > DeleteRangeMax:
-		return &InvalidError{Field: "limit", Reason: fmt.Sprintf("is %d keys, the limits are 1 and %s", c.Limit, withCommas(DeleteRangeMax))}
+		return &InvalidError{Field: "limit", Reason: fmt.Sprintf("is %d keys, the limits are 1 and %s", c.Limit, words.Count(DeleteRangeMax))}
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // The closed set of errors. Each tells the caller what to do next. Errors without data are
@@ -49,7 +50,7 @@ var (
 	// ErrLeaseExists: a grant names the ID of a lease that exists, or is still ending. Nothing was done.
 	ErrLeaseExists = errors.New("a lease with this ID exists; name another ID, or let the cluster choose one")
 	// ErrTooManyLeases: the cluster has LeasesMax leases. Nothing was done. Grant again when some have ended.
-	ErrTooManyLeases = errors.New("the cluster has reached its limit of " + withCommas(LeasesMax) + " leases; revoke some, or let keys share a lease")
+	ErrTooManyLeases = errors.New("the cluster has reached its limit of " + words.Count(LeasesMax) + " leases; revoke some, or let keys share a lease")
 	// ErrLeaseNotFound: the lease was never granted, has expired or was revoked. Nothing was done. Grant a
 	// new one.
 	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")

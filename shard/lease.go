@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Kinds of commands about leases on keys. Their arguments are in Command.Leases, and Result.Value is an
@@ -99,7 +100,7 @@ func (c *Command) checkLeases() error {
 	case q.TTL < 0 || q.TTL > LeaseTTLMax:
 		return &InvalidError{Field: "time to live", Reason: "is negative or above the limit of 9,000,000,000 seconds (285 years)"}
 	case len(q.IDs) > LeaseIDsMax:
-		return &InvalidError{Field: "request", Reason: fmt.Sprintf("names %s leases, the limit is %s", withCommas(len(q.IDs)), withCommas(LeaseIDsMax))}
+		return &InvalidError{Field: "request", Reason: fmt.Sprintf("names %s leases, the limit is %s", words.Count(len(q.IDs)), words.Count(LeaseIDsMax))}
 	case max(len(q.From.Key), len(q.Start)) > 1+KeyBytesMax:
 		return &InvalidError{Field: "page", Reason: "begins at a position that is longer than any key"}
 	case c.Kind == KindFindLeased && q.Closed == 0:

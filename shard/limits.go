@@ -1,6 +1,10 @@
 package shard
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/words"
+)
 
 // The client library enforces the limits, and the server again. The length of a key does not
 // include its keyspace prefix.
@@ -32,7 +36,7 @@ func CheckKey(key []byte) error {
 		return &InvalidError{Field: "key", Reason: "is empty; a key has at least 1 byte"}
 	}
 	if len(key)-1 > KeyBytesMax {
-		return &InvalidError{Field: "key", Reason: fmt.Sprintf("has %s bytes, the limit is %s", withCommas(len(key)-1), withCommas(KeyBytesMax))}
+		return &InvalidError{Field: "key", Reason: fmt.Sprintf("has %s bytes, the limit is %s", words.Count(len(key)-1), words.Count(KeyBytesMax))}
 	}
 	return nil
 }
@@ -40,16 +44,7 @@ func CheckKey(key []byte) error {
 // CheckValue returns an InvalidError if a value is too long.
 func CheckValue(value []byte) error {
 	if len(value) > ValueBytesMax {
-		return InputValue.Invalidf("has %s bytes, the limit is %s", withCommas(len(value)), withCommas(ValueBytesMax))
+		return InputValue.Invalidf("has %s bytes, the limit is %s", words.Count(len(value)), words.Count(ValueBytesMax))
 	}
 	return nil
-}
-
-// withCommas returns n with a comma before each three digits: "10,000".
-func withCommas(n int) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }

@@ -3,6 +3,8 @@ package shard
 import (
 	"bytes"
 	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Split splits a shard that has exactly the given epoch. The parent keeps the keys below Key,
@@ -88,7 +90,7 @@ func (d *Descriptor) CheckSplit(key []byte) error {
 	case d.Span.Start[0] == SystemKeyspace:
 		return refuse("is in the meta shard, which stays whole")
 	case len(key) > StartKeyBytesMax:
-		return refuse("has %s bytes, the limit is %s", withCommas(len(key)-1), withCommas(StartKeyBytesMax-1))
+		return refuse("has %s bytes, the limit is %s", words.Count(len(key)-1), words.Count(StartKeyBytesMax-1))
 	case bytes.Equal(key, d.Span.Start):
 		return refuse("is where shard %d starts already", d.ID)
 	case !d.Span.Contains(key):

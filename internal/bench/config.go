@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -137,9 +138,9 @@ func (c *Config) Check() error {
 	}
 	switch {
 	case !slices.Contains(Workloads, c.Workload):
-		return invalid("workload", "%q is not one of %s", string(c.Workload), join(Workloads))
+		return invalid("workload", "%q is not one of %s", string(c.Workload), words.List(Workloads))
 	case !slices.Contains(Distributions, c.Distribution):
-		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), join(Distributions))
+		return invalid("--distribution", "%q is not one of %s", string(c.Distribution), words.List(Distributions))
 	case c.Clients < 1 || c.Clients > 1_000_000:
 		return invalid("--clients", "is %d; it is between 1 and 1,000,000", c.Clients)
 	case c.Workload == Watch && (c.Watchers < 1 || c.Watchers > 100_000):
@@ -164,12 +165,4 @@ func (c *Config) Check() error {
 		return invalid("--timeout", "is %v; it must be above 0", c.Timeout)
 	}
 	return nil
-}
-
-func join[S ~string](names []S) string {
-	texts := make([]string, len(names))
-	for i, n := range names {
-		texts[i] = string(n)
-	}
-	return strings.Join(texts, ", ")
 }

@@ -5,23 +5,25 @@ import (
 	"io"
 	"strings"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Intro returns a line that says what will run.
 func (c *Config) Intro() string {
 	loop := "closed loop"
 	if c.Rate > 0 {
-		loop = fmt.Sprintf("open loop at %s/s", Count(uint64(c.Rate+0.5)))
+		loop = fmt.Sprintf("open loop at %s/s", words.Count(uint64(c.Rate+0.5)))
 	}
 	if c.Workload == Watch {
-		loop += ", watchers: " + Count(uint64(c.Watchers))
+		loop += ", watchers: " + words.Count(uint64(c.Watchers))
 	}
 	first := "loading nothing"
 	if c.Load {
 		first = "loading all keys first"
 	}
-	return fmt.Sprintf("%s; %s keys, %s B values, %s, %s clients, %s", first, Count(c.Keys), Count(uint64(c.ValueBytes)),
-		c.Distribution, Count(uint64(c.Clients)), loop)
+	return fmt.Sprintf("%s; %s keys, %s B values, %s, %s clients, %s", first, words.Count(c.Keys), words.Count(uint64(c.ValueBytes)),
+		c.Distribution, words.Count(uint64(c.Clients)), loop)
 }
 
 // barCells is the width of a progress bar.
@@ -31,7 +33,7 @@ const barCells = 20
 func (p Progress) String() string {
 	switch p.Phase {
 	case "load":
-		line := fmt.Sprintf("%4.0fs  loading %s of %s keys  %s/s", p.Elapsed.Seconds(), Count(p.Done), Count(p.Keys), Count(uint64(p.OpsPerSec)))
+		line := fmt.Sprintf("%4.0fs  loading %s of %s keys  %s/s", p.Elapsed.Seconds(), words.Count(p.Done), words.Count(p.Keys), words.Count(uint64(p.OpsPerSec)))
 		if p.OpsPerSec > 0 && p.Done < p.Keys {
 			left := time.Duration(float64(p.Keys-min(p.Done, p.Keys)) / p.OpsPerSec * float64(time.Second))
 			line += fmt.Sprintf("  %v left", left.Round(time.Second))
@@ -44,7 +46,7 @@ func (p Progress) String() string {
 	if p.OpsPerSec > 0 {
 		latency = fmt.Sprintf("p50 %s  p99 %s  max %s", milliseconds(p.P50), milliseconds(p.P99), milliseconds(p.Max))
 	}
-	return fmt.Sprintf("%4.0fs  %s/s  %s  errors %s   %s", p.Elapsed.Seconds(), Count(uint64(p.OpsPerSec)), latency, Count(p.Errors),
+	return fmt.Sprintf("%4.0fs  %s/s  %s  errors %s   %s", p.Elapsed.Seconds(), words.Count(uint64(p.OpsPerSec)), latency, words.Count(p.Errors),
 		bar(p.Elapsed.Seconds()/p.Of.Seconds()))
 }
 
@@ -56,26 +58,26 @@ func bar(done float64) string {
 // WriteText writes the report as text.
 func (r *Report) WriteText(w io.Writer) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-9s %s in %.1f s   %s/s   %s errors\n", r.Workload, Count(r.Ops), r.Seconds, Count(uint64(r.OpsPerSec)), Count(r.Errors))
+	fmt.Fprintf(&b, "%-9s %s in %.1f s   %s/s   %s errors\n", r.Workload, words.Count(r.Ops), r.Seconds, words.Count(uint64(r.OpsPerSec)), words.Count(r.Errors))
 	if r.Ops > 0 {
 		fmt.Fprintf(&b, "%-9s %s\n", "latency", r.Latency.Text())
 	}
 	if f := r.Watch; f != nil {
-		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", Count(f.Events), Count(uint64(f.EventsPerSec)), Count(f.BeforeAnswer))
+		fmt.Fprintf(&b, "%-9s %s   %s/s   %s arrived before their put's answer\n", "events", words.Count(f.Events), words.Count(uint64(f.EventsPerSec)), words.Count(f.BeforeAnswer))
 		fmt.Fprintf(&b, "%-9s %s after the put was sent\n", "", f.FromSend.Text())
 		fmt.Fprintf(&b, "%-9s %s after its answer\n", "", f.FromAnswer.Text())
 	}
 	if r.Rate > 0 {
-		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", Count(uint64(r.Rate+0.5)), Count(r.NeverBegun))
+		fmt.Fprintf(&b, "%-9s asked for %s/s; %s operations were due but never started\n", "rate", words.Count(uint64(r.Rate+0.5)), words.Count(r.NeverBegun))
 	}
 	if r.NotFound > 0 {
-		fmt.Fprintf(&b, "%-9s %s of %s gets found no value; --load writes all keys first\n", "misses", Count(r.NotFound), Count(r.Gets+txnReads*r.Txns))
+		fmt.Fprintf(&b, "%-9s %s of %s gets found no value; --load writes all keys first\n", "misses", words.Count(r.NotFound), words.Count(r.Gets+txnReads*r.Txns))
 	}
 	if r.AttemptsPerTxn != nil {
 		fmt.Fprintf(&b, "%-9s %.2f per transaction\n", "attempts", *r.AttemptsPerTxn)
 	}
 	if r.Scans > 0 {
-		fmt.Fprintf(&b, "%-9s %s, %s/s\n", "rows", Count(r.Rows), Count(uint64(float64(r.Rows)/r.Seconds)))
+		fmt.Fprintf(&b, "%-9s %s, %s/s\n", "rows", words.Count(r.Rows), words.Count(uint64(float64(r.Rows)/r.Seconds)))
 	}
 	if c := r.Cluster; c != nil {
 		fmt.Fprintf(&b, "%-9s %s\n", "cluster", strings.Join(c.figures(), ", "))
@@ -113,15 +115,6 @@ func (c *Cluster) figures() []string {
 		}
 	}
 	return list
-}
-
-// Count formats n with commas: 1,234,567.
-func Count(n uint64) string {
-	s := fmt.Sprint(n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
 }
 
 func milliseconds(d time.Duration) string {

@@ -9,6 +9,7 @@ import (
 // layers. A folder that is not listed belongs to the listed folder with the longest
 // matching prefix.
 var layers = [][]string{
+	{"internal/words"},
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env"},
 	{"storage", "placement", "api"},
@@ -46,9 +47,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/child": {importers: []string{"cmd", "internal/porttest", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion"}},
-	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard"}},
-	"test/compare": {imports: []string{"internal/bench", "internal/child", "client"}},
+	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion", "internal/words"}},
+	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard", "internal/words"}},
+	"test/compare": {imports: []string{"internal/bench", "internal/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
 	"test/releases": {imports: []string{"api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
 }

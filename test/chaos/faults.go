@@ -7,6 +7,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // fault is a kind of fault. To add one, add a value to processFaults, networkFaults or
@@ -99,7 +101,7 @@ func (nem *nemesis) available(all []fault) (can []fault) {
 		}
 	}
 	if len(cannot) > 0 {
-		nem.logf("left out, because there are no namespaces and mounts: %s", list(cannot))
+		nem.logf("left out, because there are no namespaces and mounts: %s", words.List(cannot))
 	}
 	return can
 }

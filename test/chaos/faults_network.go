@@ -193,5 +193,3 @@ func numbers(nodes []*node) string {
 	}
 	return group(all)
 }
-
-func list(names []string) string { return strings.Join(names, ", ") }

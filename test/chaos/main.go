@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // config is the parsed command line.
@@ -64,7 +66,7 @@ func options() (config, error) {
 		c.kinds = strings.Split(text, ",")
 		for _, kind := range c.kinds {
 			if !slices.Contains(kinds(), kind) {
-				return fmt.Errorf("%q is not one of %s", kind, list(kinds()))
+				return fmt.Errorf("%q is not one of %s", kind, words.List(kinds()))
 			}
 		}
 		return nil

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -38,7 +38,7 @@ func (c *config) measureGuarded(ctx context.Context, r *report, s system, round 
 			}
 			r.add(load.Guarded, clients, s.name, result)
 			logf("round %d of %d  %-10s  guarded  %5d clients  %7s/s  p99 %6.1f ms  %4.0f µs of the servers' CPU", round+1, c.rounds, s.name,
-				clients, bench.Count(uint64(result.OpsPerSec)), result.P99Millis, result.ServerMicros)
+				clients, words.Count(uint64(result.OpsPerSec)), result.P99Millis, result.ServerMicros)
 		}
 		return nil
 	})
@@ -53,7 +53,7 @@ func (r *report) guardedTable() [][]string {
 	cpu := func(r *load.Result) float64 { return r.ServerMicros }
 	for _, f := range figures {
 		etcd := r.find(load.Guarded, f.Clients, etcdSystem)
-		rows = append(rows, []string{f.System, bench.Count(uint64(f.Clients)),
+		rows = append(rows, []string{f.System, words.Count(uint64(f.Clients)),
 			f.text(rate), fineRatioText(f.median(rate) / etcd.median(rate)), fmt.Sprintf("±%.0f %%", 100*f.spread(rate)),
 			f.text(func(r *load.Result) float64 { return r.P99Millis }),
 			f.text(cpu), fineRatioText(f.median(cpu) / etcd.median(cpu)),

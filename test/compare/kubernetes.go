@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -80,7 +80,7 @@ func (c *config) measureKubernetesCosts(ctx context.Context, r *report, s system
 	}
 	serverMicros, clientMicros, written := costs[kubernetes.Checking].PerOperation(before, result.Ops)
 	note := func(name string, value float64) {
-		r.Kubernetes.note(s.name, bench.Count(uint64(k.Nodes))+" nodes: "+name, value)
+		r.Kubernetes.note(s.name, words.Count(uint64(k.Nodes))+" nodes: "+name, value)
 	}
 	note("writes/s", result.OpsPerSec)
 	note("write p99, ms", result.Latency.P99)

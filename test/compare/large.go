@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -84,7 +85,7 @@ func (l *largeTurn) fill(ctx context.Context) error {
 	if l.system.name == etcdSystem {
 		t.ValueBytes = smallValueBytes
 	}
-	logf("%-10s  filling %s keys of %s B", l.system.name, bench.Count(t.Keys), bench.Count(uint64(t.ValueBytes)))
+	logf("%-10s  filling %s keys of %s B", l.system.name, words.Count(t.Keys), words.Count(uint64(t.ValueBytes)))
 	before, err := load.ReadCosts(t.Servers, t.Folder)
 	if err != nil {
 		return err

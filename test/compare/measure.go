@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -216,7 +217,7 @@ func (c *config) turn(ctx context.Context, r *report, s system, round int) (err 
 		}
 		r.add(m.workload, m.clients, m.column, result)
 		logf("round %d of %d  %-19s  %-5s  %5d clients  %7s/s  p99 %6.1f ms  %d errors", round+1, c.rounds, m.column, m.workload, m.clients,
-			bench.Count(uint64(result.OpsPerSec)), result.P99Millis, result.Errors)
+			words.Count(uint64(result.OpsPerSec)), result.P99Millis, result.Errors)
 	}
 	return nil
 }

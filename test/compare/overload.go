@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -99,7 +100,7 @@ func (r *report) overloadTable() [][]string {
 			recovered = "never"
 		}
 		rows = append(rows, []string{f.System, numberText(f.PeakPerSec), numberText(f.GoodPerSec), fmt.Sprintf("%.0f %%", 100*f.GoodPerSec/f.PeakPerSec),
-			bench.Count(f.Errors), numberText(f.P99Millis), numberText(f.PeakMicros) + " → " + numberText(f.OverloadMicros),
+			words.Count(f.Errors), numberText(f.P99Millis), numberText(f.PeakMicros) + " → " + numberText(f.OverloadMicros),
 			numberText(float64(f.MemoryBefore)/(1<<20)) + " → " + numberText(float64(f.MemoryPeak)/(1<<20)), recovered})
 	}
 	return rows

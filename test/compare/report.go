@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -160,7 +161,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 		for i, result := range f.Rounds {
 			if result.Errors > 0 {
 				fmt.Fprintf(b, "ERRORS: %s, %s, %d clients, round %d: %s operations failed; the first: %s\n", f.System, f.Workload, f.Clients, i+1,
-					bench.Count(result.Errors), strings.Join(result.FirstErrors, "; "))
+					words.Count(result.Errors), strings.Join(result.FirstErrors, "; "))
 			}
 		}
 	}
@@ -210,7 +211,7 @@ func (r *report) loadTable() [][]string {
 		for i, system := range columns {
 			figures[i] = r.find(k.workload, k.clients, system)
 		}
-		rows = append(rows, append([]string{string(k.workload), bench.Count(uint64(k.clients))}, loadCells(figures)...))
+		rows = append(rows, append([]string{string(k.workload), words.Count(uint64(k.clients))}, loadCells(figures)...))
 	}
 	return rows
 }
@@ -295,7 +296,7 @@ func numberText(v float64) string {
 		return "–"
 	case v >= 1000:
 		unit := math.Pow(10, math.Floor(math.Log10(v))-2)
-		return bench.Count(uint64(math.Round(v/unit) * unit))
+		return words.Count(uint64(math.Round(v/unit) * unit))
 	case v >= 20 || v == 0:
 		return fmt.Sprintf("%.0f", v)
 	case v < 1:

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const (
@@ -40,7 +40,7 @@ func (c *config) etcdSystem() system {
 
 // kiloraftSystem returns a Kiloraft whose nodes get some flags beside the usual ones.
 func (c *config) kiloraftSystem(shards int, flags ...string) system {
-	name := bench.Count(uint64(shards)) + " shards"
+	name := words.Count(uint64(shards)) + " shards"
 	if shards == 1 {
 		name = "one shard"
 	}

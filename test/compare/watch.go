@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -138,7 +139,7 @@ func (w *watchTurn) latency(ctx context.Context) error {
 	if err := w.follow(ctx, "one client", 1, 0, w.duration/2); err != nil {
 		return err
 	}
-	if err := w.follow(ctx, bench.Count(commonRate)+" puts/s due", watchClients, commonRate, w.duration); err != nil {
+	if err := w.follow(ctx, words.Count(commonRate)+" puts/s due", watchClients, commonRate, w.duration); err != nil {
 		return err
 	}
 	peak, err := w.run(ctx, w.putTask(watchClients, 0, w.duration/2))
@@ -153,7 +154,7 @@ func (w *watchTurn) rate(ctx context.Context) error {
 	if w.system.name == etcdSystem {
 		clients = peakClients // it refuses puts of more: "too many requests"
 	}
-	return w.follow(ctx, bench.Count(keepUpRate)+" puts/s due", clients, keepUpRate, w.duration)
+	return w.follow(ctx, words.Count(keepUpRate)+" puts/s due", clients, keepUpRate, w.duration)
 }
 
 // cost compares puts with and without watches of single keys, in pairs of short runs whose order alternates.
@@ -175,7 +176,7 @@ func (w *watchTurn) cost(ctx context.Context) error {
 			logf("%-10s  %s puts/s without watches, %s with them", w.system.name, numberText(rates[0]), numberText(rates[1]))
 			percents = append(percents, 100*rates[1]/rates[0])
 		}
-		w.note(fmt.Sprintf("%s of %s keys watched: puts/s, %% of unwatched", bench.Count(keyWatches), bench.Count(keys)), median(percents))
+		w.note(fmt.Sprintf("%s of %s keys watched: puts/s, %% of unwatched", words.Count(keyWatches), words.Count(keys)), median(percents))
 	}
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const idleWatches = 10_000
@@ -36,7 +37,7 @@ func (w *watchTurn) idle(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	name := bench.Count(idleWatches) + " idle watches"
+	name := words.Count(idleWatches) + " idle watches"
 	w.note("no watches: CPU of all nodes, % of a core", before.corePercent)
 	w.note(name+": CPU of all nodes, % of a core", after.corePercent)
 	w.note(name+": heap on the nodes, B each", (after.nodesHeap-before.nodesHeap)/idleWatches)
@@ -86,7 +87,7 @@ func (w *watchTurn) catchUp(ctx context.Context) error {
 	if _, err := w.run(ctx, fill); err != nil {
 		return err
 	}
-	name := "from " + bench.Count(w.watchEvents) + " events ago"
+	name := "from " + words.Count(w.watchEvents) + " events ago"
 	for round := range 1 + w.rounds {
 		figure := name + ", right after they were written: events/s"
 		if round > 0 {

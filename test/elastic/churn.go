@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // maxRatio is the highest p99 during splits and moves, as a multiple of the p99 without them.
@@ -137,4 +138,4 @@ func (f *churnFigures) report(r *report) {
 		f.Peak, f.Rate, split.Events, move.Events, f.Ops, f.Failed, f.Quiet.P99, f.Busy.P99, f.Ratio, f.Gaps["quiet"].All, split.All, move.All)
 }
 
-func count(v float64) string { return bench.Count(uint64(v + 0.5)) }
+func count(v float64) string { return words.Count(uint64(v + 0.5)) }

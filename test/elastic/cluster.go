@@ -16,6 +16,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -150,7 +151,7 @@ const (
 
 // measurePeak writes all keys, then returns the highest number of operations per second.
 func (cluster *testCluster) measurePeak(ctx context.Context) (float64, error) {
-	cluster.logf("writing %s keys, then measuring the peak for %v", bench.Count(cluster.Scale.Keys), cluster.Scale.Peak)
+	cluster.logf("writing %s keys, then measuring the peak for %v", words.Count(cluster.Scale.Keys), cluster.Scale.Peak)
 	c := cluster.loadConfig()
 	c.Load, c.Warmup, c.Duration = true, warmup, cluster.Scale.Peak
 	r, err := bench.Run(ctx, cluster.gapClient, c)

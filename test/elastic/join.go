@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const (
@@ -81,7 +82,7 @@ func join(ctx context.Context, cluster *testCluster, r *report) error {
 
 // writeValues writes all values, and measures the time for it.
 func (f *joinFigures) writeValues(ctx context.Context, cluster *testCluster, c bench.Config) error {
-	cluster.logf("writing %s values of %d KiB", bench.Count(c.Keys), c.ValueBytes>>10)
+	cluster.logf("writing %s values of %d KiB", words.Count(c.Keys), c.ValueBytes>>10)
 	c.Load, c.Timeout, c.Duration = true, fillTimeout, time.Millisecond
 	lastLogged := time.Now()
 	c.Progress = func(p bench.Progress) {

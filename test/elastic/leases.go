@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const (
@@ -31,7 +32,7 @@ type leaseFigures struct {
 func leases(ctx context.Context, cluster *testCluster, r *report) (err error) {
 	c, sessions := cluster.client, make([]*client.Session, cluster.Scale.Keys)
 	f := leaseFigures{Leases: len(sessions)}
-	cluster.logf("opening %s sessions", bench.Count(cluster.Scale.Keys))
+	cluster.logf("opening %s sessions", words.Count(cluster.Scale.Keys))
 	f.Opened, err = forEachSession(ctx, len(sessions), func(ctx context.Context, i int) (err error) {
 		if sessions[i], err = c.NewSession(ctx, leaseTTL); err == nil {
 			_, err = c.Put(ctx, fmt.Append([]byte{byte(i)}, i), nil, client.WithLease(sessions[i].Lease()))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // report is the result of a part.
@@ -39,15 +40,15 @@ func (r *report) setFigures(figures any) {
 // checkLoad adds failures for operations that failed, and for many that never started.
 func (r *report) checkLoad(what string, b *bench.Report) {
 	if b.Errors > 0 {
-		r.fail("%s: %s operations failed; the first error: %s", what, bench.Count(b.Errors), b.FirstErrors[0])
+		r.fail("%s: %s operations failed; the first error: %s", what, words.Count(b.Errors), b.FirstErrors[0])
 	}
 	if b.NotFound > 0 {
-		r.fail("%s: %s gets did not find a key that was written", what, bench.Count(b.NotFound))
+		r.fail("%s: %s gets did not find a key that was written", what, words.Count(b.NotFound))
 	}
 	// Operations that never started have no latency, so many of them make p99 look too good. A load
 	// that was interrupted always has some.
 	if !b.Interrupted && b.NeverBegun > b.Ops/1000 {
-		r.fail("%s: %s operations were due but never started: the load was too high, and the percentiles look too good", what, bench.Count(b.NeverBegun))
+		r.fail("%s: %s operations were due but never started: the load was too high, and the percentiles look too good", what, words.Count(b.NeverBegun))
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Bounds of a Config.
@@ -96,7 +96,7 @@ func (c *Config) Check() error {
 		{"--lists-at-once", c.ListsAtOnce, 0, maxBulkReaders},
 	} {
 		if n.value < n.least || n.value > n.most {
-			return fmt.Errorf("%s: it is %d and must be between %d and %s", n.flag, n.value, n.least, bench.Count(uint64(n.most)))
+			return fmt.Errorf("%s: it is %d and must be between %d and %s", n.flag, n.value, n.least, words.Count(uint64(n.most)))
 		}
 	}
 	for _, d := range []struct {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Report is the result of a run. `kiloraft bench kubernetes -o json` prints it. Latencies and the numbers of writes and reads
@@ -106,9 +107,9 @@ func (r *Report) Err() error {
 	case r.Violations() > 0:
 		return fmt.Errorf("the check has failed: %s; %s", r.checkText(), r.FirstErrors[0])
 	case r.Errors > 0:
-		return fmt.Errorf("failed requests: %s; the first: %s", bench.Count(r.Errors), r.FirstErrors[0])
+		return fmt.Errorf("failed requests: %s; the first: %s", words.Count(r.Errors), r.FirstErrors[0])
 	case r.Limit != nil && r.Limit.Nodes == 0 && !r.Interrupted:
-		return fmt.Errorf("not even %s nodes stay below %g ms (--threshold)", bench.Count(uint64(r.Nodes)), r.Limit.ThresholdMillis)
+		return fmt.Errorf("not even %s nodes stay below %g ms (--threshold)", words.Count(uint64(r.Nodes)), r.Limit.ThresholdMillis)
 	}
 	return nil
 }

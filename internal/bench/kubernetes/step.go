@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const (
@@ -49,7 +50,7 @@ type step struct {
 // runStep preloads the store for a number of nodes, runs their load, and checks the watches.
 func (r *run) runStep(ctx context.Context, nodes int) (*Report, error) {
 	if err := r.preload(ctx, nodes); err != nil {
-		return nil, fmt.Errorf("loading the objects of %s nodes: %w", bench.Count(uint64(nodes)), err)
+		return nil, fmt.Errorf("loading the objects of %s nodes: %w", words.Count(uint64(nodes)), err)
 	}
 	s := &step{run: r, nodes: nodes, loadEnded: make(chan struct{})}
 	r.retries.Store(0)

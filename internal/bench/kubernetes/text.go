@@ -6,14 +6,15 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Intro returns two lines that say what will run, and what becomes of the keys.
 func (c *Config) Intro() string {
 	writes := newSchedule(0, c.Interval, c.Nodes).total
-	load := fmt.Sprintf("%s nodes, %s writes/s", bench.Count(uint64(c.Nodes)), bench.Count(uint64(float64(writes)/c.Interval.Seconds())))
+	load := fmt.Sprintf("%s nodes, %s writes/s", words.Count(uint64(c.Nodes)), words.Count(uint64(float64(writes)/c.Interval.Seconds())))
 	if c.FindLimit {
-		load = fmt.Sprintf("the most nodes with both p99 below %v, in steps of %v from %s on", c.Threshold, c.Warmup+c.Duration, bench.Count(uint64(c.Nodes)))
+		load = fmt.Sprintf("the most nodes with both p99 below %v, in steps of %v from %s on", c.Threshold, c.Warmup+c.Duration, words.Count(uint64(c.Nodes)))
 	}
 	keys := "are removed in the end"
 	if c.Keep {
@@ -24,17 +25,17 @@ func (c *Config) Intro() string {
 
 // String returns a line of text.
 func (p Progress) String() string {
-	elapsed, nodes := fmt.Sprintf("%4.0fs", p.Elapsed.Seconds()), bench.Count(uint64(p.Nodes))
-	rate := bench.Count(uint64(float64(p.Done) / max(p.Elapsed, time.Millisecond).Seconds()))
+	elapsed, nodes := fmt.Sprintf("%4.0fs", p.Elapsed.Seconds()), words.Count(uint64(p.Nodes))
+	rate := words.Count(uint64(float64(p.Done) / max(p.Elapsed, time.Millisecond).Seconds()))
 	switch p.Phase {
 	case Loading:
-		return fmt.Sprintf("%s  loading %s of %s objects  %s/s", elapsed, bench.Count(p.Done), bench.Count(p.Total), rate)
+		return fmt.Sprintf("%s  loading %s of %s objects  %s/s", elapsed, words.Count(p.Done), words.Count(p.Total), rate)
 	case Removing:
-		return fmt.Sprintf("%s  removing the keys: %s  %s/s", elapsed, bench.Count(p.Done), rate)
+		return fmt.Sprintf("%s  removing the keys: %s  %s/s", elapsed, words.Count(p.Done), rate)
 	case Measuring:
 		_, writes := p.step.writes.Summary()
 		_, lag := p.step.lag.Summary()
-		return fmt.Sprintf("%s  %s nodes  %s/s  write p99 %.1f ms  watch lag p99 %.1f ms  errors %s", elapsed, nodes, rate, writes.P99, lag.P99, bench.Count(p.Problems))
+		return fmt.Sprintf("%s  %s nodes  %s/s  write p99 %.1f ms  watch lag p99 %.1f ms  errors %s", elapsed, nodes, rate, writes.P99, lag.P99, words.Count(p.Problems))
 	case StepEnded:
 		return p.Step.text()
 	}
@@ -45,13 +46,13 @@ func (s *LimitStep) text() string {
 	verdict := "passed"
 	switch {
 	case s.Errors > 0:
-		verdict = "failed with errors: " + bench.Count(s.Errors)
+		verdict = "failed with errors: " + words.Count(s.Errors)
 	case !s.Passed && s.NeverBegun > 0:
-		verdict = "failed; never begun: " + bench.Count(s.NeverBegun)
+		verdict = "failed; never begun: " + words.Count(s.NeverBegun)
 	case !s.Passed:
 		verdict = "failed"
 	}
-	return fmt.Sprintf("%7s nodes  %6s/s  p99 %6.1f ms, of watch lag %6.1f ms  %s", bench.Count(uint64(s.Nodes)), bench.Count(uint64(s.OpsPerSec)),
+	return fmt.Sprintf("%7s nodes  %6s/s  p99 %6.1f ms, of watch lag %6.1f ms  %s", words.Count(uint64(s.Nodes)), words.Count(uint64(s.OpsPerSec)),
 		s.WriteP99Millis, s.LagP99Millis, verdict)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -109,7 +110,7 @@ func (v *clusterView) explainNode(id uint64) ([]string, error) {
 		if n.Id != id {
 			continue
 		}
-		lines := []string{fmt.Sprintf("%s, with %s, of which it leads %d", n.State, replicasText(n.Replicas), n.Leaders)}
+		lines := []string{fmt.Sprintf("%s, with %s, of which it leads %d", n.State, words.PlainPlural(n.Replicas, "replica"), n.Leaders)}
 		if !n.Live {
 			lines = append(lines, silentText(n, p))
 		}

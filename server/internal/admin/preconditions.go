@@ -3,9 +3,9 @@ package admin
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -208,7 +208,7 @@ func (v *clusterView) checkStop(id uint64) error {
 	case 1:
 		why = fmt.Sprintf("node %d does not answer; start it first, or wait until its replicas are replaced", silent[0])
 	default:
-		why = fmt.Sprintf("nodes %s do not answer; start them first, or wait until their replicas are replaced", joinIDs(silent))
+		why = fmt.Sprintf("nodes %s do not answer; start them first, or wait until their replicas are replaced", words.List(silent))
 	}
 	return invalidf("node", "%d must not be stopped now: %s would lose the majority, because %s", id, shardsText(lost), why)
 }
@@ -253,24 +253,13 @@ func (v *clusterView) isConnected(sh *pb.ShardInfo, m *pb.Replica) bool {
 	return v.reports[m.Node] != nil
 }
 
-func joinIDs(ids []uint64) string {
-	texts := make([]string, len(ids))
-	for i, id := range ids {
-		texts[i] = fmt.Sprint(id)
-	}
-	return strings.Join(texts, ", ")
-}
-
 // shardsText names at most ten shards.
 func shardsText(ids []uint64) string {
 	const shown = 10
-	switch {
-	case len(ids) == 1:
-		return fmt.Sprint("shard ", ids[0])
-	case len(ids) > shown:
-		return fmt.Sprintf("shards %s and %d more", joinIDs(ids[:shown]), len(ids)-shown)
+	if len(ids) > shown {
+		return fmt.Sprintf("%s and %d more", words.IDs("shard", ids[:shown]), len(ids)-shown)
 	}
-	return "shards " + joinIDs(ids)
+	return words.IDs("shard", ids)
 }
 
 // checkDecommission checks whether other nodes can take all replicas of a node.

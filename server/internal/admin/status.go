@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -42,7 +43,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 		s.Problems = append(s.Problems, v.initialShardsText(s))
 	}
 	if n := s.ShardsWithOldParts; n > 0 {
-		s.Problems = append(s.Problems, countShards(n, "has", "have")+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
+		s.Problems = append(s.Problems, shardsHave(n)+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
 	}
 	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
 	if s.Healthy && v.placement().GetPaused() {
@@ -55,17 +56,17 @@ func (v *clusterView) status() *pb.StatusResponse {
 // shards below the replication factor.
 func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems []string) {
 	if s.NodesLive < s.Nodes && lacking > 0 && s.Leaderless == 0 {
-		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", countShards(uint64(lacking), "has", "have"), placement.ReplicationFactor))
+		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), placement.ReplicationFactor))
 	}
 	if s.Leaderless > 0 {
-		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve; a leader is elected once a majority of the replicas is up", countShards(s.Leaderless, "has", "have")))
+		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve; a leader is elected once a majority of the replicas is up", shardsHave(s.Leaderless)))
 	}
 	if n := s.UnderReplicated - s.Leaderless; n > 0 {
 		doing := "replicas are being added or are catching up"
 		if v.placement().GetPaused() {
 			doing = "placement is paused and adds none; run `kiloraft placement resume`"
 		}
-		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters; %s", countShards(n, "has", "have"), v.wantedVoters(), doing))
+		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters; %s", shardsHave(n), v.wantedVoters(), doing))
 	}
 	return problems
 }
@@ -79,11 +80,12 @@ func (v *clusterView) initialShardsText(s *pb.StatusResponse) string {
 	return text
 }
 
-func countShards(n uint64, one, many string) string {
+// shardsHave returns "1 shard has" or "2 shards have".
+func shardsHave(n uint64) string {
 	if n == 1 {
-		return "1 shard " + one
+		return "1 shard has"
 	}
-	return fmt.Sprintf("%d shards %s", n, many)
+	return fmt.Sprintf("%d shards have", n)
 }
 
 // wantedVoters returns the number of caught-up voters that every shard can have now.
@@ -171,7 +173,7 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 	case shard.Decommissioning.String():
 		text := fmt.Sprintf("node %d is being decommissioned", n.Id)
 		if driven != nil && driven.State == n.State {
-			text += fmt.Sprintf(": %s left on it", replicasText(driven.Replicas))
+			text += fmt.Sprintf(": %s left on it", words.PlainPlural(driven.Replicas, "replica"))
 		}
 		problems = append(problems, text)
 	}
@@ -192,26 +194,19 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	case n.Replicas == 0:
 		return fmt.Sprintf("it has no replicas; `kiloraft node decommission %d` removes it from the cluster", n.Id)
 	case p.Paused:
-		return fmt.Sprintf("its %s will not be replaced, because placement is paused; run `kiloraft placement resume`", replicasText(n.Replicas))
+		return fmt.Sprintf("its %s will not be replaced, because placement is paused; run `kiloraft placement resume`", words.PlainPlural(n.Replicas, "replica"))
 	case p.DeadAfterSeconds == 0:
-		return fmt.Sprintf("it has %s", replicasText(n.Replicas))
+		return fmt.Sprintf("it has %s", words.PlainPlural(n.Replicas, "replica"))
 	case n.Unplaceable == n.Replicas:
 		when := "now"
 		if left > 0 {
 			when = "in " + seconds(left)
 		}
-		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: start another node, or restart node %d", replicasText(n.Replicas), when, n.Id)
+		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: start another node, or restart node %d", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
 	case left > 0:
-		return fmt.Sprintf("its %s will be replaced in %s unless it returns", replicasText(n.Replicas), seconds(left))
+		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	}
 	return fmt.Sprintf("its replicas are being replaced, %d left", n.Replicas)
-}
-
-func replicasText(n uint64) string {
-	if n == 1 {
-		return "1 replica"
-	}
-	return fmt.Sprintf("%d replicas", n)
 }
 
 func seconds(s float64) string {

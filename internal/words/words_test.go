@@ -1,0 +1,20 @@
+package words
+
+import (
+	"testing"
+	"time"
+)
+
+func TestTexts(t *testing.T) {
+	for _, c := range [][2]string{
+		{Count(999), "999"}, {Count(1000), "1,000"}, {Count(uint64(1234567)), "1,234,567"},
+		{Plural(0, "key"), "0 keys"}, {Plural(1, "key"), "1 key"}, {Plural(2000, "key"), "2,000 keys"}, {PlainPlural(2000, "key"), "2000 keys"},
+		{IDs("node", []int{3}), "node 3"}, {IDs("node", []int{2, 3}), "nodes 2, 3"},
+		{Size(1023), "1023 B"}, {Size(3 << 29), "1.5 GiB"}, {Size(100 << 20), "100 MiB"},
+		{Duration(90 * time.Second), "1m30s"}, {Duration(10 * time.Minute), "10m"}, {Duration(2 * time.Hour), "2h"},
+	} {
+		if c[0] != c[1] {
+			t.Errorf("got %q, want %q", c[0], c[1])
+		}
+	}
+}
