@@ -103,7 +103,7 @@ func (c *Catalog) backoff(failures int) time.Duration {
 
 // change reads a record, changes it and writes it back:
 //
-//	old = known, or read the record if known is nil
+//	old = read the record
 //	loop:
 //		new = edit(old)
 //		compare-and-put from old to new
@@ -114,12 +114,12 @@ func (c *Catalog) backoff(failures int) time.Duration {
 // the record as it is. It runs once per round, so it must not keep state from an earlier one. An
 // error of edit ends the request; the record stays as it is. done gets the value that the record
 // has then.
-func (r *request) change(key, known []byte, edit func(old []byte) (value []byte, err error), done func(value []byte)) {
-	r.changeAfter(func(round func(old []byte)) { r.get(key, round) }, key, known, edit, done)
+func (r *request) change(key []byte, edit func(old []byte) (value []byte, err error), done func(value []byte)) {
+	r.changeAfter(func(round func(old []byte)) { r.get(key, round) }, key, nil, edit, done)
 }
 
 // changeAfter is change with a read of its own. read passes the record's value on, nil if there is
-// none, or ends the request.
+// none, or ends the request. If known is not nil, the first round takes it as the value and reads nothing.
 func (r *request) changeAfter(read func(round func(old []byte)), key, known []byte, edit func(old []byte) (value []byte, err error), done func(value []byte)) {
 	var round func(old []byte)
 	round = func(old []byte) {

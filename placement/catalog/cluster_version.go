@@ -62,7 +62,7 @@ func (c *Catalog) RaiseClusterVersion(target VersionRecord, done func(VersionRec
 func (c *Catalog) changeVersion(what string, target VersionRecord, done func(VersionRecord, error)) {
 	var v VersionRecord
 	r := &request{c: c, what: what, end: func(err error) { done(VersionRecord{}, err) }}
-	r.change(VersionKey(), nil, func(old []byte) ([]byte, error) {
+	r.change(VersionKey(), func(old []byte) ([]byte, error) {
 		var err error
 		if v, err = DecodeVersionRecord(old); err != nil || target.Minimum <= v.Minimum && target.Active <= v.Active {
 			return nil, err

@@ -23,7 +23,7 @@ func (c *Catalog) SetNodeState(id shard.NodeID, state shard.NodeState, now uint6
 		}
 		var n router.NodeRecord
 		r := &request{c: c, what: fmt.Sprintf("changing the state of node %d", id), end: fail}
-		r.change(router.NodeKey(id), nil, func(old []byte) ([]byte, error) {
+		r.change(router.NodeKey(id), func(old []byte) ([]byte, error) {
 			if old == nil {
 				return nil, unknownNode(id)
 			}

@@ -185,7 +185,7 @@ func (c *Catalog) EndOperation(id shard.ID, operation uint64, state OperationSta
 func (c *Catalog) changeOperation(id shard.ID, what string, edit func(last *Operation) (write bool, err error), done func(Operation, error)) {
 	var op Operation
 	r := &request{c: c, what: what, end: func(err error) { done(Operation{}, err) }}
-	r.change(operationKey(id), nil, func(old []byte) ([]byte, error) {
+	r.change(operationKey(id), func(old []byte) ([]byte, error) {
 		op = Operation{}
 		if old != nil {
 			var err error

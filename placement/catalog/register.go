@@ -29,7 +29,7 @@ func (c *Catalog) RegisterNode(n router.NodeRecord, done func(error)) {
 		return
 	}
 	r := &request{c: c, what: fmt.Sprintf("registering node %d", n.ID), end: done}
-	r.change(router.NodeKey(n.ID), nil, func(old []byte) ([]byte, error) {
+	r.change(router.NodeKey(n.ID), func(old []byte) ([]byte, error) {
 		n.State, n.Operation, n.Since, n.Ended = shard.Serving, 0, 0, 0
 		if old == nil {
 			return router.AppendNodeRecord(nil, &n), nil

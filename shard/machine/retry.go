@@ -119,11 +119,11 @@ func (m *Machine) writeMarker(b *storage.Batch, rev shard.Revision, c *shard.Com
 	if key == nil || planted.On(planted.NoMarkerForNoOp) {
 		return nil
 	}
-	_, origin, err := m.valueAt(key, shard.MaxRevision)
+	v, err := m.valueVersionAt(key, shard.MaxRevision)
 	if err != nil {
 		return err
 	}
-	m.writeVersion(b, rev, key, storage.VersionHeader{Op: c.Op, Tombstone: origin == 0, Marker: true, ValueRevision: origin}, nil)
+	m.writeVersion(b, rev, key, storage.VersionHeader{Op: c.Op, Tombstone: v.rev == 0, Marker: true, ValueRevision: v.rev}, nil)
 	return nil
 }
 

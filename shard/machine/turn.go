@@ -104,13 +104,6 @@ func (m *Machine) versionAt(key []byte, at shard.Revision) (v version, found boo
 	return version{key: key, value: value, rev: rev, header: h}, found, err
 }
 
-// valueAt returns the value that a key has at a revision, and the revision that wrote it,
-// or revision 0 if it has none. It skips markers.
-func (m *Machine) valueAt(key []byte, at shard.Revision) (value []byte, rev shard.Revision, err error) {
-	v, err := m.valueVersionAt(key, at)
-	return v.value, v.rev, err
-}
-
 // valueVersionAt returns the version with the value that a key has at a revision. It is zero if the key has none.
 func (m *Machine) valueVersionAt(key []byte, at shard.Revision) (version, error) {
 	v, found, err := m.versionAt(key, at)

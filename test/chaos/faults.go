@@ -173,11 +173,11 @@ func (nem *nemesis) inject(p plan) (heal func()) {
 
 // reserve reserves count random nodes for a fault, so that no other fault affects them. It
 // returns errBusy if there are too few. Healing releases them.
-func (nem *nemesis) reserve(rnd *rand.Rand, count int, suits func(*node) bool) ([]*node, error) {
+func (nem *nemesis) reserve(rnd *rand.Rand, count int) ([]*node, error) {
 	var reserved []*node
 	for _, i := range rnd.Perm(len(nem.nodes)) {
 		n := nem.nodes[i]
-		if len(reserved) < count && (suits == nil || suits(n)) && n.tryReserve() {
+		if len(reserved) < count && n.tryReserve() {
 			reserved = append(reserved, n)
 		}
 	}

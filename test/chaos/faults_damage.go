@@ -48,7 +48,7 @@ func damageLog(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	if nem.upgrading || !nem.diskLoss.TryLock() {
 		return "", nil, errBusy
 	}
-	victims, err := nem.reserve(rnd, 1, nil)
+	victims, err := nem.reserve(rnd, 1)
 	if err != nil {
 		nem.diskLoss.Unlock()
 		return "", nil, err

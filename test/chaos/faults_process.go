@@ -30,7 +30,7 @@ var processFaults = []fault{
 }
 
 func kill(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	victims, err := nem.reserve(rnd, 1, nil)
+	victims, err := nem.reserve(rnd, 1)
 	if err != nil {
 		return "", nil, err
 	}
@@ -65,7 +65,7 @@ func killAll(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 }
 
 func pause(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	victims, err := nem.reserve(rnd, 1, nil)
+	victims, err := nem.reserve(rnd, 1)
 	if err != nil {
 		return "", nil, err
 	}
@@ -78,7 +78,7 @@ func pause(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 }
 
 func fillDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	victims, err := nem.reserve(rnd, 1, nil)
+	victims, err := nem.reserve(rnd, 1)
 	if err != nil {
 		return "", nil, err
 	}
@@ -159,7 +159,7 @@ func loseDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	if !nem.diskLoss.TryLock() {
 		return "", nil, errBusy
 	}
-	victims, err := nem.reserve(rnd, 1, nil)
+	victims, err := nem.reserve(rnd, 1)
 	if err != nil {
 		nem.diskLoss.Unlock()
 		return "", nil, err

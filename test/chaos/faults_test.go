@@ -109,18 +109,18 @@ func TestPartitionsLeaveAMajority(t *testing.T) {
 func TestReserveIsExclusive(t *testing.T) {
 	nem := newTestNemesis(t, 3)
 	rnd := rand.New(rand.NewPCG(1, 1))
-	first, err := nem.reserve(rnd, 2, nil)
+	first, err := nem.reserve(rnd, 2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := nem.reserve(rnd, 2, nil); !errors.Is(err, errBusy) {
+	if _, err := nem.reserve(rnd, 2); !errors.Is(err, errBusy) {
 		t.Errorf("two of one node that is left: %v", err)
 	}
-	if second, err := nem.reserve(rnd, 1, nil); err != nil || slices.Contains(first, second[0]) {
+	if second, err := nem.reserve(rnd, 1); err != nil || slices.Contains(first, second[0]) {
 		t.Errorf("%v after %v, %v", second, first, err)
 	}
 	release(first)
-	if again, err := nem.reserve(rnd, 2, nil); err != nil || !slices.Equal(again, first) {
+	if again, err := nem.reserve(rnd, 2); err != nil || !slices.Equal(again, first) {
 		t.Errorf("%v, %v; want %v", again, err, first)
 	}
 }

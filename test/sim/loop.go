@@ -38,9 +38,6 @@ func (l *Loop) Now() time.Duration { return l.now }
 // Steps returns the number of steps that ran.
 func (l *Loop) Steps() uint64 { return l.steps }
 
-// Rand returns the run's source of randomness. Every use of it changes the order of steps.
-func (l *Loop) Rand() *rand.Rand { return l.rand }
-
 // between returns a uniformly distributed duration in [lo, hi].
 func (l *Loop) between(lo, hi time.Duration) time.Duration {
 	if hi <= lo {

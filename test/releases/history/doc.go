@@ -2,7 +2,6 @@
 //
 //	binary, err := history.Binary(history.F564b88)                  // its cmd/kiloraft
 //	program, err := history.Program(history.F564b88, "testdata/app") // a program that imports its packages
-//	tree, err := history.Source(history.F564b88)                    // its files
 //
 // Results are kept in bin/history, which git ignores and `make clean` removes. Several processes may
 // ask at once: one builds, and the others wait for it. A result gets its name by a rename, so a

@@ -26,15 +26,6 @@ func Root() (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
-// Source returns the folder with the files of a commit. The caller must not change them.
-func Source(commit string) (string, error) {
-	c, err := cacheOf(commit)
-	if err != nil {
-		return "", err
-	}
-	return c.source()
-}
-
 // Binary returns the path of a commit's kiloraft, built as its `make build` does.
 func Binary(commit string) (string, error) {
 	c, err := cacheOf(commit)
