@@ -10,7 +10,7 @@ import (
 
 	"github.com/rivo/uniseg"
 
-	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/internal/bench"
 )
 
 // print writes the output of a command: record as a JSON document with -o json, else what
@@ -88,7 +88,7 @@ func truncate(s string, widthMax int) string {
 }
 
 // commas formats a quantity with commas: 1,234,567.
-func commas(n uint64) string { return words.Count(n) }
+func commas(n uint64) string { return bench.Count(n) }
 
 // decimal formats a number that operators copy, like an ID or a revision, without commas.
 func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
