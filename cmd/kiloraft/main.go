@@ -5,15 +5,19 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/commands"
+	"github.com/kiloraft/kiloraft/server"
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	// The first signal lets the command end in order. The second one kills the process.
 	context.AfterFunc(ctx, stop)
-	a := newApp(os.Stdin, os.Stdout, os.Stderr, os.LookupEnv)
+	cc := cli.New(thisBuild(), os.Stdin, os.Stdout, os.Stderr, os.LookupEnv)
 	if dir, set := os.LookupEnv("TMPDIR"); set { // package os reads this path itself
-		_ = os.Setenv("TMPDIR", a.path(dir)) // fails only for a NUL, which no variable has
+		_ = os.Setenv("TMPDIR", cc.Path(dir)) // fails only for a NUL, which no variable has
 	}
-	os.Exit(a.run(ctx, os.Args[1:]))
+	os.Exit(cc.Run(ctx, commands.All(cc, server.Run), os.Args[1:]))
 }

@@ -1,0 +1,263 @@
+package benchmark
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// benchPrefix begins the keys of all benchmarks. It is long, because all keys with it are removed.
+const benchPrefix = "kiloraft-bench/"
+
+// benchRun is a benchmark, and what happens before and after it.
+type benchRun struct {
+	bench.Config
+	shards int  // 0: leave the shards as they are
+	keep   bool // leave the keys in the cluster
+}
+
+// removes reports whether the run removes its keys. A loaded data set is for more than one run.
+func (c *benchRun) removes() bool { return c.Writes() && !c.keep && !c.Load }
+
+// Command returns `bench`.
+func Command(cc *cli.Context) *cobra.Command {
+	c := benchRun{Config: bench.Config{Prefix: benchPrefix}}
+	distribution := string(bench.Uniform)
+	names := make([]string, len(bench.Workloads))
+	for i, w := range bench.Workloads {
+		names[i] = string(w)
+	}
+	valueSize := cli.BytesFlag(256)
+	cmd := &cobra.Command{
+		Use:   "bench WORKLOAD",
+		Short: "Measure throughput and latency",
+		Long: "Measure the throughput and latency of a workload: put, get, mixed (half puts, half gets), reads (95 % gets), scan (100 rows each), " +
+			"transfer (an atomic batch puts two keys, which lie in different shards if --shards is above 1), " +
+			"txn (a transaction reads 4 keys and writes 2 of them) or watch (puts, and how soon their events reach the watchers). " +
+			"Without --rate each client starts its next operation when the last one is answered. With --rate operations are due " +
+			"at fixed times, and latency counts from the time an operation was due. The exit code is 1 after any error.\n\n" +
+			"All keys begin with " + benchPrefix + ". A run that has written removes all of them in the end, also those of other runs, " +
+			"unless --keep or --load is given.",
+		Example: `  kiloraft bench put --duration 10s
+  kiloraft bench get --load --keys 100000 --rate 5000 -o json`,
+		Args:      cli.ArgumentNames(1, "WORKLOAD"),
+		ValidArgs: names,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			c.ValueBytes = int(valueSize)
+			c.Workload = bench.Workload(input.Clean(args[0]))
+			if !slices.Contains(bench.Workloads, c.Workload) {
+				return cli.Usagef("there is no workload %q; there are %s", args[0], strings.Join(names, ", ")+", kubernetes")
+			}
+			c.Distribution, c.Timeout = bench.Distribution(distribution), cc.Global.Timeout
+			if err := c.Check(); err != nil {
+				return cli.Usagef("%v", err)
+			}
+			if c.shards < 0 || c.shards > maxBenchShards {
+				return cli.Usagef("--shards: it is %d and must be between 0 and %d", c.shards, maxBenchShards)
+			}
+			return measure(cmd.Context(), cc, &c)
+		},
+	}
+	f := cmd.Flags()
+	f.IntVar(&c.Clients, "clients", 256, "run `N` clients at once")
+	f.DurationVar(&c.Duration, "duration", 30*time.Second, "measure for `DURATION`")
+	f.DurationVar(&c.Warmup, "warmup", 2*time.Second, "run for `DURATION` before measuring")
+	f.Float64Var(&c.Rate, "rate", 0, "start `N` operations per second over all clients; 0: as many as are answered")
+	f.Uint64Var(&c.Keys, "keys", 1_000_000, "use `N` different keys")
+	f.Var(&valueSize, "value-size", "write values of `BYTES`")
+	f.Var(&cli.ChoiceFlag{Value: &distribution, Choices: []string{string(bench.Uniform), string(bench.Zipfian), string(bench.Sequential)}}, "distribution",
+		"`NAME` of the distribution of keys: uniform, zipfian or sequential")
+	f.BoolVar(&c.Load, "load", false, "write all keys first, and keep them; a key that is not found is an error then")
+	f.BoolVar(&c.keep, "keep", false, "leave the keys in the cluster, for a later run")
+	f.IntVar(&c.shards, "shards", 0, "divide the keys into `N` shards first, which remain; 0: leave the shards as they are")
+	f.Uint64Var(&c.Seed, "seed", 1, "runs with the same seed `N` choose the same keys")
+	f.IntVar(&c.Watchers, "watchers", 1, "open `N` watches, each of all keys")
+	f.BoolVar(&c.WatchKeys, "watch-keys", false, "give each watch one key instead")
+	cli.GroupFlags(cmd, "Load", "clients", "duration", "warmup", "rate")
+	cli.GroupFlags(cmd, "Data", "keys", "value-size", "distribution", "load", "keep", "shards", "seed")
+	cli.GroupFlags(cmd, "Watch", "watchers", "watch-keys")
+	cmd.AddCommand(benchKubernetesCommand(cc))
+	return cmd
+}
+
+// measure runs a workload, prints the report, and removes the keys. It fails if any operation has
+// failed.
+func measure(ctx context.Context, cc *cli.Context, c *benchRun) error {
+	cc.RelaxGC(cc.MemoryLimit() / 2) // the servers that are measured may share this machine
+	t, err := cc.Target()
+	if err != nil {
+		return err
+	}
+	cluster, err := connection.Dial(t)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	openCtx, cancel := cc.WithTimeout(ctx)
+	defer cancel()
+	store, err := cc.OpenClient(openCtx, t)
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	c.Status = cluster.Status
+
+	fmt.Fprintln(cc.Stderr, c.intro())
+	if err := splitBenchKeys(ctx, cc, cluster, c); err != nil {
+		return err
+	}
+	err = runBench(ctx, cc, store, c.Config)
+	if !c.removes() {
+		return err
+	}
+	removeErr := removeBenchKeys(ctx, cc, store, &c.Config)
+	if err != nil && removeErr != nil {
+		cc.PrintMessage("%s", cc.ErrorText(removeErr)) // err ends the command
+		return err
+	}
+	return cmp.Or(err, removeErr)
+}
+
+// intro says what will run, and what becomes of the keys.
+func (c *benchRun) intro() string {
+	text := c.Intro() + "\nall keys begin with " + benchPrefix
+	switch {
+	case c.removes():
+		text += ", and are removed in the end"
+	case c.Writes():
+		text += ", and remain; `kiloraft kv del-range --prefix " + benchPrefix + "` removes them"
+	}
+	return text
+}
+
+// runBench runs a workload and prints the report. It fails if any operation has failed.
+func runBench(ctx context.Context, cc *cli.Context, store *client.Client, c bench.Config) error {
+	line := output.NewProgressLine(cc.Stderr)
+	c.Progress, c.ProgressInterval = benchProgress(line), line.Interval()
+	report, err := bench.Run(ctx, store, c)
+	line.End()
+	if err != nil {
+		return err
+	}
+	report.Environment.Kiloraft = cc.Build.String()
+	if err := cc.Print(report, func(w io.Writer) error {
+		var b strings.Builder
+		_ = report.WriteText(&b) // a builder takes all
+		_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
+		return err
+	}); err != nil {
+		return err
+	}
+	switch {
+	case report.Errors > 0:
+		return fmt.Errorf("%s of %s operations failed; the first error: %s", output.Commas(report.Errors), output.Commas(report.Errors+report.Ops), report.FirstErrors[0])
+	case report.Interrupted:
+		return ctx.Err()
+	}
+	return nil
+}
+
+// benchProgress returns a function that shows progress on a line. The load has a line of its
+// own. The warmup is shown on a terminal only.
+func benchProgress(line *output.ProgressLine) func(bench.Progress) {
+	phase := ""
+	return func(p bench.Progress) {
+		if p.Phase != phase {
+			if phase == "load" {
+				line.End()
+			}
+			phase = p.Phase
+		}
+		if phase != "warmup" || line.OnTerminal {
+			line.Write(p.String())
+		}
+	}
+}
+
+// maxBenchShards is one more than the keys of a request to split.
+const maxBenchShards = 1001
+
+// splitBenchKeys divides the keys of a run into shards, and gives the leaders of those time to
+// spread over the nodes: a benchmark would measure one node otherwise.
+func splitBenchKeys(ctx context.Context, cc *cli.Context, cluster *connection.Conn, c *benchRun) error {
+	if c.shards < 2 {
+		return nil
+	}
+	splitCtx, cancel := cc.WithTimeout(ctx)
+	defer cancel()
+	existing, err := cluster.ListShards(splitCtx, &kiloraftpb.ListShardsRequest{})
+	if err != nil {
+		return err
+	}
+	// An earlier benchmark may have left its shards.
+	keys := slices.DeleteFunc(c.SplitKeys(c.shards), func(key []byte) bool {
+		return slices.ContainsFunc(existing.GetShards(), func(s *kiloraftpb.ShardInfo) bool {
+			return bytes.Equal(s.GetDescriptor_().GetStart(), shard.UserKey(key))
+		})
+	})
+	if len(keys) > 0 {
+		if _, err := connection.CallAdmin(splitCtx, cluster, kiloraftpb.AdminClient.SplitShard, &kiloraftpb.SplitShardRequest{Keys: keys}); err != nil {
+			return fmt.Errorf("--shards: %w", err)
+		}
+	}
+	balanceCtx, stop := context.WithTimeout(ctx, connection.BalanceTimeout)
+	defer stop()
+	ready := func(s *kiloraftpb.StatusResponse) bool {
+		return connection.FullyReplicated(s) && connection.LeadersBalanced(s)
+	}
+	_, _ = cluster.WaitForStatus(balanceCtx, ready, nil) // nothing else depends on it
+	return ctx.Err()
+}
+
+// removeBenchKeys removes the keys of all benchmarks. If the run was interrupted, it does so all the
+// same; another Ctrl-C ends the process.
+func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client, c *bench.Config) error {
+	if ctx.Err() != nil {
+		ctx = context.WithoutCancel(ctx)
+		fmt.Fprintln(cc.Stderr, "removing the keys; Ctrl-C leaves the rest of them")
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	// --timeout bounds the wait for an answer, not the removal.
+	silent := time.AfterFunc(cc.Global.Timeout, func() { cancel(context.DeadlineExceeded) })
+	defer silent.Stop()
+	start, end := c.Range()
+	line, started, removed := output.NewProgressLine(cc.Stderr), time.Now(), uint64(0)
+	// A write that was under way when its client was interrupted may take effect after the first
+	// pass has read its key. So the last pass is one that finds nothing.
+	for {
+		done, err := store.DeleteRange(ctx, start, end, client.WithProgress(func(done client.DeleteRangeResult) {
+			silent.Reset(cc.Global.Timeout)
+			line.Show(time.Since(started), output.DeletionText(time.Since(started), removed+done.Deleted, done.Next))
+		}))
+		removed += done.Deleted
+		if err != nil {
+			line.End()
+			if ctx.Err() != nil {
+				err = context.Cause(ctx)
+			}
+			return fmt.Errorf("keys of the benchmark are left: %w; `kiloraft kv del-range %s %s` removes them", cli.WithoutOperation(err), start, end)
+		}
+		if done.Deleted == 0 {
+			line.End()
+			fmt.Fprintf(cc.Stderr, "removed the benchmark's keys: %s\n", output.Commas(removed))
+			return nil
+		}
+	}
+}

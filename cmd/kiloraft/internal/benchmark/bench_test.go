@@ -1,0 +1,145 @@
+package benchmark
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func TestBench(t *testing.T) {
+	address := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) { return clitest.HealthyStatus(), nil }})
+	line := []string{"bench", "get", "--load", "--clients", "2", "--keys", "100", "--duration", "1s", "--warmup", "0s", "--endpoints", address}
+	c := clitest.Command{Store: clitest.NewStore()}
+	var got map[string]any
+	r := c.Run(t, append(line, "-o", "json")...)
+	clitest.ReadJSON(t, r, &got)
+	latency, ok := got["latency_ms"].(map[string]any)
+	if !ok || got["ops"].(float64) <= 0 || got["errors"] != 0.0 || got["ops_per_sec"].(float64) <= 0 {
+		t.Errorf("report: %v", got)
+	}
+	for _, p := range []string{"p50", "p95", "p99", "p999", "max"} {
+		if v, ok := latency[p].(float64); !ok || v <= 0 {
+			t.Errorf("%s is %v", p, latency[p])
+		}
+	}
+	if environment := got["environment"].(map[string]any); environment["kiloraft"] != clitest.Build.String() || environment["cores"].(float64) < 1 {
+		t.Errorf("environment: %v", environment)
+	}
+	if cluster := got["cluster"].(map[string]any); cluster["shards"] != 9.0 || cluster["nodes"] != 1.0 {
+		t.Errorf("cluster: %v", cluster)
+	}
+	if !strings.Contains(r.Stderr, "loading all keys first; 100 keys") {
+		t.Errorf("stderr: %q", r.Stderr)
+	}
+	if r := c.Run(t, line...); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "\nlatency   p50 ") || !strings.Contains(r.Stdout, "\nmachine   ") {
+		t.Errorf("bench: %+v", r)
+	}
+}
+
+func TestBenchFailsOnAnyError(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Fail(&shard.InvalidError{Field: "shard", Reason: "is broken"})
+	r := c.Run(t, "bench", "put", "--clients", "2", "--duration", "1s", "--warmup", "0s", "-o", "json", "--endpoints", porttest.Reserve(t))
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "operations failed; the first error: shard is broken\n") {
+		t.Errorf("bench: %+v", r)
+	}
+	r.Code = cli.ExitDone
+	var got map[string]any
+	clitest.ReadJSON(t, r, &got) // the report is printed all the same
+	if got["errors"].(float64) == 0 || got["cluster"] != nil {
+		t.Errorf("report: %v", got)
+	}
+	c.Fail(nil)
+	if r := c.Run(t, "bench", "get", "--keys", "10", "--duration", "1s", "--warmup", "0s", "--endpoints", porttest.Reserve(t)); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "found no value") {
+		t.Errorf("misses without --load: %+v", r)
+	}
+}
+
+func TestBenchInterrupted(t *testing.T) {
+	ctx, cancel := context.WithCancel(context.Background())
+	c := clitest.Command{Store: clitest.NewStore()}
+	timer := time.AfterFunc(50*time.Millisecond, cancel)
+	defer timer.Stop()
+	r := c.RunContext(t, ctx, "bench", "put", "--clients", "1", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t))
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "interrupted") || !strings.Contains(r.Stdout, "the run was interrupted") {
+		t.Errorf("bench: %+v", r)
+	}
+}
+
+// Whatever ends a run, only the keys of others are left.
+func TestBenchRemovesItsKeys(t *testing.T) {
+	line := []string{"--clients", "2", "--keys", "10", "--duration", "1h", "--warmup", "0s", "--endpoints", porttest.Reserve(t)}
+	user := []string{"a", "kiloraft-bench", "kiloraft-bench0", "z"}
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Put(user...)
+	run := func(args ...string) clitest.Result {
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		defer time.AfterFunc(50*time.Millisecond, cancel).Stop()
+		return c.RunContext(t, ctx, append(args, line...)...)
+	}
+	keys := func() []string { return c.Keys(t) }
+	for _, workload := range []string{"put", "mixed", "transfer"} {
+		if r := run("bench", workload); !slices.Equal(keys(), user) || !strings.Contains(r.Stderr, "are removed in the end") || !strings.Contains(r.Stderr, "removed the benchmark's keys: ") {
+			t.Errorf("bench %s leaves %q: %+v", workload, keys(), r)
+		}
+	}
+	for _, args := range [][]string{{"bench", "get", "--load"}, {"bench", "put", "--keep"}} {
+		if r := run(args...); len(keys()) != len(user)+10 || !strings.Contains(r.Stderr, "and remain; `kiloraft kv del-range --prefix kiloraft-bench/` removes them") {
+			t.Errorf("%v leaves %q: %+v", args, keys(), r)
+		}
+	}
+	if r := run("bench", "get"); len(keys()) != len(user)+10 || strings.Contains(r.Stdout, "found no value") || strings.Contains(r.Stderr, "remove") {
+		t.Errorf("a run that writes nothing leaves %q: %+v", keys(), r)
+	}
+	c.Intercept(func(cmd *shard.Command) error {
+		if cmd.Kind == shard.KindDeleteRange {
+			return shard.ErrUndetermined
+		}
+		return nil
+	})
+	if r := run("bench", "put"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "\nkeys of the benchmark are left: "+shard.ErrUndetermined.Error()) ||
+		!strings.Contains(r.Stderr, "`kiloraft kv del-range kiloraft-bench/ kiloraft-bench0` removes them; see `kiloraft doctor`\nkiloraft: bench: ") {
+		t.Errorf("a removal that fails: %+v", r)
+	}
+}
+
+// Without a terminal every report has a line of its own, except those of the warmup.
+func TestBenchProgressWithoutTerminal(t *testing.T) {
+	var b bytes.Buffer
+	show := benchProgress(output.NewProgressLine(&b))
+	show(bench.Progress{Phase: "warmup", Elapsed: time.Second})
+	for _, seconds := range []time.Duration{5, 10, 12} {
+		show(bench.Progress{Phase: "run", Elapsed: seconds * time.Second, Of: 12 * time.Second})
+	}
+	if lines := strings.Split(strings.TrimSpace(b.String()), "\n"); len(lines) != 3 || !strings.HasPrefix(lines[0], "5s") || strings.Contains(b.String(), "\r") {
+		t.Errorf("progress: %q", b.String())
+	}
+}
+
+// On a terminal the load has a line of its own, and the run replaces the warmup.
+func TestBenchProgressOnTerminal(t *testing.T) {
+	var b bytes.Buffer
+	line := output.NewProgressLine(&b)
+	line.OnTerminal = true
+	show := benchProgress(line)
+	for _, p := range []bench.Progress{{Phase: "load", Elapsed: time.Second, Keys: 10}, {Phase: "warmup", Elapsed: time.Second},
+		{Phase: "run", Elapsed: time.Second, Of: time.Minute}, {Phase: "run", Elapsed: 2 * time.Second, Of: time.Minute}} {
+		show(p)
+	}
+	line.End()
+	if strings.Count(b.String(), "\n") != 2 || strings.Count(b.String(), "\r\x1b[K") != 4 {
+		t.Errorf("progress: %q", b.String())
+	}
+}

@@ -1,0 +1,126 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/certs"
+)
+
+// Target returns the target that the global flags name.
+func (cc *Context) Target() (connection.Target, error) {
+	return cc.TargetAt("--endpoints", cc.Global.Endpoints)
+}
+
+// TargetAt returns the target with the endpoints that a flag names.
+func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target, error) {
+	endpoints, err := cc.NodeAddresses(flag, endpoints)
+	if err != nil {
+		return connection.Target{}, err
+	}
+	if len(endpoints) == 0 {
+		return connection.Target{}, Usagef("%s: it names no node", flag)
+	}
+	for _, e := range endpoints {
+		if cc.Global.CertsDir == "" && !connection.IsLoopback(e) {
+			return connection.Target{}, Usagef("%s: %s is not a loopback address and needs TLS: give --certs-dir", flag, e)
+		}
+	}
+	creds, err := cc.Credentials()
+	return connection.Target{Endpoints: endpoints, Creds: creds, CertsDir: cc.Global.CertsDir, Timeout: cc.Global.Timeout}, err
+}
+
+// Credentials returns the client certificate that the global flags name, or plaintext
+// credentials without --certs-dir.
+func (cc *Context) Credentials() (credentials.TransportCredentials, error) {
+	if cc.Global.CertsDir == "" {
+		if cc.Global.client != "" {
+			return nil, Usagef("--client: it names a certificate in --certs-dir, which is missing")
+		}
+		return certs.Plaintext(), nil
+	}
+	source, err := certs.OpenClient(cc.Global.CertsDir, cc.Global.client, cc.Logger("warn"))
+	var several *certs.SeveralClientsError
+	if errors.As(err, &several) {
+		return nil, Usagef("--client is missing: %v", err)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("--certs-dir: %w", err)
+	}
+	return source.ClientCredentials(), nil
+}
+
+// WithTimeout bounds ctx by --timeout.
+func (cc *Context) WithTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, cc.Global.Timeout)
+}
+
+// RunOnCluster returns the RunE of a command that asks or changes the cluster. run has
+// --timeout to finish.
+func (cc *Context) RunOnCluster(run func(ctx context.Context, c *connection.Conn, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return cc.WithCluster(cmd.Context(), func(ctx context.Context, c *connection.Conn) error { return run(ctx, c, args) })
+	}
+}
+
+// WaitOnCluster is RunOnCluster for a command that waits until the cluster has changed. run may
+// take as long as that takes, unless --timeout is on the command line. Each call has --timeout.
+func (cc *Context) WaitOnCluster(run func(ctx context.Context, c *connection.Conn, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		c, err := cc.Dial()
+		if err != nil {
+			return err
+		}
+		defer c.Close()
+		ctx := cmd.Context()
+		if cc.Global.waitLimit > 0 {
+			limited, cancel := context.WithTimeout(ctx, cc.Global.waitLimit)
+			defer cancel()
+			ctx = limited
+		}
+		return run(ctx, c, args)
+	}
+}
+
+// WithCluster calls do with a connection to the cluster. do has --timeout to finish.
+func (cc *Context) WithCluster(ctx context.Context, do func(context.Context, *connection.Conn) error) error {
+	c, err := cc.Dial()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	ctx, cancel := cc.WithTimeout(ctx)
+	defer cancel()
+	return do(ctx, c)
+}
+
+// Dial returns a connection to the nodes that the global flags name. The caller closes it.
+func (cc *Context) Dial() (*connection.Conn, error) {
+	t, err := cc.Target()
+	if err != nil {
+		return nil, err
+	}
+	return connection.Dial(t)
+}
+
+// WaitWithProgress is WaitForStatus, and shows how many shards are ready.
+func (cc *Context) WaitWithProgress(ctx context.Context, c *connection.Conn, ready func(*kiloraftpb.StatusResponse) bool) (*kiloraftpb.StatusResponse, error) {
+	progress := cc.NewProgress()
+	progress.Delay()
+	defer progress.Clear()
+	return c.WaitForStatus(ctx, ready, func(s *kiloraftpb.StatusResponse, err error) {
+		if err != nil {
+			progress.Show(output.ProgressUpdate{Text: cc.ErrorText(err)})
+			return
+		}
+		total := max(s.GetShards(), s.GetInitialShards()+1) // with the meta shard
+		progress.Show(output.ProgressUpdate{Text: connection.ReplicationText(s), Done: s.GetShards() - min(s.GetUnderReplicated(), s.GetShards()), Total: total, Unit: "shards"})
+	})
+}

@@ -1,0 +1,17 @@
+// Package cli is what all commands have in common: the Context of a run, flags, help, errors and exit codes.
+//
+// A command is a function that takes a Context and returns a cobra.Command:
+//
+//	func listCommand(cc *cli.Context) *cobra.Command {
+//		return &cobra.Command{
+//			Use: "list", Short: "List the nodes", Args: cli.NoArguments,
+//			RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+//				...
+//				return cc.Print(record, writeText)
+//			}),
+//		}
+//	}
+//
+// The flags of all commands are set when RunE begins, not earlier. A command does not print its error: it
+// returns it, and Context.Run prints one line and chooses the exit code. Usagef reports a wrong command line.
+package cli

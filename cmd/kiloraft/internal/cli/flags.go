@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// setFlagsFromEnv sets flags that are not on the command line from their environment variables.
+// A variable that is empty or blank counts as not set. A flag gets the text as it is, and cleans it.
+func (cc *Context) setFlagsFromEnv(cmd *cobra.Command) (err error) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed || err != nil || !hasVariable(cmd, f.Name) {
+			return
+		}
+		if text, ok := cc.LookupEnv(EnvName(f.Name)); ok && input.Clean(text) != "" {
+			cc.flagsFromEnv = append(cc.flagsFromEnv, f.Name)
+			if setErr := cmd.Flags().Set(f.Name, text); setErr != nil {
+				err = flagSyntaxError(setErr)
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	cc.reportDeprecatedVariables(cmd)
+	return nil
+}
+
+// hasVariable reports whether a flag of a command has an environment variable: the flags of all
+// commands, which name the cluster and the output, and those of start. No variable selects what
+// a command reads, writes or deletes: one that was left behind in a shell would do harm.
+// --dry-run has its variable for the opposite reason; see deprecated.go.
+func hasVariable(cmd *cobra.Command, flag string) bool {
+	return flag != "help" && (cmd.Name() == "start" || flag == dryRunFlag || cmd.InheritedFlags().Lookup(flag) != nil)
+}
+
+// NameVariables adds to an error the variables that have set the flags in it.
+func (cc *Context) NameVariables(text string) string {
+	words := strings.FieldsFunc(text, func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
+	for _, flag := range cc.flagsFromEnv {
+		if slices.Contains(words, "--"+flag) {
+			text += fmt.Sprintf(" (--%s comes from %s)", flag, EnvName(flag))
+		}
+	}
+	return text
+}
+
+// EnvName returns the environment variable of a flag: KILORAFT_SOME_FLAG for some-flag.
+func EnvName(flag string) string {
+	return "KILORAFT_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
+}
+
+// ArgumentNames returns a check of the number of arguments. The first required ones must be
+// there. Errors use the names.
+func ArgumentNames(required int, names ...string) cobra.PositionalArgs {
+	return func(_ *cobra.Command, args []string) error {
+		switch {
+		case len(args) < required:
+			return Usagef("%s is missing", strings.Join(names[len(args):required], " and "))
+		case len(args) > len(names):
+			return Usagef("%q is one argument too many", args[len(names)])
+		}
+		return nil
+	}
+}
+
+// NoArguments is the check of commands that take flags only.
+var NoArguments = ArgumentNames(0)
+
+// ParseID returns the ID in text, which is never 0. what and list are for the error: what the
+// ID is of, like "a node", and the command that lists such IDs.
+func ParseID(text, what, list string) (uint64, error) {
+	id, err := strconv.ParseUint(input.Digits(text), 10, 64)
+	if err != nil || id == 0 {
+		return 0, Usagef("%q is not %s ID; `kiloraft %s` shows them", text, what, list)
+	}
+	return id, nil
+}
+
+// AddDryRunFlag adds --dry-run to a command.
+func AddDryRunFlag(cmd *cobra.Command) *bool {
+	return cmd.Flags().Bool("dry-run", false, "print what would be done, or why it is refused, and change nothing")
+}
+
+// textFlag is a flag whose value is what read makes of its text.
+type textFlag struct {
+	value *string
+	read  func(string) string
+}
+
+// WordFlag returns a flag that is neither a key nor a value, so that what surrounds its text does not count.
+func WordFlag(value *string) *textFlag { return &textFlag{value, input.Clean} }
+
+func (f *textFlag) String() string { return *f.value }
+func (f *textFlag) Type() string   { return "string" }
+func (f *textFlag) Set(s string) error {
+	*f.value = f.read(s)
+	return nil
+}
+
+// ChoiceFlag is a flag whose value is one of a few words.
+type ChoiceFlag struct {
+	Value   *string
+	Choices []string
+}
+
+func (f *ChoiceFlag) String() string {
+	if f.Value == nil {
+		return ""
+	}
+	return *f.Value
+}
+func (f *ChoiceFlag) Type() string { return "string" }
+func (f *ChoiceFlag) Set(s string) error {
+	if s = strings.ToLower(input.Clean(s)); !slices.Contains(f.Choices, s) {
+		return Usagef("must be %s", output.JoinChoices(f.Choices))
+	}
+	*f.Value = s
+	return nil
+}
+
+// BytesFlag is a number of bytes; see input.ParseSize.
+type BytesFlag int64
+
+func (f *BytesFlag) String() string { return input.FormatSize(int64(*f)) }
+func (f *BytesFlag) Type() string   { return "bytes" }
+
+func (f *BytesFlag) Set(s string) error {
+	n, err := input.ParseSize(s)
+	if err != nil {
+		return fmt.Errorf("%q is not a number of bytes, like 512MiB or 2GiB", s)
+	}
+	*f = BytesFlag(n)
+	return nil
+}
+
+// DaysFlag is a positive duration that is shown in days, like 90d.
+type DaysFlag time.Duration
+
+func (f *DaysFlag) String() string { return input.FormatDuration(time.Duration(*f)) }
+func (f *DaysFlag) Type() string   { return "duration" }
+
+func (f *DaysFlag) Set(s string) error {
+	v, err := input.ParseDuration(s)
+	if err != nil || v <= 0 {
+		return Usagef("must be a duration, like 90d, 12h or 30m")
+	}
+	*f = DaysFlag(v)
+	return nil
+}
+
+// ParseKey returns the key that an argument or a flag stands for.
+func ParseKey(text string) ([]byte, error) {
+	key, err := shard.ParseUserKey(text)
+	if err != nil {
+		return nil, Usagef("%v", err)
+	}
+	return key, nil
+}

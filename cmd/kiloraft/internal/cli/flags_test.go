@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// FuzzFlags checks that a flag either refuses a text, or reads it as a value whose own text is
+// read as the same value.
+func FuzzFlags(f *testing.F) {
+	for _, text := range []string{"", "1", "512MiB", "1.5GiB", "-1", "1e30", "nan", "90d", "12h", "0d", "65536d", "9223372036854775807", "127.0.0.1:7400", "[::1]:1", ":1", "a b", "zone=a,rack=b", `\x00`} {
+		f.Add(text)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		var size, sizeAgain BytesFlag
+		if err := size.Set(text); err == nil {
+			if err := sizeAgain.Set(size.String()); err != nil || size < 0 || sizeAgain != size {
+				t.Fatalf("--memory %q is %d, and %q is %d, %v", text, size, size.String(), sizeAgain, err)
+			}
+		}
+		var days, daysAgain DaysFlag
+		if err := days.Set(text); err == nil {
+			if err := daysAgain.Set(days.String()); err != nil || days <= 0 || daysAgain != days {
+				t.Fatalf("--valid-for %q is %v, and %q is %v, %v", text, time.Duration(days), days.String(), time.Duration(daysAgain), err)
+			}
+		}
+		if id, err := ParseID(text, "a node", "node list"); err == nil {
+			if again, err := ParseID(output.Decimal(id), "a node", "node list"); err != nil || id == 0 || again != id {
+				t.Fatalf("ID %q is %d, and then %d, %v", text, id, again, err)
+			}
+		}
+		if key, err := ParseKey(text); err == nil {
+			if again, err := ParseKey(shard.FormatUserKey(key)); err != nil || string(again) != string(key) {
+				t.Fatalf("key %q is %q, and then %q, %v", text, key, again, err)
+			}
+		}
+		if address, err := new(Context).OwnAddress("--advertise", text, ""); err == nil && strings.HasPrefix(address, ":") {
+			t.Fatalf("%q is an address without a host", text)
+		}
+	})
+}
+
+func TestBytesFlag(t *testing.T) {
+	for text, want := range map[string]int64{"0": 0, "123": 123, "1KiB": 1024, "1.5GiB": 3 << 29, "2 MiB": 2 << 20, "10MB": 10_000_000, "7B": 7} {
+		var b BytesFlag
+		if err := b.Set(text); err != nil || int64(b) != want {
+			t.Errorf("%q is %d bytes, %v; want %d", text, b, err, want)
+		}
+	}
+	for _, text := range []string{"", "MiB", "-1", "1XiB", "nan", "1e30", "99999999TiB"} {
+		var b BytesFlag
+		if err := b.Set(text); err == nil {
+			t.Errorf("%q was taken for %d bytes", text, b)
+		}
+	}
+	for n, want := range map[BytesFlag]string{512 << 20: "512MiB", 1 << 30: "1GiB", 1000: "1000"} {
+		if got := n.String(); got != want {
+			t.Errorf("%d is written %q, want %q", int64(n), got, want)
+		}
+	}
+}

@@ -1,0 +1,145 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+)
+
+// DefaultEndpoint is where a node listens, and commands look for one, without a flag.
+const DefaultEndpoint = "127.0.0.1:7400"
+
+func init() { cobra.EnableCommandSorting = false } // help has the order in which commands are given
+
+// Run executes a command line, which names one of commands, and returns the exit code.
+func (cc *Context) Run(ctx context.Context, commands []*cobra.Command, args []string) int {
+	root := cc.rootCommand(commands)
+	root.SetArgs(allowDashes(root, args))
+	cmd, err := root.ExecuteContextC(ctx)
+	return cc.finish(cmd, err)
+}
+
+func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
+	root := &cobra.Command{
+		Use:   "kiloraft",
+		Short: "A sharded, strongly consistent, ordered key-value store",
+		Long:  "Kiloraft is a sharded, strongly consistent, ordered key-value store.",
+		Example: `  kiloraft demo
+  kiloraft kv put hello world`,
+		Args: refuseUnknownCommand,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+
+		Version:           cc.Build.Line(), // for --version
+		SilenceErrors:     true,
+		SilenceUsage:      true,
+		PersistentPreRunE: cc.prepare,
+	}
+	root.SetIn(cc.Stdin)
+	root.SetOut(cc.Stdout)
+	root.SetErr(cc.Stderr)
+	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return flagSyntaxError(err) })
+	root.SetHelpFunc(cc.help)
+	root.SetVersionTemplate("{{.Version}}\n")
+	root.CompletionOptions.HiddenDefaultCmd = true
+
+	flags := root.PersistentFlags()
+	flags.StringSliceVar(&cc.Global.Endpoints, "endpoints", []string{DefaultEndpoint}, "`ADDRESSES` of one or more nodes: host:port,host:port,...")
+	flags.Lookup("endpoints").DefValue = DefaultEndpoint // without brackets
+	flags.Var(cc.PathFlag(&cc.Global.CertsDir), "certs-dir", "`DIR` with the certificates for TLS; without it, connect in plaintext, to loopback addresses only")
+	flags.Var(WordFlag(&cc.Global.client), "client", "`NAME` of the client certificate to use, if --certs-dir has several")
+	cc.Format = "table"
+	flags.VarP(&ChoiceFlag{Value: &cc.Format, Choices: []string{"table", "json"}}, "output", "o", "output `FORMAT`: table or json")
+	flags.DurationVar(&cc.Global.Timeout, "timeout", 10*time.Second, "give up if the cluster does not answer for `DURATION`")
+
+	root.AddCommand(commands...)
+	readFlagsAsTyped(root)
+	return root
+}
+
+// prepare runs before every command. It sets flags from the environment, then checks the
+// flags of all commands.
+func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
+	if cmd.Flags().Changed("timeout") {
+		cc.Global.waitLimit = cc.Global.Timeout
+	}
+	if err := cc.setFlagsFromEnv(cmd); err != nil {
+		return err
+	}
+	if cc.Global.Timeout <= 0 {
+		return Usagef("--timeout: it is %v and must be more than 0", cc.Global.Timeout)
+	}
+	return nil
+}
+
+// Group returns a command that only has subcommands.
+func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
+	names := make([]string, len(commands))
+	for i, c := range commands {
+		names[i] = c.Name()
+	}
+	group := &cobra.Command{Use: use, Short: short, Long: short + ".", Args: refuseUnknownCommand,
+		RunE: func(*cobra.Command, []string) error {
+			return Usagef("a subcommand is missing: %s", output.JoinChoices(names))
+		}}
+	group.AddCommand(commands...)
+	group.Example = firstExamples(commands, 2)
+	return group
+}
+
+// firstExamples returns the first example of each of the first n commands that have one.
+func firstExamples(commands []*cobra.Command, n int) string {
+	var lines []string
+	for _, c := range commands {
+		if first, _, _ := strings.Cut(c.Example, "\n"); first != "" && len(lines) < n {
+			lines = append(lines, first)
+		}
+	}
+	return strings.Join(lines, "\n")
+}
+
+// refuseUnknownCommand is the argument check of commands that only have subcommands: an
+// argument that is left is not the name of one.
+func refuseUnknownCommand(cmd *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	if near := similarCommands(cmd, args[0]); len(near) > 0 {
+		return Usagef("there is no command %q; did you mean %s?", args[0], strings.Join(near, " or "))
+	}
+	return Usagef("there is no command %q", args[0])
+}
+
+// commandSynonyms has names that other programs give to commands of this one.
+var commandSynonyms = map[string][]string{
+	"delete": {"del", "decommission"}, "remove": {"del", "decommission"}, "rm": {"del", "decommission"}, "set": {"put"}, "write": {"put"}, "read": {"get"},
+	"ls": {"list", "scan"}, "list": {"scan"}, "range": {"scan"}, "describe": {"show"}, "info": {"show"}, "get": {"show"}, "show": {"get"},
+	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start"}, "benchmark": {"bench"},
+}
+
+// similarCommands returns the commands below cmd that a user may have meant: those with this name in a
+// group, those with a synonym of it, or those with nearly this name.
+func similarCommands(cmd *cobra.Command, name string) []string {
+	for _, wanted := range [][]string{{name}, commandSynonyms[name]} {
+		var names []string
+		for _, c := range cmd.Commands() {
+			if slices.Contains(wanted, c.Name()) {
+				names = append(names, c.Name())
+			}
+			for _, sub := range c.Commands() {
+				if slices.Contains(wanted, sub.Name()) {
+					names = append(names, c.Name()+" "+sub.Name())
+				}
+			}
+		}
+		if len(names) > 0 {
+			return names
+		}
+	}
+	cmd.SuggestionsMinimumDistance = 2
+	return cmd.SuggestionsFor(name)
+}

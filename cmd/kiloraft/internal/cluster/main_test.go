@@ -1,0 +1,11 @@
+package cluster
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+)
+
+func TestMain(m *testing.M) {
+	clitest.Main(m, Commands)
+}

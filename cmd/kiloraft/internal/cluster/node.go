@@ -1,0 +1,201 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+)
+
+// nodeRecord is a node as JSON.
+type nodeRecord struct {
+	ID            uint64  `json:"id"`
+	Address       string  `json:"address"`
+	HTTPAddress   string  `json:"http_address"`
+	Live          bool    `json:"live"`
+	Shards        uint64  `json:"shards"` // replicas that it has
+	Leaders       uint64  `json:"leaders"`
+	Bytes         uint64  `json:"bytes"`
+	LogBytes      uint64  `json:"log_bytes"`
+	Incarnation   uint64  `json:"incarnation"` // number of its starts
+	UptimeSeconds float64 `json:"uptime_seconds"`
+	Version       string  `json:"version"`
+	State         string  `json:"state"`          // serving, draining or decommissioning; empty: unknown
+	SilentSeconds uint64  `json:"silent_seconds"` // time since its last answer to placement
+	Dead          bool    `json:"dead"`           // its replicas are replaced on other nodes
+}
+
+func newNodeRecord(n *kiloraftpb.NodeInfo) nodeRecord {
+	return nodeRecord{ID: n.GetId(), Address: n.GetAddress(), HTTPAddress: n.GetHttpAddress(), Live: n.GetLive(),
+		Shards: n.GetShards(), Leaders: n.GetLeaders(), Bytes: n.GetBytes(), LogBytes: n.GetLogBytes(), Incarnation: n.GetIncarnation(),
+		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead()}
+}
+
+// stateText returns the node's state, and how long it has not answered if it does not.
+func (n *nodeRecord) stateText() string {
+	text := n.State
+	switch {
+	case n.Live:
+	case n.Dead:
+		text = "dead for " + output.ElapsedText(float64(n.SilentSeconds))
+	case n.SilentSeconds > 0:
+		text = "not answering for " + output.ElapsedText(float64(n.SilentSeconds))
+	}
+	if !n.Live && (n.State == "draining" || n.State == "decommissioning") {
+		text = n.State + ", " + text
+	}
+	if text == "" {
+		return "–"
+	}
+	return text
+}
+
+// writeNodeTable writes nodes in columns. Only a node itself knows its figures: for one that
+// does not answer they are left out.
+func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
+	var rows [][]string
+	for _, n := range nodes {
+		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
+		if n.Live {
+			row = append(row, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes), output.BytesText(n.LogBytes),
+				output.ElapsedText(n.UptimeSeconds), output.Truncate(n.Version, 20))
+		} else {
+			row = append(row, "–", "–", "–", "–", "–", "–")
+		}
+		rows = append(rows, row)
+	}
+	return output.WriteTable(w, []string{"NODE", "ADDRESS", "LIVE", "STATE", "SHARDS", "LEADERS", "DATA", "RAFT LOG", "UPTIME", "VERSION"}, rows)
+}
+
+func nodeListCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List the nodes of the cluster",
+		Example: `  kiloraft node list
+  kiloraft node list -o json`,
+		Args: cli.NoArguments,
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+			response, err := c.ListNodes(ctx)
+			if err != nil {
+				return err
+			}
+			records := output.ConvertAll(response.GetNodes(), newNodeRecord)
+			return cc.Print(records, func(w io.Writer) error { return writeNodeTable(w, records) })
+		}),
+	}
+}
+
+func nodeShowCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "show ID",
+		Short: "Show a node",
+		Example: `  kiloraft node show 2
+  kiloraft node show 2 -o json`,
+		Args: cli.ArgumentNames(1, "ID"),
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+			id, err := cli.ParseID(args[0], "a node", "node list")
+			if err != nil {
+				return err
+			}
+			response, err := c.ListNodes(ctx)
+			if err != nil {
+				return err
+			}
+			for _, n := range response.GetNodes() {
+				if n.GetId() == id {
+					record := newNodeRecord(n)
+					return cc.Print(record, func(w io.Writer) error { return writeNode(w, &record, n) })
+				}
+			}
+			return fmt.Errorf("there is no node %d; `kiloraft node list` shows all nodes", id)
+		}),
+	}
+}
+
+// writeNode writes a node with the details that a table has no space for.
+func writeNode(w io.Writer, r *nodeRecord, n *kiloraftpb.NodeInfo) error {
+	err := writeNodeTable(w, []nodeRecord{*r})
+	for _, detail := range []struct{ name, text string }{
+		{"http", r.HTTPAddress}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", output.Commas(r.Incarnation)},
+		{"disk", fmt.Sprintf("%s free of %s", output.BytesText(n.GetAvailableBytes()), output.BytesText(n.GetCapacityBytes()))},
+	} {
+		if detail.text != "" && (n.GetLive() || detail.name != "disk" && detail.name != "starts") {
+			_, lineErr := fmt.Fprintf(w, "%-9s %s\n", detail.name, detail.text)
+			err = errors.Join(err, lineErr)
+		}
+	}
+	return err
+}
+
+func nodeDrainCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "drain ID",
+		Short: "Move all leaders off a node before it is stopped",
+		Long: "Move all leaders off a node. It can then be stopped without failed requests. The node keeps its replicas. It gets " +
+			"no leaders and no further replicas until it is started again, or until --undo. The command fails if a shard would " +
+			"lose its majority without the node, for example because another node is down." + waitHelp,
+		Example: `  kiloraft node drain 3
+  kiloraft node drain 3 --undo`,
+		Args: cli.ArgumentNames(1, "ID"),
+	}
+	undo := cmd.Flags().Bool("undo", false, "end the draining: let the node have leaders and replicas again")
+	dryRun := cli.AddDryRunFlag(cmd)
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		id, err := cli.ParseID(args[0], "a node", "node list")
+		if err != nil {
+			return err
+		}
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DrainNode, &kiloraftpb.DrainNodeRequest{Node: id, Undo: *undo, DryRun: *dryRun})
+		switch {
+		case err != nil:
+			return err
+		case *undo && !*dryRun:
+			return printOperation(cc, response.GetOperation(), fmt.Sprintf("node %d is no longer drained; leaders return to it gradually", id))
+		}
+		if *dryRun {
+			return printForecast(cc, response.GetForecast())
+		}
+		op, err := awaitOperation(ctx, cc, c, response.GetOperation())
+		if err != nil {
+			return err
+		}
+		// Another node may have failed in the meantime.
+		if _, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DrainNode, &kiloraftpb.DrainNodeRequest{Node: id, DryRun: true}); err != nil {
+			return fmt.Errorf("node %d leads no shard any more, but may still be needed: %w", id, err)
+		}
+		return printOperation(cc, op, fmt.Sprintf("node %d is drained: it leads no shard and can be stopped", id))
+	})
+	return cmd
+}
+
+func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "decommission ID",
+		Short: "Remove a node from the cluster for good",
+		Long: "Remove a node from the cluster for good: its leaders and replicas move to other nodes, then its process ends. Its " +
+			"store cannot be used again. Use this also for a node that is lost." + waitHelp,
+		Example: `  kiloraft node decommission 4 --timeout 1h
+  kiloraft node decommission 4 --dry-run`,
+		Args: cli.ArgumentNames(1, "ID"),
+	}
+	dryRun := cli.AddDryRunFlag(cmd)
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		id, err := cli.ParseID(args[0], "a node", "node list")
+		if err != nil {
+			return err
+		}
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DecommissionNode, &kiloraftpb.DecommissionNodeRequest{Node: id, DryRun: *dryRun})
+		if err != nil {
+			return err
+		}
+		return finishOperation(ctx, cc, c, response, *dryRun, fmt.Sprintf("node %d has no replicas left and is no longer part of the cluster", id))
+	})
+	return cmd
+}

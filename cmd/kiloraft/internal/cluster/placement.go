@@ -1,0 +1,111 @@
+package cluster
+
+import (
+	"context"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+)
+
+// pausedHelp is what placement does not do while it is paused.
+const pausedHelp = "no automatic splits, no replacement of dead nodes, no new voters, no rebalancing"
+
+func placementPauseCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "pause",
+		Short: "Pause automatic placement",
+		Long: "Pause automatic placement: " + pausedHelp + ". Changes that have begun are " +
+			"finished, and operations that you start are carried out.",
+		Example: `  kiloraft placement pause
+  kiloraft placement pause -o json`,
+		Args: cli.NoArguments,
+		RunE: setPlacementPaused(cc, "true", "placement is paused; operations that you start are still carried out"),
+	}
+}
+
+func placementResumeCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "resume",
+		Short: "Resume automatic placement",
+		Long:  "Resume automatic placement: shards are split, dead nodes are replaced, and replicas and leaders are rebalanced.",
+		Example: `  kiloraft placement resume
+  kiloraft placement resume -o json`,
+		Args: cli.NoArguments,
+		RunE: setPlacementPaused(cc, "false", "placement is resumed"),
+	}
+}
+
+// setPlacementPaused returns the RunE of a command that changes the setting placement.paused.
+func setPlacementPaused(cc *cli.Context, value, doneText string) func(*cobra.Command, []string) error {
+	return cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetSetting, &kiloraftpb.SetSettingRequest{Name: "placement.paused", Value: value})
+		if err != nil {
+			return err
+		}
+		return cc.PrintLine(newSettingRecord(response.GetSetting()), "%s", doneText)
+	})
+}
+
+// explanationRecord is the JSON output of placement explain.
+type explanationRecord struct {
+	Shard uint64   `json:"shard"` // 0: about a node, or about all shards
+	Node  uint64   `json:"node"`
+	Lines []string `json:"lines"`
+}
+
+func placementExplainCommand(cc *cli.Context) *cobra.Command {
+	var r explanationRecord
+	var key string
+	cmd := &cobra.Command{
+		Use:   "explain [--shard ID | --key KEY | --node ID]",
+		Short: "Explain why replicas are where they are",
+		Long: "Explain why the replicas of a shard, or those on a node, are where they are, what is missing, and what is done about " +
+			"it. Without a flag, explain all shards that need something.",
+		Example: `  kiloraft placement explain --shard 2
+  kiloraft placement explain --node 3`,
+		Args: cli.NoArguments,
+	}
+	cmd.Flags().Uint64Var(&r.Shard, "shard", 0, "explain the shard with this `ID`")
+	cmd.Flags().StringVar(&key, "key", "", "explain the shard that contains `KEY`")
+	cmd.Flags().Uint64Var(&r.Node, "node", 0, "explain the node with this `ID`")
+	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+		byKey := cmd.Flags().Changed("key")
+		switch {
+		case r.Shard != 0 && r.Node != 0:
+			return cli.Usagef("give --shard or --node, not both")
+		case byKey && (r.Shard != 0 || r.Node != 0):
+			return cli.Usagef("give --key, --shard or --node, and only one of them")
+		case byKey:
+			s, err := FindShardByKey(ctx, c, key)
+			if err != nil {
+				return err
+			}
+			r.Shard = s.GetDescriptor_().GetId()
+		}
+		response, err := explainPlacement(ctx, c, r.Shard, r.Node)
+		if err != nil {
+			return err
+		}
+		r.Lines = append([]string{}, response.GetLines()...)
+		return cc.Print(r, func(w io.Writer) error {
+			var b strings.Builder
+			for _, line := range r.Lines {
+				b.WriteString(line + "\n")
+			}
+			_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), 2))
+			return err
+		})
+	})
+	return cmd
+}
+
+// explainPlacement asks about a shard, a node or, if both are 0, all shards that need something.
+func explainPlacement(ctx context.Context, c *connection.Conn, shard, node uint64) (*kiloraftpb.ExplainPlacementResponse, error) {
+	return connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ExplainPlacement, &kiloraftpb.ExplainPlacementRequest{Shard: shard, Node: node})
+}

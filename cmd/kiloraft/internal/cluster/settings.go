@@ -1,0 +1,156 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// settingRecord is a setting as JSON. Its values are numbers if Kind is "integer", booleans if
+// it is "boolean", and else strings as `settings set` takes them.
+type settingRecord struct {
+	Name        string `json:"name"`
+	Value       any    `json:"value"`
+	Kind        string `json:"kind"` // "duration", "integer", "bytes" or "boolean"
+	Default     any    `json:"default"`
+	Min         any    `json:"min"`
+	Max         any    `json:"max"`
+	Set         bool   `json:"set"` // false: the value is the default
+	Description string `json:"description"`
+	Problem     string `json:"problem,omitempty"` // why nodes cannot read the setting
+	zeroAllowed bool   // besides Min to Max
+}
+
+func newSettingRecord(s *kiloraftpb.Setting) settingRecord {
+	value := func(text string) any {
+		if _, err := strconv.ParseInt(text, 10, 64); err == nil && s.GetKind() == "integer" {
+			return json.Number(text)
+		}
+		if on, err := strconv.ParseBool(text); err == nil && s.GetKind() == "boolean" {
+			return on
+		}
+		return text
+	}
+	return settingRecord{Name: s.GetName(), Value: value(s.GetValue()), Kind: s.GetKind(), Default: value(s.GetDefault()),
+		Min: value(s.GetMin()), Max: value(s.GetMax()), Set: s.GetSet(), Description: s.GetDoc(), Problem: s.GetProblem(), zeroAllowed: s.GetZeroAllowed()}
+}
+
+func listSettings(ctx context.Context, c *connection.Conn) (*kiloraftpb.ListSettingsResponse, error) {
+	return connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListSettings, &kiloraftpb.ListSettingsRequest{})
+}
+
+func settingsListCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List all settings and their values",
+		Long:  "List all settings of the cluster with their values, their defaults, and the values that are allowed.",
+		Example: `  kiloraft settings list
+  kiloraft settings list -o json`,
+		Args: cli.NoArguments,
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+			response, err := listSettings(ctx, c)
+			if err != nil {
+				return err
+			}
+			records := output.ConvertAll(response.GetSettings(), newSettingRecord)
+			return cc.Print(records, func(w io.Writer) error { return writeSettingTable(w, records) })
+		}),
+	}
+}
+
+func settingsGetCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "get NAME",
+		Short: "Print the value of a setting",
+		Example: `  kiloraft settings get kv.retention
+  kiloraft settings get kv.retention -o json`,
+		Args: cli.ArgumentNames(1, "NAME"),
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+			response, err := listSettings(ctx, c)
+			if err != nil {
+				return err
+			}
+			for _, s := range response.GetSettings() {
+				if s.GetName() == settingName(args[0]) {
+					r := newSettingRecord(s)
+					return cc.PrintLine(r, "%v", r.Value)
+				}
+			}
+			return cli.Usagef("there is no setting %q; `kiloraft settings list` shows all", args[0])
+		}),
+	}
+}
+
+func writeSettingTable(w io.Writer, records []settingRecord) error {
+	var rows [][]string
+	for _, r := range records {
+		allowed := fmt.Sprintf("%v to %v", r.Min, r.Max)
+		switch {
+		case r.Kind == "boolean":
+			allowed = fmt.Sprintf("%v or %v", r.Min, r.Max)
+		case r.zeroAllowed:
+			allowed = "0, or " + allowed
+		}
+		rows = append(rows, []string{r.Name, fmt.Sprint(r.Value), fmt.Sprint(r.Default), allowed, r.Description})
+	}
+	err := output.WriteTable(w, []string{"SETTING", "VALUE", "DEFAULT", "ALLOWED", "DESCRIPTION"}, rows)
+	for _, r := range records {
+		if r.Problem != "" {
+			_, printErr := fmt.Fprintf(w, "%s: nodes cannot read it and keep their last value; set it again: %s\n", r.Name, r.Problem)
+			err = errors.Join(err, printErr)
+		}
+	}
+	return err
+}
+
+func settingsSetCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "set NAME VALUE",
+		Short: "Change a setting",
+		Long: "Change a setting of the cluster. All nodes apply it within seconds, without a restart. `kiloraft settings list` shows " +
+			"the names and the values that are allowed. Write durations like 90s, 10m, 12h or 7d, and sizes like 64MiB or 1.5GiB.",
+		Example: `  kiloraft settings set kv.retention 30m
+  kiloraft settings set kv.drop_rate 100000`,
+		Args: cli.ArgumentNames(2, "NAME", "VALUE"),
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetSetting, newSetSettingRequest(args[0], args[1]))
+			var invalid *shard.InvalidError
+			if errors.As(err, &invalid) {
+				return cli.Usagef("%v", invalid)
+			}
+			if err != nil {
+				return err
+			}
+			r := newSettingRecord(response.GetSetting())
+			return cc.PrintLine(r, "%s is now %v; all nodes apply it within seconds", r.Name, r.Value)
+		}),
+	}
+}
+
+func settingName(text string) string { return strings.ToLower(input.Clean(text)) }
+
+// newSetSettingRequest returns a request with the value in its canonical form, which nodes of earlier releases read, too.
+// The node judges what this program does not know or allow: it may be newer.
+func newSetSettingRequest(name, text string) *kiloraftpb.SetSettingRequest {
+	q := &kiloraftpb.SetSettingRequest{Name: settingName(name), Value: input.Clean(text)}
+	if s, err := catalog.FindSetting(q.Name); err == nil {
+		if v, err := s.Parse(text); err == nil {
+			q.Value = s.Format(v)
+		}
+	}
+	return q
+}

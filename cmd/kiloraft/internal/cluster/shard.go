@@ -1,0 +1,272 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// EpochRecord is the epoch of a shard as JSON.
+type EpochRecord struct {
+	Version     uint64 `json:"version"`
+	ConfVersion uint64 `json:"conf_version"`
+}
+
+func (e EpochRecord) String() string { return fmt.Sprintf("%d.%d", e.Version, e.ConfVersion) }
+
+// ReplicaRecord is a replica in a shard's descriptor, as JSON.
+type ReplicaRecord struct {
+	Node    uint64 `json:"node"`
+	Replica uint64 `json:"replica"`
+	Role    string `json:"role"`
+}
+
+// ShardRecord is a shard as JSON.
+type ShardRecord struct {
+	ID       uint64          `json:"id"`
+	Start    string          `json:"start"` // empty: unbounded
+	End      string          `json:"end"`   // empty: unbounded
+	Epoch    EpochRecord     `json:"epoch"`
+	Leader   uint64          `json:"leader"` // a node; 0: none
+	Lease    bool            `json:"lease"`  // the leader answers reads without asking its followers
+	Term     uint64          `json:"term"`
+	Replicas []ReplicaRecord `json:"replicas"`
+	Keys     uint64          `json:"keys"`
+	Bytes    uint64          `json:"bytes"`
+	Revision uint64          `json:"revision"`
+	Keyspace string          `json:"keyspace"` // "user" or "system"
+}
+
+// NewShardRecord returns the record of what a node reports about a shard.
+func NewShardRecord(s *kiloraftpb.ShardInfo) ShardRecord {
+	d := s.GetDescriptor_()
+	r := ShardRecord{ID: d.GetId(), Start: shard.FormatKey(d.GetStart()), End: shard.FormatKey(d.GetEnd()),
+		Epoch:  EpochRecord{d.GetEpoch().GetVersion(), d.GetEpoch().GetConfVersion()},
+		Leader: s.GetLeaderNode(), Lease: s.GetLease(), Term: s.GetTerm(), Keys: s.GetKeys(), Bytes: s.GetBytes(), Revision: s.GetRevision(), Keyspace: "user"}
+	if start := d.GetStart(); len(start) > 0 && start[0] == shard.SystemKeyspace {
+		r.Keyspace = "system"
+	}
+	r.Replicas = output.ConvertAll(d.GetReplicas(), func(m *kiloraftpb.Replica) ReplicaRecord {
+		return ReplicaRecord{m.GetNode(), m.GetId(), shard.Role(m.GetRole()).String()}
+	})
+	return r
+}
+
+// BoundText formats the start or the end of a span for a table.
+func BoundText(bound string) string {
+	if bound == "" {
+		return "–"
+	}
+	if strings.TrimSpace(bound) != bound { // spaces at the ends would be invisible
+		bound = `"` + bound + `"`
+	}
+	return output.Truncate(bound, 22)
+}
+
+// spanText returns the start and the end of a shard for a table.
+func spanText(keyspace, start, end string) (startText, endText string) {
+	if keyspace == "system" {
+		return "(system)", "(system)"
+	}
+	return BoundText(start), BoundText(end)
+}
+
+// leaderText formats the node that leads a shard; 0 is none.
+func leaderText(node uint64) string {
+	if node == 0 {
+		return "none"
+	}
+	return output.Decimal(node)
+}
+
+// ReplicasText lists the nodes of replicas. It names roles other than voter: "1, 2, 3 learner".
+func ReplicasText(replicas []ReplicaRecord) string {
+	var texts []string
+	byNode := func(a, b ReplicaRecord) int { return cmp.Compare(a.Node, b.Node) }
+	for _, r := range slices.SortedFunc(slices.Values(replicas), byNode) {
+		text := output.Decimal(r.Node)
+		if r.Role != shard.Voter.String() {
+			text += " " + r.Role
+		}
+		texts = append(texts, text)
+	}
+	return strings.Join(texts, ", ")
+}
+
+func writeShardTable(w io.Writer, records []ShardRecord) error {
+	var rows [][]string
+	for _, r := range records {
+		start, end := spanText(r.Keyspace, r.Start, r.End)
+		keys := output.Commas(r.Keys)
+		if r.Keyspace == "system" {
+			keys = "–" // its records are not keys of users
+		}
+		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), ReplicasText(r.Replicas), keys, output.BytesText(r.Bytes)})
+	}
+	return output.WriteTable(w, []string{"SHARD", "START", "END", "EPOCH", "LEADER", "NODES", "KEYS", "DATA"}, rows)
+}
+
+// shardSelector selects a shard by the argument ID or by --key.
+type shardSelector struct {
+	cmd *cobra.Command
+	key string
+}
+
+// addShardSelector gives a command the argument ID and the flag --key.
+func addShardSelector(cmd *cobra.Command) *shardSelector {
+	s := &shardSelector{cmd: cmd}
+	cmd.Flags().StringVar(&s.key, "key", "", "select the shard by a `KEY` that it contains, instead of by ID")
+	cmd.Args = cli.ArgumentNames(0, "ID")
+	return s
+}
+
+// find returns the selected shard. It is an error to select none.
+func (s *shardSelector) find(ctx context.Context, c *connection.Conn, args []string) (*kiloraftpb.ShardInfo, error) {
+	byKey := s.cmd.Flags().Changed("key")
+	switch {
+	case byKey && len(args) > 0:
+		return nil, cli.Usagef("give ID or --key, not both")
+	case byKey:
+		return FindShardByKey(ctx, c, s.key)
+	case len(args) == 0:
+		return nil, cli.Usagef("ID or --key is missing")
+	}
+	id, err := cli.ParseID(args[0], "a shard", "shard list")
+	if err != nil {
+		return nil, err
+	}
+	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Id: id}, fmt.Sprintf("there is no shard %d", id))
+}
+
+// findID returns the ID of the selected shard, or 0 if none is selected.
+func (s *shardSelector) findID(ctx context.Context, c *connection.Conn, args []string) (uint64, error) {
+	if len(args) == 0 && !s.cmd.Flags().Changed("key") {
+		return 0, nil
+	}
+	info, err := s.find(ctx, c, args)
+	return info.GetDescriptor_().GetId(), err
+}
+
+// FindShardByKey returns the shard that contains a key, which is written as in the command line.
+func FindShardByKey(ctx context.Context, c *connection.Conn, text string) (*kiloraftpb.ShardInfo, error) {
+	key, err := cli.ParseKey(text)
+	if err != nil {
+		return nil, err
+	}
+	if len(key) == 0 {
+		return nil, cli.Usagef("KEY is empty: a key has at least 1 byte")
+	}
+	return FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Key: key}, fmt.Sprintf("no shard is known to hold key \"%s\"; try again", shard.FormatUserKey(key)))
+}
+
+// FindShard returns the first shard that a request selects, or an error with the text notFound.
+func FindShard(ctx context.Context, c *connection.Conn, request *kiloraftpb.ListShardsRequest, notFound string) (*kiloraftpb.ShardInfo, error) {
+	response, err := c.ListShards(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	if len(response.GetShards()) == 0 {
+		return nil, errors.New(notFound)
+	}
+	return response.GetShards()[0], nil
+}
+
+func shardListCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "list",
+		Short: "List all shards with their key ranges, leaders and replicas",
+		Example: `  kiloraft shard list
+  kiloraft shard list -o json`,
+		Args: cli.NoArguments,
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+			response, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
+			if err != nil {
+				return err
+			}
+			records := output.ConvertAll(response.GetShards(), NewShardRecord)
+			return cc.Print(records, func(w io.Writer) error { return writeShardTable(w, records) })
+		}),
+	}
+}
+
+// replicaDetail is what a replica reports about itself, as JSON.
+type replicaDetail struct {
+	Node     uint64 `json:"node"`
+	Replica  uint64 `json:"replica"`
+	Term     uint64 `json:"term"`
+	Leading  bool   `json:"leading"`
+	First    uint64 `json:"first_index"`
+	Last     uint64 `json:"last_index"`
+	Commit   uint64 `json:"commit_index"`
+	Applied  uint64 `json:"applied_index"`
+	LogBytes uint64 `json:"log_bytes"`
+	Keys     uint64 `json:"keys"`
+	Bytes    uint64 `json:"bytes"`
+	Revision uint64 `json:"revision"`
+	Stopped  string `json:"stopped"` // why the replica has stopped; empty while it runs
+}
+
+func newReplicaDetail(r *kiloraftpb.ReplicaInfo) replicaDetail {
+	return replicaDetail{Node: r.GetNode(), Replica: r.GetReplica(), Term: r.GetTerm(), Leading: r.GetLeading(),
+		First: r.GetFirst(), Last: r.GetLast(), Commit: r.GetCommit(), Applied: r.GetApplied(), LogBytes: r.GetLogBytes(),
+		Keys: r.GetKeys(), Bytes: r.GetBytes(), Revision: r.GetRevision(), Stopped: r.GetStopped()}
+}
+
+func (r *replicaDetail) state() string {
+	switch {
+	case r.Stopped != "":
+		return "stopped: " + r.Stopped
+	case r.Leading:
+		return "leader"
+	}
+	return "follower"
+}
+
+func shardShowCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "show [ID | --key KEY]",
+		Short: "Show a shard and the state of each replica",
+		Example: `  kiloraft shard show 1
+  kiloraft shard show --key hello -o json`,
+	}
+	selector := addShardSelector(cmd)
+	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		s, err := selector.find(ctx, c, args)
+		if err != nil {
+			return err
+		}
+		return printShard(cc, s)
+	})
+	return cmd
+}
+
+func printShard(cc *cli.Context, s *kiloraftpb.ShardInfo) error {
+	record := struct {
+		ShardRecord
+		Details []replicaDetail `json:"replica_details"` // of the replicas whose nodes answered
+	}{NewShardRecord(s), output.ConvertAll(s.GetReplicas(), newReplicaDetail)}
+	return cc.Print(record, func(w io.Writer) error {
+		if err := writeShardTable(w, []ShardRecord{record.ShardRecord}); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+		var rows [][]string
+		for _, r := range record.Details {
+			rows = append(rows, []string{output.Decimal(r.Node), output.Decimal(r.Replica), output.Decimal(r.Term), output.Decimal(r.Last), output.Decimal(r.Commit), output.Decimal(r.Applied),
+				output.BytesText(r.LogBytes), r.state()})
+		}
+		return output.WriteTable(w, []string{"NODE", "REPLICA", "TERM", "LAST INDEX", "COMMITTED", "APPLIED", "RAFT LOG", "STATE"}, rows)
+	})
+}

@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+)
+
+func shardMoveCommand(cc *cli.Context) *cobra.Command {
+	return changeReplicasCommand(cc, &cobra.Command{
+		Use:   "move [ID | --key KEY] --from NODE --to NODE",
+		Short: "Move a replica of a shard to another node",
+		Long: "Move a replica of a shard to another node. The new replica is added and caught up before the old one is removed. If " +
+			"the old one leads, leadership is transferred first. The shard serves all the time. The replica is not pinned: " + replicasMoveText + "." + waitHelp,
+		Example: `  kiloraft shard move 2 --from 3 --to 4
+  kiloraft shard move --key hello --from 1 --to 4 --dry-run`,
+	}, true, true)
+}
+
+func shardAddReplicaCommand(cc *cli.Context) *cobra.Command {
+	return changeReplicasCommand(cc, &cobra.Command{
+		Use:   "add-replica [ID | --key KEY] --to NODE",
+		Short: "Add a replica of a shard on a node",
+		Long: "Add a voting replica of a shard on a node that has none, also beyond the usual number of replicas. Placement keeps it; " +
+			"`kiloraft shard remove-replica` removes it." + waitHelp,
+		Example: `  kiloraft shard add-replica 2 --to 4
+  kiloraft shard add-replica --key hello --to 4`,
+	}, false, true)
+}
+
+func shardRemoveReplicaCommand(cc *cli.Context) *cobra.Command {
+	return changeReplicasCommand(cc, &cobra.Command{
+		Use:   "remove-replica [ID | --key KEY] --from NODE",
+		Short: "Remove the replica of a shard on a node",
+		Long: "Remove the replica of a shard on a node, with its data. This is refused if the other replicas would have no majority, " +
+			"or so few that placement would add one again." + waitHelp,
+		Example: `  kiloraft shard remove-replica 2 --from 4
+  kiloraft shard remove-replica --key hello --from 4`,
+	}, true, false)
+}
+
+// changeReplicasCommand completes a command that changes the replicas of a shard: with --from
+// if it removes one, with --to if it adds one.
+func changeReplicasCommand(cc *cli.Context, cmd *cobra.Command, removes, adds bool) *cobra.Command {
+	var source, target uint64
+	dryRun := cli.AddDryRunFlag(cmd)
+	if removes {
+		cmd.Flags().Uint64Var(&source, "from", 0, "ID of the `NODE` that loses its replica")
+	}
+	if adds {
+		cmd.Flags().Uint64Var(&target, "to", 0, "ID of the `NODE` that gets a replica")
+	}
+	selector := addShardSelector(cmd)
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		switch {
+		case removes && source == 0:
+			return cli.Usagef("--from is missing: the node that loses its replica, an ID from `kiloraft shard show`")
+		case adds && target == 0:
+			return cli.Usagef("--to is missing: the node that gets a replica, an ID from `kiloraft node list`")
+		case source == target:
+			return cli.Usagef("--from and --to are both node %d", source)
+		}
+		s, err := selector.find(ctx, c, args)
+		if err != nil {
+			return err
+		}
+		id := s.GetDescriptor_().GetId()
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.ChangeReplicas,
+			&kiloraftpb.ChangeReplicasRequest{Shard: id, SourceNode: source, TargetNode: target, DryRun: *dryRun})
+		if err != nil {
+			return aboutShard(id, err)
+		}
+		if err := finishOperation(ctx, cc, c, response, *dryRun, replicasChangedText(id, source, target)); err != nil || *dryRun || !removes || !adds {
+			return err
+		}
+		if _, replicas := rebalancing(ctx, c); replicas {
+			cc.PrintMessage("note: %s", replicasMoveText)
+		}
+		return nil
+	})
+	return cmd
+}
+
+// aboutShard puts the shard in front of an error that does not name it.
+func aboutShard(id uint64, err error) error {
+	if strings.Contains(err.Error(), shardName(id)) {
+		return err
+	}
+	return fmt.Errorf("shard %d: %w", id, err)
+}
+
+// replicasChangedText returns what has changed, in words. A source or target of 0 is none.
+func replicasChangedText(shard, source, target uint64) string {
+	switch {
+	case source == 0:
+		return fmt.Sprintf("shard %d now has a replica on node %d", shard, target)
+	case target == 0:
+		return fmt.Sprintf("shard %d no longer has a replica on node %d", shard, source)
+	}
+	return fmt.Sprintf("the replica of shard %d has moved from node %d to node %d", shard, source, target)
+}
+
+func shardTransferLeaderCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "transfer-leader [ID | --key KEY] --to NODE",
+		Short: "Transfer a shard's leadership to another node",
+		Long:  "Transfer a shard's leadership to its replica on another node, and wait until that leads. It is not pinned there: " + leadersMoveText + ".",
+		Example: `  kiloraft shard transfer-leader 2 --to 3
+  kiloraft shard transfer-leader --key hello --to 1`,
+	}
+	target := cmd.Flags().Uint64("to", 0, "ID of the `NODE` that becomes the leader")
+	dryRun := cli.AddDryRunFlag(cmd)
+	selector := addShardSelector(cmd)
+	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		if *target == 0 {
+			return cli.Usagef("--to is missing: the node that is to lead, an ID from `kiloraft shard show`")
+		}
+		s, err := selector.find(ctx, c, args)
+		if err != nil {
+			return err
+		}
+		id := s.GetDescriptor_().GetId()
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.TransferLeader, &kiloraftpb.TransferLeaderRequest{Shard: id, TargetNode: *target, DryRun: *dryRun})
+		switch {
+		case err != nil:
+			return aboutShard(id, err)
+		case *dryRun:
+			return printForecast(cc, response.GetForecast())
+		}
+		mayMove, _ := rebalancing(ctx, c)
+		if mayMove {
+			defer cc.PrintMessage("note: %s", leadersMoveText)
+		}
+		record := struct {
+			ID      uint64 `json:"id"`
+			Leader  uint64 `json:"leader"`
+			Term    uint64 `json:"term"`
+			MayMove bool   `json:"may_move_again"` // placement balances leaders
+		}{id, response.GetLeaderNode(), response.GetTerm(), mayMove}
+		return cc.PrintLine(record, "node %d leads shard %d in term %d", record.Leader, record.ID, record.Term)
+	})
+	return cmd
+}

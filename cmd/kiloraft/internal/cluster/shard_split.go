@@ -1,0 +1,94 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func shardSplitCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "split [ID | --key KEY] --at KEY...",
+		Short: "Split a shard at one or more keys",
+		Long: "Split a shard at one or more keys. Each of them becomes the first key of a new shard. Without ID and --key, each one " +
+			"splits the shard that contains it. No data is copied, and reads and writes continue.",
+		Example: `  kiloraft shard split --at m
+  kiloraft shard split 2 --at g --at n --at t --dry-run`,
+	}
+	splitKeys := cmd.Flags().StringArray("at", nil, "the first `KEY` of a new shard; may be repeated")
+	dryRun := cli.AddDryRunFlag(cmd)
+	selector := addShardSelector(cmd)
+	cmd.RunE = cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
+		if len(*splitKeys) == 0 {
+			return cli.Usagef("--at is missing: the first key of a new shard; it may be repeated")
+		}
+		request := &kiloraftpb.SplitShardRequest{DryRun: *dryRun}
+		for _, text := range *splitKeys {
+			key, err := cli.ParseKey(text)
+			if err != nil {
+				return err
+			}
+			request.Keys = append(request.Keys, key)
+		}
+		var err error
+		if request.Shard, err = selector.findID(ctx, c, args); err != nil {
+			return err
+		}
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SplitShard, request)
+		if err != nil {
+			return cli.FlagError(err) // all that is said of --at is about the keys themselves
+		}
+		return printSplits(cc, response, *dryRun)
+	})
+	return cmd
+}
+
+// splitRecord is a split as JSON.
+type splitRecord struct {
+	At     string `json:"at"`
+	Shard  uint64 `json:"shard"`     // the shard that was split; 0: it had been split there before
+	New    uint64 `json:"new_shard"` // 0: a dry run
+	Start  string `json:"start"`     // of the shard before the split
+	End    string `json:"end"`       // of the shard before the split
+	DryRun bool   `json:"dry_run"`
+}
+
+func (r *splitRecord) text() string {
+	start, end := BoundText(r.Start), BoundText(r.End)
+	switch {
+	case r.DryRun:
+		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, r.At, r.At, end)
+	case r.Shard == 0:
+		return fmt.Sprintf("shard %d starts at \"%s\" already", r.New, r.At)
+	}
+	return fmt.Sprintf("split shard %d at \"%s\": it keeps [%s, %s), new shard %d has [%s, %s)", r.Shard, r.At, start, r.At, r.New, r.At, end)
+}
+
+func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRun bool) error {
+	records := output.ConvertAll(response.GetSplits(), func(s *kiloraftpb.ShardSplit) splitRecord {
+		left, right := s.GetParent(), s.GetChild()
+		r := splitRecord{At: shard.FormatUserKey(s.GetKey()), Shard: left.GetId(), New: right.GetId(), DryRun: dryRun,
+			Start: shard.FormatKey(left.GetStart()), End: shard.FormatKey(right.GetEnd())}
+		if left == nil {
+			r.Start = r.At
+		}
+		return r
+	})
+	return cc.Print(records, func(w io.Writer) error {
+		var b strings.Builder
+		for _, r := range records {
+			b.WriteString(r.text() + "\n")
+		}
+		_, err := io.WriteString(w, b.String())
+		return err
+	})
+}

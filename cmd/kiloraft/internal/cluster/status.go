@@ -1,0 +1,130 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+)
+
+// statusRecord is the cluster's health as JSON.
+type statusRecord struct {
+	Healthy         bool     `json:"healthy"`
+	Cluster         string   `json:"cluster"`
+	Nodes           uint64   `json:"nodes"`
+	NodesLive       uint64   `json:"nodes_live"`
+	Joining         []string `json:"joining"` // addresses of --join whose nodes have not joined yet
+	Shards          uint64   `json:"shards"`
+	UnderReplicated uint64   `json:"under_replicated"` // shards with too few caught-up voters
+	Leaderless      uint64   `json:"leaderless"`       // shards without a leader
+	// ShardsWithOldParts are shards with keys that a transaction has blocked for 10 seconds or longer.
+	ShardsWithOldParts uint64                 `json:"shards_with_old_parts"`
+	Revision           uint64                 `json:"revision"`
+	CompactedRevision  *uint64                `json:"compacted_revision"` // null if the meta shard does not answer
+	Keys               uint64                 `json:"keys"`
+	Bytes              uint64                 `json:"bytes"`
+	ClusterVersion     clusterversion.Version `json:"cluster_version"` // the active one
+	Problems           []string               `json:"problems"`
+	NodeDetails        []nodeRecord           `json:"node_details"`
+}
+
+func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
+	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
+		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
+		Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
+	upgrade := newUpgradeState(s.GetNodeInfos())
+	r.ClusterVersion, r.Problems = upgrade.cluster.Active, append(r.Problems, upgrade.problems()...)
+	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
+		r.Cluster = id.String()
+	}
+	return r
+}
+
+func statusCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "status",
+		Short: "Show the cluster's health on one screen",
+		Long: "Show the cluster's health on one screen: what is wrong, since when, and what to do. " +
+			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and three caught-up voters, or as many as there are live nodes. " +
+			"The exit code is 1 if a shard has no leader and cannot serve. `kiloraft doctor` finds more problems.",
+		Example: `  kiloraft status
+  kiloraft status --wait --timeout 1m`,
+		Args: cli.NoArguments,
+	}
+	wait := cmd.Flags().Bool("wait", false, "wait until all shards are served and replicated, or for --timeout if that is given")
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+		if *wait {
+			return waitAndPrintStatus(ctx, cc, c)
+		}
+		s, err := c.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if err := printStatus(cc, s); err != nil {
+			return err
+		}
+		if s.GetLeaderless() > 0 {
+			return &cli.ExitError{Code: cli.ExitFailed} // the status is the message
+		}
+		return nil
+	})
+	return cmd
+}
+
+func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn) error {
+	s, err := cc.WaitWithProgress(ctx, c, connection.FullyReplicated)
+	if s != nil {
+		if printErr := printStatus(cc, s); printErr != nil {
+			return printErr
+		}
+	}
+	return err
+}
+
+func printStatus(cc *cli.Context, s *kiloraftpb.StatusResponse) error {
+	r := newStatusRecord(s)
+	return cc.Print(r, func(w io.Writer) error {
+		return errors.Join(writeHealth(cc, w, &r), writeNodeTable(w, r.NodeDetails))
+	})
+}
+
+// writeHealth writes the cluster's health, its problems, and its size.
+func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
+	var b strings.Builder
+	nodes := fmt.Sprintf("%d of %d nodes live", r.NodesLive, r.Nodes)
+	if len(r.Joining) > 0 {
+		nodes += fmt.Sprintf(", %d still joining", len(r.Joining))
+	}
+	switch {
+	case r.Healthy:
+		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, output.Commas(r.Shards))
+	case r.Leaderless > 0:
+		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, output.Commas(r.Leaderless), output.Commas(r.Shards))
+	default:
+		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, output.Commas(r.Shards))
+		if r.UnderReplicated > 0 {
+			fmt.Fprintf(&b, ", %s with too few caught-up voters", output.Commas(r.UnderReplicated))
+		}
+		b.WriteString("\n")
+	}
+	for _, p := range r.Problems {
+		fmt.Fprintf(&b, "          %s\n", strings.ReplaceAll(p, "\n", "\n          "))
+	}
+	revisions := output.Decimal(r.Revision)
+	if r.CompactedRevision != nil {
+		revisions += ", compacted " + output.Decimal(*r.CompactedRevision)
+	}
+	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, revisions, output.BytesText(r.Bytes), output.Plural(r.Keys, "key"))
+	_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
+	return err
+}

@@ -1,0 +1,168 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+)
+
+// upgradeRecord is the JSON output of upgrade status.
+type upgradeRecord struct {
+	Phase   upgradePhase           `json:"phase"`
+	Minimum clusterversion.Version `json:"minimum"`
+	Active  clusterversion.Version `json:"active"`
+	Summary string                 `json:"summary"`
+	Todo    string                 `json:"todo"` // empty: nothing
+	Nodes   []nodeVersionsRecord   `json:"nodes"`
+}
+
+// nodeVersionsRecord has the versions of a node. They are empty or 0 if it is not live.
+type nodeVersionsRecord struct {
+	ID      uint64                 `json:"id"`
+	Address string                 `json:"address"`
+	Live    bool                   `json:"live"`
+	Version string                 `json:"version"` // of its binary
+	Newest  clusterversion.Version `json:"newest"`
+	Minimum clusterversion.Version `json:"minimum"`
+	Active  clusterversion.Version `json:"active"`
+}
+
+func newNodeVersionsRecord(n *kiloraftpb.NodeInfo) nodeVersionsRecord {
+	r := nodeVersionsRecord{ID: n.GetId(), Address: n.GetAddress(), Live: n.GetLive(), Version: n.GetVersion()}
+	if r.Live {
+		v := api.ToClusterVersions(n.GetClusterVersions())
+		r.Newest, r.Minimum, r.Active = v.Newest, v.Minimum, v.Active
+	}
+	return r
+}
+
+func (r nodeVersionsRecord) row() []string {
+	if !r.Live {
+		return []string{output.Decimal(r.ID), r.Address, output.YesNo(false), "–", "–", "–", "–"}
+	}
+	return []string{output.Decimal(r.ID), r.Address, output.YesNo(true), output.Truncate(r.Version, 40), fmt.Sprint(r.Newest), fmt.Sprint(r.Minimum), fmt.Sprint(r.Active)}
+}
+
+func upgradeStatusCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "status",
+		Short: "Show the cluster version and each node's binary",
+		Long: "Show how far an upgrade has come, and the next step. For each node, NEWEST is the newest cluster version that its binary supports, " +
+			"MINIMUM the one that a binary must support to open its store, and ACTIVE the one whose formats it writes.",
+		Example: `  kiloraft upgrade status
+  kiloraft upgrade status -o json`,
+		Args: cli.NoArguments,
+		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+			list, err := c.ListNodes(ctx)
+			if err != nil {
+				return err
+			}
+			u := newUpgradeState(list.GetNodes())
+			r := upgradeRecord{Phase: u.phase, Minimum: u.cluster.Minimum, Active: u.cluster.Active, Nodes: output.ConvertAll(list.GetNodes(), newNodeVersionsRecord)}
+			r.Summary, r.Todo = u.describe()
+			return cc.Print(r, func(w io.Writer) error {
+				lines := append([]string{r.Summary}, u.refusals()...)
+				if r.Todo != "" {
+					lines = append(lines, "to do: "+r.Todo)
+				}
+				_, err := io.WriteString(w, output.Fold(strings.Join(lines, "\n")+"\n\n", output.TerminalWidth(w), 2))
+				return errors.Join(err, output.WriteTable(w, []string{"NODE", "ADDRESS", "LIVE", "BINARY", "NEWEST", "MINIMUM", "ACTIVE"}, output.ConvertAll(r.Nodes, nodeVersionsRecord.row)))
+			})
+		}),
+	}
+}
+
+// finalizeRecord is the JSON output of upgrade finalize.
+type finalizeRecord struct {
+	DryRun bool                   `json:"dry_run"`
+	From   clusterversion.Version `json:"from"`
+	To     clusterversion.Version `json:"to"` // equal to From: there was nothing to finalize
+	// UnderWay: an earlier command had begun the finalization.
+	UnderWay bool `json:"under_way"`
+}
+
+func upgradeFinalizeCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "finalize",
+		Short: "Activate the newest cluster version that all nodes support",
+		Long: "Activate the newest cluster version that all nodes support. This cannot be undone: older binaries refuse the stores from then on, " +
+			"and the cluster refuses their nodes. Clients of older releases keep working.\n\n" +
+			"Every node must answer, and must run the new binary. Otherwise nothing changes, and the exit code is 1. " +
+			"The command waits until all nodes use the version. The finalization continues after Ctrl-C, and the command may be repeated.",
+		Example: `  kiloraft upgrade finalize --dry-run
+  kiloraft upgrade finalize`,
+		Args: cli.NoArguments,
+	}
+	dryRun := cmd.Flags().Bool("dry-run", false, "check the nodes, show what would change, and change nothing")
+	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.FinalizeUpgrade, &kiloraftpb.FinalizeUpgradeRequest{DryRun: *dryRun})
+		if status.Code(err) == codes.Unimplemented {
+			return errOldEndpoint
+		}
+		if err != nil {
+			return err
+		}
+		r := finalizeRecord{DryRun: *dryRun, From: api.ToClusterVersion(response.GetBefore()), To: api.ToClusterVersion(response.GetTarget()), UnderWay: response.GetUnderWay()}
+		switch {
+		case r.From == r.To:
+			return cc.PrintLine(r, "there is nothing to finalize: the cluster is at version %s, the newest that its nodes support", r.To.Describe())
+		case r.DryRun && r.UnderWay:
+			return cc.PrintLine(r, "the finalization at cluster version %s has already begun, and no node can go back; `kiloraft upgrade status` says what it waits for", r.To.Describe())
+		case r.DryRun:
+			return cc.PrintLine(r, "would finalize the upgrade from cluster version %s to %s; no node could go back afterwards", r.From.Describe(), r.To.Describe())
+		}
+		if err := waitUntilActive(ctx, cc, c, r.To); err != nil {
+			return err
+		}
+		return cc.PrintLine(r, "finalized the upgrade: the cluster is at version %s", r.To.Describe())
+	})
+	return cmd
+}
+
+var errOldEndpoint = fmt.Errorf("the upgrade cannot be finalized, and nothing was changed: the node that was asked supports cluster versions up to %s; "+
+	"restart each node with a binary that supports version %s; `kiloraft upgrade status` lists the nodes", clusterversion.V1.Describe(), clusterversion.Newest.Describe())
+
+// waitUntilActive returns when target is active on all nodes that answer and are not refused.
+func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, target clusterversion.Version) error {
+	progress := cc.NewProgress()
+	progress.Delay()
+	defer progress.Clear()
+	waiting := "the nodes have not reported it yet"
+	for {
+		if list, err := c.ListNodes(ctx); err == nil {
+			u := newUpgradeState(list.GetNodes())
+			if u.cluster.Active >= target && !slices.ContainsFunc(list.GetNodes(), func(n *kiloraftpb.NodeInfo) bool {
+				v := api.ToClusterVersions(n.GetClusterVersions())
+				return n.GetLive() && v.Minimum >= target && v.Active < target
+			}) {
+				return nil
+			}
+			if u.phase == phaseFinalizing {
+				waiting = u.problems()[0]
+			}
+		} else if ctx.Err() == nil {
+			waiting = cc.ErrorText(err)
+		}
+		progress.Show(output.ProgressUpdate{Text: waiting})
+		select {
+		case <-time.After(connection.StatusPollIntervalMin):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: the finalization continues, and `kiloraft upgrade status` shows it: %s", ctx.Err(), waiting)
+		}
+	}
+}

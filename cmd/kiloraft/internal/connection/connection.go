@@ -1,0 +1,216 @@
+package connection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Target is the nodes that a command talks to, and the credentials for them.
+type Target struct {
+	Endpoints []string
+	Creds     credentials.TransportCredentials
+	CertsDir  string        // empty: plaintext
+	Timeout   time.Duration // of a call; 0: until its context ends
+}
+
+// at returns the target for one address, with the same credentials.
+func (t Target) at(address string) Target {
+	t.Endpoints = []string{address}
+	return t
+}
+
+// CheckPlaintext refuses an address that is not on this machine if there are no certificates.
+func (t Target) CheckPlaintext(address string) error {
+	if t.CertsDir == "" && !IsLoopback(address) {
+		return fmt.Errorf("its address %s is not a loopback address, and plaintext is for those only", address)
+	}
+	return nil
+}
+
+// Conn calls the services Cluster and Admin at whichever endpoint answers.
+type Conn struct {
+	Target
+	conns   []*grpc.ClientConn           // by endpoint
+	watched []certs.MonitoredCredentials // by endpoint: credentials that explain a failed handshake
+}
+
+// Dial returns a Conn, which the caller closes. An endpoint is connected to when it is
+// first called.
+func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
+	c := &Conn{Target: t}
+	for _, e := range t.Endpoints {
+		watched := certs.Monitor(t.Creds)
+		conn, err := grpc.NewClient("passthrough:///"+e, slices.Concat(dialer.Options(), options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
+		if err != nil {
+			c.Close()
+			return nil, fmt.Errorf("%s: %w", e, err)
+		}
+		c.conns, c.watched = append(c.conns, conn), append(c.watched, watched)
+	}
+	return c, nil
+}
+
+// Close closes the connections to all endpoints.
+func (c *Conn) Close() {
+	for _, conn := range c.conns {
+		_ = conn.Close() // all calls have ended
+	}
+}
+
+// CallCluster calls a method of the service Cluster, which reads the cluster's state.
+func CallCluster[Q, R any](ctx context.Context, c *Conn, method func(kiloraftpb.ClusterClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
+	return CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*R, error) {
+		return method(kiloraftpb.NewClusterClient(conn), ctx, request)
+	})
+}
+
+// CallAdmin calls a method of the service Admin, which changes the cluster.
+func CallAdmin[Q, R any](ctx context.Context, c *Conn, method func(kiloraftpb.AdminClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
+	return CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*R, error) {
+		return method(kiloraftpb.NewAdminClient(conn), ctx, request)
+	})
+}
+
+// Status returns the cluster's health, and its nodes.
+func (c *Conn) Status(ctx context.Context) (*kiloraftpb.StatusResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.Status, &kiloraftpb.StatusRequest{})
+}
+
+// StatusWithShards also returns all shards, from the same reports of the nodes.
+func (c *Conn) StatusWithShards(ctx context.Context) (*kiloraftpb.StatusResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.Status, &kiloraftpb.StatusRequest{Shards: true})
+}
+
+// ListNodes returns all nodes.
+func (c *Conn) ListNodes(ctx context.Context) (*kiloraftpb.ListNodesResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListNodes, &kiloraftpb.ListNodesRequest{})
+}
+
+// ListShards returns the shards that the request selects.
+func (c *Conn) ListShards(ctx context.Context, request *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListShards, request)
+}
+
+// minAttemptTimeout is the least time that an endpoint has to answer before the next is called.
+const minAttemptTimeout = time.Second
+
+// CallAnyEndpoint makes a call at one endpoint after the other until one of them answers, for at
+// most c.timeout. An
+// error is an answer, unless it says that the endpoint is unavailable or did not answer in time.
+func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Context, *grpc.ClientConn) (*R, error)) (*R, error) {
+	if c.Timeout > 0 {
+		limited, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		ctx = limited
+	}
+	var failures []string
+	var last error
+	var noLeader *shard.NotLeaderError
+	for i, conn := range c.conns {
+		attempt, cancel := AttemptContext(ctx, len(c.conns)-i)
+		r, err := call(attempt, conn)
+		if err != nil && closedAtOnce.MatchString(err.Error()) && awaitReconnect(attempt, conn) {
+			r, err = call(attempt, conn)
+		}
+		cancel()
+		if err == nil {
+			return r, nil
+		}
+		last = c.watched[i].Reason(api.Error(err))
+		if ctx.Err() != nil {
+			if grpcConnectionError.MatchString(last.Error()) { // the call has waited for a connection
+				return nil, fmt.Errorf("%w: %s does not serve: %w", ctx.Err(), c.Endpoints[i], last)
+			}
+			return nil, ctx.Err()
+		}
+		if code := status.Code(err); code != codes.Unavailable && code != codes.DeadlineExceeded {
+			return nil, last
+		}
+		errors.As(last, &noLeader)
+		text := last.Error()
+		if errors.Is(last, context.DeadlineExceeded) {
+			text = "no answer in time"
+		}
+		failures = append(failures, c.Endpoints[i]+": "+text)
+	}
+	if noLeader != nil {
+		return nil, noLeader // the endpoint serves; that others do not may be the reason
+	}
+	if len(failures) == 1 {
+		return nil, fmt.Errorf("%s does not serve: %w", c.Endpoints[0], last)
+	}
+	return nil, errors.New("no endpoint serves: " + strings.Join(failures, "; "))
+}
+
+// closedAtOnce matches the errors of a connection that was accepted, and closed before a call could be sent. That
+// is what a load balancer does when the node that it has chosen is down.
+var closedAtOnce = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|ended the connection during the TLS handshake|failed to write (client preface|initial settings|window update)`)
+
+// reconnectTimeout has room for about five of gRPC's attempts to connect.
+const reconnectTimeout = 1500 * time.Millisecond
+
+// awaitReconnect reports whether one of the next attempts to connect succeeds.
+func awaitReconnect(ctx context.Context, conn *grpc.ClientConn) bool {
+	ctx, cancel := context.WithTimeout(ctx, reconnectTimeout)
+	defer cancel()
+	for state := conn.GetState(); state != connectivity.Ready; state = conn.GetState() {
+		if conn.Connect(); !conn.WaitForStateChange(ctx, state) {
+			return false
+		}
+	}
+	return true
+}
+
+// AttemptContext returns a context with an equal share of the time that is left for a number
+// of attempts.
+func AttemptContext(ctx context.Context, attempts int) (context.Context, context.CancelFunc) {
+	deadline, ok := ctx.Deadline()
+	if !ok || attempts == 1 {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, max(time.Until(deadline)/time.Duration(attempts), minAttemptTimeout))
+}
+
+// IsLoopback reports whether an address can only lead to this machine.
+func IsLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false
+	}
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// OpenClient returns a client for keys and values, which the caller closes.
+func OpenClient(ctx context.Context, t Target) (*client.Client, error) {
+	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds), DialTimeout: t.Timeout, Timeout: t.Timeout})
+}
+
+// grpcConnectionError matches gRPC's text for a failed connection. Its group is the cause.
+var grpcConnectionError = regexp.MustCompile(`(?:(?:last connection|latest balancer) error: )?connection error: desc = "(?:transport: )?(?:Error while dialing: )?(?:dial tcp \S+: )?(?:connect: )?([^"]*)"`)
+
+// PlainText returns the text of an error on one line and without gRPC's words.
+func PlainText(text string) string {
+	text = grpcConnectionError.ReplaceAllString(text, "$1")
+	return strings.TrimSpace(strings.ReplaceAll(text, "\n", "; "))
+}

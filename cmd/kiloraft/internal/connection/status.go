@@ -1,0 +1,91 @@
+package connection
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+// BalanceTimeout is how long a command waits for the leaders to spread over the nodes.
+const BalanceTimeout = 5 * time.Second
+
+// LeadersBalanced reports whether the numbers of shards that the nodes lead differ by 1 at most, or by a
+// tenth.
+func LeadersBalanced(s *kiloraftpb.StatusResponse) bool {
+	var least, most uint64
+	for i, n := range s.GetNodeInfos() {
+		if i == 0 || n.GetLeaders() < least {
+			least = n.GetLeaders()
+		}
+		most = max(most, n.GetLeaders())
+	}
+	return most-least <= max(1, most/10)
+}
+
+// FullyReplicated reports whether all shards that a new cluster was asked for exist, no node is
+// still joining, and every shard has a leader, and as many caught-up voters as the live nodes allow.
+func FullyReplicated(s *kiloraftpb.StatusResponse) bool {
+	return s.GetShards() > 0 && len(s.GetJoining()) == 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
+}
+
+// StatusPollIntervalMin and statusPollIntervalMax bound the time between two requests to a cluster that is
+// not ready. Within them it is as long as the last answer took: with thousands of shards the nodes have
+// better things to do than to answer.
+const (
+	StatusPollIntervalMin = 100 * time.Millisecond
+	statusPollIntervalMax = time.Second
+)
+
+// WaitForStatus asks for the status until ready reports true, also while no endpoint answers.
+// notReady, if not nil, gets every other status, or why there is none. When ctx ends,
+// WaitForStatus returns the last status, if any, and an error that says what is missing.
+func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusResponse) bool, notReady func(*kiloraftpb.StatusResponse, error)) (*kiloraftpb.StatusResponse, error) {
+	var last *kiloraftpb.StatusResponse
+	var lastErr error
+	for {
+		asked := time.Now()
+		s, err := c.Status(ctx)
+		switch {
+		case err == nil && ready(s):
+			return s, nil
+		case err == nil:
+			last, lastErr = s, nil
+		case last == nil && lastErr == nil || !errors.Is(err, context.DeadlineExceeded):
+			lastErr = err
+		default:
+			// The end of ctx has cut this request short. The result of the one before says more.
+		}
+		if notReady != nil && ctx.Err() == nil {
+			notReady(s, err)
+		}
+		select {
+		case <-time.After(min(max(StatusPollIntervalMin, time.Since(asked)), statusPollIntervalMax)):
+			continue
+		case <-ctx.Done():
+		}
+		switch {
+		case lastErr != nil:
+			return last, fmt.Errorf("%w: %w", ctx.Err(), lastErr)
+		case last != nil:
+			return last, fmt.Errorf("%w: %s", ctx.Err(), ReplicationText(last))
+		}
+		return nil, fmt.Errorf("%w: no endpoint answers: %s", ctx.Err(), strings.Join(c.Endpoints, ", "))
+	}
+}
+
+// ReplicationText returns what is missing until a cluster is fully replicated.
+func ReplicationText(s *kiloraftpb.StatusResponse) string {
+	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d have too few caught-up voters",
+		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), s.GetUnderReplicated())
+	if joining := s.GetJoining(); len(joining) > 0 {
+		text += ", not joined yet: " + strings.Join(joining, ", ")
+	}
+	if n := s.GetInitialShards(); n > 0 {
+		text += fmt.Sprintf(", %d shards are still to be created", n+1-min(s.GetShards(), n+1))
+	}
+	return text
+}

@@ -1,0 +1,13 @@
+package debug
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+)
+
+// Command returns `debug`.
+func Command(cc *cli.Context) *cobra.Command {
+	return cli.Group("debug", "Inspect keys, compare replicas, recover lost shards",
+		debugKeyCommand(cc), debugRecoverCommand(cc), debugAcceptLossCommand(cc), debugRestoreCommand(cc), debugCheckCommand(cc))
+}

@@ -1,0 +1,256 @@
+package debug
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
+
+// checkRecord is the consistency check of a shard, as JSON.
+type checkRecord struct {
+	Shard    uint64               `json:"shard"`
+	Index    uint64               `json:"index"`   // of the log entry as of which the replicas are compared
+	Verdict  string               `json:"verdict"` // "same", "differs" or "incomplete"
+	Error    string               `json:"error,omitempty"`
+	Replicas []checkReplicaRecord `json:"replicas"`
+}
+
+type checkReplicaRecord struct {
+	Node     uint64 `json:"node"`
+	Replica  uint64 `json:"replica"`
+	Leading  bool   `json:"leading"`
+	State    string `json:"state"`
+	Reason   string `json:"reason,omitempty"`
+	Digest   string `json:"digest"`
+	Versions uint64 `json:"versions"`
+	Bytes    uint64 `json:"bytes"`
+}
+
+const (
+	verdictSame       = "same"
+	verdictDiffers    = "differs"
+	verdictIncomplete = "incomplete"
+)
+
+func debugCheckCommand(cc *cli.Context) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "check [ID]…",
+		Short: "Compare the content of a shard's replicas",
+		Long: "Compare the content of a shard's replicas: each one computes a digest as of the same log entry. Nodes also do this by " +
+			"themselves from time to time (setting shard.check_interval), and `kiloraft status` shows differences. Nothing is " +
+			"repaired: the digests show which replica differs from the others. --timeout is for each shard.",
+		Example: `  kiloraft debug check 5
+  kiloraft debug check --all --timeout 1m`,
+		Args: cobra.ArbitraryArgs,
+	}
+	all := cmd.Flags().Bool("all", false, "check all shards, one after the other")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *all != (len(args) == 0) {
+			return cli.Usagef("give IDs of shards, or --all")
+		}
+		var ids []uint64
+		for _, text := range args {
+			id, err := cli.ParseID(text, "a shard", "shard list")
+			if err != nil {
+				return err
+			}
+			ids = append(ids, id)
+		}
+		return checkShards(cmd.Context(), cc, ids)
+	}
+	return cmd
+}
+
+// checkShards checks shards one after the other, and prints the results. Without IDs it checks
+// all shards.
+func checkShards(ctx context.Context, cc *cli.Context, ids []uint64) error {
+	if len(ids) == 0 {
+		err := cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
+			list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
+			for _, s := range list.GetShards() {
+				ids = append(ids, s.GetDescriptor_().GetId())
+			}
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	records := []checkRecord{}
+	verdicts := map[string]uint64{}
+	for _, id := range ids {
+		err := cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
+			r, err := checkShard(ctx, c, id)
+			if err != nil {
+				return err
+			}
+			verdicts[r.Verdict]++
+			records = append(records, r)
+			return ctx.Err()
+		})
+		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return err
+		}
+	}
+	if err := cc.Print(records, func(w io.Writer) error { return writeChecks(w, records) }); err != nil {
+		return err
+	}
+	checked := output.Plural(uint64(len(records)), "shard")
+	switch {
+	case verdicts[verdictDiffers] > 0:
+		return fmt.Errorf("%s of %s have replicas that differ", output.Commas(verdicts[verdictDiffers]), checked)
+	case verdicts[verdictIncomplete] > 0:
+		return fmt.Errorf("%s of %s were not compared on all replicas", output.Commas(verdicts[verdictIncomplete]), checked)
+	}
+	return nil
+}
+
+// checkShard starts a check at the shard's leader, and waits for the results of all replicas.
+// If ctx ends first, the record says what is missing. An error means that no shard can be
+// checked.
+func checkShard(ctx context.Context, c *connection.Conn, id uint64) (checkRecord, error) {
+	r := checkRecord{Shard: id, Verdict: verdictIncomplete, Replicas: []checkReplicaRecord{}}
+	last := errors.New("it has no leader")
+	for begun := false; ; {
+		s, leader, err := shardAndLeader(ctx, c, id)
+		switch {
+		case err != nil && ctx.Err() == nil:
+			r.Error = connection.PlainText(err.Error())
+			return r, nil
+		case err != nil:
+		case !begun && leader != nil:
+			if r.Index, last = startCheck(ctx, c, leader, id); last == nil {
+				begun = true
+				continue
+			}
+			if denied := new(shard.DeniedError); errors.As(last, &denied) {
+				return r, last
+			}
+		case begun:
+			if r.update(s) {
+				if !r.metWrite() {
+					return r, nil
+				}
+				begun, last = false, errors.New("the shard was written during each check")
+				break
+			}
+			last = errors.New("not all replicas have finished; give it a longer --timeout")
+		}
+		select {
+		case <-ctx.Done():
+			r.Error = last.Error()
+			return r, nil
+		case <-time.After(connection.StatusPollIntervalMin):
+		}
+	}
+}
+
+// startCheck starts a check at the leader, and returns the log index of the check.
+func startCheck(ctx context.Context, c *connection.Conn, leader *kiloraftpb.NodeInfo, id uint64) (index uint64, err error) {
+	err = c.WithNode(ctx, leader, func(node *connection.Conn) error {
+		response, err := connection.CallAdmin(ctx, node, kiloraftpb.AdminClient.CheckShard, &kiloraftpb.CheckShardRequest{Shard: id})
+		index = response.GetIndex()
+		return err
+	})
+	return index, err
+}
+
+// shardAndLeader returns a shard and the node of its leader, which is nil if there is none.
+func shardAndLeader(ctx context.Context, c *connection.Conn, id uint64) (*kiloraftpb.ShardInfo, *kiloraftpb.NodeInfo, error) {
+	s, err := cluster.FindShard(ctx, c, &kiloraftpb.ListShardsRequest{Id: id}, fmt.Sprintf("shard %d does not exist; `kiloraft shard list` shows those that do", id))
+	if err != nil {
+		return nil, nil, err
+	}
+	nodes, err := c.ListNodes(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, n := range nodes.GetNodes() {
+		if n.GetId() == s.GetLeaderNode() {
+			if err := c.CheckPlaintext(n.GetAddress()); err != nil {
+				return nil, nil, fmt.Errorf("node %d: %w", n.GetId(), err)
+			}
+			return s, n, nil
+		}
+	}
+	return s, nil, nil
+}
+
+// update sets the replicas' states and the verdict from the latest report about the shard. It
+// reports whether all replicas have finished.
+func (r *checkRecord) update(s *kiloraftpb.ShardInfo) bool {
+	r.Replicas = []checkReplicaRecord{}
+	finished := true
+	r.Verdict = verdictSame
+	for _, m := range s.GetDescriptor_().GetReplicas() {
+		p := checkReplicaRecord{Node: m.GetNode(), Replica: m.GetId(), State: string(replica.CheckNotCompared), Reason: "its node does not answer"}
+		for _, info := range s.GetReplicas() {
+			if info.GetReplica() != m.GetId() {
+				continue
+			}
+			check := info.GetCheck()
+			p.Leading = info.GetLeading()
+			if check.GetIndex() < r.Index { // the result of an earlier check
+				p.State, p.Reason = "behind", ""
+				break
+			}
+			p.State, p.Reason, p.Digest = check.GetState(), check.GetReason(), hex.EncodeToString(check.GetDigest())
+			p.Versions, p.Bytes = check.GetVersions(), check.GetBytes()
+		}
+		r.Replicas = append(r.Replicas, p)
+		switch replica.CheckState(p.State) {
+		case replica.CheckSame:
+		case replica.CheckDiffers:
+			r.Verdict = verdictDiffers
+		case replica.CheckNotCompared:
+			if r.Verdict == verdictSame {
+				r.Verdict = verdictIncomplete
+			}
+		default:
+			finished = false
+		}
+	}
+	if !finished && r.Verdict == verdictSame {
+		r.Verdict = verdictIncomplete
+	}
+	return finished
+}
+
+// metWrite reports whether replicas were not compared only because a write came between them. Then
+// another check is made.
+func (r *checkRecord) metWrite() bool {
+	return r.Verdict == verdictIncomplete && !slices.ContainsFunc(r.Replicas, func(p checkReplicaRecord) bool {
+		return p.State == string(replica.CheckNotCompared) && p.Reason != replica.ReasonOtherIndex
+	})
+}
+
+func writeChecks(w io.Writer, records []checkRecord) error {
+	var rows [][]string
+	for _, r := range records {
+		if len(r.Replicas) == 0 {
+			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, "", "", "", "", "", r.Error})
+		}
+		for _, p := range r.Replicas {
+			node := output.Decimal(p.Node)
+			if p.Leading {
+				node += " (leader)"
+			}
+			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, node, p.State, output.Truncate(p.Digest, 16), output.Commas(p.Versions), output.BytesText(p.Bytes), p.Reason})
+		}
+	}
+	return output.WriteTable(w, []string{"SHARD", "VERDICT", "NODE", "STATE", "DIGEST", "VERSIONS", "SIZE", "REASON"}, rows)
+}

@@ -1,0 +1,124 @@
+package debug
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
+)
+
+// serveChecks serves a cluster whose node 1 leads shard 5. Each of the given checks is the report
+// of one replica; nil is a replica whose node does not answer.
+func serveChecks(t *testing.T, index uint64, beginErr error, checks ...*kiloraftpb.ReplicaCheck) string {
+	var address string
+	info := &kiloraftpb.ShardInfo{LeaderNode: 1, Descriptor_: &kiloraftpb.Descriptor{Id: 5, Start: []byte{shard.UserKeyspace}, End: []byte{shard.UserKeyspace + 1}}}
+	for i, k := range checks {
+		id := uint64(i + 1)
+		info.Descriptor_.Replicas = append(info.Descriptor_.Replicas, &kiloraftpb.Replica{Id: id, Node: id, Role: uint32(shard.Voter)})
+		if k != nil {
+			info.Replicas = append(info.Replicas, &kiloraftpb.ReplicaInfo{Replica: id, Node: id, Leading: id == 1, Check: k})
+		}
+	}
+	address = clitest.Serve(t, &clitest.Cluster{
+		Node: 1,
+		OnListShards: func(q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+			if q.GetId() != 0 && q.GetId() != 5 {
+				return &kiloraftpb.ListShardsResponse{}, nil
+			}
+			return &kiloraftpb.ListShardsResponse{Shards: []*kiloraftpb.ShardInfo{info}}, nil
+		},
+		OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
+			return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 1, Address: address}}}, nil
+		},
+		OnCheckShard: func(q *kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error) {
+			if q.GetShard() != 5 {
+				t.Errorf("shard %d is checked", q.GetShard())
+			}
+			return &kiloraftpb.CheckShardResponse{Index: index}, beginErr
+		},
+	})
+	return address
+}
+
+// The meta shard may be written while its replicas are compared. Then it is checked again.
+func TestDebugCheckMeetsAWrite(t *testing.T) {
+	var address string
+	checks := uint64(0)
+	address = clitest.Serve(t, &clitest.Cluster{
+		Node: 1,
+		OnListShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
+			check := &kiloraftpb.ReplicaCheck{Index: checks, State: "same"}
+			if checks < 3 {
+				check = &kiloraftpb.ReplicaCheck{Index: checks, State: "not compared", Reason: replica.ReasonOtherIndex}
+			}
+			return &kiloraftpb.ListShardsResponse{Shards: []*kiloraftpb.ShardInfo{{LeaderNode: 1,
+				Descriptor_: &kiloraftpb.Descriptor{Id: 1, Start: []byte{shard.SystemKeyspace}, End: []byte{shard.UserKeyspace}, Replicas: []*kiloraftpb.Replica{{Id: 1, Node: 1}}},
+				Replicas:    []*kiloraftpb.ReplicaInfo{{Replica: 1, Node: 1, Leading: true, Check: check}}}}}, nil
+		},
+		OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
+			return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 1, Address: address}}}, nil
+		},
+		OnCheckShard: func(*kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error) {
+			checks++
+			return &kiloraftpb.CheckShardResponse{Index: checks}, nil
+		},
+	})
+	if r := (clitest.Command{}).Run(t, "debug", "check", "--all", "--endpoints", address); r.Code != cli.ExitDone || checks != 3 || !strings.Contains(r.Stdout, "same") {
+		t.Errorf("after %d checks: %+v", checks, r)
+	}
+}
+
+func TestDebugCheck(t *testing.T) {
+	same := &kiloraftpb.ReplicaCheck{Index: 40, State: "same", Digest: []byte("abcd"), Versions: 1200, Bytes: 2048}
+	differs := &kiloraftpb.ReplicaCheck{Index: 40, State: "differs", Digest: []byte("other"), Differs: true}
+	passed := &kiloraftpb.ReplicaCheck{Index: 40, State: "not compared", Reason: "the replica was replaced by a snapshot"}
+	later := &kiloraftpb.ReplicaCheck{Index: 41, State: "same", Digest: []byte("abcd")}
+	early := &kiloraftpb.ReplicaCheck{Index: 39, State: "same", Digest: []byte("old")}
+	computing := &kiloraftpb.ReplicaCheck{Index: 40, State: "computing"}
+	for _, c := range []struct {
+		name    string
+		checks  []*kiloraftpb.ReplicaCheck
+		verdict string
+		message string
+	}{
+		{"same", []*kiloraftpb.ReplicaCheck{same, same, later}, "same", ""},
+		{"one differs", []*kiloraftpb.ReplicaCheck{same, differs, passed}, "differs", "replicas that differ"},
+		{"one is passed over", []*kiloraftpb.ReplicaCheck{same, passed}, "incomplete", "not compared on all replicas"},
+		{"one is silent", []*kiloraftpb.ReplicaCheck{same, nil}, "incomplete", "not compared on all replicas"},
+		{"one is behind", []*kiloraftpb.ReplicaCheck{same, early}, "incomplete", "not compared on all replicas"},
+		{"one takes longer", []*kiloraftpb.ReplicaCheck{same, computing}, "incomplete", "not compared on all replicas"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			address := serveChecks(t, 40, nil, c.checks...)
+			r := clitest.Command{}.Run(t, "debug", "check", "5", "-o", "json", "--endpoints", address, "--timeout", "400ms")
+			want := cli.ExitDone
+			if c.message != "" {
+				want = cli.ExitFailed
+			}
+			if r.Code != want || !strings.Contains(r.Stderr, c.message) || !strings.Contains(r.Stdout, `"verdict": "`+c.verdict+`"`) {
+				t.Errorf("%+v", r)
+			}
+		})
+	}
+	r := clitest.Command{}.Run(t, "debug", "check", "--all", "--endpoints", serveChecks(t, 40, nil, same, differs))
+	if !strings.Contains(r.Stdout, "1 (leader)") || !strings.Contains(r.Stdout, "differs") || !strings.Contains(r.Stdout, "1,200") || r.Code != cli.ExitFailed {
+		t.Errorf("%+v", r)
+	}
+	r = clitest.Command{}.Run(t, "debug", "check", "5", "--endpoints", serveChecks(t, 0, shard.ErrUnavailable, same), "--timeout", "300ms")
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stdout, "incomplete") {
+		t.Errorf("a leader that does not answer: %+v", r)
+	}
+	r = clitest.Command{}.Run(t, "debug", "check", "6", "--endpoints", serveChecks(t, 40, nil, same))
+	if r.Code != cli.ExitFailed || !strings.Contains(r.Stdout, "shard 6 does not exist") {
+		t.Errorf("an unknown shard: %+v", r)
+	}
+	for _, args := range [][]string{{}, {"5", "--all"}, {"0"}, {"five"}} {
+		if r := (clitest.Command{}).Run(t, append([]string{"debug", "check"}, args...)...); r.Code != cli.ExitUsage {
+			t.Errorf("%v: %+v", args, r)
+		}
+	}
+}

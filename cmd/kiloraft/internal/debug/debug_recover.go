@@ -1,0 +1,373 @@
+package debug
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// recoveryRecord is the recovery of a shard, as JSON.
+type recoveryRecord struct {
+	Shard          uint64                  `json:"shard"`
+	Keyspace       string                  `json:"keyspace"`
+	Start          string                  `json:"start"`
+	End            string                  `json:"end"`
+	Epoch          cluster.EpochRecord     `json:"epoch"`
+	NewEpoch       cluster.EpochRecord     `json:"new_epoch"`
+	Replica        uint64                  `json:"replica"` // the replica in this store
+	Role           string                  `json:"role"`
+	NewReplica     uint64                  `json:"new_replica"` // its ID after the recovery
+	Applied        uint64                  `json:"applied_index"`
+	AppliedTerm    uint64                  `json:"applied_term"`
+	Committed      uint64                  `json:"committed_index"` // as far as the replica knows
+	Last           uint64                  `json:"last_index"`
+	LastTerm       uint64                  `json:"last_term"`
+	NotCommitted   uint64                  `json:"entries_not_known_committed"`
+	Revision       uint64                  `json:"last_revision"`
+	Lost           []cluster.ReplicaRecord `json:"lost"`                 // on the nodes of --lost
+	Others         []cluster.ReplicaRecord `json:"others"`               // on other nodes; they are removed, too
+	MajorityIsLeft bool                    `json:"majority_may_be_left"` // the others and this one may be a majority
+	// UnappliedSplit is a split in the replica's log. The shard cannot be recovered from this store.
+	UnappliedSplit *splitEntryRecord `json:"unapplied_split,omitempty"`
+	Recovered      bool              `json:"recovered"`
+
+	refusal error // why the shard cannot be recovered from this store; nil if it can
+}
+
+// splitEntryRecord is a log entry that splits a shard, as JSON.
+type splitEntryRecord struct {
+	Index    uint64 `json:"index"`
+	Key      string `json:"key"`
+	NewShard uint64 `json:"new_shard"`
+}
+
+func newRecoveryRecord(p *node.Recovery) recoveryRecord {
+	r := recoveryRecord{Shard: uint64(p.Before.ID), Keyspace: "user", Start: shard.FormatKey(p.Before.Span.Start), End: shard.FormatKey(p.Before.Span.End),
+		Epoch:    cluster.EpochRecord{Version: p.Before.Epoch.Version, ConfVersion: p.Before.Epoch.ConfVersion},
+		NewEpoch: cluster.EpochRecord{Version: p.After.Epoch.Version, ConfVersion: p.After.Epoch.ConfVersion},
+		Replica:  uint64(p.Old.ID), Role: p.Old.Role.String(), NewReplica: uint64(p.New),
+		Applied: p.Applied, AppliedTerm: p.AppliedTerm, Committed: p.Committed, Last: p.Last, LastTerm: p.LastTerm,
+		NotCommitted: p.Last - p.Committed, Revision: uint64(p.LastRevision),
+		Lost: replicaRecords(p.Lost), Others: replicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, refusal: p.Refusal()}
+	if s := p.UnappliedSplit; s != nil {
+		r.UnappliedSplit = &splitEntryRecord{s.Index, shard.FormatKey(s.Key), uint64(s.Child)}
+	}
+	if p.Before.ID == shard.MetaID {
+		r.Keyspace = "system"
+	}
+	return r
+}
+
+func replicaRecords(replicas []shard.Replica) []cluster.ReplicaRecord {
+	return output.ConvertAll(replicas, func(r shard.Replica) cluster.ReplicaRecord {
+		return cluster.ReplicaRecord{Node: uint64(r.Node), Replica: uint64(r.ID), Role: r.Role.String()}
+	})
+}
+
+type recoverFlags struct {
+	store                         string
+	lost                          []uint
+	shards                        []uint
+	join                          []string // more addresses at which nodes may run
+	yes, destroyed, force, dryRun bool
+}
+
+func debugRecoverCommand(cc *cli.Context) *cobra.Command {
+	var f recoverFlags
+	cmd := &cobra.Command{
+		Use:   "recover --store DIR --lost NODE",
+		Short: "Recover shards that have lost the majority of their replicas for good",
+		Long: "Recover shards that have lost the majority of their voters for good, from the store of a stopped node that has a " +
+			"replica. That replica becomes the shard's only voter and serves what it has. Placement adds others later.\n\n" +
+			"Data may be lost: acknowledged writes that had not reached this replica are gone, and writes that were never " +
+			"acknowledged may appear.\n\n" +
+			"As long as the disks of the lost nodes exist, do not recover: start the nodes again, and nothing is lost. If their " +
+			"addresses have changed, start each node with --join and the addresses of the others.\n\n" +
+			"Nothing is done while a lost node runs. It is searched for at the addresses that this store knows, at those of " +
+			"--join and --endpoints, and at those that other nodes name. To ask there over TLS, give --certs-dir. If no other " +
+			"node of the cluster answers, silence proves little, and you have to confirm that the disks are destroyed.\n\n" +
+			"Recover each shard from one store only, and make sure that the lost nodes never run again: a majority of lost " +
+			"replicas would serve the shard a second time.\n\n" +
+			"A shard is refused if nodes that run say that it was split later: clients would not find what is recovered here. If " +
+			"no other node runs, compare the shard's EPOCH in all stores that are left, with --dry-run. It is SPLITS.MEMBERSHIP, " +
+			"e.g. 5.12. Use the store with the highest first number. A replica with a split in its log that it has not applied is " +
+			"refused, too.",
+		Example: `  kiloraft debug recover --store ./n3 --lost 1 --lost 2 --dry-run
+  kiloraft debug recover --store ./n3 --lost 1 --lost 2 --join 10.0.0.7:7400,10.0.0.8:7400`,
+		Args: cli.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := completeRecoverFlags(cc, cmd, &f); err != nil {
+				return err
+			}
+			return recoverShards(cmd.Context(), cc, &f)
+		},
+	}
+	cli.IgnoreGlobalFlags(cmd, "timeout")
+	flags := cmd.Flags()
+	flags.StringVar(&f.store, "store", "", "`DIR` of the data of the stopped node")
+	flags.UintSliceVar(&f.lost, "lost", nil, "`NODE` that is lost for good, with its disk; may be repeated")
+	flags.UintSliceVar(&f.shards, "shard", nil, "recover only the shard with this `ID`; may be repeated (default: all that have lost their majority)")
+	flags.Lookup("lost").DefValue, flags.Lookup("shard").DefValue = "", "" // help would show []
+	flags.StringSliceVar(&f.join, "join", nil, "search for the lost nodes at `ADDRESSES`, too: host:port,host:port,...")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print what would be done, and change nothing")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	flags.BoolVar(&f.destroyed, "destroyed", false, "with --yes: confirm that the disks of the lost nodes no longer exist, if no other node of the cluster answers")
+	flags.BoolVar(&f.force, "force", false, "recover even if a majority may be left, or a lost node runs")
+	return cmd
+}
+
+// completeRecoverFlags finds the store, and the addresses at which nodes may run.
+func completeRecoverFlags(cc *cli.Context, cmd *cobra.Command, f *recoverFlags) (err error) {
+	if f.join, err = cc.NodeAddresses("--join", f.join); err != nil {
+		return err
+	}
+	if cmd.Flags().Changed("endpoints") { // the default is no hint
+		endpoints, err := cc.NodeAddresses("--endpoints", cc.Global.Endpoints)
+		if err != nil {
+			return err
+		}
+		f.join = append(f.join, endpoints...)
+	}
+	f.store, err = cc.StorePath(f.store)
+	return err
+}
+
+// recoverShards opens the store of a stopped node, shows what a recovery would do, asks for
+// confirmation, and recovers the shards.
+func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err error) {
+	switch {
+	case f.store == "":
+		return cli.Usagef("--store is missing: the folder of the stopped node's data")
+	case len(f.lost) == 0:
+		return cli.Usagef("--lost is missing: the nodes that are lost for good")
+	case f.force && len(f.shards) == 0:
+		return cli.Usagef("--force needs --shard: the shards to recover although a majority may be left")
+	}
+	store, err := server.OpenOffline(f.store)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	lost := output.ConvertAll(f.lost, func(n uint) shard.NodeID { return shard.NodeID(n) })
+	plans, err := planRecovery(store, f, lost)
+	if err != nil {
+		return err
+	}
+	found, err := findLost(ctx, cc, store, f, lost)
+	if err != nil {
+		return err
+	}
+	id, err := store.Identity()
+	if err != nil {
+		return err
+	}
+	records := make([]recoveryRecord, 0, len(plans))
+	for i := range plans {
+		records = append(records, newRecoveryRecord(&plans[i]))
+	}
+	if len(found.Others) > 0 && !f.force {
+		if err := findLaterSplits(ctx, cc, found.Others, records); err != nil {
+			return err
+		}
+	}
+	writeRecovery(cc.Stderr, uint64(id.Node), records)
+	if f.dryRun {
+		return cc.Print(records, func(io.Writer) error { return nil })
+	}
+	if err := recoveryRefusal(records); err != nil {
+		return err
+	}
+	if err := confirmRecovery(ctx, cc, f, &found); err != nil {
+		return err
+	}
+	if err := store.Recover(ctx, plans); err != nil {
+		return err
+	}
+	for i := range records {
+		records[i].Recovered = true
+	}
+	return cc.PrintLine(records, "%s recovered; start node %d", output.Plural(uint64(len(records)), "shard"), id.Node)
+}
+
+// findLost searches for the lost nodes. That one of them runs is an error, except with --force.
+func findLost(ctx context.Context, cc *cli.Context, store *server.Offline, f *recoverFlags, lost []shard.NodeID) (server.NodeSearch, error) {
+	creds, err := cc.Credentials()
+	if err != nil {
+		return server.NodeSearch{}, err
+	}
+	found, err := store.FindNodes(ctx, lost, f.join, creds)
+	if err == nil && len(found.Running) > 0 && !f.force {
+		err = fmt.Errorf("nothing was done: %s. What runs is not lost, and a recovery would give up what it has. Start this node again, with --join if "+
+			"addresses have changed. To recover nevertheless, stop what runs there for good, or give --force --shard ID", strings.Join(found.Running, "; "))
+	}
+	return found, err
+}
+
+// planRecovery returns the recoveries of the shards that --shard names, or of all that have
+// lost their majority.
+func planRecovery(store *server.Offline, f *recoverFlags, lost []shard.NodeID) ([]node.Recovery, error) {
+	all, err := store.PlanRecovery(lost)
+	if err != nil {
+		return nil, err
+	}
+	var plans []node.Recovery
+	for _, p := range all {
+		switch named := slices.Contains(f.shards, uint(p.Before.ID)); {
+		case len(f.shards) > 0 && !named:
+		case !p.MajorityRemains || f.force:
+			plans = append(plans, p)
+		case named:
+			return nil, fmt.Errorf("nothing was done: shard %d may have a majority left: its replicas on nodes %s are not named as lost; start them, or give --force --shard %d",
+				p.Before.ID, cluster.ReplicasText(replicaRecords(append(slices.Clone(p.Others), p.Old))), p.Before.ID)
+		}
+	}
+	for _, id := range f.shards {
+		if !slices.ContainsFunc(plans, func(p node.Recovery) bool { return uint(p.Before.ID) == id }) {
+			return nil, fmt.Errorf("nothing was done: the store has no replica of shard %d that could be recovered", id)
+		}
+	}
+	if len(plans) == 0 {
+		return nil, fmt.Errorf("nothing was done: none of the %s in the store has lost its majority with these nodes", output.Plural(uint64(len(all)), "shard"))
+	}
+	return plans, nil
+}
+
+// findLaterSplits asks the nodes that run for their shards, and refuses those that this store has at an
+// earlier version.
+func findLaterSplits(ctx context.Context, cc *cli.Context, addresses []string, records []recoveryRecord) error {
+	creds, err := cc.Credentials()
+	if err != nil {
+		return err
+	}
+	c, err := connection.Dial(connection.Target{Endpoints: addresses, Creds: creds, Timeout: cc.Global.Timeout})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
+	if err != nil {
+		return fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split later: %w", err)
+	}
+	refuseEarlierVersions(records, list.GetShards())
+	return nil
+}
+
+// refuseEarlierVersions sets the refusal of each shard that the cluster has split since. The directory
+// would never accept what is recovered, and the shard's keys would be out of reach for good.
+func refuseEarlierVersions(records []recoveryRecord, known []*kiloraftpb.ShardInfo) {
+	for i := range records {
+		r := &records[i]
+		for _, s := range known {
+			if e := s.GetDescriptor_().GetEpoch(); s.GetDescriptor_().GetId() == r.Shard && e.GetVersion() > r.Epoch.Version && r.refusal == nil {
+				r.refusal = fmt.Errorf("shard %d cannot be recovered from this store: the cluster has split it since, and clients would not find it; "+
+					"recover it from a store where its epoch has version %d, which is %d here", r.Shard, e.GetVersion(), r.Epoch.Version)
+			}
+		}
+	}
+}
+
+// recoveryRefusal returns why nothing is done if one of the shards cannot be recovered from
+// this store, and which flag recovers the others. It returns nil if all can be recovered.
+func recoveryRefusal(records []recoveryRecord) error {
+	var refusals []error
+	var others []string
+	for _, r := range records {
+		if r.refusal != nil {
+			refusals = append(refusals, r.refusal)
+		} else {
+			others = append(others, output.Decimal(r.Shard))
+		}
+	}
+	switch {
+	case len(refusals) == 0:
+		return nil
+	case len(others) > 0:
+		refusals = append(refusals, fmt.Errorf("to recover only the others, give --shard %s", strings.Join(others, ",")))
+	}
+	return fmt.Errorf("nothing was done: %w", errors.Join(refusals...))
+}
+
+// writeRecovery writes what will be done, and what may be lost by it. self is the node of the
+// store.
+func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
+	recoverable := uint64(0)
+	for _, r := range records {
+		if r.refusal == nil {
+			recoverable++
+		}
+	}
+	if recoverable > 0 {
+		fmt.Fprintf(w, "node %d becomes the only voter of %s. For each of them:\n"+
+			"  - what the lost replicas had acknowledged above LAST INDEX is lost\n"+
+			"  - the entries MAYBE UNCOMMITTED are committed, whether they had been acknowledged or not\n"+
+			"  - the replicas that are removed stop serving if they ever start again; their nodes keep a copy of the data\n\n", self, output.Plural(recoverable, "shard"))
+	}
+	var rows [][]string
+	for _, r := range records {
+		rows = append(rows, []string{output.Decimal(r.Shard), r.Keyspace, r.Epoch.String(), r.Role, output.Decimal(r.Applied), output.Decimal(r.Last), output.Decimal(r.LastTerm),
+			output.Decimal(r.NotCommitted), output.Decimal(r.Revision), replicaIDsText(r.Lost), replicaIDsText(r.Others)})
+	}
+	_ = output.WriteTable(w, []string{"SHARD", "KEYSPACE", "EPOCH", "ROLE HERE", "APPLIED", "LAST INDEX", "LAST TERM", "MAYBE UNCOMMITTED", "LAST REVISION", "LOST", "ALSO REMOVED"}, rows)
+	for _, r := range records {
+		if r.Keyspace == "system" {
+			fmt.Fprint(w, "\nshard 1 is the meta shard: the IDs of new nodes and shards, and revisions, will jump ahead.\n")
+		}
+		if r.refusal != nil {
+			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.refusal)
+		}
+		if len(r.Others) > 0 {
+			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not named as lost: %s. Look at them with --dry-run: if one has a later\n"+
+				"LAST TERM, or the same and a larger LAST INDEX, recover the shard from that one instead.\n", r.Shard, cluster.ReplicasText(r.Others))
+		}
+		if r.MajorityIsLeft {
+			fmt.Fprintf(w, "\nshard %d MAY STILL HAVE A MAJORITY. If those replicas run, the shard is served twice, with different data.\n", r.Shard)
+		}
+	}
+	fmt.Fprintln(w)
+}
+
+// replicaIDsText lists replicas with their IDs: "4 on node 1, 5 on node 2".
+func replicaIDsText(replicas []cluster.ReplicaRecord) string {
+	var texts []string
+	for _, r := range replicas {
+		texts = append(texts, fmt.Sprintf("%d on node %d", r.Replica, r.Node))
+	}
+	if len(texts) == 0 {
+		return "–"
+	}
+	return strings.Join(texts, ", ")
+}
+
+// confirmRecovery returns nil if the user wants the recovery. If no other node of the cluster
+// answers, a lost node that has moved to an address unknown here looks like a destroyed one. Then
+// the user has to confirm that the disks are gone.
+func confirmRecovery(ctx context.Context, cc *cli.Context, f *recoverFlags, found *server.NodeSearch) error {
+	word, question := "recover", "to go on"
+	if len(found.Silent) > 0 && len(found.Others) == 0 {
+		silence := fmt.Sprintf("nothing answers for %s. That does not prove a loss: a node that runs at a new address looks the same from here. If one of "+
+			"their disks still exists, start that node and this one with --join instead, and nothing is lost", output.JoinWords(found.Silent, "and"))
+		if f.yes && !f.destroyed {
+			return fmt.Errorf("nothing was done: %s. If the disks are destroyed, add --destroyed", silence)
+		}
+		fmt.Fprintf(cc.Stderr, "%s.\n\n", output.Wrap("WARNING: "+silence, cli.HelpWidth))
+		word, question = "destroyed", "if these disks no longer exist, and to go on"
+	}
+	if !f.yes && !cc.Confirmed(ctx, word, question) {
+		return errors.New("nothing was done: it was not confirmed")
+	}
+	return nil
+}

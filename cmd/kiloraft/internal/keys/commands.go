@@ -1,0 +1,24 @@
+package keys
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+)
+
+// Commands returns `kv`, `txn`, `watch` and `lease`.
+func Commands(cc *cli.Context) []*cobra.Command {
+	return []*cobra.Command{
+		cli.Group("kv", "Read and write keys",
+			kvPutCommand(cc), kvGetCommand(cc), kvDelCommand(cc), kvCasCommand(cc), kvScanCommand(cc), kvDelRangeCommand(cc)),
+		txnCommand(cc),
+		watchCommand(cc),
+		cli.Group("lease", "Grant, keep alive and revoke leases on keys",
+			leaseGrantCommand(cc), leaseRevokeCommand(cc), leaseKeepAliveCommand(cc), leaseListCommand(cc), leaseShowCommand(cc)),
+	}
+}
+
+// ImportCommand returns `import`.
+func ImportCommand(cc *cli.Context) *cobra.Command {
+	return cli.Group("import", "Copy the data of another store", importEtcdCommand(cc))
+}

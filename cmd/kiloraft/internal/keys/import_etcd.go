@@ -1,0 +1,255 @@
+package keys
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// etcdImport is one run of `import etcd`.
+type etcdImport struct {
+	*cli.Context
+	config   etcdimport.Config
+	etcd     etcdimport.Etcd
+	tls      struct{ ca, cert, key string } // files
+	snapshot string
+	into     []string
+	once     bool
+
+	progress *output.Progress
+	phase    etcdimport.Phase
+	shownAt  time.Time
+	caughtUp atomic.Bool // at some time
+}
+
+func importEtcdCommand(cc *cli.Context) *cobra.Command {
+	m := &etcdImport{Context: cc}
+	cmd := &cobra.Command{
+		Use:   "etcd",
+		Short: "Copy the keys and leases of a running etcd, or of its snapshot",
+		Long: `Copy the keys and leases of a running etcd, or of its snapshot, into an empty cluster.
+
+Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir is for Kiloraft, and needs the role admin.
+
+A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
+
+Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.`,
+		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
+  kiloraft import etcd --snapshot etcd.db`,
+		Args: cli.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := m.checkSource(cmd); err != nil {
+				return err
+			}
+			if m.config.MinRevision > shard.AdvanceRevisionMax {
+				return cli.Usagef("--min-revision is %d, the limit is %d", m.config.MinRevision, shard.AdvanceRevisionMax)
+			}
+			return m.run(cmd.Context())
+		},
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
+	f.Var(cc.PathFlag(&m.snapshot), "snapshot", "read a `FILE` of etcdctl snapshot save instead")
+	f.Var(cc.PathFlag(&m.tls.ca), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
+	f.Var(cc.PathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
+	f.Var(cc.PathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
+	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
+	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
+	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+cli.DefaultEndpoint+")")
+	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names")
+	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
+	cli.GroupFlags(cmd, "Target", "into", "replace", "min-revision")
+	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
+	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
+	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower")
+	return cmd
+}
+
+// checkSource checks the flags of the source, and completes m.etcd.
+func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
+	if m.snapshot != "" {
+		for _, flag := range []string{"endpoints", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user"} {
+			if cmd.Flags().Changed(flag) {
+				return cli.Usagef("--%s is for a running etcd and excludes --snapshot; --into names Kiloraft", flag)
+			}
+		}
+		return nil
+	}
+	if len(m.etcd.Endpoints) == 0 {
+		return cli.Usagef("the source is missing: give the --endpoints of etcd, or a --snapshot")
+	}
+	if (m.tls.cert == "") != (m.tls.key == "") {
+		return cli.Usagef("--etcd-cert and --etcd-key need each other")
+	}
+	m.etcd.Timeout = m.Global.Timeout
+	for i, text := range m.etcd.Endpoints {
+		// etcd's client judges the others, like unix://etcd.sock.
+		if p, err := address.Parse(text); err == nil {
+			m.etcd.Endpoints[i] = strings.TrimPrefix(p.Scheme+"://", "://") + p.String()
+		}
+	}
+	user, password, _ := strings.Cut(m.etcd.User, ":")
+	if m.etcd.User = input.Clean(user); m.etcd.User != "" {
+		variable, _ := m.LookupEnv("ETCDCTL_PASSWORD")
+		// Blanks and quotes may belong to a password. A line end does not.
+		if m.etcd.Password = cmp.Or(strings.TrimRight(password, "\r\n"), strings.TrimRight(variable, "\r\n")); m.etcd.Password == "" {
+			return cli.Usagef("--etcd-user: the password is missing: set ETCDCTL_PASSWORD")
+		}
+	}
+	if m.tls.ca != "" || m.tls.cert != "" {
+		if m.etcd.TLS, err = certs.ForeignClientConfig(m.tls.ca, m.tls.cert, m.tls.key); err != nil {
+			return fmt.Errorf("the certificates for etcd: %w", err)
+		}
+	}
+	return nil
+}
+
+func (m *etcdImport) destination() (connection.Target, error) {
+	if len(m.into) > 0 {
+		return m.TargetAt("--into", m.into)
+	}
+	if m.config.Replace {
+		return connection.Target{}, cli.Usagef("--replace deletes all keys of a cluster: name it with --into")
+	}
+	if text := m.Variable(cli.EnvName("endpoints")); text != "" {
+		return m.TargetAt(cli.EnvName("endpoints"), []string{text})
+	}
+	return m.TargetAt("--into", []string{cli.DefaultEndpoint})
+}
+
+func (m *etcdImport) run(ctx context.Context) error {
+	t, err := m.destination()
+	if err != nil {
+		return err
+	}
+	source := m.snapshot + strings.Join(m.etcd.Endpoints, ",")
+	m.PrintMessage("source  etcd      %s\ntarget  Kiloraft  %s", source, strings.Join(t.Endpoints, ","))
+	c, err := m.OpenClient(ctx, t)
+	if err != nil {
+		return fmt.Errorf("the Kiloraft cluster to write (--into): %w", err)
+	}
+	defer c.Close()
+	admin, err := connection.Dial(t)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	m.config.AdvanceRevision = func(ctx context.Context, r client.Revision) error {
+		_, err := connection.CallAdmin(ctx, admin, kiloraftpb.AdminClient.AdvanceRevision, &kiloraftpb.AdvanceRevisionRequest{Revision: uint64(r)})
+		return err
+	}
+	m.progress = m.NewProgress()
+	m.config.Target, m.config.Progress, m.config.Warn = c, m.show, m.say
+	result, err := m.transfer(ctx)
+	m.progress.Clear()
+	if err != nil {
+		return explainImportError(err, result.TargetChanged)
+	}
+	return m.printResult(result)
+}
+
+// transfer imports. A signal, which ends signalled, finishes an import that has caught up. It abandons any other.
+func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, error) {
+	if m.snapshot != "" {
+		return etcdimport.FromSnapshot(signalled, m.config, m.snapshot)
+	}
+	finish := make(chan struct{})
+	if m.once {
+		close(finish)
+		return etcdimport.FromEtcd(signalled, m.config, m.etcd, finish)
+	}
+	ctx, abandon := context.WithCancel(context.WithoutCancel(signalled))
+	defer abandon()
+	defer context.AfterFunc(signalled, func() {
+		if m.caughtUp.Load() {
+			m.PrintMessage("\nfinishing; a second Ctrl-C would leave the copy incomplete")
+			close(finish)
+		} else {
+			abandon()
+		}
+	})()
+	return etcdimport.FromEtcd(ctx, m.config, m.etcd, finish)
+}
+
+func (m *etcdImport) say(text string) {
+	m.progress.Clear()
+	m.PrintMessage("%s", connection.PlainText(text))
+}
+
+func (m *etcdImport) show(p etcdimport.Progress) {
+	if p.Phase == m.phase && time.Since(m.shownAt) < 100*time.Millisecond {
+		return
+	}
+	m.phase, m.shownAt = p.Phase, time.Now()
+	done, total := uint64(p.Done), uint64(p.Total)
+	switch {
+	case p.Phase == etcdimport.Reading && total == 0:
+		m.progress.Show(output.ProgressUpdate{Text: "reading; " + output.Plural(done, "key")})
+	case p.Phase == etcdimport.Reading:
+		m.progress.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
+	case p.Phase == etcdimport.Writing:
+		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
+	case p.Phase == etcdimport.CatchingUp:
+		m.progress.Show(output.ProgressUpdate{Text: "catching up; " + output.Plural(total-done, "revision") + " behind"})
+	case !m.once && !m.caughtUp.Swap(true):
+		m.say("caught up with etcd at revision " + output.Commas(done) + ", and following it")
+		m.say("To switch: stop etcd's clients, press Ctrl-C once (or send SIGTERM), and wait for \"imported\".")
+	default:
+		m.progress.Show(output.ProgressUpdate{Text: "caught up at revision " + output.Commas(done)})
+	}
+}
+
+// explainImportError adds what to do, and in which state the target is.
+func explainImportError(err error, targetChanged bool) error {
+	switch {
+	case errors.Is(err, etcdimport.ErrNotEmpty):
+		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
+	case errors.Is(err, etcdimport.ErrUnsupported):
+		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
+	case errors.Is(err, etcdimport.ErrClock):
+		err = fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
+	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
+		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
+	}
+	if targetChanged {
+		return fmt.Errorf("%w; the copy is incomplete: import again with --replace", err)
+	}
+	return fmt.Errorf("%w; no key was changed", err)
+}
+
+func (m *etcdImport) printResult(r etcdimport.Result) error {
+	if r.Missed > 0 {
+		m.say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", output.Plural(uint64(r.Missed), "revision")))
+	}
+	if r.Skipped > 0 {
+		m.say("warning: skipped " + output.Plural(uint64(r.Skipped), "write"))
+	}
+	record := struct {
+		Keys           int64  `json:"keys"`
+		Changes        int64  `json:"changes"`
+		Leases         int    `json:"leases"`
+		Skipped        int64  `json:"skipped"`
+		Missed         int64  `json:"missed_revisions"`
+		SourceRevision int64  `json:"source_revision"`
+		Revision       uint64 `json:"revision"`
+	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision)}
+	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s", output.Plural(uint64(r.Keys), "key"),
+		output.Plural(uint64(r.Changes), "later change"), output.Plural(uint64(r.Leases), "lease"), output.Commas(uint64(r.SourceRevision)), output.Commas(uint64(r.Revision)))
+}

@@ -1,0 +1,315 @@
+package keys
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func kvPutCommand(cc *cli.Context) *cobra.Command {
+	var valueFile string
+	var lease leaseFlag
+	cmd := &cobra.Command{
+		Use:   "put KEY VALUE",
+		Short: "Write a value",
+		Long:  "Write a value under a key, and print the revision of the write." + cli.KeyHelp,
+		Example: `  kiloraft kv put hello world
+  echo 'a long text' | kiloraft kv put notes/1 --value-file -`,
+		Args:        cli.ArgumentNames(1, "KEY", "VALUE"),
+		Annotations: map[string]string{cli.ValueAnnotation: "VALUE"},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := cli.ParseKey(args[0])
+			if err != nil {
+				return err
+			}
+			value, err := readValue(cmd.Context(), cc, args[1:], valueFile)
+			if err != nil {
+				return err
+			}
+			return withClient(cmd.Context(), cc, operationOn("put", key), func(ctx context.Context, c *client.Client) error {
+				r, err := c.Put(ctx, key, value, client.WithLease(lease.id))
+				if err != nil {
+					return err
+				}
+				return printWrite(cc, key, r)
+			})
+		},
+	}
+	cmd.Flags().Var(cc.PathFlag(&valueFile), "value-file", "read the value from `FILE`; - is standard input")
+	cmd.Flags().Var(&lease, "lease", "delete the key when the lease with this `ID` ends")
+	return cmd
+}
+
+// readValue returns the value of a put, which is an argument or the content of a file.
+func readValue(ctx context.Context, cc *cli.Context, args []string, file string) ([]byte, error) {
+	switch {
+	case len(args) == 1 && file == "":
+		return []byte(args[0]), nil
+	case len(args) == 1:
+		return nil, cli.Usagef("give VALUE or --value-file, not both")
+	case file == "":
+		return nil, cli.Usagef("VALUE is missing")
+	}
+	// Up to twice the limit is read, so that the usual error of the client library names the length
+	// of a value that is a little too long.
+	const maxRead = 2 * shard.ValueBytesMax
+	value, err := readInput(ctx, cc, file, maxRead+1)
+	if err != nil {
+		return nil, fmt.Errorf("--value-file: %w", err)
+	}
+	if len(value) > maxRead {
+		return nil, fmt.Errorf("--value-file %s: the value has more than %s bytes, the limit is %s", file, output.Commas(maxRead), output.Commas(shard.ValueBytesMax))
+	}
+	return value, nil
+}
+
+// readInput returns the content of a file, or of standard input if file is "-". It reads at most max
+// bytes: an endless file must not fill the memory.
+func readInput(ctx context.Context, cc *cli.Context, file string, max int64) ([]byte, error) {
+	in := cc.Stdin
+	if file != "-" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		in = f
+	}
+	type result struct {
+		content []byte
+		err     error
+	}
+	read := make(chan result, 1)
+	go func() { // a terminal cannot be read with a context
+		content, err := io.ReadAll(io.LimitReader(in, max))
+		read <- result{content, err}
+	}()
+	select {
+	case r := <-read:
+		return r.content, r.err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func kvGetCommand(cc *cli.Context) *cobra.Command {
+	var at revisionFlag
+	cmd := &cobra.Command{
+		Use:   "get KEY",
+		Short: "Read a value",
+		Long: "Read and print the latest value of a key, or the value that it had at a revision. A file or a pipe gets the bytes " +
+			"of the value and nothing else; a terminal gets a line break at the end, and \\xNN for bytes that cannot be seen. " +
+			"The exit code is 3 if the key has no value." + cli.KeyHelp,
+		Example: `  kiloraft kv get hello
+  kiloraft kv get hello >file`,
+		Args: cli.ArgumentNames(1, "KEY"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := cli.ParseKey(args[0])
+			if err != nil {
+				return err
+			}
+			if err := at.check(); err != nil {
+				return err
+			}
+			return withClient(cmd.Context(), cc, operationOn("get", key), func(ctx context.Context, c *client.Client) error {
+				kv, err := at.get(ctx, c, key)
+				if err != nil {
+					return at.explain(cli.WithoutOperation(err))
+				}
+				kv.Key = key
+				return cc.Print(newKeyValueRecord(kv), func(w io.Writer) error {
+					value := kv.Value
+					if cc.IsTerminal(w) {
+						value = []byte(strings.TrimSuffix(visibleText(value, "\n\t"), "\n") + "\n")
+					}
+					_, err := w.Write(value)
+					return err
+				})
+			})
+		},
+	}
+	at.addTo(cmd)
+	return cmd
+}
+
+func kvDelCommand(cc *cli.Context) *cobra.Command {
+	return &cobra.Command{
+		Use:   "del KEY",
+		Short: "Delete a key",
+		Long:  "Delete a key, and print the revision of the deletion. Deleting a missing key is not an error." + cli.KeyHelp,
+		Example: `  kiloraft kv del hello
+  kiloraft kv del 'bytes\x00\xff' -o json`,
+		Args: cli.ArgumentNames(1, "KEY"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			key, err := cli.ParseKey(args[0])
+			if err != nil {
+				return err
+			}
+			return withClient(cmd.Context(), cc, operationOn("del", key), func(ctx context.Context, c *client.Client) error {
+				r, err := c.Delete(ctx, key)
+				if err != nil {
+					return err
+				}
+				return printWrite(cc, key, r)
+			})
+		},
+	}
+}
+
+// withClient calls do with a client for keys and values. --timeout is for each answer of the
+// cluster: what do writes may be read slowly. Errors begin with operation.
+func withClient(ctx context.Context, cc *cli.Context, operation string, do func(context.Context, *client.Client) error) error {
+	t, err := cc.Target()
+	if err != nil {
+		return err
+	}
+	c, err := cc.OpenClient(ctx, t)
+	if err != nil {
+		return &cli.OperationError{Operation: operation, Err: err}
+	}
+	err = do(ctx, c)
+	if closeErr := c.Close(); err == nil {
+		err = closeErr
+	}
+	var usage *cli.UsageError
+	if err == nil || errors.As(err, &usage) {
+		return err
+	}
+	return &cli.OperationError{Operation: operation, Err: cli.WithoutOperation(err)}
+}
+
+// operationOn returns the start of errors about an operation on a key: put "user/17".
+func operationOn(operation string, key []byte) string {
+	return operation + ` "` + shard.AbbreviateUserKey(key, 100) + `"`
+}
+
+// writeRecord is the JSON output of a write.
+type writeRecord struct {
+	Key      string         `json:"key"`
+	Revision shard.Revision `json:"revision"`
+}
+
+func printWrite(cc *cli.Context, key []byte, r shard.Revision) error {
+	return cc.PrintLine(writeRecord{shard.FormatUserKey(key), r}, "revision %d", r)
+}
+
+// keyValueRecord is a key and its value as JSON. It has ValueBase64 in place of Value if the value
+// is not UTF-8.
+type keyValueRecord struct {
+	Key         string         `json:"key"`
+	Value       *string        `json:"value,omitempty"`
+	ValueBase64 *string        `json:"value_base64,omitempty"`
+	Revision    shard.Revision `json:"revision"`
+
+	CreateRevision shard.Revision `json:"create_revision,omitzero"`
+	Version        uint64         `json:"version,omitzero"`
+	Lease          string         `json:"lease,omitzero"`
+}
+
+func newKeyValueRecord(kv client.KeyValue) keyValueRecord {
+	r := keyValueRecord{Key: shard.FormatUserKey(kv.Key), Revision: kv.Revision, CreateRevision: kv.CreateRevision, Version: kv.Version}
+	if kv.Lease != 0 {
+		r.Lease = kv.Lease.String()
+	}
+	if utf8.Valid(kv.Value) {
+		text := string(kv.Value)
+		r.Value = &text
+	} else {
+		encoded := base64.StdEncoding.EncodeToString(kv.Value)
+		r.ValueBase64 = &encoded
+	}
+	return r
+}
+
+// visibleText returns a value for people: bytes that they cannot see, or that could upset a
+// terminal, are written \xNN. It keeps the characters in kept.
+func visibleText(value []byte, kept string) string {
+	var s strings.Builder
+	for len(value) > 0 {
+		r, size := utf8.DecodeRune(value)
+		if r >= ' ' && r <= '~' || strings.ContainsRune(kept, r) {
+			s.WriteRune(r)
+		} else {
+			s.WriteString(shard.FormatUserKey(value[:size]))
+		}
+		value = value[size:]
+	}
+	return s.String()
+}
+
+// revisionFlag is the revision of a write. It is 0 if the flag is not given.
+type revisionFlag struct {
+	revision   shard.Revision
+	anyReplica bool // reads only
+}
+
+func (f *revisionFlag) String() string {
+	if f.revision == 0 {
+		return ""
+	}
+	return output.Decimal(uint64(f.revision))
+}
+
+func (f *revisionFlag) Type() string { return "revision" }
+
+func (f *revisionFlag) Set(s string) error {
+	r, err := strconv.ParseUint(input.Digits(s), 10, 64)
+	if err != nil || r == 0 || shard.Revision(r) > shard.MaxRevision {
+		return fmt.Errorf("must be a number from 1 to %d, as writes print it", shard.MaxRevision)
+	}
+	f.revision = shard.Revision(r)
+	return nil
+}
+
+// addTo adds --revision and --any-replica to a command that reads.
+func (f *revisionFlag) addTo(cmd *cobra.Command) {
+	cmd.Flags().Var(f, "revision", "read the state as of revision `R`")
+	cmd.Flags().BoolVar(&f.anyReplica, "any-replica", false, "let any replica answer, not only the leader; needs --revision")
+}
+
+// check refuses --any-replica without --revision: the latest state is the leader's.
+func (f *revisionFlag) check() error {
+	if f.anyReplica && f.revision == 0 {
+		return cli.Usagef("--any-replica is for reads at a revision: give --revision, too")
+	}
+	return nil
+}
+
+// get reads the value at the revision, or the latest one without a revision.
+func (f *revisionFlag) get(ctx context.Context, c *client.Client, key []byte) (client.KeyValue, error) {
+	if f.revision == 0 {
+		return c.Get(ctx, key)
+	}
+	if f.anyReplica {
+		return c.GetAt(ctx, key, f.revision, client.AnyReplica())
+	}
+	return c.GetAt(ctx, key, f.revision)
+}
+
+// explain adds the flag and the next step to an error about the revision.
+func (f *revisionFlag) explain(err error) error {
+	switch {
+	case f.revision == 0 && errors.Is(err, shard.ErrCompacted):
+		return fmt.Errorf("%w: it took longer than old versions are kept (the setting kv.retention); read it faster, or in parts", err)
+	case f.revision == 0:
+	case errors.Is(err, shard.ErrFutureRevision):
+		return fmt.Errorf("--revision %d: %w; `kiloraft status` shows the newest", f.revision, err)
+	case errors.Is(err, shard.ErrCompacted):
+		return fmt.Errorf("--revision %d: %w; read at a newer one (the setting kv.retention says how long old versions are kept)", f.revision, err)
+	}
+	return err
+}

@@ -1,0 +1,190 @@
+package keys
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// delRangeRecord is the JSON output of a delete-range.
+type delRangeRecord struct {
+	Start    string         `json:"start"`
+	End      string         `json:"end"`
+	Deleted  uint64         `json:"deleted"`
+	Revision shard.Revision `json:"revision"` // of the last deletion; 0: the range had no key
+}
+
+// delRangeForecast is the JSON output of a dry run.
+type delRangeForecast struct {
+	DryRun bool   `json:"dry_run"` // always true
+	Start  string `json:"start"`
+	End    string `json:"end"`
+	Keys   uint64 `json:"keys"` // that would be deleted
+}
+
+// delRangeFlags say which keys are deleted, and how.
+type delRangeFlags struct {
+	prefix      string
+	toEnd, all  bool
+	dryRun, yes bool
+	prefixGiven bool
+}
+
+func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
+	var f delRangeFlags
+	cmd := &cobra.Command{
+		Use:   "del-range (START END | START --to-end | --prefix P | --all)",
+		Short: "Delete all keys of a range",
+		Long: "Delete the keys from START up to, but not including, END, or all that begin with a prefix, and print how many they " +
+			"were. An empty START, END or prefix is refused, because it usually comes from a variable that is not set.\n\n" +
+			"Up to 1,000 keys at a time are deleted in one atomic step. If the command is interrupted, it prints where it " +
+			"stopped; run it again to delete the rest. On a terminal it asks before it deletes more than 1,000 keys, or a range " +
+			"without an end." + cli.KeyHelp,
+		Example: `  kiloraft kv del-range --prefix user/ --dry-run
+  kiloraft kv del-range logs/2024 logs/2025 -o json`,
+		Args: cli.ArgumentNames(0, "START", "END"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			f.prefixGiven = cmd.Flags().Changed("prefix")
+			r, err := f.keyRange(args)
+			if err != nil {
+				return err
+			}
+			operation := "del-range"
+			if len(r.start) > 0 {
+				operation = operationOn(operation, r.start)
+			}
+			return withClient(cmd.Context(), cc, operation, func(ctx context.Context, c *client.Client) error {
+				if f.dryRun {
+					return forecastDeleteRange(ctx, cc, c, r)
+				}
+				if !f.yes && cc.CanAsk() {
+					if err := confirmDeleteRange(ctx, cc, c, r); err != nil {
+						return err
+					}
+				}
+				return deleteRange(ctx, cc, c, r)
+			})
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.prefix, "prefix", "", "delete the keys that begin with `P`")
+	flags.BoolVar(&f.toEnd, "to-end", false, "delete all keys from START on")
+	flags.BoolVar(&f.all, "all", false, "delete all keys")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "print how many keys would be deleted, and delete nothing")
+	flags.BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	return cmd
+}
+
+// keyRange returns the range that the arguments and flags name. No bound is left out by
+// accident: an empty one is refused.
+func (f *delRangeFlags) keyRange(args []string) (keyRange, error) {
+	const unset = "is empty; is a variable not set?"
+	bounds := f.toEnd || len(args) > 0
+	switch {
+	case f.all && (f.prefixGiven || bounds) || f.prefixGiven && bounds || f.toEnd && len(args) == 2:
+		return keyRange{}, cli.Usagef("give START END, START --to-end, --prefix or --all, and only one of them")
+	case f.all:
+		return parseRange("", "")
+	case f.prefixGiven && f.prefix == "":
+		return keyRange{}, cli.Usagef("--prefix %s To delete all keys, give --all", unset)
+	case f.prefixGiven:
+		return parsePrefix(f.prefix)
+	case len(args) == 0:
+		return keyRange{}, cli.Usagef("START is missing; there are also --prefix and --all")
+	case args[0] == "":
+		return keyRange{}, cli.Usagef(`START %s To delete from the first key on, write '\x00'; to delete all keys, give --all`, unset)
+	case f.toEnd:
+		return parseRange(args[0], "")
+	case len(args) == 1:
+		return keyRange{}, cli.Usagef("END is missing; to delete all keys from START on, give --to-end; to delete those that begin with it, --prefix")
+	case args[1] == "":
+		return keyRange{}, cli.Usagef("END %s To delete all keys from START on, give --to-end instead", unset)
+	}
+	return parseRange(args[0], args[1])
+}
+
+// countKeys returns the number of keys in a range. It counts no further than limit, unless that
+// is 0.
+func countKeys(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange, limit int) (keys uint64, err error) {
+	line, started := output.NewProgressLine(cc.Stderr), time.Now()
+	defer line.End()
+	for _, err := range c.Scan(ctx, client.ScanOptions{Start: r.start, End: r.end, Limit: limit, KeysOnly: true}) {
+		if err != nil {
+			return keys, err
+		}
+		keys++
+		elapsed := time.Since(started)
+		line.Show(elapsed, fmt.Sprintf("%4.0fs  counted %s", elapsed.Seconds(), output.Plural(keys, "key")))
+	}
+	return keys, nil
+}
+
+func forecastDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
+	keys, err := countKeys(ctx, cc, c, r, 0)
+	if err != nil {
+		return err
+	}
+	record := delRangeForecast{true, shard.FormatUserKey(r.start), shard.FormatUserKey(r.end), keys}
+	return cc.PrintLine(record, "dry run: would delete %s%s", output.Plural(keys, "key"), r.text)
+}
+
+// confirmDeleteRange asks the user before many keys are deleted, or a range that has no end. It
+// fails unless they agree.
+func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
+	const unasked = 1000 // keys that are deleted without a question
+	keys, err := countKeys(ctx, cc, c, r, unasked+1)
+	if err != nil || keys == 0 || keys <= unasked && len(r.end) > 0 {
+		return err
+	}
+	question := fmt.Sprintf("This deletes %s%s.", output.Plural(keys, "key"), r.text)
+	if keys > unasked {
+		question = fmt.Sprintf("This deletes more than %s%s; --dry-run counts them.", output.Plural(unasked, "key"), r.text)
+	}
+	fmt.Fprintln(cc.Stderr, question)
+	if !cc.Confirmed(ctx, "delete", "to go on") {
+		return errors.New("nothing was deleted: it was not confirmed")
+	}
+	return nil
+}
+
+func deleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
+	line, started := output.NewProgressLine(cc.Stderr), time.Now()
+	done, err := c.DeleteRange(ctx, r.start, r.end, client.WithProgress(func(done client.DeleteRangeResult) {
+		elapsed := time.Since(started)
+		line.Show(elapsed, output.DeletionText(elapsed, done.Deleted, done.Next))
+	}))
+	line.End()
+	if err != nil {
+		return partialDeleteError(err, done)
+	}
+	text := fmt.Sprintf("deleted %s, the last at revision %d", output.Plural(done.Deleted, "key"), done.Revision)
+	switch done.Deleted {
+	case 0:
+		text = "deleted nothing: the range has no keys"
+	case 1:
+		text = fmt.Sprintf("deleted 1 key, at revision %d", done.Revision)
+	}
+	return cc.PrintLine(delRangeRecord{shard.FormatUserKey(r.start), shard.FormatUserKey(r.end), done.Deleted, done.Revision}, "%s", text)
+}
+
+// partialDeleteError adds to err what a delete-range has done and where it stopped.
+func partialDeleteError(err error, done client.DeleteRangeResult) error {
+	err = cli.WithoutOperation(err)
+	var invalid *shard.InvalidError
+	if errors.As(err, &invalid) && done.Deleted == 0 {
+		return err // the request was refused
+	}
+	rest := "the rest of the range is left"
+	if len(done.Next) > 0 {
+		rest = fmt.Sprintf(`the keys from "%s" on are left`, shard.AbbreviateUserKey(done.Next, 100))
+	}
+	return fmt.Errorf("%w; deleted %s, %s: run the command again", err, output.Plural(done.Deleted, "key"), rest)
+}

@@ -1,0 +1,146 @@
+package keys
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func TestKVDelRange(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Put("a", "b", "c", "d", "e")
+	var got map[string]any
+	clitest.ReadJSON(t, c.Run(t, "kv", "del-range", "b", "e", "-o", "json"), &got)
+	if got["start"] != "b" || got["end"] != "e" || got["deleted"] != 3.0 || got["revision"] != 9.0 || len(c.Keys(t)) != 2 {
+		t.Errorf("del-range: %v, %v", got, c.Keys(t))
+	}
+	if r := c.Run(t, "kv", "del-range", "b", "e"); r.Code != cli.ExitDone || r.Stdout != "deleted nothing: the range has no keys\n" {
+		t.Errorf("of an empty range: %+v", r)
+	}
+	if r := c.Run(t, "kv", "del-range", "e", "--to-end"); r.Stdout != "deleted 1 key, at revision 10\n" {
+		t.Errorf("of one key: %+v", r)
+	}
+	c.Run(t, "kv", "put", "x", "v")
+	if r := c.Run(t, "kv", "del-range", "--all"); r.Stdout != "deleted 2 keys, the last at revision 12\n" || r.Stderr != "" {
+		t.Errorf("of everything: %+v", r)
+	}
+}
+
+// An unset variable of a shell is an empty argument. It must not widen the range.
+func TestKVDelRangeRefusesEmptyBounds(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Run(t, "kv", "put", "k", "v")
+	for _, bad := range []struct {
+		args    []string
+		message string
+	}{
+		{[]string{"", ""}, "START is empty; is a variable not set? To delete from the first key on, write '\\x00'; to delete all keys, give --all"},
+		{[]string{"", "z"}, "START is empty"},
+		{[]string{"", "--to-end"}, "START is empty"},
+		{[]string{"a", ""}, "END is empty; is a variable not set? To delete all keys from START on, give --to-end instead"},
+		{[]string{"--prefix", ""}, "--prefix is empty"},
+	} {
+		if r := c.Run(t, append([]string{"kv", "del-range"}, bad.args...)...); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, bad.message) || len(c.Keys(t)) != 1 {
+			t.Errorf("%q: %+v, want %q", bad.args, r, bad.message)
+		}
+	}
+	if r := c.Run(t, "kv", "del-range", `\x00`, "z"); r.Stdout != "deleted 1 key, at revision 5\n" {
+		t.Errorf("from the first key on: %+v", r)
+	}
+}
+
+func TestKVPrefix(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	for _, k := range []string{"t", "t/", "t/a", "t0", `\xfe\xff`, `\xfe\xff\xff`, `\xff`, `\xff\xffz`} {
+		c.Run(t, "kv", "put", k, "v")
+	}
+	for prefix, want := range map[string]string{"t/": "t/\nt/a\n", "t": "t\nt/\nt/a\nt0\n", `\xfe\xff`: "\\xfe\\xff\n\\xfe\\xff\\xff\n", `\xff`: "\\xff\n\\xff\\xffz\n", "x": ""} {
+		if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", prefix); r.Code != cli.ExitDone || r.Stdout != want {
+			t.Errorf("scan --prefix %s: %+v, want %q", prefix, r, want)
+		}
+		r := c.Run(t, "kv", "del-range", "--dry-run", "--prefix", prefix)
+		if want := fmt.Sprintf("dry run: would delete %s with the prefix \"%s\"\n", output.Plural(uint64(strings.Count(want, "\n")), "key"), prefix); r.Code != cli.ExitDone || r.Stdout != want {
+			t.Errorf("%+v, want %q", r, want)
+		}
+	}
+	if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", ""); strings.Count(r.Stdout, "\n") != 8 {
+		t.Errorf("scan with an empty prefix: %+v", r)
+	}
+	if r := c.Run(t, "kv", "del-range", "--prefix", "t/"); r.Stdout != "deleted 2 keys, the last at revision 12\n" || len(c.Keys(t)) != 6 {
+		t.Errorf("del-range: %+v", r)
+	}
+	var forecast map[string]any
+	clitest.ReadJSON(t, c.Run(t, "kv", "del-range", "t", "--to-end", "--dry-run", "-o", "json"), &forecast)
+	if forecast["dry_run"] != true || forecast["keys"] != 6.0 || forecast["start"] != "t" || forecast["end"] != "" || len(c.Keys(t)) != 6 {
+		t.Errorf("a dry run: %v", forecast)
+	}
+}
+
+// On a terminal, a large delete is confirmed. Scripts are not asked.
+func TestKVDelRangeAsks(t *testing.T) {
+	const keys = 1001
+	for _, test := range []struct {
+		name, line, typed string
+		terminal          bool
+		question          string // empty: none
+		deleted           int
+	}{
+		{"confirmed", "--prefix k", "delete\n", true, `This deletes more than 1,000 keys with the prefix "k"; --dry-run counts them.`, keys},
+		{"not confirmed", "--prefix k", "y\n", true, "This deletes more than", 0},
+		{"end of input", "--prefix k", "", true, "This deletes more than", 0},
+		{"--yes", "--prefix k --yes", "", true, "", keys},
+		{"a script", "--all", "", false, "", keys + 1},
+		{"few keys", "k k0002", "", true, "", 2},
+		{"few keys without an end", "k0999 --to-end", "delete\n", true, `This deletes 3 keys from "k0999" on.`, 3},
+		{"no keys without an end", "zz --to-end", "", true, "", 0},
+		{"a dry run", "--all --dry-run", "", true, "", 0},
+	} {
+		c := clitest.Command{Store: clitest.NewStore(), Stdin: test.typed, Terminal: test.terminal}
+		for i := range keys {
+			c.Put(fmt.Sprintf("k%04d", i))
+		}
+		c.Put("z")
+		r := c.Run(t, append([]string{"kv", "del-range"}, strings.Fields(test.line)...)...)
+		asked := strings.Contains(r.Stderr, `Type "delete" to go on: `)
+		if asked != (test.question != "") || !strings.Contains(r.Stderr, test.question) || keys+1-len(c.Keys(t)) != test.deleted {
+			t.Errorf("%s: %+v, %d keys are left", test.name, r, len(c.Keys(t)))
+		}
+		if refused := asked && test.deleted == 0; refused != (r.Code == cli.ExitFailed) || refused != strings.Contains(r.Stderr, "nothing was deleted: it was not confirmed") {
+			t.Errorf("%s: %+v", test.name, r)
+		}
+	}
+}
+
+func TestKVDelRangeFailsHalfWay(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Put("a", "b", "c", "d", "e")
+	pieces := 0
+	c.Intercept(func(cmd *shard.Command) error {
+		if cmd.Kind != shard.KindDeleteRange {
+			return nil
+		}
+		if cmd.Limit, pieces = 2, pieces+1; pieces > 1 {
+			return &shard.InvalidError{Field: "range", Reason: "is broken"}
+		}
+		return nil
+	})
+	r := c.Run(t, "kv", "del-range", "a", "z", "-o", "json")
+	if r.Code != cli.ExitFailed || r.Stdout != "" || strings.Count(r.Stderr, "del-range") != 1 ||
+		!strings.Contains(r.Stderr, `del-range "a": range is broken`) || !strings.Contains(r.Stderr, `; deleted 2 keys, the keys from "b\x00" on are left: run the command again`) {
+		t.Errorf("half-way: %+v", r)
+	}
+	c.Fail(&shard.InvalidError{Field: "range", Reason: "is inverted"})
+	if r := c.Run(t, "kv", "del-range", "d", "e"); r.Code != cli.ExitFailed || strings.Contains(r.Stderr, "deleted") {
+		t.Errorf("a bad range: %+v", r)
+	}
+	if err := partialDeleteError(errors.New("broken"), client.DeleteRangeResult{Deleted: 1}); err.Error() != "broken; deleted 1 key, the rest of the range is left: run the command again" {
+		t.Errorf("without a next key: %v", err)
+	}
+}

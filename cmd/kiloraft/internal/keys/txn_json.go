@@ -1,0 +1,241 @@
+package keys
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// txnDocument is a batch as JSON. The fields of an element depend on its kind.
+type txnDocument struct {
+	If   []json.RawMessage `json:"if"`
+	Then []json.RawMessage `json:"then"`
+	Else []json.RawMessage `json:"else"`
+}
+
+// txnValueInput is the value in an element.
+type txnValueInput struct {
+	Value       *string `json:"value"`
+	ValueBase64 *string `json:"value_base64"`
+}
+
+// txnRangeInput is an element about a range. A bound that is left out is none.
+type txnRangeInput struct {
+	Kind  string  `json:"kind"`
+	Start *string `json:"start"`
+	End   *string `json:"end"`
+}
+
+func parseTxnJSON(text []byte) (client.BatchRequest, error) {
+	if !utf8.Valid(text) {
+		return client.BatchRequest{}, errors.New("the JSON is not UTF-8; give other bytes as value_base64")
+	}
+	var whole json.RawMessage
+	if err := json.Unmarshal(text, &whole); err != nil {
+		var syntax *json.SyntaxError
+		if errors.As(err, &syntax) {
+			err = fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), err)
+		}
+		return client.BatchRequest{}, err
+	}
+	var document txnDocument
+	if err := unmarshalStrictly(text, &document); err != nil {
+		return client.BatchRequest{}, err
+	}
+	var p txnParser
+	for section, list := range [][]json.RawMessage{document.If, document.Then, document.Else} {
+		p.section = section
+		for i, element := range list {
+			if err := p.addElement(element); err != nil {
+				return client.BatchRequest{}, fmt.Errorf(".%s[%d]: %w", txnSections[section], i, err)
+			}
+		}
+	}
+	return p.finish()
+}
+
+// addElement adds a condition or an operation.
+func (p *txnParser) addElement(element json.RawMessage) error {
+	var head struct {
+		Kind string `json:"kind"`
+	}
+	if err := json.Unmarshal(element, &head); err != nil {
+		return plainJSONError(err)
+	}
+	return p.add(
+		func() (client.Compare, error) { return txnCompareOf(head.Kind, element) },
+		func() (client.BatchOp, error) { return txnOperationOf(head.Kind, element) })
+}
+
+// txnCompareOf returns the condition of a kind that an element says.
+func txnCompareOf(kind string, element json.RawMessage) (c client.Compare, err error) {
+	var on txnKeyRecord
+	switch kind {
+	case "value":
+		var x struct {
+			txnKeyRecord
+			txnValueInput
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return c, err
+		}
+		value, err := x.bytes()
+		if err != nil {
+			return c, err
+		}
+		on, c.If = x.txnKeyRecord, client.IfValue(value)
+	case "revision":
+		var x struct {
+			txnKeyRecord
+			Revision uint64 `json:"revision"`
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return c, err
+		}
+		r, err := txnRevision(output.Decimal(x.Revision))
+		if err != nil {
+			return c, err
+		}
+		on, c.If = x.txnKeyRecord, client.IfRevision(r)
+	case "absent", "present":
+		c.If = client.IfAbsent()
+		if kind == "present" {
+			c.If = client.IfPresent()
+		}
+		if err := unmarshalStrictly(element, &on); err != nil {
+			return c, err
+		}
+	case "unchanged":
+		var x struct {
+			txnRangeInput
+			Since uint64 `json:"since"`
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return c, err
+		}
+		r, err := txnRange(x.Start, x.End)
+		if err != nil {
+			return c, err
+		}
+		since, err := txnRevision(output.Decimal(x.Since))
+		return client.Unchanged(r.start, r.end, since), err
+	default:
+		return c, fmt.Errorf("kind is %q and must be value, revision, present, absent or unchanged", kind)
+	}
+	c.Key, err = txnKey(on.Key)
+	return c, err
+}
+
+// txnOperationOf returns the operation of a kind that an element says.
+func txnOperationOf(kind string, element json.RawMessage) (client.BatchOp, error) {
+	switch kind {
+	case "put":
+		var x struct {
+			txnKeyRecord
+			txnValueInput
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return client.BatchOp{}, err
+		}
+		value, err := x.bytes()
+		if err != nil {
+			return client.BatchOp{}, err
+		}
+		key, err := txnKey(x.Key)
+		return client.PutOp(key, value), err
+	case "get", "delete":
+		var x txnKeyRecord
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return client.BatchOp{}, err
+		}
+		key, err := txnKey(x.Key)
+		if kind == "get" {
+			return client.GetOp(key), err
+		}
+		return client.DeleteOp(key), err
+	case "scan":
+		var x struct {
+			txnRangeInput
+			Limit    int  `json:"limit"`
+			Reverse  bool `json:"reverse"`
+			KeysOnly bool `json:"keys_only"`
+		}
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return client.BatchOp{}, err
+		}
+		r, err := txnRange(x.Start, x.End)
+		if err != nil {
+			return client.BatchOp{}, err
+		}
+		o := client.ScanOp(r.start, r.end)
+		o.Limit, o.Reverse, o.KeysOnly = x.Limit, x.Reverse, x.KeysOnly
+		return o, checkTxnLimit(o.Limit)
+	case "del-range":
+		var x txnRangeInput
+		if err := unmarshalStrictly(element, &x); err != nil {
+			return client.BatchOp{}, err
+		}
+		r, err := txnRange(x.Start, x.End)
+		return client.DeleteRangeOp(r.start, r.end), err
+	}
+	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan or del-range", kind)
+}
+
+func (x *txnValueInput) bytes() (value []byte, err error) {
+	switch {
+	case x.Value != nil && x.ValueBase64 != nil:
+		return nil, errors.New("give value or value_base64, not both")
+	case x.Value != nil:
+		value = []byte(*x.Value)
+	case x.ValueBase64 == nil:
+		return nil, errors.New("value is missing")
+	default:
+		if value, err = base64.StdEncoding.DecodeString(*x.ValueBase64); err != nil {
+			return nil, errors.New("value_base64 is not standard base64")
+		}
+	}
+	return value, shard.CheckValue(value)
+}
+
+// unmarshalStrictly refuses fields that record does not have.
+func unmarshalStrictly(text []byte, record any) error {
+	d := json.NewDecoder(bytes.NewReader(text))
+	d.DisallowUnknownFields()
+	return plainJSONError(d.Decode(record))
+}
+
+// plainJSONError returns an error of valid JSON without Go's words.
+func plainJSONError(err error) error {
+	var wrong *json.UnmarshalTypeError
+	if errors.As(err, &wrong) {
+		want := "a whole number"
+		switch wrong.Type.Kind() {
+		case reflect.String:
+			want = "a string"
+		case reflect.Bool:
+			want = "true or false"
+		case reflect.Slice:
+			want = "a list"
+		case reflect.Struct:
+			want = "an object"
+		}
+		field := wrong.Field[strings.LastIndexByte(wrong.Field, '.')+1:] // without embedded types
+		return fmt.Errorf("%s must be %s", cmp.Or(field, "it"), want)
+	}
+	if err != nil {
+		if field, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
+			return fmt.Errorf("there is no field %s here", field)
+		}
+	}
+	return err
+}

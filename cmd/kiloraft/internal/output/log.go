@@ -1,0 +1,118 @@
+package output
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"sync"
+	"time"
+	"unicode"
+)
+
+// repeatInterval is the least time between two log lines that say the same.
+const repeatInterval = time.Minute
+
+// Logger returns a logger to standard error. level is one of the words of --log-level.
+func (s *Streams) Logger(level string) *slog.Logger {
+	var l slog.Level
+	if err := l.UnmarshalText([]byte(level)); err != nil {
+		panic(err) // the flag accepts known levels only
+	}
+	return slog.New(&repeatFilter{Handler: slog.NewTextHandler(s.Stderr, &slog.HandlerOptions{Level: l}), seen: &seenLines{last: map[string]*seenLine{}}})
+}
+
+// repeatFilter writes a line, and the same line again after repeatInterval at the earliest, with the
+// number of lines that were left out. A node tries many things several times a second until they
+// work. Debug lines are not filtered.
+type repeatFilter struct {
+	slog.Handler
+	attrs string // of the logger
+	seen  *seenLines
+}
+
+type seenLines struct {
+	mu   sync.Mutex
+	last map[string]*seenLine // by what they say
+}
+
+type seenLine struct {
+	written time.Time
+	left    int // lines left out since then
+}
+
+// maxSeenLines is the number of lines from which on old ones are forgotten.
+const maxSeenLines = 1000
+
+func (f *repeatFilter) Handle(ctx context.Context, r slog.Record) error {
+	if r.Level <= slog.LevelDebug {
+		return f.Handler.Handle(ctx, r)
+	}
+	var key strings.Builder
+	key.WriteString(r.Level.String() + " " + r.Message + f.attrs)
+	r.Attrs(func(a slog.Attr) bool {
+		key.WriteString(attrKey(a))
+		return true
+	})
+	left, ok := f.seen.mayWrite(key.String(), r.Time)
+	if !ok {
+		return nil
+	}
+	if left > 0 {
+		r.AddAttrs(slog.Int("repeated", left))
+	}
+	return f.Handler.Handle(ctx, r)
+}
+
+// attrKey returns the part of an attribute by which lines differ. Errors of connections name a new
+// port each time.
+func attrKey(a slog.Attr) string {
+	switch a.Key {
+	case "suppressed":
+		return ""
+	case "err", "error":
+		return " " + strings.Map(func(r rune) rune {
+			if unicode.IsDigit(r) {
+				return -1
+			}
+			return r
+		}, a.Value.String())
+	}
+	return " " + a.String()
+}
+
+// mayWrite reports whether a line may be written, and how many like it were left out before.
+func (s *seenLines) mayWrite(key string, now time.Time) (left int, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if l := s.last[key]; l != nil {
+		if now.Sub(l.written) < repeatInterval {
+			l.left++
+			return 0, false
+		}
+		left = l.left
+	}
+	if len(s.last) >= maxSeenLines {
+		for k, l := range s.last {
+			if now.Sub(l.written) >= repeatInterval {
+				delete(s.last, k)
+			}
+		}
+	}
+	s.last[key] = &seenLine{written: now}
+	return left, true
+}
+
+func (f *repeatFilter) WithAttrs(attrs []slog.Attr) slog.Handler {
+	g := *f
+	g.Handler = f.Handler.WithAttrs(attrs)
+	for _, a := range attrs {
+		g.attrs += attrKey(a)
+	}
+	return &g
+}
+
+func (f *repeatFilter) WithGroup(name string) slog.Handler {
+	g := *f
+	g.Handler, g.attrs = f.Handler.WithGroup(name), f.attrs+" "+name
+	return &g
+}

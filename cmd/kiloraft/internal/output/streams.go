@@ -1,0 +1,83 @@
+package output
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+
+	"golang.org/x/term"
+
+	"github.com/kiloraft/kiloraft/internal/input"
+)
+
+// Streams are the standard streams of a command, with what decides how it writes to them.
+type Streams struct {
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	LookupEnv      func(string) (string, bool)
+	IsTerminal     func(any) bool // of Stdin, Stdout or Stderr
+	Format         string         // --output: "table" or "json"
+}
+
+// AsJSON reports whether the output is JSON.
+func (s *Streams) AsJSON() bool { return s.Format == "json" }
+
+// IsTerminal reports whether w is a terminal.
+func IsTerminal(w any) bool {
+	f, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+// CanRedraw reports whether w is a terminal that can move its cursor.
+func (s *Streams) CanRedraw(w any) bool {
+	return s.IsTerminal(w) && s.Variable("TERM") != "dumb"
+}
+
+// UsesColor reports whether text for w may have colours.
+func (s *Streams) UsesColor(w io.Writer) bool {
+	_, off := s.LookupEnv("NO_COLOR")
+	return !off && s.CanRedraw(w)
+}
+
+// PrintMessage prints a message on standard error: on one line, or on as many as a terminal needs.
+func (s *Streams) PrintMessage(format string, args ...any) {
+	fmt.Fprintln(s.Stderr, Fold(fmt.Sprintf(format, args...), TerminalWidth(s.Stderr), 2))
+}
+
+// Variable returns the clean value of an environment variable; "" if it is not set.
+func (s *Streams) Variable(name string) string {
+	text, _ := s.LookupEnv(name)
+	return input.Clean(text)
+}
+
+// Print writes the output of a command: record as a JSON document with -o json, else what
+// writeText writes.
+func (s *Streams) Print(record any, writeText func(w io.Writer) error) error {
+	if s.AsJSON() {
+		e := json.NewEncoder(s.Stdout)
+		e.SetIndent("", "  ")
+		e.SetEscapeHTML(false)
+		return e.Encode(record)
+	}
+	return writeText(s.Stdout)
+}
+
+// PrintLine is Print for commands whose text is one line.
+func (s *Streams) PrintLine(record any, format string, args ...any) error {
+	return s.Print(record, func(w io.Writer) error {
+		_, err := fmt.Fprintf(w, format+"\n", args...)
+		return err
+	})
+}
+
+// Emphasis colours a word green or red if w takes colours. The word alone carries the meaning.
+func (s *Streams) Emphasis(w io.Writer, good bool, word string) string {
+	if !s.UsesColor(w) {
+		return word
+	}
+	if good {
+		return "\x1b[32m" + word + "\x1b[0m"
+	}
+	return "\x1b[1;31m" + word + "\x1b[0m"
+}

@@ -1,0 +1,142 @@
+package process
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// certRecord is a new certificate as JSON.
+type certRecord struct {
+	Kind        string    `json:"kind"` // ca, node or client
+	Role        string    `json:"role"` // node, client or admin; empty for a CA
+	Name        string    `json:"name"`
+	Hosts       []string  `json:"hosts"`
+	Serial      string    `json:"serial"` // hexadecimal
+	ValidFrom   time.Time `json:"valid_from"`
+	ValidUntil  time.Time `json:"valid_until"`
+	Certificate string    `json:"certificate"` // file
+	Key         string    `json:"key"`         // file
+}
+
+// certFilesHelp ends the help of commands that write certificates.
+const certFilesHelp = "\nThis fails if a file exists, unless --overwrite is given. Only their owner can read key files."
+
+func certCreateCACommand(cc *cli.Context) *cobra.Command {
+	var r certs.Request
+	cmd := &cobra.Command{
+		Use:   "create-ca --certs-dir DIR",
+		Short: "Create a certificate authority",
+		Long: "Create a certificate authority (CA), which signs the certificates of nodes and clients: ca.crt and ca.key. " +
+			"Whoever has ca.key can create certificates of any role. Keep it off the nodes; they only need ca.crt." + certFilesHelp,
+		Example: `  kiloraft cert create-ca --certs-dir ./certs
+  kiloraft cert create-ca --certs-dir ./ca --valid-for 1825d`,
+		Args: cli.NoArguments,
+		RunE: func(*cobra.Command, []string) error {
+			return createCert(cc, "ca", &r, func() (certs.Created, error) { return certs.CreateCA(r) })
+		},
+	}
+	addCertFlags(cc, cmd, &r, certs.CAValidity)
+	return cmd
+}
+
+func certCreateNodeCommand(cc *cli.Context) *cobra.Command {
+	var r certs.Request
+	cmd := &cobra.Command{
+		Use:   "create-node HOST... --certs-dir DIR",
+		Short: "Create the certificate of a node",
+		Long: "Create the certificate of a node: node.crt and node.key, and a copy of ca.crt if the CA is in another folder. " +
+			"Name every host name and IP address at which nodes and clients reach the node: those in --advertise, --join, " +
+			"--endpoints and --http. The certificate expires with the CA at the latest." + certFilesHelp,
+		Example: `  kiloraft cert create-node localhost 127.0.0.1 --certs-dir ./certs
+  kiloraft cert create-node n1.example.org 10.0.0.1 --certs-dir ./n1 --ca-dir ./ca`,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return cli.Usagef("HOST is missing")
+			}
+			return nil
+		},
+		RunE: func(_ *cobra.Command, args []string) error {
+			return createCert(cc, "node", &r, func() (certs.Created, error) { return certs.CreateNode(r, input.Split(strings.Join(args, ","))) })
+		},
+	}
+	addCertFlags(cc, cmd, &r, certs.NodeValidity)
+	addCADirFlag(cc, cmd, &r)
+	return cmd
+}
+
+func certCreateClientCommand(cc *cli.Context) *cobra.Command {
+	var r certs.Request
+	var admin bool
+	cmd := &cobra.Command{
+		Use:   "create-client NAME --certs-dir DIR",
+		Short: "Create the certificate of a client",
+		Long: "Create the certificate of a client: client.NAME.crt and client.NAME.key, and a copy of ca.crt if the CA is in another " +
+			"folder. A client can read and write keys, and read the cluster's state. With --admin it can also change the cluster. " +
+			"The certificate expires with the CA at the latest." + certFilesHelp,
+		Example: `  kiloraft cert create-client alice --admin --certs-dir ./certs
+  kiloraft cert create-client billing --valid-for 90d --certs-dir ./billing --ca-dir ./ca`,
+		Args: cli.ArgumentNames(1, "NAME"),
+		RunE: func(_ *cobra.Command, args []string) error {
+			return createCert(cc, "client", &r, func() (certs.Created, error) { return certs.CreateClient(r, input.Clean(args[0]), admin) })
+		},
+	}
+	cmd.Flags().BoolVar(&admin, "admin", false, "give the client the role admin: it can change the cluster")
+	addCertFlags(cc, cmd, &r, certs.ClientValidity)
+	addCADirFlag(cc, cmd, &r)
+	return cmd
+}
+
+func addCertFlags(cc *cli.Context, cmd *cobra.Command, r *certs.Request, validity time.Duration) {
+	r.ValidFor = validity
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "timeout")
+	cmd.Flags().Var(cc.PathFlag(&r.Dir), "certs-dir", "write the files to `DIR`; created if it does not exist")
+	cmd.Flags().Var((*cli.DaysFlag)(&r.ValidFor), "valid-for", "the certificate expires after `DURATION`, e.g. 90d or 12h")
+	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace existing files")
+}
+
+func addCADirFlag(cc *cli.Context, cmd *cobra.Command, r *certs.Request) {
+	cmd.Flags().Var(cc.PathFlag(&r.CADir), "ca-dir", "`DIR` with ca.crt and ca.key (default: that of --certs-dir)")
+}
+
+// createCert creates a certificate in --certs-dir and prints what it has created.
+func createCert(cc *cli.Context, kind string, r *certs.Request, create func() (certs.Created, error)) error {
+	if r.Dir == "" {
+		return cli.Usagef("--certs-dir is missing: the folder for the certificates")
+	}
+	c, err := create()
+	var invalid *shard.InvalidError
+	if errors.As(err, &invalid) && (invalid.Field == "HOST" || invalid.Field == "NAME") {
+		return cli.Usagef("%v", err)
+	}
+	if err != nil {
+		return cli.FlagError(err)
+	}
+	record := certRecord{Kind: kind, Role: string(c.Role), Name: c.Name, Hosts: append([]string{}, c.Hosts...), Serial: c.Serial,
+		ValidFrom: c.ValidFrom.UTC(), ValidUntil: c.ValidUntil.UTC(), Certificate: c.CertFile, Key: c.KeyFile}
+	return cc.Print(record, func(w io.Writer) error { return writeCert(w, &record) })
+}
+
+func writeCert(w io.Writer, r *certRecord) error {
+	var b strings.Builder
+	switch r.Kind {
+	case "ca":
+		fmt.Fprintf(&b, "authority    %s\n", r.Name)
+	case "node":
+		fmt.Fprintf(&b, "node         %s\n", strings.Join(r.Hosts, ", "))
+	default:
+		fmt.Fprintf(&b, "client       %s (role %s)\n", r.Name, r.Role)
+	}
+	fmt.Fprintf(&b, "valid until  %s\ncertificate  %s\nkey          %s (secret)\n", r.ValidUntil.Format("2006-01-02 15:04 MST"), r.Certificate, r.Key)
+	_, err := io.WriteString(w, b.String())
+	return err
+}

@@ -1,0 +1,21 @@
+package process
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/server"
+)
+
+// Commands returns `demo`, `start` and `init`. `start` runs its node with runServer.
+func Commands(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
+	return []*cobra.Command{demoCommand(cc), startCommand(cc, runServer, afterCollections), initCommand(cc)}
+}
+
+// CertCommand returns `cert`.
+func CertCommand(cc *cli.Context) *cobra.Command {
+	return cli.Group("cert", "Create certificates for mutual TLS",
+		certCreateCACommand(cc), certCreateNodeCommand(cc), certCreateClientCommand(cc))
+}

@@ -1,0 +1,36 @@
+//lint:file-ignore SA1019 This file tests a deprecated flag.
+
+package process
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/server"
+)
+
+func TestInitialShardsFlag(t *testing.T) {
+	for _, test := range []struct {
+		flags, variable string
+		shards, code    int
+		stderr          string
+	}{
+		{},
+		{flags: "--initial-shards 8", shards: 8, stderr: "a supervisor that restarts this node after its disk was lost creates a second cluster"},
+		{variable: "4", shards: 4, stderr: "(--initial-shards comes from KILORAFT_INITIAL_SHARDS)"},
+		{flags: "--initial-shards 8 --join 127.0.0.1:1", shards: 8, stderr: "has no effect with --join"},
+		{flags: "--initial-shards 0", code: cli.ExitUsage, stderr: "must be between 1 and"},
+		{variable: "1000000", code: cli.ExitUsage, stderr: "KILORAFT_INITIAL_SHARDS"},
+	} {
+		shards := 0
+		c := clitest.Command{Env: map[string]string{"KILORAFT_INITIAL_SHARDS": test.variable},
+			Commands: withServer(func(_ context.Context, c server.Config) error { shards = c.InitialShards; return nil })}
+		r := c.Run(t, strings.Fields("start --insecure --store d "+test.flags)...)
+		if r.Code != test.code || shards != test.shards || !strings.Contains(r.Stderr, test.stderr) || test.stderr == "" && r.Stderr != "" {
+			t.Errorf("%+v: %+v with %d shards", test, r, shards)
+		}
+	}
+}

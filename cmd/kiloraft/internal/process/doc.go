@@ -1,0 +1,3 @@
+// Package process has the commands that bring nodes up: start, init, demo, and cert for their certificates.
+// It also has version, and decides how a node divides the memory of its container.
+package process

@@ -1,0 +1,107 @@
+package process
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+)
+
+const maxInitialShards = catalog.InitialShardsMax
+
+func initCommand(cc *cli.Context) *cobra.Command {
+	shards := 1
+	var version uint32
+	cmd := &cobra.Command{
+		Use:   "init",
+		Short: "Create a cluster",
+		Long: "Create a cluster. Run this once, against one node that was started with an empty store and without --join. Other nodes " +
+			"join it with `kiloraft start --join`. If the node already has a cluster, nothing changes and the exit code is 1.\n\n" +
+			fmt.Sprintf("A cluster of more than %d shards begins with %d. They are split into the rest when they are replicated, or after ", catalog.DirectShardsMax, catalog.FoundingShards) +
+			"a few seconds if fewer than three nodes are there. The command waits for that. It continues after Ctrl-C.",
+		Example: `  kiloraft init
+  kiloraft init --endpoints 127.0.0.1:7400 --shards 8`,
+		Args: cli.NoArguments,
+		RunE: cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
+			switch {
+			case len(c.Endpoints) != 1:
+				return cli.Usagef("--endpoints: name one node, not %d: that node creates the cluster, and the others join it", len(c.Endpoints))
+			case shards < 1 || shards > maxInitialShards:
+				return cli.Usagef("--shards: it is %d and must be between 1 and %d", shards, maxInitialShards)
+			}
+			if err := checkFoundingVersion(ctx, c, version); err != nil {
+				return err
+			}
+			r, err := createCluster(ctx, c, &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version})
+			if err != nil {
+				return err
+			}
+			cluster, err := api.ToClusterID(r.GetClusterId())
+			if err != nil {
+				return err
+			}
+			if shards > catalog.DirectShardsMax {
+				fmt.Fprintf(cc.Stderr, "created cluster %v; other nodes join it with --join %s\n", cluster, c.Endpoints[0])
+				if _, err := cc.WaitWithProgress(ctx, c, func(s *kiloraftpb.StatusResponse) bool { return hasShards(s, shards) }); err != nil {
+					return err
+				}
+			}
+			return cc.PrintLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards, ClusterVersion: api.ToClusterVersion(r.GetClusterVersion())},
+				"created cluster %v with %s; other nodes join it with --join %s", cluster, output.Plural(uint64(shards), "shard"), c.Endpoints[0])
+		}),
+	}
+	cmd.Flags().IntVar(&shards, "shards", 1, "divide the keys into `N` shards at first")
+	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
+	return cmd
+}
+
+// checkFoundingVersion refuses a cluster version that this program or the node does not support. A node
+// that knows no versions would ignore it.
+func checkFoundingVersion(ctx context.Context, c *connection.Conn, number uint32) error {
+	version := api.ToClusterVersion(number)
+	if version == clusterversion.V1 {
+		return nil
+	}
+	if _, known := clusterversion.Lookup(version); !known || version > clusterversion.Newest {
+		return cli.Usagef("--cluster-version: it is %d, and this program supports 1 to %s", version, clusterversion.Newest.Describe())
+	}
+	info, err := connection.CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InfoResponse, error) {
+		return kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{}, grpc.WaitForReady(true))
+	})
+	if newest := api.ToClusterVersion(info.GetNewestClusterVersion()); err == nil && newest < version {
+		return fmt.Errorf("--cluster-version: it is %d, and the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
+	}
+	return err
+}
+
+// hasShards reports whether a new cluster has the user shards that it was asked for, and all are
+// replicated.
+func hasShards(s *kiloraftpb.StatusResponse, users int) bool {
+	return s.GetShards() > uint64(users) && connection.FullyReplicated(s)
+}
+
+// createCluster creates a cluster on the node at the first endpoint, as soon as that accepts
+// connections.
+func createCluster(ctx context.Context, c *connection.Conn, request *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {
+	return connection.CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InitResponse, error) {
+		return kiloraftpb.NewAdminClient(conn).Init(ctx, request, grpc.WaitForReady(true))
+	})
+}
+
+// initRecord is a new cluster as JSON.
+type initRecord struct {
+	Cluster string `json:"cluster"`
+	Node    uint64 `json:"node"`
+	Shards  int    `json:"shards"`
+
+	ClusterVersion clusterversion.Version `json:"cluster_version"`
+}

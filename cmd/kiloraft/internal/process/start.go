@@ -1,0 +1,122 @@
+package process
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+func startCommand(cc *cli.Context, runServer func(context.Context, server.Config) error, afterCollections func(context.Context, func(heapUse))) *cobra.Command {
+	c := server.Config{Version: cc.Build.String(), Listen: cli.DefaultEndpoint, HTTP: "127.0.0.1:7401"}
+	memory := cli.BytesFlag(storage.DefaultMemoryBytes)
+	locality := ""
+	level := "info"
+	cmd := &cobra.Command{
+		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
+		Short: "Run a node",
+		Long: "Run a node until SIGINT or SIGTERM. It hands its leaders over before it ends; a second signal ends it at once.\n\n" +
+			"With an existing store it continues as the same node of the same cluster. With an empty store it joins the cluster that --join leads to, and waits as long as there is none. Without --initial-shards a start never creates a " +
+			"second cluster, so a supervisor may repeat it after a disk was lost.\n\n" +
+			"A cluster is created by `kiloraft init`, once, against a node that was started without --join. Or give all nodes the same " +
+			"--join list of at least three addresses, their own included: they create a cluster when all of them are up and empty.\n\n" +
+			"With --certs-dir every port speaks mutual TLS. The folder contains node.crt and node.key, which `kiloraft cert` creates; " +
+			"changed files are read again without a restart. With --insecure every port speaks plaintext, on loopback addresses.",
+		Example: `  kiloraft start --insecure --store ./n1
+  kiloraft start --certs-dir ./certs --store ./n2 --listen 0.0.0.0:7400 --advertise n2.example.org:7400 --join n1.example.org:7400`,
+		Args: cli.NoArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c.MemoryBytes, c.CertsDir = int64(memory), cc.Global.CertsDir
+			if err := completeStartConfig(cc, &c); err != nil {
+				return err
+			}
+			if err := checkInitialShards(cc, cmd, &c); err != nil {
+				return err
+			}
+			var err error
+			if c.Locality, err = shard.ParseLocality(strings.Trim(input.Clean(locality), ", ")); err != nil {
+				return cli.Usagef("--locality: %v", err)
+			}
+			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
+			c.Logger = cc.Logger(level)
+			planMemory(cc, cmd, &c, afterCollections)
+			err = runServer(cmd.Context(), c)
+			if cmd.Context().Err() != nil && (err == nil || err == context.Canceled) {
+				return nil // a signal has stopped the node
+			}
+			return cli.FlagError(err)
+		},
+	}
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "output", "timeout")
+	f := cmd.Flags()
+	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
+	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; from 512MiB on the process takes at most twice as much; "+
+		"in a container the default is less than a quarter of its limit")
+	f.Var(cli.WordFlag(&c.Listen), "listen", "serve clients and other nodes on `ADDRESS`")
+	f.Var(cli.WordFlag(&c.Advertise), "advertise", "`ADDRESS` at which others reach this node (default: that of --listen)")
+	f.Var(cli.WordFlag(&c.HTTP), "http", "serve /livez, /readyz, /metrics and /debug/pprof/ on `ADDRESS`; empty disables it")
+	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
+	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
+	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
+	f.Var(&cli.ChoiceFlag{Value: &level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+	cli.GroupFlags(cmd, "Store", "store", "memory")
+	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
+	cli.GroupFlags(cmd, "Cluster", "join", "locality")
+	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level")
+	addInitialShardsFlag(cmd, &c)
+	return cmd
+}
+
+// completeStartConfig finds the store and spells all addresses as host:port. It refuses flags that cannot work, before
+// anything is written.
+func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
+	if c.Store, err = cc.StorePath(c.Store); err != nil {
+		return err
+	}
+	switch {
+	case c.Store == "":
+		return cli.Usagef("--store is missing: the folder of the node's data")
+	case !c.Insecure && c.CertsDir == "":
+		return cli.Usagef("give --certs-dir, the folder of the node's certificates (`kiloraft cert` creates them), or --insecure to serve plaintext on loopback addresses")
+	case c.Insecure && c.CertsDir != "":
+		return cli.Usagef("give --certs-dir or --insecure, not both")
+	case c.MemoryBytes < minMemory:
+		return cli.Usagef("--memory: it is %s and must be at least %s", output.BytesText(uint64(max(c.MemoryBytes, 0))), output.BytesText(minMemory))
+	}
+	for _, own := range []struct {
+		flag, anyHost string
+		address       *string
+	}{{"--listen", "0.0.0.0", &c.Listen}, {"--advertise", "", &c.Advertise}, {"--http", "0.0.0.0", &c.HTTP}} {
+		if *own.address == "" && own.flag != "--listen" {
+			continue
+		}
+		if *own.address, err = cc.OwnAddress(own.flag, *own.address, own.anyHost); err != nil {
+			return err
+		}
+		if err := checkInsecure(c, own.flag, *own.address); err != nil {
+			return err
+		}
+	}
+	if c.Join, err = cc.NodeAddresses("--join", c.Join); err != nil {
+		return err
+	}
+	return checkInsecure(c, "--join", c.Join...)
+}
+
+// checkInsecure refuses addresses of other machines under --insecure.
+func checkInsecure(c *server.Config, flag string, addresses ...string) error {
+	for _, address := range addresses {
+		if c.Insecure && !connection.IsLoopback(address) {
+			return cli.Usagef("%s: %s is not a loopback address; --insecure is for loopback addresses only", flag, address)
+		}
+	}
+	return nil
+}
