@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -19,7 +20,7 @@ import (
 // and lose in a crash what was not synced.
 type cluster struct {
 	t     testing.TB
-	env   *loop
+	env   *envtest.Env
 	nodes []*testNode // node i has ID i+1
 	cut   map[[2]shard.NodeID]bool
 	// lossPercent is the share of messages that are lost.
@@ -81,7 +82,7 @@ func (c *cluster) withoutSupport() {
 }
 
 func (n *testNode) open() {
-	n.env = &process{loop: n.c.env, driftPPM: n.driftPPM}
+	n.env = &process{Env: n.c.env, driftPPM: n.driftPPM}
 	var err error
 	fs := vfs.FS(n.fs)
 	if n.wrap != nil {
@@ -226,14 +227,14 @@ func (n *testNode) commitSync(b *storage.Batch) {
 func (c *cluster) until(what string, cond func() bool) {
 	c.t.Helper()
 	if !c.within(time.Minute, cond) {
-		c.t.Fatalf("%v: not within a minute: %s", c.env.now, what)
+		c.t.Fatalf("%v: not within a minute: %s", c.env.Now(), what)
 	}
 }
 
 // within runs the loop until cond holds, and reports whether it did so within d.
 func (c *cluster) within(d time.Duration, cond func() bool) bool {
-	for end := c.env.now + d; !cond(); {
-		if c.env.now > end || !c.env.step() {
+	for end := c.env.Now() + d; !cond(); {
+		if c.env.Now() > end || !c.env.Step() {
 			return false
 		}
 	}
@@ -249,7 +250,7 @@ func (c *cluster) ids() (ids []shard.NodeID) {
 }
 
 func (c *cluster) runFor(d time.Duration) {
-	for end := c.env.now + d; c.env.now < end && c.env.step(); {
+	for end := c.env.Now() + d; c.env.Now() < end && c.env.Step(); {
 	}
 }
 

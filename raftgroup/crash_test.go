@@ -61,7 +61,7 @@ func newCrashRun(t testing.TB, seed uint64, sampling crashSampling, shards []sha
 		sampling: sampling, kinds: map[string]int{}, reached: map[shard.NodeID]map[shard.ID]recovered{}}
 	r.disks.watch = r.copyDisks
 	r.c.asynchronous = true
-	r.c.env.idle = r.waitForSyncs
+	r.c.env.Idle = r.waitForSyncs
 	for _, n := range r.c.nodes {
 		n.wrap = func(vfs.FS) vfs.FS { return r.disks.attach(n.id, n.fs) }
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -14,7 +15,7 @@ import (
 // The machine may be known to other goroutines as soon as NewMachine has created it. They may ask
 // its group for a turn before newGroup returns.
 func TestTurnBeforeTheGroupIsComplete(t *testing.T) {
-	e := newThreads()
+	e := prod.New()
 	engine, err := storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), MemoryBytes: 32 << 20, Env: e,
 		Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { panic(err) }})
 	if err != nil {
@@ -43,7 +44,7 @@ func TestTurnBeforeTheGroupIsComplete(t *testing.T) {
 	}
 	<-ran
 	hosts[1].Close()
-	e.close()
+	e.Close()
 	if err := engine.Close(); err != nil {
 		t.Error(err)
 	}

@@ -39,8 +39,8 @@ func TestLoneVoterLeadsAtOnce(t *testing.T) {
 	c.bootstrap(5, 1)
 	c.start()
 	c.waitLeader(5)
-	if c.env.now > 50*time.Millisecond {
-		t.Errorf("elected after %v", c.env.now)
+	if c.env.Now() > 50*time.Millisecond {
+		t.Errorf("elected after %v", c.env.Now())
 	}
 	c.put(5, "k=v")
 	c.mustRead(5, "k", "v")
@@ -295,10 +295,10 @@ func TestDeposedLeaderServesNoReads(t *testing.T) {
 	old := c.waitLeader(5)
 	c.isolate(old.id)
 	var reads []*outcome
-	stop := c.env.now + 10*time.Second // enough for several elections
+	stop := c.env.Now() + 10*time.Second // enough for several elections
 	var written *outcome
 	underLease := 0
-	for c.env.now < stop {
+	for c.env.Now() < stop {
 		if written == nil || !written.done() {
 			underLease = len(reads) + 1
 		}
@@ -444,14 +444,14 @@ func TestNextReadsFollowAtOnce(t *testing.T) {
 	c.start()
 	c.put(5, "k=v")
 	l := c.waitLeader(5)
-	began := c.env.now
+	began := c.env.Now()
 	for range 20 {
 		first := l.read(5, "k")
 		c.until("asked", func() bool { return l.group(5).reads.inFlight != nil })
 		second := l.read(5, "k")
 		c.until("served", func() bool { return first.done() && second.done() })
 	}
-	if d := c.env.now - began; d > 400*time.Millisecond {
+	if d := c.env.Now() - began; d > 400*time.Millisecond {
 		t.Errorf("20 pairs of reads took %v, two round trips each", d)
 	}
 }
@@ -578,7 +578,7 @@ func TestManyGroupsElect(t *testing.T) {
 	for id := shard.ID(1); id <= groups; id++ {
 		c.bootstrap(id, 1, 2, 3)
 	}
-	began := c.env.now
+	began := c.env.Now()
 	c.start()
 	led := func() bool {
 		for id := shard.ID(1); id <= groups; id++ {
@@ -590,7 +590,7 @@ func TestManyGroupsElect(t *testing.T) {
 	}
 	for !led() {
 		c.runFor(100 * time.Millisecond)
-		if c.env.now-began > 10*time.Second {
+		if c.env.Now()-began > 10*time.Second {
 			t.Fatal("not all groups have a leader after 10 s")
 		}
 	}

@@ -99,7 +99,7 @@ func TestJointStateIsFinishedByWhoeverLeads(t *testing.T) {
 		if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, out.id)}); err != nil {
 			t.Fatal(err)
 		}
-		joint := c.env.now
+		joint := c.env.Now()
 		if crash {
 			l.crash()
 		}
@@ -111,7 +111,7 @@ func TestJointStateIsFinishedByWhoeverLeads(t *testing.T) {
 			d := n.machine(5).Descriptor()
 			return !d.IsJoint()
 		})
-		if took := c.env.now - joint; !crash && took < time.Second {
+		if took := c.env.Now() - joint; !crash && took < time.Second {
 			t.Errorf("left after %v: who asked for it has no time to do so", took)
 		}
 		if n := c.waitLeader(5); n == out {
@@ -306,7 +306,7 @@ func lostCommitAfterRemoval(t testing.TB) error {
 		t.Fatal(err)
 	}
 	for !gone.free(5) {
-		c.env.step()
+		c.env.Step()
 	}
 	l.crash()
 	l.start()

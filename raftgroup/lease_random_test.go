@@ -37,9 +37,9 @@ func leasesAtRandom(t *testing.T, seed uint64) error {
 	}
 	for range 60 {
 		c.injectFault(rnd, shard.ID(low+rnd.IntN(high-low+1)))
-		for end := c.env.now + time.Duration(rnd.IntN(1500))*time.Millisecond; c.env.now < end && c.env.step(); {
+		for end := c.env.Now() + time.Duration(rnd.IntN(1500))*time.Millisecond; c.env.Now() < end && c.env.Step(); {
 			if err := check(); err != nil {
-				return fmt.Errorf("seed %d, %v: %w", seed, c.env.now, err)
+				return fmt.Errorf("seed %d, %v: %w", seed, c.env.Now(), err)
 			}
 		}
 	}

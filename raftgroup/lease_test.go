@@ -53,7 +53,7 @@ func (c *cluster) leadBy(n *testNode) {
 // elected.
 func (c *cluster) leaseConflict(id shard.ID, d time.Duration) error {
 	terms := map[shard.ID]uint64{}
-	for end := c.env.now + d; c.env.now < end && c.env.step(); {
+	for end := c.env.Now() + d; c.env.Now() < end && c.env.Step(); {
 		if err := c.checkLeases(id, terms); err != nil {
 			return err
 		}

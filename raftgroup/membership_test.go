@@ -141,7 +141,7 @@ func TestMembershipRefusals(t *testing.T) {
 	c.mustAgree(5)
 	split := l.propose(5, "version")
 	for len(l.group(5).proposals.pending) == 0 {
-		c.env.step()
+		c.env.Step()
 	}
 	leave := propose(term, m.state.Descriptor.Epoch, shard.Change{Kind: shard.LeaveJoint})
 	c.until("decided", leave.done)

@@ -7,13 +7,13 @@ import (
 
 // pause stops a node's process: none of its steps run until resume. They are not lost, and
 // neither is what arrives meanwhile. Its clock goes on.
-func (p *process) pause() { p.paused, p.pausedAt = true, p.loop.Now() }
+func (p *process) pause() { p.paused, p.pausedAt = true, p.Env.Now() }
 
 // resume lets a paused process go on, with the steps that were due first.
 func (p *process) resume() {
 	if p.paused {
 		p.paused = false
-		p.pauses += p.loop.Now() - p.pausedAt
+		p.pauses += p.Env.Now() - p.pausedAt
 	}
 	held := p.held
 	p.held = nil
@@ -50,7 +50,7 @@ func pausedLeaderReads(t testing.TB, seed uint64) error {
 	old.env.resume()
 	for range 5 { // some more, while it learns of its successor
 		late = append(late, old.read(5, "k"))
-		c.env.step()
+		c.env.Step()
 	}
 	c.heal()
 	for i, o := range late {

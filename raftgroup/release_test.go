@@ -35,9 +35,9 @@ func deafLeader(t testing.TB) error {
 	var first time.Duration
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool {
 		if e.released != 0 && first == 0 {
-			first = c.env.now
+			first = c.env.Now()
 		}
-		return e.released == 0 || c.env.now > first
+		return e.released == 0 || c.env.Now() > first
 	}
 	return c.mustReplace(l)
 }

@@ -619,7 +619,7 @@ func TestCrashDuringRemoval(t *testing.T) {
 			t.Fatal(o.err)
 		}
 		for range seed {
-			c.env.step()
+			c.env.Step()
 		}
 		if seed%2 == 1 {
 			c.until("it is gone", func() bool { return from.free(5) })
@@ -697,7 +697,7 @@ func TestRemovedReplicaSendsNothing(t *testing.T) {
 		}
 		g.removal.learn(9)
 		for !n.free(5) {
-			c.env.step()
+			c.env.Step()
 		}
 		c.filter = func(from, _ shard.NodeID, _ *envelope) bool { return from == n.id }
 		c.runFor(50 * time.Millisecond)

@@ -97,7 +97,7 @@ func (s *scenario) run(t *testing.T, d *datadriven.TestData) string {
 		changes := parseChanges(t, d.Input)
 		err := c.change(scenarioShard, changes...)
 		// A learner that has its snapshot may not have acknowledged it yet.
-		for end := c.env.now + time.Second; errors.As(err, new(*shard.NotReadyError)) && c.env.now < end; {
+		for end := c.env.Now() + time.Second; errors.As(err, new(*shard.NotReadyError)) && c.env.Now() < end; {
 			c.runFor(10 * time.Millisecond)
 			err = c.change(scenarioShard, changes...)
 		}

@@ -71,9 +71,9 @@ func sleepingLeaderDies(t testing.TB, seed uint64) error {
 		t.Errorf("a group that sleeps has sent %d messages", sent)
 	}
 	l.crash()
-	died := c.env.now
+	died := c.env.Now()
 	c.within(20*time.Second, func() bool { return c.leader(5) != nil })
-	if gap := c.env.now - died; gap > defaultSupportDuration+500*time.Millisecond {
+	if gap := c.env.Now() - died; gap > defaultSupportDuration+500*time.Millisecond {
 		return fmt.Errorf("there was no leader for %v after the death of one", gap)
 	}
 	return nil
@@ -147,10 +147,10 @@ func TestIdleHostHasNoTicks(t *testing.T) {
 		t.Errorf("%d ticks of an idle host", ticks)
 	}
 
-	began := c.env.now
+	began := c.env.Now()
 	c.put(5, "k=w")
 	c.until("the leader's host ticks", func() bool { return c.node(1).host.ticks.Load() > before })
-	if took := c.env.now - began; took > 2*c.node(1).host.cfg.Tick {
+	if took := c.env.Now() - began; took > 2*c.node(1).host.cfg.Tick {
 		t.Errorf("%v until the first tick", took)
 	}
 

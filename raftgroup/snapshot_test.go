@@ -268,7 +268,7 @@ func TestSnapshotsReserveTheirSpan(t *testing.T) {
 			if far.machine(5).installing && !reserved {
 				t.Fatal("an installation without a reservation")
 			}
-			c.env.step()
+			c.env.Step()
 		}
 		c.mustAgree(5)
 		if reserved {
@@ -293,7 +293,7 @@ func TestCrashDuringInstallation(t *testing.T) {
 			c.heal()
 			c.until("an installation begins", func() bool { return far.machine(5).installing || far.machine(5).installs > 0 })
 			for range steps * 2 {
-				c.env.step()
+				c.env.Step()
 			}
 			if far.group(5).incomingSnapshot.parked() {
 				parked++
@@ -561,9 +561,9 @@ func TestWaitingSnapshotHoldsNothingBack(t *testing.T) {
 		})
 		return false
 	}
-	for end := c.env.now + c.queueDelay; c.env.now < end; {
+	for end := c.env.Now() + c.queueDelay; c.env.Now() < end; {
 		c.runFor(10 * time.Second)
-		if c.env.now < end-10*time.Second && (far.machine(5).installs > 1 || c.snapshotsSent != sent+1) {
+		if c.env.Now() < end-10*time.Second && (far.machine(5).installs > 1 || c.snapshotsSent != sent+1) {
 			t.Fatalf("%d snapshots while one waits", c.snapshotsSent-sent)
 		}
 	}

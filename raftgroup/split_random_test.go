@@ -18,13 +18,13 @@ import (
 // mustRest checks that the loop has nothing to do between ticks: no group gets turns forever.
 func (c *cluster) mustRest(when string) {
 	c.t.Helper()
-	now := c.env.now
+	now := c.env.Now()
 	for range 100_000 {
-		if !c.env.step() || c.env.now > now+time.Second {
+		if !c.env.Step() || c.env.Now() > now+time.Second {
 			return
 		}
 	}
-	c.t.Fatalf("%s: 100,000 steps, and %v have passed", when, c.env.now-now)
+	c.t.Fatalf("%s: 100,000 steps, and %v have passed", when, c.env.Now()-now)
 }
 
 // childBeforeSplit returns a node that lags behind the split of shard 5 at "m", and the replica
@@ -259,7 +259,7 @@ func splitsAtRandom(t *testing.T, seed uint64) {
 		case p < 97:
 			c.filter = nil
 		}
-		for end := c.env.now + time.Duration(rnd.IntN(400))*time.Millisecond; c.env.now < end && c.env.step(); {
+		for end := c.env.Now() + time.Duration(rnd.IntN(400))*time.Millisecond; c.env.Now() < end && c.env.Step(); {
 			if rnd.IntN(10) == 0 {
 				check()
 			}

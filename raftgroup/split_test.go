@@ -58,12 +58,12 @@ func TestSplit(t *testing.T) {
 		c := clusterToSplit(t, 300+seed, 3)
 		c.mustAgree(5)
 		l := c.waitLeader(5)
-		began := c.env.now
+		began := c.env.Now()
 		c.split(5, "m", 9)
 		if c.waitLeader(9) != l {
 			t.Error("the child is not led by the node of the parent's leader")
 		}
-		if took := c.env.now - began; took > 50*time.Millisecond {
+		if took := c.env.Now() - began; took > 50*time.Millisecond {
 			t.Errorf("the child had a leader after %v: it is to campaign at once", took)
 		}
 		o := l.propose(5, "z1=lost")

@@ -22,7 +22,7 @@ func checkDurable(n *testNode, e *envelope) {
 	if m.Reject || m.Type != raftpb.MsgVoteResp && m.Type != raftpb.MsgAppResp {
 		return
 	}
-	end := &process{loop: newLoop(1)}
+	end := &process{Env: newLoop(1)}
 	engine, err := storage.Open(storage.Config{Dir: "store", FS: n.fs.CrashClone(vfs.CrashCloneCfg{}), MemoryBytes: 16 << 20,
 		Env: end, Simulated: true, Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) }})
 	if err != nil {
@@ -107,7 +107,7 @@ func TestRepeatedVoteWaitsForTheFirst(t *testing.T) {
 			rounds, again = r, again+1
 			ask() // the first vote is committed, and being synced
 		}
-		if !c.env.step() {
+		if !c.env.Step() {
 			t.Fatal("it does not vote")
 		}
 	}

@@ -7,90 +7,16 @@ import (
 	"log/slog"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
-
-// threads is an env.Env with one goroutine per queue, as in production.
-type threads struct {
-	start time.Time
-	rnd   atomic.Uint64
-	stop  chan struct{}
-	all   sync.WaitGroup
-}
-
-func newThreads() *threads { return &threads{start: time.Now(), stop: make(chan struct{})} }
-
-// close stops all queues, and waits for them.
-func (e *threads) close() {
-	close(e.stop)
-	e.all.Wait()
-}
-
-func (e *threads) Now() time.Duration { return time.Since(e.start) }
-func (e *threads) Uint64() uint64 {
-	z := e.rnd.Add(0x9e3779b97f4a7c15)
-	z = (z ^ (z >> 30)) * 0xbf58476d1ce4e5b9
-	return z ^ (z >> 31)
-}
-func (e *threads) AfterFunc(d time.Duration, q env.Queue, step func()) env.Timer {
-	return time.AfterFunc(d, func() { q.Submit(step) })
-}
-func (e *threads) NewQueue(string) env.Queue { return e.NewPool("", 1) }
-func (e *threads) NewPool(_ string, n int) env.Queue {
-	q := &threadQueue{wake: make(chan struct{}, n), e: e}
-	for range n {
-		e.all.Add(1)
-		go q.run()
-	}
-	return q
-}
-
-type threadQueue struct {
-	e     *threads
-	mu    sync.Mutex
-	steps []func()
-	wake  chan struct{}
-}
-
-func (q *threadQueue) Submit(step func()) {
-	q.mu.Lock()
-	q.steps = append(q.steps, step)
-	q.mu.Unlock()
-	select {
-	case q.wake <- struct{}{}:
-	default:
-	}
-}
-
-func (q *threadQueue) run() {
-	defer q.e.all.Done()
-	for {
-		q.mu.Lock()
-		var step func()
-		if len(q.steps) > 0 {
-			step = q.steps[0]
-			q.steps = q.steps[1:]
-		}
-		q.mu.Unlock()
-		if step != nil {
-			step()
-			continue
-		}
-		select {
-		case <-q.wake:
-		case <-q.e.stop:
-			return
-		}
-	}
-}
 
 // direct is a Transport between hosts of one process. It has a queue for each pair of nodes, and
 // puts into one frame what is sent while the last frame is delivered.
@@ -105,7 +31,7 @@ type direct struct {
 	snapshots env.Queue
 }
 
-func newDirect(e *threads, from shard.NodeID, hosts *[4]*Host) *direct {
+func newDirect(e *prod.Env, from shard.NodeID, hosts *[4]*Host) *direct {
 	d := &direct{from: from, hosts: hosts, snapshots: e.NewPool("", 2)}
 	for i := range d.out {
 		d.out[i].q = e.NewQueue("")
@@ -168,7 +94,7 @@ func (d *direct) SendSnapshot(to shard.NodeID, open func() (OutgoingSnapshot, er
 
 // trio is three hosts on goroutines.
 type trio struct {
-	env      *threads
+	env      *prod.Env
 	engines  [4]*storage.Engine
 	hosts    [4]*Host
 	mu       sync.Mutex
@@ -194,7 +120,7 @@ func (m *trioMachine) LeaderChanged(l Leadership) {
 }
 
 func newTrio(t testing.TB, groups int, fs func() vfs.FS, dir string, tick time.Duration) *trio {
-	c := &trio{env: newThreads(), machines: map[[2]uint64]*trioMachine{}}
+	c := &trio{env: prod.New(), machines: map[[2]uint64]*trioMachine{}}
 	c.changed = sync.NewCond(&c.mu)
 	for n := 1; n <= 3; n++ {
 		var err error
@@ -239,7 +165,7 @@ func (c *trio) close(t testing.TB) {
 	for n := 1; n <= 3; n++ {
 		c.hosts[n].Close()
 	}
-	c.env.close()
+	c.env.Close()
 	for n := 1; n <= 3; n++ {
 		if err := c.engines[n].Close(); err != nil {
 			t.Error(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 )
 
 const v1, v2 = clusterversion.V1, clusterversion.V2
@@ -55,7 +56,7 @@ func TestRaiseMinimumFails(t *testing.T) {
 	for failing := int32(1); ; failing++ {
 		var countdown atomic.Int32
 		mem := vfs.NewCrashableMem()
-		e := open(t, Config{Simulated: true, Env: newFakeEnv(1), FS: errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		e := open(t, Config{Simulated: true, Env: envtest.New(1), FS: errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if (op.Path == "store" || strings.Contains(op.Path, formatFileName)) && countdown.Load() > 0 && countdown.Add(-1) == 0 {
 				return errorfs.ErrInjected
 			}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -131,7 +132,7 @@ func TestFailedManifestStopsTheEngine(t *testing.T) {
 }
 
 func TestFailedSimulatedSyncStopsTheEngine(t *testing.T) {
-	env := newFakeEnv(1)
+	env := envtest.New(1)
 	e, fs, failed := fatalProbe(t, Config{Simulated: true, Env: env})
 	b := e.NewBatch()
 	b.PutIdentity(Identity{Node: 1})
@@ -139,14 +140,14 @@ func TestFailedSimulatedSyncStopsTheEngine(t *testing.T) {
 		t.Fatal(err)
 	}
 	fs.breakFiles(".log")
-	for env.step() {
+	for env.Step() {
 	}
 	checkStopped(t, e, failed)
 }
 
 // A flush rotates the WAL, and Pebble panics if that is broken.
 func TestFailedSimulatedEngineDoesNotFlush(t *testing.T) {
-	e, fs, failed := fatalProbe(t, Config{Simulated: true, Env: newFakeEnv(1)})
+	e, fs, failed := fatalProbe(t, Config{Simulated: true, Env: envtest.New(1)})
 	commit(t, e, func(b *Batch) { b.PutIdentity(Identity{Node: 1}) })
 	fs.breakFiles(".log")
 	if err := e.syncWAL(); err == nil {

@@ -8,12 +8,10 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -121,70 +119,6 @@ func dump(t testing.TB, e *Engine, span shard.Span) []string {
 	}
 	return lines
 }
-
-// fakeEnv runs steps when step is called, in the order of time and submission.
-type fakeEnv struct {
-	now   time.Duration
-	seed  uint64
-	steps []fakeStep
-	order int
-}
-
-type fakeStep struct {
-	at    time.Duration
-	order int
-	run   func()
-}
-
-var _ env.Env = (*fakeEnv)(nil)
-
-func newFakeEnv(seed uint64) *fakeEnv { return &fakeEnv{seed: seed} }
-
-func (e *fakeEnv) Now() time.Duration { return e.now }
-
-func (e *fakeEnv) AfterFunc(d time.Duration, _ env.Queue, step func()) env.Timer {
-	e.order++
-	e.steps = append(e.steps, fakeStep{e.now + max(d, 0), e.order, step})
-	return fakeTimer{}
-}
-
-// Uint64 is SplitMix64.
-func (e *fakeEnv) Uint64() uint64 {
-	e.seed += 0x9e3779b97f4a7c15
-	z := e.seed
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return z ^ z>>31
-}
-
-func (e *fakeEnv) NewQueue(string) env.Queue     { return fakeQueue{e} }
-func (e *fakeEnv) NewPool(string, int) env.Queue { return fakeQueue{e} }
-
-// step runs the next step. It returns false if there is none.
-func (e *fakeEnv) step() bool {
-	if len(e.steps) == 0 {
-		return false
-	}
-	next := 0
-	for i, s := range e.steps {
-		if n := e.steps[next]; s.at < n.at || s.at == n.at && s.order < n.order {
-			next = i
-		}
-	}
-	s := e.steps[next]
-	e.steps = slices.Delete(e.steps, next, next+1)
-	e.now = s.at
-	s.run()
-	return true
-}
-
-type fakeQueue struct{ e *fakeEnv }
-
-func (q fakeQueue) Submit(step func()) { q.e.AfterFunc(0, nil, step) }
-
-type fakeTimer struct{}
-
-func (fakeTimer) Stop() bool { return false }
 
 // collector collects values from several goroutines.
 type collector[T any] struct {

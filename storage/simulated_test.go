@@ -9,16 +9,17 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func openSimulated(t testing.TB, fs vfs.FS, env *fakeEnv) *Engine {
+func openSimulated(t testing.TB, fs vfs.FS, env *envtest.Env) *Engine {
 	t.Helper()
 	return open(t, Config{FS: fs, Env: env, Simulated: true})
 }
 
 func TestSimulatedCrashLosesExactlyWhatWasNotSynced(t *testing.T) {
-	env := newFakeEnv(1)
+	env := envtest.New(1)
 	fs := vfs.NewCrashableMem()
 	e := openSimulated(t, fs, env)
 	put := func(n int, synced bool, done *bool) {
@@ -35,7 +36,7 @@ func TestSimulatedCrashLosesExactlyWhatWasNotSynced(t *testing.T) {
 		}
 	}
 	inCrash := func() int {
-		crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), newFakeEnv(2))
+		crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), envtest.New(2))
 		book, err := crashed.AddressBook()
 		if err != nil {
 			t.Fatal(err)
@@ -52,10 +53,10 @@ func TestSimulatedCrashLosesExactlyWhatWasNotSynced(t *testing.T) {
 	if n := inCrash(); n != 0 || first || second {
 		t.Fatalf("before the sync event: %d commits are durable, completions %t %t", n, first, second)
 	}
-	if !env.step() || !first || !second {
+	if !env.Step() || !first || !second {
 		t.Fatal("one event does not serve all commits before it")
 	}
-	if env.step() {
+	if env.Step() {
 		t.Fatal("a second event without a commit")
 	}
 	put(4, false, nil)
@@ -68,7 +69,7 @@ func TestSimulatedCrashLosesExactlyWhatWasNotSynced(t *testing.T) {
 	if n := inCrash(); n != 3 {
 		t.Fatalf("%d commits are durable before the second event", n)
 	}
-	env.step()
+	env.Step()
 	if n := inCrash(); n != 4 || !third {
 		t.Fatalf("an empty batch's sync left %d durable, completed %t", n, third)
 	}
@@ -86,7 +87,7 @@ func TestSimulatedSyncMayBeOverBeforeTheNextCommit(t *testing.T) {
 		{always, always, "02 02 12 14 24"},
 		{always, never, "02 02 12 12 24"},
 	} {
-		env := newFakeEnv(1)
+		env := envtest.New(1)
 		fs := vfs.NewCrashableMem()
 		e := open(t, Config{FS: fs, Env: env, Simulated: true, SyncsEarlyPerMille: c.first})
 		called := 0
@@ -105,7 +106,7 @@ func TestSimulatedSyncMayBeOverBeforeTheNextCommit(t *testing.T) {
 		}
 		var seen []string
 		look := func() {
-			crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), newFakeEnv(2))
+			crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), envtest.New(2))
 			book, err := crashed.AddressBook()
 			if err != nil {
 				t.Fatal(err)
@@ -117,22 +118,22 @@ func TestSimulatedSyncMayBeOverBeforeTheNextCommit(t *testing.T) {
 		look()
 		put(3, false)
 		look()
-		env.step()
+		env.Step()
 		look()
-		if env.step() {
+		if env.Step() {
 			t.Error("a second event without a commit")
 		}
 		e.cfg.SyncsEarlyPerMille = c.second
 		put(4, true)
 		look()
-		env.step()
+		env.Step()
 		look()
 		if got := strings.Join(seen, " "); got != c.want {
 			t.Errorf("%d, then %d of 1000 early: %s, want %s", c.first, c.second, got, c.want)
 		}
 	}
 	// An early sync does not cover a later commit of the same event.
-	env := newFakeEnv(1)
+	env := envtest.New(1)
 	fs := vfs.NewCrashableMem()
 	e := open(t, Config{FS: fs, Env: env, Simulated: true})
 	for i, early := range []int{always, never} {
@@ -143,8 +144,8 @@ func TestSimulatedSyncMayBeOverBeforeTheNextCommit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	env.step()
-	crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), newFakeEnv(2))
+	env.Step()
+	crashed := openSimulated(t, fs.CrashClone(vfs.CrashCloneCfg{}), envtest.New(2))
 	if book, err := crashed.AddressBook(); err != nil || len(book) != 2 {
 		t.Errorf("%d of 2 commits are durable when both are called of, %v", len(book), err)
 	}
@@ -201,7 +202,7 @@ func (f *tracingFile) SyncData() error {
 // simulatedRun runs operations of one seed. It returns the operations on the disk, and what
 // crashes at several moments would leave.
 func simulatedRun(t *testing.T, seed uint64) (trace, crashes string) {
-	env := newFakeEnv(seed)
+	env := envtest.New(seed)
 	mem := vfs.NewCrashableMem()
 	fs := &tracingFS{FS: mem}
 	e := open(t, Config{FS: fs, Env: env, Simulated: true, SyncsEarlyPerMille: 300})
@@ -226,10 +227,10 @@ func simulatedRun(t *testing.T, seed uint64) (trace, crashes string) {
 			t.Fatal(err)
 		}
 		if env.Uint64()%3 == 0 {
-			env.step()
+			env.Step()
 		}
 		if i%250 == 0 {
-			crashed := openSimulated(t, mem.CrashClone(vfs.CrashCloneCfg{}), newFakeEnv(seed))
+			crashed := openSimulated(t, mem.CrashClone(vfs.CrashCloneCfg{}), envtest.New(seed))
 			for _, line := range dump(t, crashed, shard.UserSpan()) {
 				key, value, _ := strings.Cut(line, "=")
 				fmt.Fprintf(&left, "%d: %s %d\n", i, key, len(value))

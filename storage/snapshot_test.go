@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -525,7 +526,7 @@ func TestInstallSimulated(t *testing.T) {
 	state := fill(t, source, userSpan("d", "f"), 3000, "new", 300)
 	want := dump(t, source, shard.UserSpan())
 	chunks := export(t, source, testShard)
-	env := newFakeEnv(1)
+	env := envtest.New(1)
 	fs := vfs.NewCrashableMem()
 	e := openSimulated(t, fs, env)
 	prepareReceiver(t, e, userSpan("d", "f"))

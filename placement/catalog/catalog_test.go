@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/placement/internal/fake"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,13 +16,13 @@ import (
 // fixture is a catalog over a meta shard in memory.
 type fixture struct {
 	t   *testing.T
-	env *fake.Env
+	env *envtest.Env
 	kv  *fake.KV
 	*Catalog
 }
 
 func newFixture(t *testing.T) *fixture {
-	e := fake.NewEnv(1)
+	e := envtest.New(1)
 	kv := fake.NewKV(e, 2*time.Millisecond)
 	return &fixture{t: t, env: e, kv: kv, Catalog: New(kv, e, e.NewQueue("catalog"))}
 }
@@ -31,8 +32,8 @@ func (h *fixture) wait(start func(done func())) {
 	h.t.Helper()
 	calls := 0
 	start(func() { calls++ })
-	h.env.RunUntil(func() bool { return calls > 0 }, h.env.Now()+time.Hour)
-	h.env.RunFor(time.Minute)
+	h.env.Run(time.Hour, func() bool { return calls > 0 })
+	h.env.Advance(time.Minute)
 	if calls != 1 {
 		h.t.Fatalf("done was called %d times", calls)
 	}
@@ -257,13 +258,13 @@ func (atOnce) Do(_ shard.Command, _ time.Duration, done func(shard.Result, error
 
 // Whoever calls a catalog works on its own state when a result arrives. So results arrive on its queue.
 func TestResultsArriveOnTheQueue(t *testing.T) {
-	e := fake.NewEnv(1)
+	e := envtest.New(1)
 	arrived := false
 	New(atOnce{}, e, e.NewQueue("catalog")).ListNodes(func([]router.NodeRecord, error) { arrived = true })
 	if arrived {
 		t.Error("a result arrived outside the queue")
 	}
-	e.RunFor(time.Second)
+	e.Advance(time.Second)
 	if !arrived {
 		t.Error("no result arrived")
 	}

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/placement/internal/fake"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -28,7 +29,7 @@ type model struct {
 type modelTest struct {
 	t *rapid.T
 	c *Catalog
-	e *fake.Env
+	e *envtest.Env
 	m *model
 	// lost is the number of answers that the current call has lost. It would fail after
 	// attemptsMax.
@@ -40,7 +41,7 @@ func (b *modelTest) wait(start func(done func())) {
 	calls := 0
 	b.lost = 0
 	start(func() { calls++ })
-	b.e.RunUntil(func() bool { return calls > 0 }, b.e.Now()+time.Hour)
+	b.e.Run(time.Hour, func() bool { return calls > 0 })
 	if calls != 1 {
 		b.t.Fatalf("done was called %d times", calls)
 	}
@@ -54,7 +55,7 @@ func TestCatalogAgreesWithAModel(t *testing.T) { rapid.Check(t, catalogAgreesWit
 func FuzzCatalog(f *testing.F) { f.Fuzz(rapid.MakeFuzz(catalogAgreesWithAModel)) }
 
 func catalogAgreesWithAModel(t *rapid.T) {
-	e := fake.NewEnv(1)
+	e := envtest.New(1)
 	kv := fake.NewKV(e, time.Millisecond)
 	kv.PageRows = 2
 	b := &modelTest{t: t, e: e, c: New(kv, e, e.NewQueue("catalog")), m: &model{nodes: map[shard.NodeID]router.NodeRecord{}, operations: map[shard.ID]Operation{},

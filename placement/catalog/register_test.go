@@ -3,6 +3,7 @@ package catalog
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -91,7 +92,7 @@ func TestSameStoreStartedTwiceRefused(t *testing.T) {
 		pending := 2
 		h.RegisterNode(a, func(err error) { errs[0] = err; pending-- })
 		h.RegisterNode(b, func(err error) { errs[1] = err; pending-- })
-		h.env.RunUntil(func() bool { return pending == 0 }, 1<<62)
+		h.env.Run(time.Hour, func() bool { return pending == 0 })
 		if (errs[0] == nil) == (errs[1] == nil) {
 			t.Fatalf("%v", errs)
 		}

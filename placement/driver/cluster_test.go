@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/internal/fake"
@@ -17,7 +18,7 @@ import (
 // node receives few snapshots at a time.
 type cluster struct {
 	t        testing.TB
-	env      *fake.Env
+	env      *envtest.Env
 	nodes    map[shard.NodeID]bool // live
 	silent   map[shard.NodeID]bool // live, but does not answer polls
 	indexing shard.NodeID
@@ -69,7 +70,7 @@ const (
 )
 
 func newCluster(t testing.TB, nodes, users int) *cluster {
-	w := &cluster{t: t, env: fake.NewEnv(7), nodes: map[shard.NodeID]bool{}, silent: map[shard.NodeID]bool{}, snapshots: map[shard.NodeID]int{}, snapshotTime: snapshotTimeMin}
+	w := &cluster{t: t, env: envtest.New(7), nodes: map[shard.NodeID]bool{}, silent: map[shard.NodeID]bool{}, snapshots: map[shard.NodeID]int{}, snapshotTime: snapshotTimeMin}
 	w.kv = fake.NewKV(w.env, callTime)
 	w.records = catalog.New(w.kv, w.env, w.env.NewQueue("catalog"))
 	for n := 1; n <= nodes; n++ {
@@ -349,7 +350,7 @@ func (w *cluster) until(within time.Duration, what string, condition func() bool
 		if w.env.Now() >= start+within {
 			w.t.Fatalf("after %v not yet: %s; leaders %v; %v", within, what, w.leaders(), w.checkVoters(3))
 		}
-		w.env.RunFor(5 * time.Millisecond)
+		w.env.Advance(5 * time.Millisecond)
 	}
 	return w.env.Now() - start
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/internal/fake"
 	"github.com/kiloraft/kiloraft/router"
@@ -13,14 +14,14 @@ import (
 // updaterTest is the updater of node 1 over a directory in memory.
 type updaterTest struct {
 	t   *testing.T
-	env *fake.Env
+	env *envtest.Env
 	kv  *fake.KV
 	*DirectoryUpdater
 	ds []shard.Descriptor
 }
 
 func newUpdaterTest(t *testing.T, users int) *updaterTest {
-	e := fake.NewEnv(3)
+	e := envtest.New(3)
 	kv := fake.NewKV(e, 4*time.Millisecond)
 	c := catalog.New(kv, e, e.NewQueue("catalog"))
 	ds, err := catalog.InitialDescriptors(1, users)
@@ -52,7 +53,7 @@ func (f *updaterTest) entry(i int) router.DirectoryRecord {
 // finish waits a minute and checks that no update is left.
 func (f *updaterTest) finish() {
 	f.t.Helper()
-	f.env.RunFor(time.Minute)
+	f.env.Advance(time.Minute)
 	if len(f.pending) != 0 || len(f.ready) != 0 || f.inFlight != 0 || len(f.mu.inbox) != 0 {
 		f.t.Fatalf("left: %d tasks, %d ready, %d in flight, %d in the inbox", len(f.pending), len(f.ready), f.inFlight, len(f.mu.inbox))
 	}
@@ -87,7 +88,7 @@ func TestUpdaterWritesOnlyTheNewestDescriptor(t *testing.T) {
 func TestUpdaterWritesChangesDuringAnUpdate(t *testing.T) {
 	f := newUpdaterTest(t, 3)
 	f.DescriptorChanged(f.changed(2, 2), true, 5)
-	f.env.RunUntil(func() bool { return f.kv.Outstanding > 0 }, time.Hour)
+	f.env.Run(time.Hour, func() bool { return f.kv.Outstanding > 0 })
 	f.DescriptorChanged(f.changed(2, 3), true, 5)
 	f.finish()
 	if e := f.entry(2); e.Descriptor.Epoch.ConfVersion != 3 {
@@ -96,7 +97,7 @@ func TestUpdaterWritesChangesDuringAnUpdate(t *testing.T) {
 	// The same if the event arrives while the update is in flight.
 	f.kv.Latency = 400 * time.Millisecond
 	f.DescriptorChanged(f.changed(2, 4), true, 5)
-	f.env.RunFor(gatherDelay + 10*time.Millisecond)
+	f.env.Advance(gatherDelay + 10*time.Millisecond)
 	f.DescriptorChanged(f.changed(2, 5), true, 6)
 	f.finish()
 	if e := f.entry(2); e.Descriptor.Epoch.ConfVersion != 5 || e.Leader.Term != 6 {
@@ -124,11 +125,11 @@ func TestOnlyLeadersUpdateTheDirectory(t *testing.T) {
 		f.DescriptorChanged(f.changed(i, 2), true, 5)
 	}
 	f.kv.Fault = func(*shard.Command) (error, bool) { return shard.ErrUnavailable, false }
-	f.env.RunFor(time.Second)
+	f.env.Advance(time.Second)
 	for i := range f.ds {
 		f.DescriptorChanged(f.changed(i, 3), false, 6)
 	}
-	f.env.RunFor(time.Minute)
+	f.env.Advance(time.Minute)
 	f.kv.Fault = nil
 	commands := f.kv.Writes
 	f.finish()
@@ -183,7 +184,7 @@ func TestUpdaterWaitsForTheMetaShard(t *testing.T) {
 	for i := range f.ds {
 		f.DescriptorChanged(f.changed(i, 2), true, 5)
 	}
-	f.env.RunFor(10 * time.Minute)
+	f.env.Advance(10 * time.Minute)
 	if f.kv.Commands > 4000 || f.kv.OutstandingMax > updatesMax || len(f.pending) != len(f.ds) {
 		t.Fatalf("%d commands, %d at once, %d tasks", f.kv.Commands, f.kv.OutstandingMax, len(f.pending))
 	}
@@ -192,13 +193,13 @@ func TestUpdaterWaitsForTheMetaShard(t *testing.T) {
 		for i := range f.ds {
 			f.DescriptorChanged(f.changed(i, conf), true, 5)
 		}
-		f.env.RunFor(time.Second)
+		f.env.Advance(time.Second)
 	}
 	if len(f.pending) != len(f.ds) || len(f.ready)+f.inFlight > len(f.ds) {
 		t.Fatalf("%d tasks, %d ready", len(f.pending), len(f.ready))
 	}
 	f.kv.Fault = nil
-	f.env.RunFor(15 * time.Second)
+	f.env.Advance(15 * time.Second)
 	for i := range f.ds {
 		if e := f.entry(i); e.Descriptor.Epoch.ConfVersion != 5 {
 			t.Fatalf("shard %d: %+v", f.ds[i].ID, e)
@@ -244,9 +245,9 @@ func TestUpdaterStopsWhenClosed(t *testing.T) {
 	for i := range f.ds {
 		f.DescriptorChanged(f.changed(i, 2), true, 5)
 	}
-	f.env.RunFor(gatherDelay + time.Millisecond)
+	f.env.Advance(gatherDelay + time.Millisecond)
 	f.Close()
-	f.env.RunFor(time.Minute)
+	f.env.Advance(time.Minute)
 	if f.kv.Writes != 0 {
 		t.Fatalf("%d writes", f.kv.Writes)
 	}
@@ -283,7 +284,7 @@ func TestDirectoryFollowsTheShards(t *testing.T) {
 	}
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	for _, s := range w.shards {
 		e, err := router.DecodeDirectoryRecord(kv.Get(router.DirectoryKey(s.d.Span.Start)))
 		if err != nil || e.Descriptor.Epoch != s.d.Epoch || e.Leader.Node != s.leader || e.Leader.Term != s.term {

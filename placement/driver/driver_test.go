@@ -42,9 +42,9 @@ func TestAtRestOnlyPolls(t *testing.T) {
 	w := newCluster(t, 3, 100)
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	polls, changes, transfers := w.polls, w.changes, w.transfers
-	w.env.RunFor(60 * time.Second)
+	w.env.Advance(60 * time.Second)
 	if n := w.polls - polls; n < 55 || n > 61 {
 		t.Errorf("%d polls in a minute", n)
 	}
@@ -53,7 +53,7 @@ func TestAtRestOnlyPolls(t *testing.T) {
 	}
 	// One transfer by hand is not undone.
 	w.shards[7].lead(1 + w.shards[7].leader%3)
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	if w.transfers != transfers {
 		t.Errorf("one transfer was undone: leaders %v", w.leaders())
 	}
@@ -68,13 +68,13 @@ func TestNodesThatJoinOneByOneLeaveNoShardWithTwoVoters(t *testing.T) {
 	w := newCluster(t, 1, 20)
 	d := w.newDriver()
 	d.Start(1)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if w.changes != 0 {
 		t.Fatalf("%d changes with one node", w.changes)
 	}
 	w.nodes[2] = true
 	d.PollNow()
-	w.env.RunFor(time.Second)
+	w.env.Advance(time.Second)
 	w.nodes[3] = true
 	d.PollNow()
 	w.until(5*time.Second, "up-replicated", w.upReplicated)
@@ -143,7 +143,7 @@ func TestStalePlacementLeaderStep(t *testing.T) {
 	w := newCluster(t, 3, 200)
 	first, second := w.newDriver(), w.newDriver()
 	first.Start(1)
-	w.env.RunFor(500 * time.Millisecond)
+	w.env.Advance(500 * time.Millisecond)
 	second.Start(2)
 	w.until(20*time.Second, "up-replicated", w.upReplicated)
 	if want := 4 * len(w.shards); w.changes != want {
@@ -161,11 +161,11 @@ func TestTheNextDriverContinues(t *testing.T) {
 		w := newCluster(t, 3, 200)
 		first, second := w.newDriver(), w.newDriver()
 		first.Start(1)
-		w.env.RunFor(at * time.Millisecond)
+		w.env.Advance(at * time.Millisecond)
 		first.Stop(1)
-		w.env.RunFor(100 * time.Millisecond) // steps in flight end by themselves
+		w.env.Advance(100 * time.Millisecond) // steps in flight end by themselves
 		changes, polls := w.changes, w.polls
-		w.env.RunFor(10 * time.Second)
+		w.env.Advance(10 * time.Second)
 		if w.changes != changes || w.polls != polls {
 			t.Fatalf("a driver that was stopped made %d changes and %d polls", w.changes-changes, w.polls-polls)
 		}
@@ -180,7 +180,7 @@ func TestTheNextDriverContinues(t *testing.T) {
 func TestTermsOfStartAndStop(t *testing.T) {
 	w := newCluster(t, 1, 1)
 	d := w.newDriver()
-	running := func() bool { w.env.RunFor(time.Millisecond); return d.leadership.term != 0 }
+	running := func() bool { w.env.Advance(time.Millisecond); return d.leadership.term != 0 }
 	for i, step := range []struct {
 		do   func()
 		want bool
@@ -209,12 +209,12 @@ func TestAShortSilenceMovesNothing(t *testing.T) {
 	w := newCluster(t, 3, 60)
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(3 * time.Second)
+	w.env.Advance(3 * time.Second)
 	transfers, changes := w.transfers, w.changes
 	w.silent[3] = true
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	w.silent[3] = false
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if w.transfers != transfers || w.changes != changes {
 		t.Fatalf("%d transfers, %d changes; leaders %v", w.transfers-transfers, w.changes-changes, w.leaders())
 	}
@@ -225,7 +225,7 @@ func TestARestartedNodeLeadsAgain(t *testing.T) {
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
 	w.kill(3)
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	if counts := w.leaders(); counts[2] != 0 || counts[0]-counts[1] > 2 || counts[1]-counts[0] > 2 {
 		t.Fatalf("leaders %v", counts)
 	}
@@ -239,7 +239,7 @@ func TestARestartedNodeLeadsAgain(t *testing.T) {
 func TestANodeDiesDuringUpReplication(t *testing.T) {
 	w := newCluster(t, 3, 100)
 	w.newDriver().Start(1)
-	w.env.RunFor(400 * time.Millisecond)
+	w.env.Advance(400 * time.Millisecond)
 	w.kill(3)
 	w.until(20*time.Second, "two live voters each", func() bool {
 		for _, s := range w.shards {
@@ -271,7 +271,7 @@ func TestAnOldReportIsIgnored(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(3 * time.Second)
+	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	before := e.Leader
 	report := []Report{{Node: before, Replicas: []ReplicaReport{{Descriptor: e.Descriptor, Term: 99, Leading: true}}}}
@@ -301,7 +301,7 @@ func TestTheLeaderOfTheNewestTermCounts(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(3 * time.Second)
+	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	says := func(node shard.NodeID, term uint64) Report {
 		return Report{Node: node, Replicas: []ReplicaReport{{Descriptor: e.Descriptor, Term: term, Leading: true}}}
@@ -325,11 +325,11 @@ func TestAnswersToAnEarlierRunAreDropped(t *testing.T) {
 	w := newCluster(t, 3, 3)
 	d := w.newDriver()
 	d.Start(1)
-	w.env.RunFor(20 * time.Millisecond)
+	w.env.Advance(20 * time.Millisecond)
 	d.Stop(1)
 	d.Start(2)
 	d.submit(d.leadership.run, func() { t.Error("the second run received an answer to the first") })
-	w.env.RunFor(0)
+	w.env.Advance(0)
 }
 
 // At the limit on steps, each step that ends lets the next one begin at once.
@@ -344,7 +344,7 @@ func TestALeadersReportCorrectsTheDescriptor(t *testing.T) {
 	w := newCluster(t, 3, 3)
 	d := w.newDriver()
 	d.Start(1)
-	w.env.RunUntil(func() bool { return d.shards.byID[2] != nil }, time.Second)
+	w.env.Run(time.Second, func() bool { return d.shards.byID[2] != nil })
 	ahead := d.shards.byID[2].Descriptor.Clone()
 	ahead.Epoch.ConfVersion += 9
 	d.shards.byID[2].Descriptor = ahead
@@ -356,7 +356,7 @@ func TestARefusalCarriesTheCurrentDescriptor(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(3 * time.Second)
+	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	newer := e.Descriptor.Clone()
 	newer.Epoch.ConfVersion += 5
@@ -377,13 +377,13 @@ func TestMissingShardsAndNodesAreForgotten(t *testing.T) {
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
 	w.nodes[4] = true // it answers, and never registers
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	if len(d.nodes.byID) != 4 {
 		t.Fatalf("%d nodes are known", len(d.nodes.byID))
 	}
 	w.shards = w.shards[:5]
 	w.nodes[3], w.nodes[4] = false, false
-	w.env.RunFor(2 * forgetAfter)
+	w.env.Advance(2 * forgetAfter)
 	if len(d.shards.byID) != 5 || len(d.shards.sorted) != 5 || len(d.nodes.byID) != 3 {
 		t.Fatalf("%d shards and %d nodes are remembered", len(d.shards.byID), len(d.nodes.byID))
 	}

@@ -42,7 +42,7 @@ func TestShardsThatARecoveryHasGivenUp(t *testing.T) {
 				w.record(child)
 			}
 			w.shards = append(w.shards, &fakeShard{d: child, leader: c.leader, term: 9, match: map[shard.ReplicaID]uint64{}})
-			w.env.RunFor(5 * time.Second)
+			w.env.Advance(5 * time.Second)
 			if left := len(w.shards[3].d.Replicas); (left == 0) != c.removed {
 				t.Errorf("the child has %d replicas", left)
 			}

@@ -51,9 +51,9 @@ func TestNewClusterIsSplitWhenItIsReplicated(t *testing.T) {
 		t.Fatalf("it begins with %d shards", len(w.shards))
 	}
 	w.newDriver().Start(1)
-	w.env.RunFor(time.Second)
+	w.env.Advance(time.Second)
 	w.join(2)
-	w.env.RunFor(time.Second)
+	w.env.Advance(time.Second)
 	w.join(3)
 	w.until(20*time.Second, "all shards", func() bool { return !w.initialShardsPending(users) })
 	w.checkDivided(users)
@@ -67,7 +67,7 @@ func TestNewClusterIsSplitWhenItIsReplicated(t *testing.T) {
 		t.Errorf("leaders by node: %v", leaders)
 	}
 	splits := w.splits
-	w.env.RunFor(time.Minute)
+	w.env.Advance(time.Minute)
 	if w.splits != splits {
 		t.Errorf("%d more splits", w.splits-splits)
 	}
@@ -83,7 +83,7 @@ func TestInitialSplitsSurviveTheirDriver(t *testing.T) {
 		}
 		d := w.newDriver()
 		d.Start(term)
-		w.env.RunFor(2500 * time.Millisecond)
+		w.env.Advance(2500 * time.Millisecond)
 		d.Stop(term)
 	}
 	w.checkDivided(users)
@@ -93,7 +93,7 @@ func TestSingleNodeIsSplitAfterAWhile(t *testing.T) {
 	const users = 300
 	w := newInitialCluster(t, 1, users)
 	w.newDriver().Start(1)
-	w.env.RunFor(initialNodesWait - time.Second)
+	w.env.Advance(initialNodesWait - time.Second)
 	if w.splits != 0 {
 		t.Errorf("%d splits before other nodes could join", w.splits)
 	}

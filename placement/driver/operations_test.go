@@ -126,7 +126,7 @@ func TestAMoveIsCarriedOut(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", func() bool { return w.checkVoters(3) == nil })
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	s := w.shards[3]
 	source := s.leader // leadership has to leave first
 	target := w.nodeWithout(s.d.ID)
@@ -141,7 +141,7 @@ func TestAMoveIsCarriedOut(t *testing.T) {
 	t.Logf("moved after %v", took)
 	// It stays.
 	epoch := s.d.Epoch
-	w.env.RunFor(30 * time.Second)
+	w.env.Advance(30 * time.Second)
 	if s.d.Epoch != epoch {
 		t.Fatalf("placement went on with %+v", s.d)
 	}
@@ -155,14 +155,14 @@ func TestTheNextDriverContinuesAnOperation(t *testing.T) {
 		first, second := w.newDriver(), w.newDriver()
 		first.Start(1)
 		w.until(10*time.Second, "up-replicated", func() bool { return w.checkVoters(3) == nil })
-		w.env.RunFor(2 * time.Second)
+		w.env.Advance(2 * time.Second)
 		s := w.shards[2]
 		source := s.d.Replicas[0].Node
 		target := w.nodeWithout(s.d.ID)
 		w.move(s.d.ID, source, target)
-		w.env.RunFor(at)
+		w.env.Advance(at)
 		first.Stop(1)
-		w.env.RunFor(50 * time.Millisecond)
+		w.env.Advance(50 * time.Millisecond)
 		second.Start(2)
 		w.until(30*time.Second, "moved", func() bool { return w.operation(s.d.ID).State == catalog.OperationDone })
 		if r, ok := s.d.ReplicaOn(target); !ok || r.Role != shard.Voter || len(s.d.Replicas) != 3 || s.d.NextReplica != 5 {
@@ -176,13 +176,13 @@ func TestAnOperationWithoutProgressFails(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", func() bool { return w.checkVoters(3) == nil })
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	s := w.shards[2]
 	source := s.d.Replicas[0].Node
 	target := w.nodeWithout(s.d.ID)
 	w.snapshots[target] = snapshotsMax // it never receives another snapshot
 	w.move(s.d.ID, source, target)
-	w.env.RunFor(relocationTimeout / 2)
+	w.env.Advance(relocationTimeout / 2)
 	if op := w.operation(s.d.ID); op.State != catalog.OperationRunning {
 		t.Fatalf("%+v", op)
 	}
@@ -190,7 +190,7 @@ func TestAnOperationWithoutProgressFails(t *testing.T) {
 	if len(statuses) != 1 || !strings.Contains(statuses[0].Text, "snapshot") {
 		t.Errorf("%+v", statuses)
 	}
-	w.env.RunFor(relocationTimeout)
+	w.env.Advance(relocationTimeout)
 	op := w.operation(s.d.ID)
 	if op.State != catalog.OperationFailed || !strings.Contains(op.Reason, "snapshot") || op.Ended != unixNow {
 		t.Fatalf("%+v", op)
@@ -209,13 +209,13 @@ func TestACancelledOperationLeavesNothingBehind(t *testing.T) {
 		w := newCluster(t, 4, 2)
 		w.newDriver().Start(1)
 		w.until(10*time.Second, "up-replicated", func() bool { return w.checkVoters(3) == nil })
-		w.env.RunFor(2 * time.Second)
+		w.env.Advance(2 * time.Second)
 		s := w.shards[2]
 		target := w.nodeWithout(s.d.ID)
 		op := w.move(s.d.ID, s.d.Replicas[0].Node, target)
-		w.env.RunFor(at)
+		w.env.Advance(at)
 		w.records.EndOperation(s.d.ID, op.ID, catalog.OperationCancelled, "", 0, func(catalog.Operation, error) {})
-		w.env.RunFor(20 * time.Second)
+		w.env.Advance(20 * time.Second)
 		if !w.steady() {
 			t.Fatalf("cancelled after %v: %+v", at, s.d.Replicas)
 		}
@@ -226,12 +226,12 @@ func TestACancelledOperationDoesNotGoOn(t *testing.T) {
 	w := newCluster(t, 4, 2)
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	s := w.shards[2]
 	target := w.nodeWithout(s.d.ID)
 	w.snapshots[target] = snapshotsMax // it waits
 	op := w.move(s.d.ID, s.d.Replicas[0].Node, target)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if _, added := s.d.ReplicaOn(target); !added {
 		t.Fatal("it has not begun")
 	}
@@ -252,7 +252,7 @@ func TestNothingIsDecidedBeforeTheRecordsWereRead(t *testing.T) {
 		return nil, true
 	}
 	w.newDriver().Start(1)
-	w.env.RunFor(30 * time.Second)
+	w.env.Advance(30 * time.Second)
 	if w.changes != 0 {
 		t.Fatalf("%d changes", w.changes)
 	}
@@ -265,10 +265,10 @@ func TestADeadNodesReplicasAreRebuiltElsewhere(t *testing.T) {
 	d := withTuning(w.newDriver(), Tuning{DeadAfter: 20 * time.Second})
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	w.kill(2)
 	changes := w.changes
-	w.env.RunFor(15 * time.Second)
+	w.env.Advance(15 * time.Second)
 	if w.changes != changes {
 		t.Fatalf("%d changes before the node was dead", w.changes-changes)
 	}
@@ -276,7 +276,7 @@ func TestADeadNodesReplicasAreRebuiltElsewhere(t *testing.T) {
 	if _, all := w.replicasOn(2); all != 0 {
 		t.Fatalf("%d replicas are still on the dead node", all)
 	}
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	for _, n := range d.Summary().Nodes {
 		if n.ID == 2 && (!n.Dead || n.Live || n.Silence < 20*time.Second || n.Replicas != 0) {
 			t.Errorf("%+v", n)
@@ -284,7 +284,7 @@ func TestADeadNodesReplicasAreRebuiltElsewhere(t *testing.T) {
 	}
 	// It may come back and is used again.
 	w.nodes[2] = true
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	if !w.steady() {
 		t.Fatal("no longer steady")
 	}
@@ -325,7 +325,7 @@ func TestADeadNodesReplicasStayWithoutAnotherNode(t *testing.T) {
 	w.until(10*time.Second, "up-replicated", w.steady)
 	w.kill(3)
 	changes := w.changes
-	w.env.RunFor(time.Minute)
+	w.env.Advance(time.Minute)
 	if w.changes != changes {
 		t.Fatalf("%d changes", w.changes-changes)
 	}
@@ -348,11 +348,11 @@ func TestSilenceCountsOnlyWhilePolling(t *testing.T) {
 	d := withTuning(w.newDriver(), Tuning{DeadAfter: 30 * time.Second})
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	d.nodes.silenceAt -= time.Hour // as if no poll had ended for so long
 	w.silent[2], w.silent[3], w.silent[4] = true, true, true
 	changes := w.changes
-	w.env.RunFor(6 * time.Second)
+	w.env.Advance(6 * time.Second)
 	for _, n := range d.Summary().Nodes {
 		if n.Dead || n.Silence > 15*time.Second {
 			t.Errorf("%+v", n)
@@ -362,11 +362,11 @@ func TestSilenceCountsOnlyWhilePolling(t *testing.T) {
 		t.Errorf("%d changes", w.changes-changes)
 	}
 	// A new driver starts to count at zero.
-	w.env.RunFor(18 * time.Second)
+	w.env.Advance(18 * time.Second)
 	second := withTuning(w.newDriver(), Tuning{DeadAfter: 30 * time.Second})
 	d.Stop(1)
 	second.Start(2)
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	for _, n := range second.Summary().Nodes {
 		if n.Dead {
 			t.Errorf("%+v", n)
@@ -378,13 +378,13 @@ func TestADrainingNodeLeadsNothingAndKeepsItsReplicas(t *testing.T) {
 	w := newCluster(t, 3, 30)
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	w.setNodeState(2, shard.Draining)
 	w.until(10*time.Second, "no leader on the node", func() bool { return w.leaders()[1] == 0 })
 	if voters, _ := w.replicasOn(2); voters != len(w.shards) {
 		t.Errorf("%d voters are left on the node", voters)
 	}
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	if w.leaders()[1] != 0 {
 		t.Fatal("it leads again")
 	}
@@ -400,7 +400,7 @@ func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
 		d := w.newDriver()
 		d.Start(1)
 		w.until(10*time.Second, "up-replicated", w.steady)
-		w.env.RunFor(2*time.Second + offset)
+		w.env.Advance(2*time.Second + offset)
 		i := slices.Index(w.leaders(), 0)
 		node := shard.NodeID(i + 1)
 		w.shards[1].lead(node)
@@ -408,7 +408,7 @@ func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
 		d.queue.Submit(d.readRecords)
 		w.silent[node] = true // its first answers are lost
 		w.after(2*offset, func() { w.silent[node] = false })
-		for drained, end := false, w.env.Now()+10*time.Second; !drained; w.env.RunFor(callTime / 2) {
+		for drained, end := false, w.env.Now()+10*time.Second; !drained; w.env.Advance(callTime / 2) {
 			n := d.Summary().Nodes[i]
 			if drained = n.State == shard.Draining && n.Leaders == 0; drained && w.leaders()[i] > 0 || w.env.Now() > end {
 				t.Fatalf("after %v: node %d leads %d shards, and its summary is %+v", offset, node, w.leaders()[i], n)
@@ -422,7 +422,7 @@ func TestANodeIsNotDrainedWhileALeaderMovesToIt(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	i := slices.Index(w.leaders(), 0)
 	node := shard.NodeID(i + 1)
 	d.shards.sorted[1].InFlight = &placement.Step{Kind: placement.TransferLeader, Node: node}
@@ -439,18 +439,18 @@ func TestAStoppingNodeGetsNoLeaders(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	d.NodeStops(2)
 	for _, s := range w.shards {
 		if s.leader == 2 {
 			s.leader = 1
 		}
 	}
-	w.env.RunFor(fullPollIntervalMin / 2)
+	w.env.Advance(fullPollIntervalMin / 2)
 	if n := w.leaders()[1]; n != 0 {
 		t.Errorf("it got %d leaders", n)
 	}
-	w.env.RunFor(20 * time.Second) // it did not stop after all: its reports say so
+	w.env.Advance(20 * time.Second) // it did not stop after all: its reports say so
 	if w.leaders()[1] == 0 {
 		t.Error("it never leads again")
 	}
@@ -460,7 +460,7 @@ func TestANodeGetsLeadersWhenItHasIndexedItsKeys(t *testing.T) {
 	w := newCluster(t, 3, 30)
 	w.indexing = 2
 	w.newDriver().Start(1)
-	if w.env.RunFor(30 * time.Second); w.leaders()[1] != 0 || w.leaders()[2] == 0 {
+	if w.env.Advance(30 * time.Second); w.leaders()[1] != 0 || w.leaders()[2] == 0 {
 		t.Errorf("leaders while node 2 indexes: %v", w.leaders())
 	}
 	w.indexing = 0
@@ -474,9 +474,9 @@ func TestADrainSaysWhatItWaitsFor(t *testing.T) {
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
 	w.silent[1], w.silent[3] = true, true
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	w.setNodeState(2, shard.Draining)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if n := d.Summary().Nodes[1]; n.Leaders > 0 && !strings.HasPrefix(n.Waiting, "shard ") || n.Leaders == 0 {
 		t.Errorf("%+v", n)
 	}
@@ -488,7 +488,7 @@ func TestADecommissionedNodeIsEmptiedAndRemoved(t *testing.T) {
 		d := w.newDriver()
 		d.Start(1)
 		w.until(10*time.Second, "up-replicated", w.steady)
-		w.env.RunFor(2 * time.Second)
+		w.env.Advance(2 * time.Second)
 		if !alive {
 			w.kill(2)
 		}
@@ -505,7 +505,7 @@ func TestADecommissionedNodeIsEmptiedAndRemoved(t *testing.T) {
 		if !w.steady() {
 			t.Fatal("not steady")
 		}
-		w.env.RunFor(10 * time.Second)
+		w.env.Advance(10 * time.Second)
 		if _, all := w.replicasOn(2); all != 0 {
 			t.Fatalf("%d replicas went to a removed node", all)
 		}
@@ -523,13 +523,13 @@ func TestANodeIsRemovedOnlyWhenItIsEmpty(t *testing.T) {
 	key := router.DirectoryKey(lost.Span.Start)
 	w.kv.Put(key, router.AppendDirectoryRecord(nil, &router.DirectoryRecord{Descriptor: lost}))
 	w.setNodeState(2, shard.Decommissioning)
-	w.env.RunFor(30 * time.Second)
+	w.env.Advance(30 * time.Second)
 	if _, all := w.replicasOn(2); all != 0 || w.nodeState(2) != shard.Decommissioning {
 		t.Fatalf("%d replicas, and the node is %v", all, w.nodeState(2))
 	}
 	w.extraReplicas = map[shard.NodeID]int{2: 1}
 	w.kv.Delete(key)
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	if w.nodeState(2) != shard.Decommissioning {
 		t.Fatal("removed although it reports a replica")
 	}
@@ -557,7 +557,7 @@ func TestANodeIsNotRemovedWhileTheDirectoryHasAGap(t *testing.T) {
 		for range 2000 { // whatever the driver does meanwhile
 			w.kv.Delete(router.DirectoryKey(parent.Span.Start))
 			w.record(recorded)
-			w.env.RunFor(5 * time.Millisecond)
+			w.env.Advance(5 * time.Millisecond)
 			if w.nodeState(2) != shard.Decommissioning {
 				t.Fatalf("removed with only [%q, %q) recorded of [%q, %q)", recorded.Span.Start, recorded.Span.End, parent.Span.Start, parent.Span.End)
 			}
@@ -604,9 +604,9 @@ func TestANewNodeGetsItsShareOfReplicas(t *testing.T) {
 	d := withTuning(w.newDriver(), Tuning{Rebalance: true})
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	changes := w.changes
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	if w.changes != changes {
 		t.Fatalf("%d changes in a balanced cluster", w.changes-changes)
 	}
@@ -617,7 +617,7 @@ func TestANewNodeGetsItsShareOfReplicas(t *testing.T) {
 		return voters >= share-2 && w.steady()
 	})
 	moved, _ := w.replicasOn(4)
-	w.env.RunFor(30 * time.Second)
+	w.env.Advance(30 * time.Second)
 	if voters, _ := w.replicasOn(4); voters != moved || !w.steady() {
 		t.Errorf("%d voters became %d", moved, voters)
 	}
@@ -631,10 +631,10 @@ func TestPausedPlacementOnlyDoesWhatIsAskedFor(t *testing.T) {
 	d := w.newDriver()
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	withTuning(d, Tuning{Paused: true, Rebalance: true, DeadAfter: 5 * time.Second})
 	w.kill(4)
-	w.env.RunFor(time.Minute)
+	w.env.Advance(time.Minute)
 	changes := w.changes
 	if w.steady() {
 		t.Fatal("rebuilt while paused")
@@ -662,9 +662,9 @@ func TestOperationsThatEndedFirstArePruned(t *testing.T) {
 		w.records.EndOperation(id, op.ID, catalog.OperationDone, "", unixNow, func(catalog.Operation, error) {})
 	}
 	w.records.EndOperation(99, slow.ID, catalog.OperationDone, "", unixNow+1, func(catalog.Operation, error) {})
-	w.env.RunFor(time.Minute)
+	w.env.Advance(time.Minute)
 	w.newDriver().Start(1)
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	if first := w.operation(100); first.ID != 0 {
 		t.Errorf("%+v is still there", first)
 	}
@@ -684,14 +684,14 @@ func TestImpossibleOperationsFail(t *testing.T) {
 	w.newDriver().Start(1)
 	w.until(10*time.Second, "up-replicated", w.steady)
 	w.setNodeState(4, shard.Draining)
-	w.env.RunFor(2 * time.Second)
+	w.env.Advance(2 * time.Second)
 	for _, c := range []struct {
 		id             shard.ID
 		source, target shard.NodeID
 		reason         string
 	}{{2, 1, 4, "draining"}, {2, 1, 9, "not known"}, {3, 9, w.nodeWithout(3), "no replica"}, {44, 1, 2, "no node reports"}} {
 		w.move(c.id, c.source, c.target)
-		w.env.RunFor(relocationTimeout + 10*time.Second)
+		w.env.Advance(relocationTimeout + 10*time.Second)
 		if op := w.operation(c.id); op.State != catalog.OperationFailed || !strings.Contains(op.Reason, c.reason) {
 			t.Errorf("%+v: %+v", c, op)
 		}

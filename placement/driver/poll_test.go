@@ -19,9 +19,9 @@ func TestQuietCluster(t *testing.T) {
 	d.Start(1)
 	w.until(time.Minute, "up-replicated", w.upReplicated)
 	w.quiet = true
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	before := w.polls
-	w.env.RunFor(time.Minute)
+	w.env.Advance(time.Minute)
 	if polls := w.polls - before; polls > 12 {
 		t.Errorf("%d polls in a quiet minute", polls)
 	}
@@ -35,7 +35,7 @@ func TestQuietCluster(t *testing.T) {
 	w.recordsVersion++
 	w.until(3*time.Second, "node 2 leads nothing", func() bool { return w.leaders()[1] == 0 })
 
-	w.env.RunFor(10 * time.Second)
+	w.env.Advance(10 * time.Second)
 	w.kill(3)
 	w.quiet = false
 	w.until(liveTimeout+2*fullPollIntervalMin, "node 3 is silent", func() bool {

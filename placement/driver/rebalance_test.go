@@ -27,7 +27,7 @@ func TestASplitHappensOnce(t *testing.T) {
 	s.bytes = 1 << 30
 	s.splitKey = append(slices.Clone(before.Span.Start), 7)
 	w.until(5*time.Second, "split", func() bool { return w.splits == 1 })
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	child := w.shards[len(w.shards)-1].d
 	if len(w.shards) != 10 || w.splits != 1 || child.ID != 10 || s.d.Epoch.Version != before.Epoch.Version+1 || string(child.Span.Start) != string(s.d.Span.End) {
 		t.Fatalf("%d shards, %d splits: %+v and %+v", len(w.shards), w.splits, s.d, child)
@@ -38,7 +38,7 @@ func TestASplitHappensOnce(t *testing.T) {
 	// While placement is paused nothing is split.
 	d.Tune(func(t *Tuning) { t.Paused = true })
 	w.shards[5].splitKey = append(slices.Clone(w.shards[5].d.Span.Start), 7)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if w.splits != 1 {
 		t.Fatal("split while placement is paused")
 	}
@@ -58,14 +58,14 @@ func TestAChildHasHalfOfItsParentsLoad(t *testing.T) {
 	w.until(5*time.Second, "split", func() bool { return w.splits == 1 })
 	id := w.shards[len(w.shards)-1].d.ID
 	for range 5 {
-		w.env.RunFor(time.Second)
+		w.env.Advance(time.Second)
 		e := d.shards.byID[id]
 		if e == nil || e.Leader == 0 || e.Load != (placement.Load{Reads: 300, Writes: 200}) {
 			t.Fatalf("the child is known as %+v", e)
 		}
 	}
 	w.shards[len(w.shards)-1].load = placement.Load{Reads: 900}
-	w.env.RunFor(2 * time.Minute)
+	w.env.Advance(2 * time.Minute)
 	if l := d.shards.byID[id].Load; l.Reads < 890 || l.Writes > 10 {
 		t.Fatalf("after two minutes its load is %+v", l)
 	}
@@ -90,7 +90,7 @@ func TestAScatterReachesItsTargets(t *testing.T) {
 			op = got
 		})
 		w.until(time.Minute, "the operation recorded", func() bool { return op.ID != 0 })
-		w.env.RunFor(time.Duration(restart) * 300 * time.Millisecond)
+		w.env.Advance(time.Duration(restart) * 300 * time.Millisecond)
 		if restart > 0 {
 			d.Stop(1)
 			d = w.newDriver()
@@ -185,13 +185,13 @@ func TestDisksAndLocalitiesReachPlacement(t *testing.T) {
 	d.Start(1)
 	w.until(10*time.Second, "up-replicated", w.upReplicated)
 	w.join(4)
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	if _, all := w.replicasOn(4); all != 0 {
 		t.Fatalf("%d replicas on a node with little space", all)
 	}
 	var lines []string
 	d.Explain(0, 4, func(got []string) { lines = got })
-	w.env.RunFor(time.Second)
+	w.env.Advance(time.Second)
 	if len(lines) < 2 || lines[0] != "node 4 has 3 % of its disk free; moves to it resume at 20 % free" || lines[1] != "its locality is zone=b" {
 		t.Fatalf("%q", lines)
 	}
@@ -204,9 +204,9 @@ func TestFullPollsBecomeRarerWithManyShards(t *testing.T) {
 	w := newCluster(t, 1, 16_000)
 	d := w.newDriver()
 	d.Start(1)
-	w.env.RunFor(3 * time.Second)
+	w.env.Advance(3 * time.Second)
 	polls, reported := w.polls, w.reportedReplicas
-	w.env.RunFor(20 * time.Second)
+	w.env.Advance(20 * time.Second)
 	polls, reported = w.polls-polls, w.reportedReplicas-reported
 	if polls < 18 || reported > 11*16_001 || reported < 9*16_001 {
 		t.Fatalf("%d polls with %d replicas in 20 s", polls, reported)
@@ -216,7 +216,7 @@ func TestFullPollsBecomeRarerWithManyShards(t *testing.T) {
 	}
 	// So a node that stops is noticed as soon as ever.
 	w.nodes[1] = false
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	if m := d.nodes.byID[1]; m.isLive(w.env.Now()) {
 		t.Fatalf("%+v", m)
 	}
@@ -228,7 +228,7 @@ func TestAShardDoesNotWaitForAFullPoll(t *testing.T) {
 	w.newDriver().Start(1)
 	w.until(20*time.Second, "up-replicated", w.upReplicated)
 	w.join(4)
-	w.env.RunFor(5 * time.Second)
+	w.env.Advance(5 * time.Second)
 	w.move(7, w.shards[6].d.Replicas[0].Node, 4)
 	began := func() bool { _, added := w.shards[6].d.ReplicaOn(4); return added }
 	w.until(5*time.Second, "a learner", began)

@@ -93,7 +93,7 @@ func (m *loadModel) step() (served float64) {
 func (m *loadModel) run(seconds int) (served float64) {
 	for range seconds {
 		served = m.step()
-		m.env.RunFor(time.Second)
+		m.env.Advance(time.Second)
 	}
 	return served
 }
@@ -104,7 +104,7 @@ func newLoadModel(t *testing.T, nodes int, demand float64) *loadModel {
 	d := m.newDriver()
 	d.Tune(func(t *Tuning) { t.Rebalance = true })
 	d.Start(1)
-	m.env.RunFor(10 * time.Second)
+	m.env.Advance(10 * time.Second)
 	return m
 }
 

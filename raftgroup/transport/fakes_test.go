@@ -2,18 +2,15 @@ package transport
 
 import (
 	"bytes"
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -304,131 +301,3 @@ func (o *outcome) once(t *testing.T) {
 }
 
 var errTest = errors.New("made up by the test")
-
-// loop is an environment on one goroutine, with virtual time and a seed.
-type loop struct {
-	mu    sync.Mutex
-	cond  *sync.Cond
-	now   time.Duration
-	seq   uint64
-	steps stepHeap
-	rng   *rand.Rand
-	ended bool
-	trace func(q string, at time.Duration)
-}
-
-type loopStep struct {
-	at    time.Duration
-	seq   uint64
-	queue string
-	run   func()
-}
-
-type stepHeap []loopStep
-
-func (h stepHeap) Len() int { return len(h) }
-func (h stepHeap) Less(i, j int) bool {
-	return h[i].at < h[j].at || h[i].at == h[j].at && h[i].seq < h[j].seq
-}
-func (h stepHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *stepHeap) Push(x any)   { *h = append(*h, x.(loopStep)) }
-func (h *stepHeap) Pop() any {
-	old := *h
-	x := old[len(old)-1]
-	*h = old[:len(old)-1]
-	return x
-}
-
-func newLoop(seed uint64) *loop {
-	l := &loop{rng: rand.New(rand.NewPCG(seed, 1))}
-	l.cond = sync.NewCond(&l.mu)
-	return l
-}
-
-type loopQueue struct {
-	l    *loop
-	name string
-}
-
-type loopTimer struct{}
-
-func (loopTimer) Stop() bool { return false }
-
-func (l *loop) Now() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.now
-}
-
-func (l *loop) AfterFunc(d time.Duration, q env.Queue, step func()) env.Timer {
-	l.push(max(d, 0), q.(loopQueue).name, step)
-	return loopTimer{}
-}
-
-func (l *loop) Uint64() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.rng.Uint64()
-}
-
-func (l *loop) NewQueue(name string) env.Queue       { return loopQueue{l, name} }
-func (l *loop) NewPool(name string, _ int) env.Queue { return loopQueue{l, name} }
-func (q loopQueue) Submit(step func())               { q.l.push(0, q.name, step) }
-
-func (l *loop) push(d time.Duration, queue string, step func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.seq++
-	heap.Push(&l.steps, loopStep{at: l.now + d, seq: l.seq, queue: queue, run: step})
-	l.cond.Signal()
-}
-
-// step runs the next step. It returns false if there is none.
-func (l *loop) step() bool {
-	l.mu.Lock()
-	if l.steps.Len() == 0 {
-		l.mu.Unlock()
-		return false
-	}
-	s := heap.Pop(&l.steps).(loopStep)
-	l.now = s.at
-	l.mu.Unlock()
-	if l.trace != nil {
-		l.trace(s.queue, s.at)
-	}
-	s.run()
-	return true
-}
-
-// runAll runs steps until none is left.
-func (l *loop) runAll() {
-	for l.step() {
-	}
-}
-
-// background runs steps as they are submitted until the test ends.
-func (l *loop) background(t testing.TB) {
-	stopped := make(chan struct{})
-	go func() {
-		defer close(stopped)
-		for {
-			l.mu.Lock()
-			for l.steps.Len() == 0 && !l.ended {
-				l.cond.Wait()
-			}
-			ended := l.ended
-			l.mu.Unlock()
-			if ended {
-				return
-			}
-			l.step()
-		}
-	}()
-	t.Cleanup(func() {
-		l.mu.Lock()
-		l.ended = true
-		l.cond.Signal()
-		l.mu.Unlock()
-		<-stopped
-	})
-}

@@ -7,12 +7,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-var _ env.Env = (*loop)(nil)
+// runAll runs steps and timers until none is left.
+func runAll(e *envtest.Env) {
+	for e.Step() {
+	}
+}
 
 // memoryNodes adds nodes 1 to n with incarnation 1.
 func memoryNodes(t *testing.T, network *Network, n int) ([]*Memory, []*recorder) {
@@ -36,7 +40,7 @@ func joinMemory(t *testing.T, network *Network, node shard.NodeID, incarnation u
 // The hook drops, delays and duplicates messages. Nothing arrives within the step that
 // sends.
 func TestMemoryOutcomes(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	var asked []Delivery
 	outcomes := map[int]Outcome{
 		1: {Drop: true}, 2: {Delay: 30 * time.Millisecond}, 3: {Delay: 10 * time.Millisecond},
@@ -55,7 +59,7 @@ func TestMemoryOutcomes(t *testing.T) {
 	if len(recorders[2].received) > 0 {
 		t.Error("a message arrived before any step ran")
 	}
-	l.runAll()
+	runAll(l)
 	if got := fmt.Sprint(recorders[2].received[1]); got != "[0 4 3 4 2]" {
 		t.Errorf("received %s", got)
 	}
@@ -69,7 +73,7 @@ func TestMemoryOutcomes(t *testing.T) {
 
 // A partition loses messages silently, in one direction.
 func TestMemoryPartition(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	network := NewNetwork(l, NetworkConfig{})
 	nodes, recorders := memoryNodes(t, network, 2)
 	network.Partition(1, 2, true)
@@ -78,13 +82,13 @@ func TestMemoryPartition(t *testing.T) {
 	}
 	o := newOutcome()
 	sendSource(nodes[1], 2, nil, &source{}, o.done)
-	l.runAll()
+	runAll(l)
 	if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("a snapshot into the partition: %v", err)
 	}
 	network.Partition(1, 2, false)
 	send(nodes[1], 2, "healed")
-	l.runAll()
+	runAll(l)
 	if got := fmt.Sprint(recorders[2].received[1], recorders[1].received[2]); got != "[healed] [found]" {
 		t.Errorf("received %s", got)
 	}
@@ -93,7 +97,7 @@ func TestMemoryPartition(t *testing.T) {
 // An isolated node is reported like one that has ended, and loses the messages that were on
 // their way.
 func TestMemoryIsolate(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	network := NewNetwork(l, NetworkConfig{})
 	nodes, recorders := memoryNodes(t, network, 3)
 	send(nodes[1], 2, "on its way")
@@ -103,7 +107,7 @@ func TestMemoryIsolate(t *testing.T) {
 			t.Error("accepted")
 		}
 	}
-	l.runAll()
+	runAll(l)
 	if recorders[1].unreachable[2] != 1 || recorders[2].unreachable[3] != 1 || recorders[3].unreachable[2] != 0 {
 		t.Errorf("reports %v %v %v", recorders[1].unreachable, recorders[2].unreachable, recorders[3].unreachable)
 	}
@@ -112,7 +116,7 @@ func TestMemoryIsolate(t *testing.T) {
 	}
 	// Again after the interval.
 	l.AfterFunc(6*time.Second, l.NewQueue("test"), func() { send(nodes[1], 2, "x"); send(nodes[1], 2, "x") })
-	l.runAll()
+	runAll(l)
 	if recorders[1].unreachable[2] != 2 {
 		t.Errorf("%d reports", recorders[1].unreachable[2])
 	}
@@ -120,7 +124,7 @@ func TestMemoryIsolate(t *testing.T) {
 	if !send(nodes[1], 2, "back") {
 		t.Error("refused after it is back")
 	}
-	l.runAll()
+	runAll(l)
 	if fmt.Sprint(recorders[2].received[1]) != "[back]" {
 		t.Errorf("received %v", recorders[2].received)
 	}
@@ -129,12 +133,12 @@ func TestMemoryIsolate(t *testing.T) {
 // None of a crashed process's callbacks is called. Others find it unreachable. What it had
 // sent arrives until its node starts again.
 func TestMemoryCrash(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	delay := time.Duration(0)
 	network := NewNetwork(l, NetworkConfig{Hook: func(Delivery) Outcome { return Outcome{Delay: delay} }})
 	nodes, recorders := memoryNodes(t, network, 3)
 	send(nodes[3], 1, "so that 3 is connected")
-	l.runAll()
+	runAll(l)
 
 	delay = time.Millisecond
 	send(nodes[1], 2, "arrives")
@@ -143,10 +147,10 @@ func TestMemoryCrash(t *testing.T) {
 	sendSource(nodes[1], 2, nil, &source{chunks: [][]byte{{1}, {2}}}, own.done)
 	sendSource(nodes[2], 1, nil, &source{chunks: [][]byte{{1}, {2}}}, others.done)
 	for recorders[1].open+recorders[2].open < 2 {
-		l.step()
+		l.Step()
 	}
 	nodes[1].Crash()
-	l.runAll()
+	runAll(l)
 	if err := others.wait(t); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("a snapshot to the crashed node: %v", err)
 	}
@@ -170,7 +174,7 @@ func TestMemoryCrash(t *testing.T) {
 // A newer incarnation cuts the older one off, together with what that had sent. An
 // incarnation cannot join twice, nor after a newer one.
 func TestMemoryIncarnations(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	network := NewNetwork(l, NetworkConfig{})
 	nodes, recorders := memoryNodes(t, network, 2)
 	send(nodes[1], 2, "from the past")
@@ -181,7 +185,7 @@ func TestMemoryIncarnations(t *testing.T) {
 	}
 	send(later, 2, "now")
 	send(nodes[2], 1, "to the later one")
-	l.runAll()
+	runAll(l)
 	if got := fmt.Sprint(recorders[2].received[1], recorders[1].received[2], r.received[2]); got != "[now] [] [to the later one]" {
 		t.Errorf("received %s", got)
 	}
@@ -203,7 +207,7 @@ func TestMemoryIncarnations(t *testing.T) {
 
 // The queues of messages and snapshots are bounded as over TCP.
 func TestMemoryBounds(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	network := NewNetwork(l, NetworkConfig{QueueBytesMax: 100, SmallSnapshotsMax: 2, SnapshotQueueMax: 3})
 	nodes, recorders := memoryNodes(t, network, 2)
 	accepted := 0
@@ -217,7 +221,7 @@ func TestMemoryBounds(t *testing.T) {
 	for range 6 {
 		sendSource(nodes[1], 2, nil, &source{chunks: [][]byte{{1}}}, func(err error) { results = append(results, err) })
 	}
-	l.runAll()
+	runAll(l)
 	if len(results) != 6 || !errors.Is(results[0], shard.ErrBusy) {
 		t.Errorf("results %v", results)
 	}
@@ -247,7 +251,7 @@ func TestMemoryBounds(t *testing.T) {
 func TestMemorySnapshotDrops(t *testing.T) {
 	const parts = 2 * 4 // header, two chunks, end; each with an answer
 	for drop := range parts + 1 {
-		l := newLoop(1)
+		l := envtest.New(1)
 		asked := 0
 		network := NewNetwork(l, NetworkConfig{Hook: func(d Delivery) Outcome {
 			if !d.Snapshot {
@@ -259,7 +263,7 @@ func TestMemorySnapshotDrops(t *testing.T) {
 		nodes, recorders := memoryNodes(t, network, 2)
 		o, src := newOutcome(), &source{chunks: [][]byte{{1}, {2}}}
 		sendSource(nodes[1], 2, []byte("h"), src, o.done)
-		l.runAll()
+		runAll(l)
 		err := o.wait(t)
 		o.once(t)
 		if (err == nil) != (drop == parts) || !src.closedAsOftenAsOpened() || src.opened != 1 {
@@ -278,7 +282,7 @@ func TestMemorySnapshotDrops(t *testing.T) {
 
 // Two nodes send to a third one together no faster than its rate.
 func TestMemoryReceiveRateOfLargeSnapshots(t *testing.T) {
-	l := newLoop(1)
+	l := envtest.New(1)
 	network := NewNetwork(l, NetworkConfig{SnapshotRate: 1000})
 	nodes, _ := memoryNodes(t, network, 3)
 	for from := shard.NodeID(1); from <= 2; from++ {
@@ -291,7 +295,7 @@ func TestMemoryReceiveRateOfLargeSnapshots(t *testing.T) {
 			}
 		}()
 	}
-	l.runAll()
+	runAll(l)
 	if now := l.Now(); now < 19*time.Second || now > 22*time.Second {
 		t.Errorf("20,000 bytes at 1,000 a second took %v", now)
 	}
@@ -300,8 +304,8 @@ func TestMemoryReceiveRateOfLargeSnapshots(t *testing.T) {
 // The same seed gives the same sequence of steps and deliveries, with crashes and losses.
 func TestMemoryDeterministic(t *testing.T) {
 	run := func(seed uint64) (trace string) {
-		l := newLoop(seed)
-		l.trace = func(queue string, at time.Duration) { trace += fmt.Sprintln(queue, at) }
+		l := envtest.New(seed)
+		l.Trace = func(queue string) { trace += fmt.Sprintln(queue, l.Now()) }
 		network := NewNetwork(l, NetworkConfig{Hook: func(d Delivery) Outcome {
 			x := l.Uint64()
 			return Outcome{Drop: x%17 == 0, Duplicate: x%13 == 0, Delay: time.Duration(x % 1000), DuplicateDelay: time.Duration(x % 777)}
@@ -324,7 +328,7 @@ func TestMemoryDeterministic(t *testing.T) {
 				}
 			}
 			for range l.Uint64() % 20 {
-				l.step()
+				l.Step()
 			}
 			if l.Uint64()%20 == 0 {
 				victim := int(l.Uint64()%4 + 1)
@@ -332,7 +336,7 @@ func TestMemoryDeterministic(t *testing.T) {
 				nodes[victim], recorders[victim] = joinMemory(t, network, shard.NodeID(victim), uint64(round+2))
 			}
 		}
-		l.runAll()
+		runAll(l)
 		for i := 1; i <= 4; i++ {
 			trace += fmt.Sprintln(recorders[i].received, recorders[i].unreachable, len(recorders[i].sinks), nodes[i].Stats())
 		}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -64,9 +65,9 @@ type memoryFixture struct {
 }
 
 func newMemoryFixture(t *testing.T) *memoryFixture {
-	l := newLoop(1)
-	l.background(t)
-	return &memoryFixture{t: t, network: NewNetwork(l, NetworkConfig{SnapshotRetryDelay: 5 * time.Millisecond}), nodes: map[shard.NodeID]*Memory{}}
+	e := prod.New()
+	t.Cleanup(e.Close)
+	return &memoryFixture{t: t, network: NewNetwork(e, NetworkConfig{SnapshotRetryDelay: 5 * time.Millisecond}), nodes: map[shard.NodeID]*Memory{}}
 }
 
 func (f *memoryFixture) start(node shard.NodeID, incarnation uint64, r *recorder) raftgroup.Transport {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -87,7 +88,7 @@ type storeNode struct {
 // startOnStore begins the next incarnation of the store on fs.
 func startOnStore(t *testing.T, f *tcpFixture, id shard.NodeID, fs *vfs.MemFS) *storeNode {
 	t.Helper()
-	env := newLoop(uint64(time.Now().UnixNano()))
+	env := envtest.New(uint64(time.Now().UnixNano()))
 	e, err := storage.Open(storage.Config{Dir: "store", FS: fs, Env: env, MemoryBytes: 16 << 20})
 	if err != nil {
 		t.Fatal(err)

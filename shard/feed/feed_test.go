@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -41,7 +42,7 @@ func TestSubscriptionsGetExactlyTheirEvents(t *testing.T) {
 				case n < 80:
 					clients[random.IntN(len(clients))].control(random.IntN(800), 0)
 				default:
-					[]*steps{&h.queue, &h.queue, &h.pool, &h.leader, &h.oracle}[n%5].runOne()
+					[]*envtest.Queue{h.queue, h.queue, h.pool, h.leader, h.oracle}[n%5].Step()
 				}
 				if used := max(int(h.hub.Stats().RingBytes), h.hub.mailBytes, h.hub.history.keptBytes*2/3); used > memory {
 					t.Fatalf("%d bytes are used of %d", used, memory)
@@ -174,7 +175,7 @@ func TestFloodOfControlsIsBounded(t *testing.T) {
 	for range 100 {
 		h.stream.Control(c.id, &shard.Command{Bytes: 1 << 63})
 	}
-	mail, turns := len(h.hub.inbox.subscriptions), len(h.queue)
+	mail, turns := len(h.hub.inbox.subscriptions), h.queue.Len()
 	h.run()
 	if credit := h.stream.subscriptions[c.id].credit; mail != 1 || turns != 1 || credit != shard.WatchCreditMax {
 		t.Errorf("%d in the inbox, %d turns, credit %d", mail, turns, credit)

@@ -8,37 +8,20 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// steps is a queue that the test runs.
-type steps []func()
-
-func (q *steps) Submit(step func()) { *q = append(*q, step) }
-
-func (q *steps) runOne() bool {
-	if len(*q) == 0 {
-		return false
-	}
-	step := (*q)[0]
-	*q = (*q)[1:]
-	step()
-	return true
-}
-
-// harness is a hub with one shard. It is the hub's environment, and the shard's leader.
+// harness is a hub with one shard. It is the shard's leader.
 type harness struct {
-	*routertest.Env
 	t      *testing.T
 	hub    *Hub
 	stream *Stream
 	lastID uint64
 	engine *storage.Engine
 
-	queue, pool, leader, oracle steps
+	queue, pool, leader, oracle *envtest.Queue
 
 	feed                            *Feed
 	newest, last, closed, threshold shard.Revision
@@ -47,16 +30,20 @@ type harness struct {
 }
 
 func newHarness(t *testing.T, memoryBytes int) *harness {
-	h := &harness{Env: routertest.NewEnv(1), t: t, values: map[string]*shard.Event{}}
+	e := envtest.New(1)
+	h := &harness{t: t, values: map[string]*shard.Event{}}
 	var err error
-	if h.engine, err = storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: h.Env, Simulated: true, Fatal: func(err error) { panic(err) }}); err != nil {
+	if h.engine, err = storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: e, Simulated: true, Fatal: func(err error) { panic(err) }}); err != nil {
 		t.Fatal(err)
 	}
-	h.hub = NewHub(Config{Env: h, MemoryBytes: memoryBytes, Newest: func() shard.Revision { return h.last },
+	h.hub = NewHub(Config{Env: e, MemoryBytes: memoryBytes, Newest: func() shard.Revision { return h.last },
 		AskNewest: func(done func(shard.Revision, error)) {
 			newest := h.newest
 			h.oracle.Submit(func() { done(newest, nil) })
 		}})
+	e.NewQueue("leader")
+	e.NewQueue("oracle")
+	h.queue, h.pool, h.leader, h.oracle = e.Queue("feeds"), e.Queue("history"), e.Queue("leader"), e.Queue("oracle")
 	h.stream = h.hub.NewStream()
 	t.Cleanup(h.end)
 	return h
@@ -76,12 +63,9 @@ func (h *harness) end() {
 }
 
 func (h *harness) run() {
-	for h.queue.runOne() || h.pool.runOne() || h.leader.runOne() || h.oracle.runOne() {
+	for h.queue.Step() || h.pool.Step() || h.leader.Step() || h.oracle.Step() {
 	}
 }
-
-func (h *harness) NewQueue(string) env.Queue     { return &h.queue }
-func (h *harness) NewPool(string, int) env.Queue { return &h.pool }
 
 func (h *harness) Target() shard.Target { return shard.Target{} }
 func (h *harness) Start(f *Feed)        { h.leader.Submit(func() { h.feed = f; h.publish(nil) }) }

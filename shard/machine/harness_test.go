@@ -4,29 +4,17 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// frozenEnv is an environment in which no time passes and nothing runs.
-type frozenEnv struct{}
-
-func (frozenEnv) Now() time.Duration                                   { return 0 }
-func (frozenEnv) AfterFunc(time.Duration, env.Queue, func()) env.Timer { return frozenEnv{} }
-func (frozenEnv) Uint64() uint64                                       { return 4 }
-func (frozenEnv) NewQueue(string) env.Queue                            { return frozenEnv{} }
-func (frozenEnv) NewPool(string, int) env.Queue                        { return frozenEnv{} }
-func (frozenEnv) Submit(func())                                        {}
-func (frozenEnv) Stop() bool                                           { return true }
-
 func openEngine(t fataler, fs vfs.FS) *storage.Engine {
-	e, err := storage.Open(storage.Config{Dir: "store", FS: fs, Env: frozenEnv{}, Simulated: true, Fatal: func(err error) { panic(err) }})
+	e, err := storage.Open(storage.Config{Dir: "store", FS: fs, Env: envtest.New(1), Simulated: true, Fatal: func(err error) { panic(err) }})
 	if err != nil {
 		t.Fatalf("open: %v", err)
 	}

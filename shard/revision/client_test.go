@@ -6,48 +6,45 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// fakeEnv is an environment whose time passes when the test calls its timers, and a KV that
-// collects commands for the test to answer.
-type fakeEnv struct {
-	timers   []*fakeTimer
+// harness surrounds a client. It records the timers for the test to fire in any order, also after Stop. It is a queue
+// that runs steps at once, and a KV that collects commands for the test to answer.
+type harness struct {
+	envtest.Env
+	timers   []recordedTimer
 	commands []allocateCommand
-	held     *[]func() // queued steps; nil if steps run at once
-	now      time.Duration
+	held     bool // steps are queued instead
 }
 
-type fakeTimer struct {
-	step    func()
-	stopped bool
+type recordedTimer struct {
+	env.Timer
+	step func()
 }
-
-func (a *fakeTimer) Stop() bool { a.stopped = true; return true }
 
 type allocateCommand struct {
 	n    uint64
 	done func(shard.Result, error)
 }
 
-func (w *fakeEnv) Now() time.Duration { return w.now }
-func (w *fakeEnv) AfterFunc(_ time.Duration, _ env.Queue, step func()) env.Timer {
-	a := &fakeTimer{step: step}
-	w.timers = append(w.timers, a)
-	return a
+func (w *harness) AfterFunc(d time.Duration, q env.Queue, step func()) env.Timer {
+	timer := w.Env.AfterFunc(d, q, step)
+	w.timers = append(w.timers, recordedTimer{timer, step})
+	return timer
 }
-func (w *fakeEnv) Uint64() uint64                { return 1 }
-func (w *fakeEnv) NewQueue(string) env.Queue     { return w }
-func (w *fakeEnv) NewPool(string, int) env.Queue { return w }
-func (w *fakeEnv) Submit(step func()) {
-	if w.held != nil {
-		*w.held = append(*w.held, step)
+
+func (w *harness) Submit(step func()) {
+	if w.held {
+		w.Env.Submit(step)
 		return
 	}
 	step()
 }
-func (w *fakeEnv) Do(c shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
+
+func (w *harness) Do(c shard.Command, _ time.Duration, done func(shard.Result, error)) func() {
 	if c.Kind != shard.KindAllocate {
 		panic("not an allocation")
 	}
@@ -56,14 +53,14 @@ func (w *fakeEnv) Do(c shard.Command, _ time.Duration, done func(shard.Result, e
 }
 
 // answer answers command i.
-func (w *fakeEnv) answer(i int, first shard.Revision) {
+func (w *harness) answer(i int, first shard.Revision) {
 	c := w.commands[i]
 	c.done(shard.Result{Revision: first + shard.Revision(c.n) - 1, Count: c.n}, nil)
 }
 
 // newClient returns the client of a node without a replica of the meta shard.
-func newClient() (*fakeEnv, *Client) {
-	w := &fakeEnv{}
+func newClient() (*harness, *Client) {
+	w := &harness{}
 	return w, NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})})
 }
 
@@ -98,12 +95,11 @@ func TestNothingIsAllocatedAhead(t *testing.T) {
 // Callers that call before the request is sent share it, as the writes of one frame do.
 func TestCallersOfOneFrameShareARequest(t *testing.T) {
 	w, d := newClient()
-	w.held = &[]func(){}
+	w.held = true
 	a, b := allocate(d, 1), allocate(d, 2)
-	if len(*w.held) != 1 {
-		t.Fatalf("%d steps", len(*w.held))
+	if steps := w.Drain(); steps != 1 {
+		t.Fatalf("%d steps", steps)
 	}
-	(*w.held)[0]()
 	if len(w.commands) != 1 || w.commands[0].n != 3 {
 		t.Fatalf("asked %+v", w.commands)
 	}
@@ -111,8 +107,8 @@ func TestCallersOfOneFrameShareARequest(t *testing.T) {
 	w.answer(0, 10)
 	wantAllocated(t, a, 10)
 	wantAllocated(t, b, 11)
-	if c.calls != 0 || len(*w.held) != 2 || len(w.commands) != 1 {
-		t.Errorf("%+v, %d steps, %d commands", c, len(*w.held), len(w.commands))
+	if steps := w.Pending() - w.Timers(); c.calls != 0 || steps != 1 || len(w.commands) != 1 {
+		t.Errorf("%+v, %d steps, %d commands", c, steps, len(w.commands))
 	}
 }
 
@@ -194,7 +190,7 @@ func TestLargeRequestsAreSplit(t *testing.T) {
 func TestOwnOracleIsAskedFirst(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
-	w := &fakeEnv{}
+	w := &harness{}
 	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle()})
 	r := allocate(d, 4)
 	m.runAll()
@@ -257,7 +253,7 @@ func TestIsAllocated(t *testing.T) {
 func TestOracleAnswersARequestThatTimedOut(t *testing.T) {
 	m := &fakeMeta{group: &metaGroup{}}
 	m.group.elect(m)
-	w := &fakeEnv{}
+	w := &harness{}
 	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle()})
 	lost := allocate(d, 1)
 	m.advance()
@@ -302,8 +298,8 @@ func numberOf(datagram []byte) uint64 {
 }
 
 // newDatagramClient returns the client of a node with a replica of the meta shard, which node 3 leads.
-func newDatagramClient() (*fakeEnv, *fakeNetwork, *fakeMeta, *Client) {
-	w, p := &fakeEnv{}, &fakeNetwork{}
+func newDatagramClient() (*harness, *fakeNetwork, *fakeMeta, *Client) {
+	w, p := &harness{}, &fakeNetwork{}
 	m := &fakeMeta{group: &metaGroup{}, id: 2}
 	m.believes = raftgroup.Leadership{Term: 5, Leader: 1, Node: 3}
 	return w, p, m, NewClient(ClientConfig{Env: w, Queue: w, KV: w, Oracle: m.oracle(), Datagrams: p})
@@ -413,7 +409,7 @@ func TestFailedDatagrams(t *testing.T) {
 // A node without a replica of the meta shard sends datagrams to the leader that its router knows. If that is out of date, the
 // router finds the right one.
 func TestNodeWithoutMetaReplicaSendsDatagrams(t *testing.T) {
-	w, p := &fakeEnv{}, &fakeNetwork{}
+	w, p := &harness{}, &fakeNetwork{}
 	d := NewClient(ClientConfig{Env: w, Queue: w, KV: w, Datagrams: p, MetaLeader: func() shard.NodeID { return 3 },
 		Oracle: NewOracle(OracleConfig{Meta: func() (Meta, bool) { return nil, false }})})
 	r := allocate(d, 2)

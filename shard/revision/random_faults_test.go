@@ -33,7 +33,7 @@ type cluster struct {
 }
 
 type clusterNode struct {
-	fakeEnv
+	harness
 	c      *cluster
 	id     shard.NodeID
 	meta   *fakeMeta
@@ -136,9 +136,7 @@ func (c *cluster) step() {
 		}
 	case "time":
 		if len(n.timers) > 0 {
-			due := n.timers[len(n.timers)-1]
-			if !due.stopped {
-				due.stopped = true
+			if due := n.timers[len(n.timers)-1]; due.Stop() {
 				due.step()
 			}
 		}

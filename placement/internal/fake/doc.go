@@ -1,4 +1,3 @@
-// Package fake has test doubles for placement's packages: an environment whose clock stands still
-// until a test advances it, and a meta shard in memory that can lose answers. Nothing runs unless
-// a test drives it, so every test is repeatable.
+// Package fake has a test double for placement's packages: a meta shard in memory that can lose
+// answers. It answers in steps of an env.Env, so every test is repeatable.
 package fake
