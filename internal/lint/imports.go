@@ -59,7 +59,7 @@ func checkLayers(importer, owner, file, imported string) string {
 	switch {
 	case target == "":
 		return imported + " has no layer; add it to internal/lint/layers.go"
-	case isTestSupport(imported) && !isTestSupport(importer):
+	case isTestSupport(imported) && !isTestSupport(importer) && importer != "test/sim":
 		return imported + " is test support; production code does not import it"
 	case target == owner:
 		return ""

@@ -91,10 +91,13 @@ func StaleAdapters(m *Module) []Finding {
 	return found
 }
 
-// eachStepFile visits the production files of all packages below server/node.
+// simulatedNetwork is test support, but runs in the simulation.
+const simulatedNetwork = "raftgroup/transport/transporttest"
+
+// eachStepFile visits the production files of all packages below server/node, and of simulatedNetwork.
 func (m *Module) eachStepFile(visit func(*Package, *File)) {
 	for _, p := range m.Packages {
-		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) {
+		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) && p.Path != simulatedNetwork {
 			continue
 		}
 		for _, f := range p.Files {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -15,7 +16,7 @@ func BenchmarkMessages(b *testing.B) {
 	f := newTCPFixture(b)
 	r := countingReceiver{done: make(chan struct{}, 1), want: b.N + 1}
 	f.startTCP(2, 1, nil).Start(&r)
-	n := f.startTCP(1, 1, newRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	const size = 300
 	payload := make([]byte, size)
 	encode := func(frame []byte) []byte { return append(frame, payload...) }
@@ -42,7 +43,7 @@ func BenchmarkMessages(b *testing.B) {
 
 // countingReceiver counts messages of 300 bytes.
 type countingReceiver struct {
-	recorder
+	hosttest.Recorder
 	got, want int
 	done      chan struct{}
 }
@@ -96,7 +97,7 @@ func processorTime() time.Duration {
 
 // echoReceiver answers each of the first frames.
 type echoReceiver struct {
-	recorder
+	hosttest.Recorder
 	count int
 	reply func()
 	ends  chan struct{} // gets a value after the last one; may be nil

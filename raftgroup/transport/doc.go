@@ -1,6 +1,5 @@
 // Package transport carries raft messages and snapshots between nodes. It implements
-// raftgroup.Transport twice: over TCP (NewTCP), and in memory on an env.Env (NewNetwork)
-// for tests and simulations.
+// raftgroup.Transport over TCP. Package transporttest implements it in memory.
 //
 // # Use
 //
@@ -48,10 +47,10 @@
 //
 // Small snapshots are sent at once, a few per receiver, and without waiting for "ready". Of
 // large ones a node sends two at a time and receives two. A receiver that has no capacity
-// says so before any chunk is sent, and the sender postpones the snapshot (large_queue.go).
+// says so before any chunk is sent, and the sender postpones the snapshot (pace.LargeQueue).
 // Two rates bound the bytes of large snapshots: those that a node sends, and those that it
 // receives. The second one matters to a node that comes back, because all others send to it
-// (pacer.go).
+// (pace.Pacer).
 //
 // A snapshot is complete only with its end frame, whose counts must match. The sender's done
 // callback returns nil only after the receiver has confirmed.

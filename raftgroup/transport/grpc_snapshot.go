@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -135,7 +136,7 @@ func (t *TCP) enqueueLarge(task *snapshotTask, l *link) {
 		return
 	}
 	t.largeMu.Lock()
-	t.largeSnapshots.add(task)
+	t.largeSnapshots.Add(task)
 	t.largeMu.Unlock()
 	p.mu.Unlock()
 	t.startLarge()
@@ -145,7 +146,7 @@ func (t *TCP) enqueueLarge(task *snapshotTask, l *link) {
 func (t *TCP) removeLarge(p *peer) []*snapshotTask {
 	t.largeMu.Lock()
 	defer t.largeMu.Unlock()
-	return t.largeSnapshots.remove(func(task *snapshotTask) bool { return task.peer == p })
+	return t.largeSnapshots.Remove(func(task *snapshotTask) bool { return task.peer == p })
 }
 
 // startLarge starts a goroutine for each large snapshot whose turn has come. After Close has begun it leaves
@@ -153,7 +154,7 @@ func (t *TCP) removeLarge(p *peer) []*snapshotTask {
 func (t *TCP) startLarge() {
 	for t.begin() {
 		t.largeMu.Lock()
-		task, arrival, ok := t.largeSnapshots.start(time.Since(t.startTime))
+		task, arrival, ok := t.largeSnapshots.Start(time.Since(t.startTime))
 		t.largeMu.Unlock()
 		if !ok {
 			t.wg.Done()
@@ -188,7 +189,7 @@ func (t *TCP) sendLarge(task *snapshotTask, arrival uint64) {
 		return
 	}
 	t.largeMu.Lock()
-	t.largeSnapshots.done()
+	t.largeSnapshots.Done()
 	t.largeMu.Unlock()
 	t.startLarge()
 	t.endSnapshot(task, p.logFailure(err))
@@ -206,7 +207,7 @@ func (t *TCP) postpone(task *snapshotTask, arrival uint64, l *link) bool {
 	t.counters.snapshotsPostponed.Add(1)
 	pause := t.cfg.SnapshotRetryDelay/2 + rand.N(t.cfg.SnapshotRetryDelay)
 	t.largeMu.Lock()
-	t.largeSnapshots.postpone(task, arrival, time.Since(t.startTime)+pause)
+	t.largeSnapshots.Postpone(task, arrival, time.Since(t.startTime)+pause)
 	t.largeMu.Unlock()
 	time.AfterFunc(pause+time.Millisecond, t.startLarge)
 	return true
@@ -216,7 +217,7 @@ func (t *TCP) postpone(task *snapshotTask, arrival uint64, l *link) bool {
 //
 // A small snapshot is sent without waiting for the handshake reply: the receiver checks the
 // handshake request first. A large snapshot, which has a pacer, waits until the receiver is ready.
-func (p *peer) sendSnapshot(l *link, s raftgroup.OutgoingSnapshot, rate *pacer) error {
+func (p *peer) sendSnapshot(l *link, s raftgroup.OutgoingSnapshot, rate *pace.Pacer) error {
 	defer p.transport.closeChunks(s)
 	ctx, cancel := context.WithCancelCause(l.ctx)
 	defer cancel(nil)
@@ -241,7 +242,7 @@ type snapshotStream struct {
 	peer     *peer
 	ctx      context.Context
 	snapshot raftgroup.OutgoingSnapshot
-	pacer    *pacer
+	pacer    *pace.Pacer
 	progress func() // called after each frame that was sent
 	stream   *api.RawStream
 	ready    bool // the receiver has said that it is ready
@@ -334,10 +335,10 @@ func (o *snapshotStream) sendChunks() error {
 func (o *snapshotStream) pace(n int) error {
 	now := time.Since(o.peer.transport.startTime)
 	if o.pacer == nil {
-		o.peer.transport.sendPacer.charge(now, n)
+		o.peer.transport.sendPacer.Charge(now, n)
 		return nil
 	}
-	return sleep(o.ctx, o.pacer.reserve(now, n))
+	return sleep(o.ctx, o.pacer.Reserve(now, n))
 }
 
 // sleep waits, or returns the cause if ctx is canceled.
@@ -462,7 +463,7 @@ func (t *TCP) paced(next func() ([]byte, error)) func() ([]byte, error) {
 	return func() ([]byte, error) {
 		frame, err := next()
 		if err == nil {
-			err = sleep(t.ctx, t.receivePacer.reserve(time.Since(t.startTime), len(frame)))
+			err = sleep(t.ctx, t.receivePacer.Reserve(time.Since(t.startTime), len(frame)))
 		}
 		return frame, err
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -15,18 +16,18 @@ import (
 func TestSnapshotLimits(t *testing.T) {
 	f := newTCPFixture(t)
 	f.adjust = func(c *Config) { c.SmallSnapshotsMax, c.SnapshotQueueMax = 3, 10 }
-	r := newRecorder()
-	r.hold = make(chan struct{})
+	r := hosttest.NewRecorder()
+	r.Hold = make(chan struct{})
 	f.startTCP(2, 1, r)
-	n := f.startTCP(1, 1, newRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	results := make(chan error, 100)
 	start := func() {
-		sendSource(n, 2, nil, &source{chunks: [][]byte{{1}}}, func(err error) { results <- err })
+		hosttest.SendSource(n, 2, nil, &hosttest.Source{Chunks: [][]byte{{1}}}, func(err error) { results <- err })
 	}
 	for range 3 {
 		start()
 	}
-	r.await(t, "three at once", func() bool { return r.open == 3 })
+	r.Await(t, "three at once", func() bool { return r.Open == 3 })
 	for range 10 {
 		start()
 	}
@@ -39,38 +40,38 @@ func TestSnapshotLimits(t *testing.T) {
 		if !errors.Is(err, shard.ErrBusy) {
 			t.Errorf("one too many: %v", err)
 		}
-	case <-time.After(testTimeout):
+	case <-time.After(hosttest.Timeout):
 		t.Fatal("the snapshot too many was not refused")
 	}
-	close(r.hold)
+	close(r.Hold)
 	for range 13 {
 		if err := <-results; err != nil {
 			t.Error(err)
 		}
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.openMax != 3 || len(r.sinks) != 13 {
-		t.Errorf("%d snapshots, %d at once", len(r.sinks), r.openMax)
+	r.Mu.Lock()
+	defer r.Mu.Unlock()
+	if r.OpenMax != 3 || len(r.Sinks) != 13 {
+		t.Errorf("%d snapshots, %d at once", len(r.Sinks), r.OpenMax)
 	}
 }
 
 // A slow receiver of a snapshot still gets messages.
 func TestSnapshotDoesNotDelayMessages(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
-	r.hold = make(chan struct{})
+	r := hosttest.NewRecorder()
+	r.Hold = make(chan struct{})
 	f.startTCP(2, 1, r)
-	n := f.startTCP(1, 1, newRecorder())
-	chunks, _ := chunksOf(16, 1<<20)
-	o := newOutcome()
-	sendSource(n, 2, nil, &source{chunks: chunks}, o.done)
-	r.await(t, "the snapshot", func() bool { return r.open == 1 })
-	poll(t, "a full window", func() bool { return n.Stats().SnapshotBytesSent > 8<<20 })
-	send(n, 2, "quick")
-	r.await(t, "the message", func() bool { return len(r.received[1]) == 1 })
-	close(r.hold)
-	if err := o.wait(t); err != nil {
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
+	chunks, _ := hosttest.ChunksOf(16, 1<<20)
+	o := hosttest.NewOutcome()
+	hosttest.SendSource(n, 2, nil, &hosttest.Source{Chunks: chunks}, o.Done)
+	r.Await(t, "the snapshot", func() bool { return r.Open == 1 })
+	hosttest.Poll(t, "a full window", func() bool { return n.Stats().SnapshotBytesSent > 8<<20 })
+	hosttest.Send(n, 2, "quick")
+	r.Await(t, "the message", func() bool { return len(r.Received[1]) == 1 })
+	close(r.Hold)
+	if err := o.Wait(t); err != nil {
 		t.Error(err)
 	}
 }
@@ -83,18 +84,18 @@ func TestSnapshotStalls(t *testing.T) {
 			c.SnapshotStallTimeout = 50 * time.Millisecond
 		}
 	}
-	r := newRecorder()
-	r.hold = make(chan struct{})
+	r := hosttest.NewRecorder()
+	r.Hold = make(chan struct{})
 	f.startTCP(2, 1, r)
-	n := f.startTCP(1, 1, newRecorder())
-	o := newOutcome()
-	sendSource(n, 2, nil, &source{chunks: [][]byte{{1}}}, o.done)
-	if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) || !errors.Is(err, errStalled) {
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
+	o := hosttest.NewOutcome()
+	hosttest.SendSource(n, 2, nil, &hosttest.Source{Chunks: [][]byte{{1}}}, o.Done)
+	if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) || !errors.Is(err, errStalled) {
 		t.Errorf("a receiver that does not move: %v", err)
 	}
-	close(r.hold)
+	close(r.Hold)
 	// Everything had been sent before, so the receiver may finish or abort it.
-	r.await(t, "its end", func() bool { return r.open == 0 })
+	r.Await(t, "its end", func() bool { return r.Open == 0 })
 
 	// Node 1 receives from a peer that sends nothing more.
 	s := openSnapshot(t, dialRaw(t, f.address(1)), handshakeOf(7, 1, 1), []byte{frameSnapshotHeader, 0})
@@ -113,24 +114,24 @@ func TestReceiveRateOfLargeSnapshots(t *testing.T) {
 			c.SnapshotRate = 1
 		}
 	}
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	slow := f.startTCP(1, 1, r)
-	n := f.startTCP(2, 1, newRecorder())
-	chunks, _ := chunksOf(3, 10_000)
-	large, small := newOutcome(), newOutcome()
-	sendSource(n, 1, nil, &source{chunks: chunks, large: true}, large.done)
-	r.await(t, "the first chunk", func() bool { return len(r.sinks) == 1 && r.sinks[0].content.Len() > 0 })
-	if wait := slow.receivePacer.reserve(time.Since(slow.startTime), 0); wait < time.Hour {
+	n := f.startTCP(2, 1, hosttest.NewRecorder())
+	chunks, _ := hosttest.ChunksOf(3, 10_000)
+	large, small := hosttest.NewOutcome(), hosttest.NewOutcome()
+	hosttest.SendSource(n, 1, nil, &hosttest.Source{Chunks: chunks, Large: true}, large.Done)
+	r.Await(t, "the first chunk", func() bool { return len(r.Sinks) == 1 && r.Sinks[0].Content.Len() > 0 })
+	if wait := slow.receivePacer.Reserve(time.Since(slow.startTime), 0); wait < time.Hour {
 		t.Errorf("after 10,000 bytes at a byte a second the next ones wait %v", wait)
 	}
-	sendSource(n, 1, nil, &source{chunks: chunks}, small.done)
-	if err := small.wait(t); err != nil {
+	hosttest.SendSource(n, 1, nil, &hosttest.Source{Chunks: chunks}, small.Done)
+	if err := small.Wait(t); err != nil {
 		t.Errorf("a small one meanwhile: %v", err)
 	}
-	send(n, 1, "quick")
-	r.await(t, "a message meanwhile", func() bool { return len(r.received[2]) == 1 })
+	hosttest.Send(n, 1, "quick")
+	r.Await(t, "a message meanwhile", func() bool { return len(r.Received[2]) == 1 })
 	f.stop(1)
-	if err := large.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+	if err := large.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("the large one, when its receiver stops: %v", err)
 	}
 }
@@ -166,7 +167,7 @@ func result(s *api.RawStream) error {
 // A foreign client is refused before its header is read.
 func TestSnapshotMustBeWhole(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	f.startTCP(1, 1, r)
 	p := dialRaw(t, f.address(1))
 	client, head := handshakeOf(7, 1, 1), []byte{frameSnapshotHeader, 0, 'h'}
@@ -194,9 +195,9 @@ func TestSnapshotMustBeWhole(t *testing.T) {
 		"oversize chunk":   {[][]byte{client, head, append([]byte{frameSnapshotChunk}, make([]byte, SnapshotChunkBytesMax+1)...), end(1, SnapshotChunkBytesMax+1)}, 1},
 		"oversize header":  {[][]byte{client, append([]byte{frameSnapshotHeader, 0}, make([]byte, SnapshotChunkBytesMax+1)...)}, 0},
 	} {
-		r.mu.Lock()
-		r.sinks = nil
-		r.mu.Unlock()
+		r.Mu.Lock()
+		r.Sinks = nil
+		r.Mu.Unlock()
 		s := openSnapshot(t, p, c.frames...)
 		if err := s.CloseSend(); err != nil {
 			t.Fatal(err)
@@ -204,17 +205,17 @@ func TestSnapshotMustBeWhole(t *testing.T) {
 		if err := result(s); err == nil {
 			t.Errorf("%s: received", what)
 		}
-		r.await(t, what+": the abort", func() bool { return r.open == 0 })
-		r.mu.Lock()
-		if len(r.sinks) != c.sinks {
-			t.Errorf("%s: %d sinks were opened", what, len(r.sinks))
+		r.Await(t, what+": the abort", func() bool { return r.Open == 0 })
+		r.Mu.Lock()
+		if len(r.Sinks) != c.sinks {
+			t.Errorf("%s: %d sinks were opened", what, len(r.Sinks))
 		}
-		for _, sink := range r.sinks {
-			if sink.finished != 0 || len(sink.aborted) != 1 {
-				t.Errorf("%s: finished %d times, aborted %d times", what, sink.finished, len(sink.aborted))
+		for _, sink := range r.Sinks {
+			if sink.Finished != 0 || len(sink.Aborted) != 1 {
+				t.Errorf("%s: finished %d times, aborted %d times", what, sink.Finished, len(sink.Aborted))
 			}
 		}
-		r.mu.Unlock()
+		r.Mu.Unlock()
 	}
 	if err := result(openSnapshot(t, p, client, head, chunk, chunk, end(2, 4))); err != nil {
 		t.Errorf("a whole snapshot: %v", err)
@@ -224,11 +225,11 @@ func TestSnapshotMustBeWhole(t *testing.T) {
 // A newer incarnation ends the snapshots of the older one.
 func TestSnapshotOfOlderProcess(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	f.startTCP(1, 1, r)
 	p := dialRaw(t, f.address(1))
 	s := openSnapshot(t, p, handshakeOf(7, 1, 1), []byte{frameSnapshotHeader, 0})
-	r.await(t, "the sink", func() bool { return r.open == 1 })
+	r.Await(t, "the sink", func() bool { return r.Open == 1 })
 	// A message stream of the same process does not affect it.
 	if _, err := answer(t, p.open(handshakeOf(7, 1, 1))); err != nil {
 		t.Fatal(err)
@@ -236,21 +237,21 @@ func TestSnapshotOfOlderProcess(t *testing.T) {
 	if err := s.Send([]byte{frameSnapshotChunk, 'x'}, nil); err != nil {
 		t.Fatal(err)
 	}
-	r.await(t, "the chunk", func() bool { return r.sinks[0].content.Len() == 1 })
+	r.Await(t, "the chunk", func() bool { return r.Sinks[0].Content.Len() == 1 })
 	if _, err := answer(t, p.open(handshakeOf(7, 2, 2))); err != nil {
 		t.Fatal(err)
 	}
 	if err := result(s); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("the older snapshot ended with %v", err)
 	}
-	r.await(t, "the abort", func() bool { return len(r.sinks[0].aborted) == 1 })
+	r.Await(t, "the abort", func() bool { return len(r.Sinks[0].Aborted) == 1 })
 }
 
 // BenchmarkSmallSnapshots measures snapshots of one small chunk.
 func BenchmarkSmallSnapshots(b *testing.B) {
 	f := newTCPFixture(b)
-	f.startTCP(2, 1, newRecorder())
-	n := f.startTCP(1, 1, newRecorder())
+	f.startTCP(2, 1, hosttest.NewRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	results := make(chan error, 1000)
 	chunk := make([]byte, 300)
 	b.ReportAllocs()
@@ -258,7 +259,7 @@ func BenchmarkSmallSnapshots(b *testing.B) {
 	started := 0
 	for done := 0; done < b.N; {
 		for started < b.N && started-done < 1000 {
-			sendSource(n, 2, nil, &source{chunks: [][]byte{chunk}}, func(err error) { results <- err })
+			hosttest.SendSource(n, 2, nil, &hosttest.Source{Chunks: [][]byte{chunk}}, func(err error) { results <- err })
 			started++
 		}
 		if err := <-results; err != nil {

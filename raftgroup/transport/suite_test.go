@@ -15,72 +15,52 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// fixture starts nodes that can reach one another.
-type fixture interface {
-	// start starts a process of a node.
-	start(node shard.NodeID, incarnation uint64, r *recorder) raftgroup.Transport
-	// stop ends the node's process.
-	stop(node shard.NodeID)
-	stats(node shard.NodeID) Stats
+var testCluster = shard.ClusterID{1, 2, 3}
+
+var errTest = errors.New("made up by the test")
+
+// Fixture starts nodes that can reach one another.
+type Fixture struct {
+	// Start starts a process of a node.
+	Start func(node shard.NodeID, incarnation uint64, r *hosttest.Recorder) raftgroup.Transport
+	// Stop ends the node's process.
+	Stop  func(node shard.NodeID)
+	Stats func(node shard.NodeID) Stats
 }
 
-// TestSuite runs the tests that both transports must pass.
-func TestSuite(t *testing.T) {
-	for name, newFixture := range map[string]func(*testing.T) fixture{
-		"memory": func(t *testing.T) fixture { return newMemoryFixture(t) },
-		"tcp":    func(t *testing.T) fixture { return newTCPFixture(t) },
+// RunSuite runs the tests that both transports must pass.
+func RunSuite(t *testing.T, newFixture func(*testing.T) Fixture) {
+	for test, run := range map[string]func(*testing.T, Fixture){
+		"Messages":             suiteMessages,
+		"Urgent":               suiteUrgent,
+		"UnknownNode":          suiteUnknownNode,
+		"NodeComesBack":        suiteNodeComesBack,
+		"MalformedFrame":       suiteMalformedFrame,
+		"Snapshot":             suiteSnapshot,
+		"SnapshotRefused":      suiteSnapshotRefused,
+		"SnapshotBreaks":       suiteSnapshotBreaks,
+		"SnapshotSourceFails":  suiteSnapshotSourceFails,
+		"ManySnapshots":        suiteManySnapshots,
+		"LargeSnapshots":       suiteLargeSnapshots,
+		"ReceiverBusy":         suiteReceiverBusy,
+		"ReceiverBusyThenLost": suiteReceiverBusyThenLost,
 	} {
-		t.Run(name, func(t *testing.T) {
-			for test, run := range map[string]func(*testing.T, fixture){
-				"Messages":             suiteMessages,
-				"Urgent":               suiteUrgent,
-				"UnknownNode":          suiteUnknownNode,
-				"NodeComesBack":        suiteNodeComesBack,
-				"MalformedFrame":       suiteMalformedFrame,
-				"Snapshot":             suiteSnapshot,
-				"SnapshotRefused":      suiteSnapshotRefused,
-				"SnapshotBreaks":       suiteSnapshotBreaks,
-				"SnapshotSourceFails":  suiteSnapshotSourceFails,
-				"ManySnapshots":        suiteManySnapshots,
-				"LargeSnapshots":       suiteLargeSnapshots,
-				"ReceiverBusy":         suiteReceiverBusy,
-				"ReceiverBusyThenLost": suiteReceiverBusyThenLost,
-			} {
-				t.Run(test, func(t *testing.T) { run(t, newFixture(t)) })
-			}
-		})
+		t.Run(test, func(t *testing.T) { run(t, newFixture(t)) })
 	}
 }
 
-type memoryFixture struct {
-	t       *testing.T
-	network *Network
-	nodes   map[shard.NodeID]*Memory
+func TestSuiteOverTCP(t *testing.T) {
+	RunSuite(t, func(t *testing.T) Fixture {
+		f := newTCPFixture(t)
+		return Fixture{Start: f.start, Stop: f.stop, Stats: f.stats}
+	})
 }
-
-func newMemoryFixture(t *testing.T) *memoryFixture {
-	e := prod.New()
-	t.Cleanup(e.Close)
-	return &memoryFixture{t: t, network: NewNetwork(e, NetworkConfig{SnapshotRetryDelay: 5 * time.Millisecond}), nodes: map[shard.NodeID]*Memory{}}
-}
-
-func (f *memoryFixture) start(node shard.NodeID, incarnation uint64, r *recorder) raftgroup.Transport {
-	m, err := f.network.Join(node, incarnation)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	m.Start(r)
-	f.nodes[node] = m
-	return m
-}
-func (f *memoryFixture) stop(node shard.NodeID)        { f.nodes[node].Close() }
-func (f *memoryFixture) stats(node shard.NodeID) Stats { return f.nodes[node].Stats() }
 
 // tcpFixture runs nodes with connections over loopback.
 type tcpFixture struct {
@@ -146,11 +126,11 @@ func dialPlain(ctx context.Context, address string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", address)
 }
 
-func (f *tcpFixture) start(node shard.NodeID, incarnation uint64, r *recorder) raftgroup.Transport {
+func (f *tcpFixture) start(node shard.NodeID, incarnation uint64, r *hosttest.Recorder) raftgroup.Transport {
 	return f.startTCP(node, incarnation, r).TCP
 }
 
-func (f *tcpFixture) startTCP(node shard.NodeID, incarnation uint64, r *recorder) *tcpNode {
+func (f *tcpFixture) startTCP(node shard.NodeID, incarnation uint64, r *hosttest.Recorder) *tcpNode {
 	l := f.listen(node)
 	cfg := f.config(node, incarnation)
 	cfg.Address = l.Addr().String()
@@ -261,11 +241,11 @@ func (c *firstByte) CloseWrite() error { return c.Conn.(*net.TCPConn).CloseWrite
 
 func (f *tcpFixture) stats(node shard.NodeID) Stats { return f.nodes[node].Stats() }
 
-func suiteMessages(t *testing.T, f fixture) {
-	recorders := map[shard.NodeID]*recorder{1: newRecorder(), 2: newRecorder(), 3: newRecorder()}
+func suiteMessages(t *testing.T, f Fixture) {
+	recorders := map[shard.NodeID]*hosttest.Recorder{1: hosttest.NewRecorder(), 2: hosttest.NewRecorder(), 3: hosttest.NewRecorder()}
 	transports := map[shard.NodeID]raftgroup.Transport{}
 	for node := shard.NodeID(1); node <= 3; node++ {
-		transports[node] = f.start(node, 1, recorders[node])
+		transports[node] = f.Start(node, 1, recorders[node])
 	}
 	const count = 2000
 	var senders sync.WaitGroup
@@ -287,275 +267,261 @@ func suiteMessages(t *testing.T, f fixture) {
 	}
 	senders.Wait()
 	for node, r := range recorders {
-		r.await(t, "all messages", func() bool {
+		r.Await(t, "all messages", func() bool {
 			total := 0
-			for _, m := range r.received {
+			for _, m := range r.Received {
 				total += len(m)
 			}
 			return total == 2*count
 		})
-		r.mu.Lock()
-		for from, messages := range r.received {
+		r.Mu.Lock()
+		for from, messages := range r.Received {
 			for i, m := range messages {
 				if m != fmt.Sprint(i) {
 					t.Fatalf("%d got %q from %d as message %d", node, m, from, i)
 				}
 			}
 		}
-		if len(r.unreachable) > 0 {
-			t.Errorf("%d was told that nodes are unreachable: %v", node, r.unreachable)
+		if len(r.Unreachable) > 0 {
+			t.Errorf("%d was told that nodes are unreachable: %v", node, r.Unreachable)
 		}
-		r.mu.Unlock()
+		r.Mu.Unlock()
 	}
 	for node := range recorders {
-		poll(t, "the counts", func() bool {
-			s := f.stats(node)
+		hosttest.Poll(t, "the counts", func() bool {
+			s := f.Stats(node)
 			return s.MessagesSent == 2*count && s.MessagesDropped == 0 && s.FramesSent <= s.MessagesSent && s.Connects == 2 && s.QueuedBytes == 0
 		})
 	}
 }
 
 // Urgent messages arrive, in order.
-func suiteUrgent(t *testing.T, f fixture) {
-	r := newRecorder()
-	tr := f.start(1, 1, newRecorder())
-	f.start(2, 1, r)
+func suiteUrgent(t *testing.T, f Fixture) {
+	r := hosttest.NewRecorder()
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	f.Start(2, 1, r)
 	for i := range 100 {
-		size, encode := message(fmt.Sprint(i))
+		size, encode := hosttest.Message(fmt.Sprint(i))
 		if !tr.SendUrgent(2, size, encode) {
 			t.Fatalf("urgent message %d was dropped", i)
 		}
 	}
-	r.await(t, "the messages", func() bool { return len(r.received[1]) == 100 })
-	for i, m := range r.received[1] {
+	r.Await(t, "the messages", func() bool { return len(r.Received[1]) == 100 })
+	for i, m := range r.Received[1] {
 		if m != fmt.Sprint(i) {
 			t.Fatalf("message %d is %q", i, m)
 		}
 	}
-	size, encode := message("x")
+	size, encode := hosttest.Message("x")
 	if tr.SendUrgent(9, size, encode) {
 		t.Error("an urgent message to an unknown node was accepted")
 	}
 }
 
 func encodeOf(text string) func([]byte) []byte {
-	_, encode := message(text)
+	_, encode := hosttest.Message(text)
 	return encode
 }
 
-func send(tr raftgroup.Transport, to shard.NodeID, text string) bool {
-	size, encode := message(text)
-	return tr.Send(to, size, encode)
-}
-
-func suiteUnknownNode(t *testing.T, f fixture) {
-	tr := f.start(1, 1, newRecorder())
+func suiteUnknownNode(t *testing.T, f Fixture) {
+	tr := f.Start(1, 1, hosttest.NewRecorder())
 	for _, to := range []shard.NodeID{0, 1, 9} {
-		if send(tr, to, "x") {
+		if hosttest.Send(tr, to, "x") {
 			t.Errorf("a message to node %d was accepted", to)
 		}
-		o, src := newOutcome(), &source{chunks: [][]byte{[]byte("x")}}
-		sendSource(tr, to, nil, src, o.done)
-		if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+		o, src := hosttest.NewOutcome(), &hosttest.Source{Chunks: [][]byte{[]byte("x")}}
+		hosttest.SendSource(tr, to, nil, src, o.Done)
+		if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 			t.Errorf("snapshot to node %d: %v", to, err)
 		}
-		if src.opened != 0 {
-			t.Errorf("the source was opened %d times", src.opened)
+		if src.Opened != 0 {
+			t.Errorf("the source was opened %d times", src.Opened)
 		}
 	}
-	if s := f.stats(1); s.MessagesDropped != 3 || s.SnapshotsFailed != 3 {
+	if s := f.Stats(1); s.MessagesDropped != 3 || s.SnapshotsFailed != 3 {
 		t.Errorf("stats %+v", s)
 	}
 }
 
 // A node that ends is reported once, and reached when it has started again. Messages from
 // in between are lost.
-func suiteNodeComesBack(t *testing.T, f fixture) {
-	r1, r2 := newRecorder(), newRecorder()
-	tr := f.start(1, 1, r1)
-	f.start(2, 1, r2)
-	if !send(tr, 2, "before") {
+func suiteNodeComesBack(t *testing.T, f Fixture) {
+	r1, r2 := hosttest.NewRecorder(), hosttest.NewRecorder()
+	tr := f.Start(1, 1, r1)
+	f.Start(2, 1, r2)
+	if !hosttest.Send(tr, 2, "before") {
 		t.Fatal("dropped")
 	}
-	r2.await(t, "the message", func() bool { return len(r2.received[1]) == 1 })
+	r2.Await(t, "the message", func() bool { return len(r2.Received[1]) == 1 })
 
-	f.stop(2)
-	r1.await(t, "the report", func() bool { return r1.unreachable[2] == 1 })
-	if send(tr, 2, "between") {
+	f.Stop(2)
+	r1.Await(t, "the report", func() bool { return r1.Unreachable[2] == 1 })
+	if hosttest.Send(tr, 2, "between") {
 		t.Error("a message to a node that was just reported unreachable was accepted")
 	}
 
-	again := newRecorder()
-	f.start(2, 2, again)
-	poll(t, "the node to be reachable again", func() bool { return send(tr, 2, "after") })
-	again.await(t, "a message", func() bool { return len(again.received[1]) > 0 })
-	again.mu.Lock()
-	if again.received[1][0] != "after" {
-		t.Errorf("the new process got %q", again.received[1])
+	again := hosttest.NewRecorder()
+	f.Start(2, 2, again)
+	hosttest.Poll(t, "the node to be reachable again", func() bool { return hosttest.Send(tr, 2, "after") })
+	again.Await(t, "a message", func() bool { return len(again.Received[1]) > 0 })
+	again.Mu.Lock()
+	if again.Received[1][0] != "after" {
+		t.Errorf("the new process got %q", again.Received[1])
 	}
-	again.mu.Unlock()
-	r1.mu.Lock()
-	if r1.unreachable[2] != 1 {
-		t.Errorf("reported %d times within moments", r1.unreachable[2])
+	again.Mu.Unlock()
+	r1.Mu.Lock()
+	if r1.Unreachable[2] != 1 {
+		t.Errorf("reported %d times within moments", r1.Unreachable[2])
 	}
-	r1.mu.Unlock()
-	if s := f.stats(1); s.Connects != 2 || s.Disconnects != 1 {
+	r1.Mu.Unlock()
+	if s := f.Stats(1); s.Connects != 2 || s.Disconnects != 1 {
 		t.Errorf("stats %+v", s)
 	}
 }
 
 // If the host refuses a frame, the sender finds the node unreachable. Later messages
 // arrive.
-func suiteMalformedFrame(t *testing.T, f fixture) {
-	r1, r2 := newRecorder(), newRecorder()
-	r2.receiveErr = func(frame []byte) error {
+func suiteMalformedFrame(t *testing.T, f Fixture) {
+	r1, r2 := hosttest.NewRecorder(), hosttest.NewRecorder()
+	r2.ReceiveErr = func(frame []byte) error {
 		if bytes.Contains(frame, []byte("poison")) {
 			return fmt.Errorf("%w: poison", shard.ErrMalformed)
 		}
 		return nil
 	}
-	tr := f.start(1, 1, r1)
-	f.start(2, 1, r2)
-	if !send(tr, 2, "poison") {
+	tr := f.Start(1, 1, r1)
+	f.Start(2, 1, r2)
+	if !hosttest.Send(tr, 2, "poison") {
 		t.Fatal("dropped")
 	}
-	r1.await(t, "the report", func() bool { return r1.unreachable[2] == 1 })
-	poll(t, "the node to be reachable again", func() bool { return send(tr, 2, "good") })
-	r2.await(t, "a good message", func() bool { return len(r2.received[1]) > 0 })
+	r1.Await(t, "the report", func() bool { return r1.Unreachable[2] == 1 })
+	hosttest.Poll(t, "the node to be reachable again", func() bool { return hosttest.Send(tr, 2, "good") })
+	r2.Await(t, "a good message", func() bool { return len(r2.Received[1]) > 0 })
 }
 
-func chunksOf(n, size int) (chunks [][]byte, all []byte) {
-	for i := range n {
-		c := bytes.Repeat([]byte{byte(i + 1)}, size)
-		chunks = append(chunks, c)
-		all = append(all, c...)
-	}
-	return chunks, all
-}
-
-func suiteSnapshot(t *testing.T, f fixture) {
-	r := newRecorder()
-	tr := f.start(1, 1, newRecorder())
-	f.start(2, 1, r)
+func suiteSnapshot(t *testing.T, f Fixture) {
+	r := hosttest.NewRecorder()
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	f.Start(2, 1, r)
 	for i, c := range []struct{ chunks, size int }{{0, 0}, {1, 0}, {1, 1}, {100, 10_000}, {3, SnapshotChunkBytesMax}} {
-		chunks, all := chunksOf(c.chunks, c.size)
-		o, src := newOutcome(), &source{chunks: chunks}
+		chunks, all := hosttest.ChunksOf(c.chunks, c.size)
+		o, src := hosttest.NewOutcome(), &hosttest.Source{Chunks: chunks}
 		header := fmt.Sprintf("header %d", i)
 		sent := []byte(header)
-		sendSource(tr, 2, sent, src, o.done)
-		if err := o.wait(t); err != nil {
+		hosttest.SendSource(tr, 2, sent, src, o.Done)
+		if err := o.Wait(t); err != nil {
 			t.Fatalf("%d chunks of %d bytes: %v", c.chunks, c.size, err)
 		}
-		r.mu.Lock()
-		s := r.sinks[i]
-		if s.header != header || s.from != 1 || !bytes.Equal(s.content.Bytes(), all) || s.finished != 1 || len(s.aborted) > 0 {
-			t.Errorf("%d chunks of %d bytes: header %q from %d, %d bytes, finished %d, aborted %v", c.chunks, c.size, s.header, s.from, s.content.Len(), s.finished, s.aborted)
+		r.Mu.Lock()
+		s := r.Sinks[i]
+		if s.Header != header || s.From != 1 || !bytes.Equal(s.Content.Bytes(), all) || s.Finished != 1 || len(s.Aborted) > 0 {
+			t.Errorf("%d chunks of %d bytes: header %q from %d, %d bytes, finished %d, aborted %v", c.chunks, c.size, s.Header, s.From, s.Content.Len(), s.Finished, s.Aborted)
 		}
-		r.mu.Unlock()
-		o.once(t)
-		if src.closed != 1 || string(sent) != header {
-			t.Errorf("the source was closed %d times, the header became %q", src.closed, sent)
+		r.Mu.Unlock()
+		o.Once(t)
+		if src.Closed != 1 || string(sent) != header {
+			t.Errorf("the source was closed %d times, the header became %q", src.Closed, sent)
 		}
 	}
-	poll(t, "the counts", func() bool {
-		return f.stats(1).SnapshotsSent == 5 && f.stats(2).SnapshotsReceived == 5 && f.stats(1).QueuedSnapshots+f.stats(1).SendingSnapshots == 0
+	hosttest.Poll(t, "the counts", func() bool {
+		return f.Stats(1).SnapshotsSent == 5 && f.Stats(2).SnapshotsReceived == 5 && f.Stats(1).QueuedSnapshots+f.Stats(1).SendingSnapshots == 0
 	})
 }
 
 // The sender gets the receiver's error.
-func suiteSnapshotRefused(t *testing.T, f fixture) {
-	for node, prepare := range map[shard.NodeID]func(*recorder){
-		2: func(r *recorder) { r.refuseSnapshot = shard.ErrBusy },
-		3: func(r *recorder) { r.addErr = shard.ErrBusy },
-		4: func(r *recorder) { r.finishErr = shard.ErrBusy },
+func suiteSnapshotRefused(t *testing.T, f Fixture) {
+	for node, prepare := range map[shard.NodeID]func(*hosttest.Recorder){
+		2: func(r *hosttest.Recorder) { r.RefuseSnapshot = shard.ErrBusy },
+		3: func(r *hosttest.Recorder) { r.AddErr = shard.ErrBusy },
+		4: func(r *hosttest.Recorder) { r.FinishErr = shard.ErrBusy },
 	} {
-		r := newRecorder()
+		r := hosttest.NewRecorder()
 		prepare(r)
-		f.start(node, 1, r)
+		f.Start(node, 1, r)
 	}
-	tr := f.start(1, 1, newRecorder())
+	tr := f.Start(1, 1, hosttest.NewRecorder())
 	for node := shard.NodeID(2); node <= 4; node++ {
-		chunks, _ := chunksOf(12, 1<<20) // more than any window holds
-		o, src := newOutcome(), &source{chunks: chunks}
-		sendSource(tr, node, []byte("header"), src, o.done)
-		if err := o.wait(t); !errors.Is(err, shard.ErrBusy) {
+		chunks, _ := hosttest.ChunksOf(12, 1<<20) // more than any window holds
+		o, src := hosttest.NewOutcome(), &hosttest.Source{Chunks: chunks}
+		hosttest.SendSource(tr, node, []byte("header"), src, o.Done)
+		if err := o.Wait(t); !errors.Is(err, shard.ErrBusy) {
 			t.Errorf("node %d: %v", node, err)
 		}
-		o.once(t)
-		if src.closed != 1 {
-			t.Errorf("node %d: the source was closed %d times", node, src.closed)
+		o.Once(t)
+		if src.Closed != 1 {
+			t.Errorf("node %d: the source was closed %d times", node, src.Closed)
 		}
 	}
 }
 
 // If one end disappears in the middle, the other one ends its part once, with an error.
-func suiteSnapshotBreaks(t *testing.T, f fixture) {
+func suiteSnapshotBreaks(t *testing.T, f Fixture) {
 	for round, victim := range []shard.NodeID{2, 1} {
 		incarnation := uint64(round + 1)
-		r := newRecorder()
-		tr := f.start(1, incarnation, newRecorder())
-		f.start(2, incarnation, r)
-		chunks, _ := chunksOf(3, 100)
-		o, src := newOutcome(), &source{chunks: chunks, hold: make(chan struct{})}
-		sendSource(tr, 2, []byte("header"), src, o.done)
-		r.await(t, "the first chunk", func() bool { return len(r.sinks) == 1 && r.sinks[0].content.Len() == 100 })
+		r := hosttest.NewRecorder()
+		tr := f.Start(1, incarnation, hosttest.NewRecorder())
+		f.Start(2, incarnation, r)
+		chunks, _ := hosttest.ChunksOf(3, 100)
+		o, src := hosttest.NewOutcome(), &hosttest.Source{Chunks: chunks, Hold: make(chan struct{})}
+		hosttest.SendSource(tr, 2, []byte("header"), src, o.Done)
+		r.Await(t, "the first chunk", func() bool { return len(r.Sinks) == 1 && r.Sinks[0].Content.Len() == 100 })
 		stopped := make(chan struct{})
 		go func() {
 			defer close(stopped)
-			f.stop(victim)
+			f.Stop(victim)
 		}()
 		// A transport that closes waits for the source. It sends nothing more.
-		poll(t, "the end of the node", func() bool { return !send(tr, 2, "probe") })
-		close(src.hold)
-		if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+		hosttest.Poll(t, "the end of the node", func() bool { return !hosttest.Send(tr, 2, "probe") })
+		close(src.Hold)
+		if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 			t.Errorf("victim %d: the sender got %v", victim, err)
 		}
 		<-stopped
-		r.await(t, "the receiver's abort", func() bool { return len(r.sinks[0].aborted) == 1 })
-		r.mu.Lock()
-		if r.sinks[0].finished > 0 {
+		r.Await(t, "the receiver's abort", func() bool { return len(r.Sinks[0].Aborted) == 1 })
+		r.Mu.Lock()
+		if r.Sinks[0].Finished > 0 {
 			t.Error("a partial snapshot was finished")
 		}
-		r.mu.Unlock()
-		o.once(t)
-		if src.closed != 1 {
-			t.Errorf("the source was closed %d times", src.closed)
+		r.Mu.Unlock()
+		o.Once(t)
+		if src.Closed != 1 {
+			t.Errorf("the source was closed %d times", src.Closed)
 		}
-		f.stop(3 - victim)
+		f.Stop(3 - victim)
 	}
 	// For the fixture's own end.
-	f.start(1, 9, newRecorder())
-	f.start(2, 9, newRecorder())
+	f.Start(1, 9, hosttest.NewRecorder())
+	f.Start(2, 9, hosttest.NewRecorder())
 }
 
-func suiteSnapshotSourceFails(t *testing.T, f fixture) {
-	r := newRecorder()
-	tr := f.start(1, 1, newRecorder())
-	f.start(2, 1, r)
+func suiteSnapshotSourceFails(t *testing.T, f Fixture) {
+	r := hosttest.NewRecorder()
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	f.Start(2, 1, r)
 	big := make([]byte, SnapshotChunkBytesMax+1)
 	for i, c := range []struct {
 		header []byte
-		src    *source
+		src    *hosttest.Source
 		want   error
 	}{
-		{[]byte("h"), &source{chunks: [][]byte{[]byte("some")}, err: errTest}, errTest},
-		{[]byte("h"), &source{chunks: [][]byte{big}}, nil},
-		{big, &source{}, nil},
+		{[]byte("h"), &hosttest.Source{Chunks: [][]byte{[]byte("some")}, Err: errTest}, errTest},
+		{[]byte("h"), &hosttest.Source{Chunks: [][]byte{big}}, nil},
+		{big, &hosttest.Source{}, nil},
 	} {
-		o := newOutcome()
-		sendSource(tr, 2, c.header, c.src, o.done)
-		err := o.wait(t)
+		o := hosttest.NewOutcome()
+		hosttest.SendSource(tr, 2, c.header, c.src, o.Done)
+		err := o.Wait(t)
 		if err == nil || c.want != nil && !errors.Is(err, c.want) {
 			t.Errorf("case %d: %v", i, err)
 		}
-		o.once(t)
+		o.Once(t)
 	}
-	r.await(t, "all sinks' end", func() bool {
-		for _, s := range r.sinks {
-			if s.finished > 0 {
+	r.Await(t, "all sinks' end", func() bool {
+		for _, s := range r.Sinks {
+			if s.Finished > 0 {
 				t.Fatal("a partial snapshot was finished")
 			}
-			if len(s.aborted) == 0 {
+			if len(s.Aborted) == 0 {
 				return false
 			}
 		}
@@ -564,16 +530,16 @@ func suiteSnapshotSourceFails(t *testing.T, f fixture) {
 }
 
 // Thousands of small snapshots to two nodes are sent a few at a time.
-func suiteManySnapshots(t *testing.T, f fixture) {
-	tr := f.start(1, 1, newRecorder())
-	recorders := map[shard.NodeID]*recorder{2: newRecorder(), 3: newRecorder()}
-	f.start(2, 1, recorders[2])
-	f.start(3, 1, recorders[3])
+func suiteManySnapshots(t *testing.T, f Fixture) {
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	recorders := map[shard.NodeID]*hosttest.Recorder{2: hosttest.NewRecorder(), 3: hosttest.NewRecorder()}
+	f.Start(2, 1, recorders[2])
+	f.Start(3, 1, recorders[3])
 	const each = 1000
 	results := make(chan error, 2*each)
 	for i := range each {
 		for to := shard.NodeID(2); to <= 3; to++ {
-			sendSource(tr, to, []byte(fmt.Sprint(i)), &source{chunks: [][]byte{make([]byte, 300)}}, func(err error) { results <- err })
+			hosttest.SendSource(tr, to, []byte(fmt.Sprint(i)), &hosttest.Source{Chunks: [][]byte{make([]byte, 300)}}, func(err error) { results <- err })
 		}
 	}
 	for range 2 * each {
@@ -582,36 +548,36 @@ func suiteManySnapshots(t *testing.T, f fixture) {
 			if err != nil {
 				t.Fatal(err)
 			}
-		case <-time.After(testTimeout):
+		case <-time.After(hosttest.Timeout):
 			t.Fatal("not all snapshots ended")
 		}
 	}
 	for node, r := range recorders {
-		r.mu.Lock()
-		if len(r.sinks) != each || r.openMax > 8 {
-			t.Errorf("node %d took %d snapshots, %d at once", node, len(r.sinks), r.openMax)
+		r.Mu.Lock()
+		if len(r.Sinks) != each || r.OpenMax > 8 {
+			t.Errorf("node %d took %d snapshots, %d at once", node, len(r.Sinks), r.OpenMax)
 		}
-		r.mu.Unlock()
+		r.Mu.Unlock()
 	}
 }
 
 // Two large snapshots are sent at a time, over all receivers.
-func suiteLargeSnapshots(t *testing.T, f fixture) {
-	tr := f.start(1, 1, newRecorder())
-	recorders := map[shard.NodeID]*recorder{2: newRecorder(), 3: newRecorder(), 4: newRecorder()}
+func suiteLargeSnapshots(t *testing.T, f Fixture) {
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	recorders := map[shard.NodeID]*hosttest.Recorder{2: hosttest.NewRecorder(), 3: hosttest.NewRecorder(), 4: hosttest.NewRecorder()}
 	for node, r := range recorders {
-		f.start(node, 1, r)
+		f.Start(node, 1, r)
 	}
 	results := make(chan error, 100)
-	var sources []*source
+	var sources []*hosttest.Source
 	const each = 20
-	var at concurrency
+	var at hosttest.Concurrency
 	for range each {
 		for to := shard.NodeID(2); to <= 4; to++ {
-			chunks, _ := chunksOf(3, 100)
-			src := &source{chunks: chunks, large: true, concurrency: &at}
+			chunks, _ := hosttest.ChunksOf(3, 100)
+			src := &hosttest.Source{Chunks: chunks, Large: true, Concurrency: &at}
 			sources = append(sources, src)
-			sendSource(tr, to, nil, src, func(err error) { results <- err })
+			hosttest.SendSource(tr, to, nil, src, func(err error) { results <- err })
 		}
 	}
 	for range 3 * each {
@@ -620,91 +586,91 @@ func suiteLargeSnapshots(t *testing.T, f fixture) {
 			if err != nil {
 				t.Error(err)
 			}
-		case <-time.After(testTimeout):
+		case <-time.After(hosttest.Timeout):
 			t.Fatal("not all ended")
 		}
 	}
-	if most := at.most.Load(); most != 2 {
+	if most := at.Most.Load(); most != 2 {
 		t.Errorf("%d at once", most)
 	}
 	for _, src := range sources {
-		if !src.closedAsOftenAsOpened() || src.opened != 2 { // once for its size, once for sending
-			t.Errorf("opened %d times, closed %d times", src.opened, src.closed)
+		if !src.ClosedAsOftenAsOpened() || src.Opened != 2 { // once for its size, once for sending
+			t.Errorf("opened %d times, closed %d times", src.Opened, src.Closed)
 		}
 	}
 	for node, r := range recorders {
-		r.mu.Lock()
-		for _, s := range r.sinks {
-			if s.large && s.content.Len() != 300 {
-				t.Errorf("node %d got %d bytes", node, s.content.Len())
+		r.Mu.Lock()
+		for _, s := range r.Sinks {
+			if s.Large && s.Content.Len() != 300 {
+				t.Errorf("node %d got %d bytes", node, s.Content.Len())
 			}
 		}
-		r.mu.Unlock()
+		r.Mu.Unlock()
 	}
-	poll(t, "the counts", func() bool { return f.stats(1).SendingSnapshots+f.stats(1).QueuedSnapshots == 0 })
+	hosttest.Poll(t, "the counts", func() bool { return f.Stats(1).SendingSnapshots+f.Stats(1).QueuedSnapshots == 0 })
 }
 
 // A large snapshot for a busy receiver keeps its place in the queue, however often it is
 // postponed. Those for others pass.
-func suiteReceiverBusy(t *testing.T, f fixture) {
-	tr := f.start(1, 1, newRecorder())
-	full, free := newRecorder(), newRecorder()
-	full.refuseLarge = true
-	f.start(2, 1, full)
-	f.start(3, 1, free)
-	waiting := newOutcome()
-	chunks, _ := chunksOf(12, 1<<20) // more than any window holds
-	src := &source{chunks: chunks, large: true}
-	sendSource(tr, 2, nil, src, waiting.done)
+func suiteReceiverBusy(t *testing.T, f Fixture) {
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	full, free := hosttest.NewRecorder(), hosttest.NewRecorder()
+	full.RefuseLarge = true
+	f.Start(2, 1, full)
+	f.Start(3, 1, free)
+	waiting := hosttest.NewOutcome()
+	chunks, _ := hosttest.ChunksOf(12, 1<<20) // more than any window holds
+	src := &hosttest.Source{Chunks: chunks, Large: true}
+	hosttest.SendSource(tr, 2, nil, src, waiting.Done)
 	for range 3 {
-		sendSource(tr, 2, nil, &source{large: true}, func(error) {})
+		hosttest.SendSource(tr, 2, nil, &hosttest.Source{Large: true}, func(error) {})
 	}
-	poll(t, "it to be postponed", func() bool { return f.stats(1).SnapshotsPostponed >= 6 })
-	o := newOutcome()
-	sendSource(tr, 3, nil, &source{chunks: [][]byte{{1}}, large: true}, o.done)
-	if err := o.wait(t); err != nil {
+	hosttest.Poll(t, "it to be postponed", func() bool { return f.Stats(1).SnapshotsPostponed >= 6 })
+	o := hosttest.NewOutcome()
+	hosttest.SendSource(tr, 3, nil, &hosttest.Source{Chunks: [][]byte{{1}}, Large: true}, o.Done)
+	if err := o.Wait(t); err != nil {
 		t.Errorf("one for another receiver: %v", err)
 	}
-	small := newOutcome()
-	sendSource(tr, 2, nil, &source{chunks: [][]byte{{1}}}, small.done)
-	if err := small.wait(t); err != nil {
+	small := hosttest.NewOutcome()
+	hosttest.SendSource(tr, 2, nil, &hosttest.Source{Chunks: [][]byte{{1}}}, small.Done)
+	if err := small.Wait(t); err != nil {
 		t.Errorf("a small one behind large ones: %v", err)
 	}
-	if s := f.stats(1); s.SnapshotBytesSent > 100<<10 {
+	if s := f.Stats(1); s.SnapshotBytesSent > 100<<10 {
 		t.Errorf("%d bytes were sent to a busy receiver", s.SnapshotBytesSent)
 	}
-	full.mu.Lock()
-	full.refuseLarge = false
-	full.mu.Unlock()
-	if err := waiting.wait(t); err != nil {
+	full.Mu.Lock()
+	full.RefuseLarge = false
+	full.Mu.Unlock()
+	if err := waiting.Wait(t); err != nil {
 		t.Error(err)
 	}
-	waiting.once(t)
-	poll(t, "all have ended", func() bool { return f.stats(1).SnapshotsSent == 6 })
-	if !src.closedAsOftenAsOpened() {
-		t.Errorf("opened %d times, closed %d times", src.opened, src.closed)
+	waiting.Once(t)
+	hosttest.Poll(t, "all have ended", func() bool { return f.Stats(1).SnapshotsSent == 6 })
+	if !src.ClosedAsOftenAsOpened() {
+		t.Errorf("opened %d times, closed %d times", src.Opened, src.Closed)
 	}
 }
 
 // Postponed snapshots fail when their receiver ends.
-func suiteReceiverBusyThenLost(t *testing.T, f fixture) {
-	tr := f.start(1, 1, newRecorder())
-	r := newRecorder()
-	r.refuseLarge = true
-	f.start(2, 1, r)
-	outcomes := make([]*outcome, 5)
+func suiteReceiverBusyThenLost(t *testing.T, f Fixture) {
+	tr := f.Start(1, 1, hosttest.NewRecorder())
+	r := hosttest.NewRecorder()
+	r.RefuseLarge = true
+	f.Start(2, 1, r)
+	outcomes := make([]*hosttest.Outcome, 5)
 	for i := range outcomes {
-		outcomes[i] = newOutcome()
-		sendSource(tr, 2, nil, &source{large: true}, outcomes[i].done)
+		outcomes[i] = hosttest.NewOutcome()
+		hosttest.SendSource(tr, 2, nil, &hosttest.Source{Large: true}, outcomes[i].Done)
 	}
-	poll(t, "them to be postponed", func() bool { return f.stats(1).SnapshotsPostponed >= 6 })
-	f.stop(2)
+	hosttest.Poll(t, "them to be postponed", func() bool { return f.Stats(1).SnapshotsPostponed >= 6 })
+	f.Stop(2)
 	for _, o := range outcomes {
-		if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+		if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 			t.Errorf("%v", err)
 		}
-		o.once(t)
+		o.Once(t)
 	}
-	poll(t, "the counts", func() bool { return f.stats(1).SendingSnapshots+f.stats(1).QueuedSnapshots == 0 })
-	f.start(2, 2, newRecorder()) // for the fixture's own end
+	hosttest.Poll(t, "the counts", func() bool { return f.Stats(1).SendingSnapshots+f.Stats(1).QueuedSnapshots == 0 })
+	f.Start(2, 2, hosttest.NewRecorder()) // for the fixture's own end
 }

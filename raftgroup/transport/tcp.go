@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -122,8 +123,8 @@ type TCP struct {
 	chunks       api.FramePool // of snapshots
 	log          *limitedLog
 	startTime    time.Time
-	sendPacer    pacer // of snapshots that are sent
-	receivePacer pacer // of large snapshots that are received
+	sendPacer    pace.Pacer // of snapshots that are sent
+	receivePacer pace.Pacer // of large snapshots that are received
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelCauseFunc
@@ -139,7 +140,7 @@ type TCP struct {
 	inbound    map[shard.NodeID]map[*inbound]struct{}
 
 	largeMu        sync.Mutex
-	largeSnapshots largeQueue[*snapshotTask]
+	largeSnapshots pace.LargeQueue[*snapshotTask]
 }
 
 var _ raftgroup.Transport = (*TCP)(nil)
@@ -173,7 +174,7 @@ func NewTCP(cfg Config) (*TCP, error) {
 		ctx:            ctx,
 		cancel:         cancel,
 		startTime:      time.Now(),
-		largeSnapshots: largeQueue[*snapshotTask]{activeMax: cfg.LargeSnapshotsMax},
+		largeSnapshots: pace.LargeQueue[*snapshotTask]{ActiveMax: cfg.LargeSnapshotsMax},
 		addresses:      make(map[shard.NodeID]string),
 		advertised:     make(map[shard.NodeID]string),
 		inbound:        make(map[shard.NodeID]map[*inbound]struct{}),
@@ -292,8 +293,8 @@ func (t *TCP) SendSnapshot(to shard.NodeID, open func() (raftgroup.OutgoingSnaps
 // SetSnapshotRate sets the limit for bytes of large snapshots per second, for sending and
 // for receiving.
 func (t *TCP) SetSnapshotRate(bytesPerSecond int64) {
-	t.sendPacer.setRate(bytesPerSecond)
-	t.receivePacer.setRate(bytesPerSecond)
+	t.sendPacer.SetRate(bytesPerSecond)
+	t.receivePacer.SetRate(bytesPerSecond)
 }
 
 // Stats returns current figures.
@@ -307,8 +308,9 @@ func (t *TCP) Stats() Stats {
 		p.mu.Unlock()
 	}
 	t.largeMu.Lock()
-	s.QueuedSnapshots += int64(len(t.largeSnapshots.waiting))
-	s.SendingSnapshots += int64(t.largeSnapshots.active)
+	waiting, active := t.largeSnapshots.Len()
+	s.QueuedSnapshots += int64(waiting)
+	s.SendingSnapshots += int64(active)
 	t.largeMu.Unlock()
 	return s
 }

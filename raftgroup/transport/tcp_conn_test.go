@@ -13,20 +13,21 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // pipes runs nodes 1 and 2 with connections in memory, so that time is virtual.
 type pipes struct {
 	nodes  map[shard.NodeID]*TCP
-	hosts  map[shard.NodeID]*recorder
+	hosts  map[shard.NodeID]*hosttest.Recorder
 	accept func(net.Conn) // takes the server's side of each connection; as a rule node 2 does
 }
 
 // inPipes runs test in a bubble of package synctest, and then closes the nodes.
 func inPipes(t *testing.T, test func(t *testing.T, p *pipes)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pipes{nodes: map[shard.NodeID]*TCP{}, hosts: map[shard.NodeID]*recorder{}}
+		p := &pipes{nodes: map[shard.NodeID]*TCP{}, hosts: map[shard.NodeID]*hosttest.Recorder{}}
 		for node := shard.NodeID(1); node <= 2; node++ {
 			tr, err := NewTCP(Config{Cluster: testCluster, Node: node, Incarnation: 1, Dial: p.dial,
 				Addresses:   func(shard.NodeID) string { return "pipe" },
@@ -34,7 +35,7 @@ func inPipes(t *testing.T, test func(t *testing.T, p *pipes)) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p.nodes[node], p.hosts[node] = tr, newRecorder()
+			p.nodes[node], p.hosts[node] = tr, hosttest.NewRecorder()
 			tr.Start(p.hosts[node])
 		}
 		p.accept = p.nodes[2].ServeConn
@@ -54,14 +55,14 @@ func (p *pipes) dial(context.Context, string) (net.Conn, error) {
 // A connection without messages stays open: both sides show that they are alive.
 func TestIdleConnectionStaysOpen(t *testing.T) {
 	inPipes(t, func(t *testing.T, p *pipes) {
-		send(p.nodes[1], 2, "first")
+		hosttest.Send(p.nodes[1], 2, "first")
 		time.Sleep(24 * time.Hour)
-		send(p.nodes[1], 2, "second")
+		hosttest.Send(p.nodes[1], 2, "second")
 		synctest.Wait()
 		if s := p.nodes[1].Stats(); s.Connects != 1 || s.Disconnects != 0 {
 			t.Errorf("stats %+v", s)
 		}
-		if got := p.hosts[2].received[1]; len(got) != 2 {
+		if got := p.hosts[2].Received[1]; len(got) != 2 {
 			t.Errorf("received %q", got)
 		}
 	})
@@ -72,7 +73,7 @@ func TestSlowFrameArrives(t *testing.T) {
 	inPipes(t, func(t *testing.T, p *pipes) {
 		p.accept = func(c net.Conn) { p.nodes[2].ServeConn(slowReader{c}) }
 		began := time.Now()
-		send(p.nodes[1], 2, strings.Repeat("x", 1<<20))
+		hosttest.Send(p.nodes[1], 2, strings.Repeat("x", 1<<20))
 		for p.nodes[2].Stats().FramesReceived == 0 && time.Since(began) < time.Hour {
 			time.Sleep(time.Second)
 		}
@@ -123,8 +124,8 @@ func TestSilentNodeIsGivenUp(t *testing.T) {
 					}()
 				}
 				began := time.Now()
-				send(p.nodes[1], 2, "x")
-				p.hosts[1].await(t, "the report", func() bool { return p.hosts[1].unreachable[2] == 1 })
+				hosttest.Send(p.nodes[1], 2, "x")
+				p.hosts[1].Await(t, "the report", func() bool { return p.hosts[1].Unreachable[2] == 1 })
 				if took := time.Since(began); took > c.within || took < c.within/2 {
 					t.Errorf("noticed after %v, want about %v", took, c.within)
 				}

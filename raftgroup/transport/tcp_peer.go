@@ -260,7 +260,7 @@ func causeOf(ctx context.Context, err error) error {
 // handshake sends a handshake request and checks the reply.
 func (p *peer) handshake(conn *peerConn) (handshakeReply, error) {
 	versions := p.ownVersions()
-	if err := conn.Send(p.handshakeRequest(versions, p.transport.cfg.Witness.position()), nil); err != nil {
+	if err := conn.Send(p.handshakeRequest(versions, p.transport.cfg.Witness.Position()), nil); err != nil {
 		return handshakeReply{}, err
 	}
 	answer, err := conn.Receive(handshakeBytesMax)
@@ -359,7 +359,7 @@ func (p *peer) sendFrame(conn *peerConn, f *messageFrame, told *uint64) error {
 	defer f.recycle()
 	counters := &p.transport.counters
 	api.SealFrame(f.bytes)
-	if position := p.transport.cfg.Witness.position(); position > *told {
+	if position := p.transport.cfg.Witness.Position(); position > *told {
 		f.bytes, *told = appendPosition(f.bytes, position), position
 	}
 	if _, err := conn.Write(f.bytes); err != nil {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -104,7 +105,7 @@ func stall(t *testing.T, n *tcpNode) {
 	if !n.Send(2, huge, func(b []byte) []byte { return append(b, make([]byte, huge)...) }) {
 		t.Fatal("the message was dropped")
 	}
-	poll(t, "the frame to be taken", func() bool { return n.Stats().QueuedBytes == 0 })
+	hosttest.Poll(t, "the frame to be taken", func() bool { return n.Stats().QueuedBytes == 0 })
 }
 
 // Messages that are sent while a frame is on its way share the next frame.
@@ -112,21 +113,21 @@ func TestPacking(t *testing.T) {
 	f := newTCPFixture(t)
 	slow := &slowNode{read: make(chan struct{}), answer: true}
 	serveSlow(t, f, slow)
-	n := f.startTCP(1, 1, newRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	stall(t, n)
 	const count = 1000
 	for i := range count {
-		if !send(n, 2, fmt.Sprint(i)) {
+		if !hosttest.Send(n, 2, fmt.Sprint(i)) {
 			t.Fatal("dropped")
 		}
 	}
 	close(slow.read)
-	poll(t, "the frames", func() bool { return slow.count() == 2 })
+	hosttest.Poll(t, "the frames", func() bool { return slow.count() == 2 })
 	slow.mu.Lock()
 	defer slow.mu.Unlock()
-	r := newRecorder()
-	if err := r.Receive(1, slow.frames[1][1:]); err != nil || len(r.received[1]) != count {
-		t.Errorf("the second frame has %d messages, want %d; %v", len(r.received[1]), count, err)
+	r := hosttest.NewRecorder()
+	if err := r.Receive(1, slow.frames[1][1:]); err != nil || len(r.Received[1]) != count {
+		t.Errorf("the second frame has %d messages, want %d; %v", len(r.Received[1]), count, err)
 	}
 	if h := slow.handshakes[0]; h.Cluster != testCluster || h.Node != 1 || h.Incarnation != 1 || h.Target != 2 || h.Address != f.address(1) {
 		t.Errorf("handshake %+v", h)
@@ -141,12 +142,12 @@ func TestQueueBound(t *testing.T) {
 	f.adjust = func(c *Config) { c.QueueBytesMax = bound; c.BackoffMin, c.BackoffMax = time.Hour, time.Hour }
 	slow := &slowNode{read: make(chan struct{}), answer: true}
 	stop := serveSlow(t, f, slow)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r)
 	stall(t, n)
 	chunk := strings.Repeat("x", 100_000)
 	accepted := 0
-	for send(n, 2, chunk) {
+	for hosttest.Send(n, 2, chunk) {
 		accepted++
 		if q := n.Stats().QueuedBytes; q > bound {
 			t.Fatalf("%d bytes wait, the bound is %d", q, bound)
@@ -155,19 +156,19 @@ func TestQueueBound(t *testing.T) {
 	if want := bound / 100_004; accepted > want || accepted < want-5 {
 		t.Errorf("%d messages were accepted, about %d fit", accepted, want)
 	}
-	if !send(n, 2, "small") {
+	if !hosttest.Send(n, 2, "small") {
 		t.Error("a message that fits was refused")
 	}
 	if s := n.Stats(); s.MessagesDropped != 1 {
 		t.Errorf("%d messages were dropped, want 1", s.MessagesDropped)
 	}
 	stop()
-	r.await(t, "the report", func() bool { return r.unreachable[2] == 1 })
+	r.Await(t, "the report", func() bool { return r.Unreachable[2] == 1 })
 	if s := n.Stats(); s.MessagesDropped != uint64(accepted)+3 || s.QueuedBytes != 0 {
 		// One refused, all accepted ones, the small one, and the one that was stuck.
 		t.Errorf("accepted %d, stats %+v", accepted, s)
 	}
-	if send(n, 2, "late") {
+	if hosttest.Send(n, 2, "late") {
 		t.Error("a message to a lost node was accepted")
 	}
 }
@@ -176,8 +177,8 @@ func TestQueueBound(t *testing.T) {
 func TestTooLarge(t *testing.T) {
 	f := newTCPFixture(t)
 	f.adjust = func(c *Config) { c.QueueBytesMax = 1 << 30 }
-	f.startTCP(2, 1, newRecorder())
-	n := f.startTCP(1, 1, newRecorder())
+	f.startTCP(2, 1, hosttest.NewRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	if n.Send(2, api.PeerFrameBytesMax, func(b []byte) []byte { t.Error("encoded"); return b }) {
 		t.Error("a message larger than any frame was accepted")
 	}
@@ -187,27 +188,27 @@ func TestTooLarge(t *testing.T) {
 func TestUnreachableReports(t *testing.T) {
 	f := newTCPFixture(t)
 	f.adjust = func(c *Config) { c.UnreachableInterval = time.Hour }
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r)
 	f.listen(2).Close()
-	poll(t, "several attempts", func() bool {
-		send(n, 2, "x")
+	hosttest.Poll(t, "several attempts", func() bool {
+		hosttest.Send(n, 2, "x")
 		return n.Stats().ConnectsFailed >= 5
 	})
-	r.mu.Lock()
-	if r.unreachable[2] != 1 {
-		t.Errorf("%d attempts made %d reports", n.Stats().ConnectsFailed, r.unreachable[2])
+	r.Mu.Lock()
+	if r.Unreachable[2] != 1 {
+		t.Errorf("%d attempts made %d reports", n.Stats().ConnectsFailed, r.Unreachable[2])
 	}
-	r.mu.Unlock()
+	r.Mu.Unlock()
 	f.stop(1)
 
 	f.adjust = func(c *Config) { c.UnreachableInterval = time.Nanosecond }
 	again := f.startTCP(1, 2, r)
-	poll(t, "repeated reports", func() bool {
-		send(again, 2, "x")
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return r.unreachable[2] >= 4
+	hosttest.Poll(t, "repeated reports", func() bool {
+		hosttest.Send(again, 2, "x")
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
+		return r.Unreachable[2] >= 4
 	})
 }
 
@@ -219,53 +220,53 @@ func TestNoHandshakeReply(t *testing.T) {
 		c.BackoffMin, c.BackoffMax = time.Hour, time.Hour
 	}
 	serveSlow(t, f, &slowNode{read: make(chan struct{})})
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r)
-	if !send(n, 2, "x") {
+	if !hosttest.Send(n, 2, "x") {
 		t.Fatal("dropped while connecting")
 	}
-	o := newOutcome()
-	sendSource(n, 2, nil, &source{}, o.done)
-	if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) || !errors.Is(err, errNoAnswer) {
+	o := hosttest.NewOutcome()
+	hosttest.SendSource(n, 2, nil, &hosttest.Source{}, o.Done)
+	if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) || !errors.Is(err, errNoAnswer) {
 		t.Errorf("the waiting snapshot got %v", err)
 	}
-	r.await(t, "the report", func() bool { return r.unreachable[2] == 1 })
+	r.Await(t, "the report", func() bool { return r.Unreachable[2] == 1 })
 	if s := n.Stats(); s.MessagesDropped != 1 || s.ConnectsFailed != 1 {
 		t.Errorf("stats %+v", s)
 	}
 	// While the node is unreachable nothing waits for it, not even for the next attempt.
-	late := newOutcome()
-	sendSource(n, 2, nil, &source{}, late.done)
-	if err := late.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+	late := hosttest.NewOutcome()
+	hosttest.SendSource(n, 2, nil, &hosttest.Source{}, late.Done)
+	if err := late.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("a snapshot to a node that is down got %v", err)
 	}
-	o.once(t)
+	o.Once(t)
 }
 
 // A snapshot that failed with its connection is not sent when the node comes back.
 func TestLostSnapshotsStayLost(t *testing.T) {
 	f := newTCPFixture(t)
 	f.listen(2).Close()
-	n := f.startTCP(1, 1, newRecorder())
-	o, src := newOutcome(), &source{chunks: [][]byte{{1}}}
-	sendSource(n, 2, []byte("first"), src, o.done)
-	if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) {
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
+	o, src := hosttest.NewOutcome(), &hosttest.Source{Chunks: [][]byte{{1}}}
+	hosttest.SendSource(n, 2, []byte("first"), src, o.Done)
+	if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) {
 		t.Errorf("a snapshot to a node that is away got %v", err)
 	}
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	f.startTCP(2, 1, r)
-	poll(t, "node 2 to be reachable", func() bool { return send(n, 2, "x") })
-	again := newOutcome()
-	sendSource(n, 2, []byte("second"), &source{}, again.done)
-	if err := again.wait(t); err != nil {
+	hosttest.Poll(t, "node 2 to be reachable", func() bool { return hosttest.Send(n, 2, "x") })
+	again := hosttest.NewOutcome()
+	hosttest.SendSource(n, 2, []byte("second"), &hosttest.Source{}, again.Done)
+	if err := again.Wait(t); err != nil {
 		t.Fatal(err)
 	}
-	r.mu.Lock()
-	if len(r.sinks) != 1 || r.sinks[0].header != "second" {
-		t.Errorf("%d snapshots arrived", len(r.sinks))
+	r.Mu.Lock()
+	if len(r.Sinks) != 1 || r.Sinks[0].Header != "second" {
+		t.Errorf("%d snapshots arrived", len(r.Sinks))
 	}
-	r.mu.Unlock()
-	o.once(t)
+	r.Mu.Unlock()
+	o.Once(t)
 }
 
 // rawPeer opens connections and streams to a node and sends arbitrary frames.
@@ -286,7 +287,7 @@ func dialRaw(t *testing.T, address string) rawPeer {
 
 // context returns a context that ends with the test or after testTimeout.
 func (p rawPeer) context() context.Context {
-	ctx, cancel := context.WithTimeout(p.t.Context(), testTimeout)
+	ctx, cancel := context.WithTimeout(p.t.Context(), hosttest.Timeout)
 	p.t.Cleanup(cancel)
 	return ctx
 }
@@ -299,7 +300,7 @@ func (p rawPeer) open(frames ...[]byte) *peerConn {
 		p.t.Fatal(err)
 	}
 	p.t.Cleanup(func() { _ = raw.Close() })
-	if err := raw.SetDeadline(time.Now().Add(testTimeout)); err != nil {
+	if err := raw.SetDeadline(time.Now().Add(hosttest.Timeout)); err != nil {
 		p.t.Fatal(err)
 	}
 	conn := newPeerConn(raw)
@@ -336,7 +337,7 @@ func answer(t *testing.T, s stream) (handshakeReply, error) {
 // Each wrong handshake is refused with its reason. Other streams go on.
 func TestAcceptorRefuses(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	var logged bytes.Buffer
 	f.adjust = func(c *Config) { c.Logger = slog.New(slog.NewTextHandler(&logged, nil)) }
 	n := f.startTCP(1, 1, r)
@@ -370,12 +371,12 @@ func TestAcceptorRefuses(t *testing.T) {
 	if err := good.Send(messagesFrame("fine"), nil); err != nil {
 		t.Fatal(err)
 	}
-	r.await(t, "the good message", func() bool { return len(r.received[7]) == 1 })
-	r.mu.Lock()
-	if len(r.received) != 1 || r.received[7][0] != "fine" {
-		t.Errorf("received %v", r.received)
+	r.Await(t, "the good message", func() bool { return len(r.Received[7]) == 1 })
+	r.Mu.Lock()
+	if len(r.Received) != 1 || r.Received[7][0] != "fine" {
+		t.Errorf("received %v", r.Received)
 	}
-	r.mu.Unlock()
+	r.Mu.Unlock()
 	if s := n.Stats(); s.Refused != 15 {
 		t.Errorf("%d refused, want 15", s.Refused)
 	}
@@ -390,7 +391,7 @@ func TestAcceptorRefuses(t *testing.T) {
 // arrive.
 func TestRefusedNodeLearns(t *testing.T) {
 	f := newTCPFixture(t)
-	r2 := newRecorder()
+	r2 := hosttest.NewRecorder()
 	f.startTCP(2, 1, r2)
 	type refusal struct {
 		by  shard.NodeID
@@ -401,58 +402,58 @@ func TestRefusedNodeLearns(t *testing.T) {
 		c.Cluster = shard.ClusterID{66}
 		c.OnRefused = func(by shard.NodeID, why *RefusedError) { refusals <- refusal{by, why.Reason} }
 	}
-	r1 := newRecorder()
+	r1 := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r1)
-	send(n, 2, "foreign")
+	hosttest.Send(n, 2, "foreign")
 	select {
 	case got := <-refusals:
 		if got != (refusal{2, WrongCluster}) {
 			t.Errorf("%+v", got)
 		}
-	case <-time.After(testTimeout):
+	case <-time.After(hosttest.Timeout):
 		t.Fatal("the node was not told")
 	}
-	r1.await(t, "the report", func() bool { return r1.unreachable[2] == 1 })
-	r2.mu.Lock()
-	if len(r2.received) > 0 {
-		t.Errorf("received %v", r2.received)
+	r1.Await(t, "the report", func() bool { return r1.Unreachable[2] == 1 })
+	r2.Mu.Lock()
+	if len(r2.Received) > 0 {
+		t.Errorf("received %v", r2.Received)
 	}
-	r2.mu.Unlock()
+	r2.Mu.Unlock()
 }
 
 // With a stale address, no message is delivered to the wrong node.
 func TestWrongNodeAtAddress(t *testing.T) {
 	f := newTCPFixture(t)
-	r3 := newRecorder()
+	r3 := hosttest.NewRecorder()
 	f.startTCP(3, 1, r3)
 	f.mu.Lock()
 	f.addresses[2] = f.addresses[3]
 	f.mu.Unlock()
-	r1 := newRecorder()
+	r1 := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r1)
-	send(n, 2, "for node 2")
-	r1.await(t, "the report", func() bool { return r1.unreachable[2] == 1 })
-	r3.mu.Lock()
-	if len(r3.received) > 0 {
-		t.Errorf("node 3 received %v", r3.received)
+	hosttest.Send(n, 2, "for node 2")
+	r1.Await(t, "the report", func() bool { return r1.Unreachable[2] == 1 })
+	r3.Mu.Lock()
+	if len(r3.Received) > 0 {
+		t.Errorf("node 3 received %v", r3.Received)
 	}
-	r3.mu.Unlock()
+	r3.Mu.Unlock()
 	// With the right address it does not wait for the end of a long backoff.
-	r2 := newRecorder()
+	r2 := hosttest.NewRecorder()
 	f.mu.Lock()
 	delete(f.addresses, 2)
 	f.mu.Unlock()
 	f.startTCP(2, 1, r2)
 	n.SetAddress(2, f.address(2))
-	poll(t, "node 2 to be reachable", func() bool { return send(n, 2, "for node 2") })
-	r2.await(t, "the message", func() bool { return len(r2.received[1]) > 0 })
+	hosttest.Poll(t, "node 2 to be reachable", func() bool { return hosttest.Send(n, 2, "for node 2") })
+	r2.Await(t, "the message", func() bool { return len(r2.Received[1]) > 0 })
 }
 
 // Malformed frames end their own stream only.
 func TestMalformedStreamsEndAlone(t *testing.T) {
 	f := newTCPFixture(t)
 	f.adjust = func(c *Config) { c.HandshakeTimeout = 100 * time.Millisecond }
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	f.startTCP(1, 1, r)
 	p := dialRaw(t, f.address(1))
 	good := p.open(handshakeOf(7, 1, 1))
@@ -493,14 +494,14 @@ func TestMalformedStreamsEndAlone(t *testing.T) {
 	if err := good.Send(messagesFrame("fine"), nil); err != nil {
 		t.Fatal(err)
 	}
-	r.await(t, "the good message", func() bool { return len(r.received[7]) == 1 })
+	r.Await(t, "the good message", func() bool { return len(r.Received[7]) == 1 })
 }
 
 // A new stream of the same process, or of a newer incarnation, replaces the older one.
 // Frames of the older stream are not delivered any more.
 func TestNewerStreamReplacesOlder(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	var seen []Peer
 	var mu sync.Mutex
 	f.adjust = func(c *Config) {
@@ -523,14 +524,14 @@ func TestNewerStreamReplacesOlder(t *testing.T) {
 		if err := s.Send(messagesFrame(fmt.Sprint(i)), nil); err != nil {
 			t.Fatal(err)
 		}
-		r.await(t, "the message", func() bool { return len(r.received[7]) == i+1 })
+		r.Await(t, "the message", func() bool { return len(r.Received[7]) == i+1 })
 		older = s
 	}
-	r.mu.Lock()
-	if got := strings.Join(r.received[7], " "); got != "0 1 2 3" {
+	r.Mu.Lock()
+	if got := strings.Join(r.Received[7], " "); got != "0 1 2 3" {
 		t.Errorf("received %q", got)
 	}
-	r.mu.Unlock()
+	r.Mu.Unlock()
 	mu.Lock()
 	if want := (Peer{Node: 7, Address: "elsewhere:1", Incarnation: 9}); len(seen) != 4 || seen[3] != want {
 		t.Errorf("seen %+v", seen)
@@ -544,18 +545,18 @@ func TestSupersede(t *testing.T) {
 	f.adjust = func(c *Config) { c.BackoffMin, c.BackoffMax = time.Hour, time.Hour }
 	slow := &slowNode{read: make(chan struct{}), answer: true}
 	serveSlow(t, f, slow)
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	n := f.startTCP(1, 1, r)
-	send(n, 2, "x")
-	poll(t, "the connection", func() bool { return n.Stats().Connects == 1 })
+	hosttest.Send(n, 2, "x")
+	hosttest.Poll(t, "the connection", func() bool { return n.Stats().Connects == 1 })
 	p := dialRaw(t, f.address(1))
 	if _, err := answer(t, p.open(handshakeOf(2, 2, 99))); err != nil {
 		t.Fatal(err)
 	}
-	r.await(t, "the report", func() bool { return r.unreachable[2] == 1 })
+	r.Await(t, "the report", func() bool { return r.Unreachable[2] == 1 })
 	// It reconnects at once, in spite of the backoff. The node that answers is the older
 	// incarnation, and is rejected.
-	poll(t, "the next attempt", func() bool { return n.Stats().ConnectsFailed == 1 })
+	hosttest.Poll(t, "the next attempt", func() bool { return n.Stats().ConnectsFailed == 1 })
 	if s := n.Stats(); s.Connects != 1 || s.Disconnects != 1 {
 		t.Errorf("stats %+v", s)
 	}
@@ -564,7 +565,7 @@ func TestSupersede(t *testing.T) {
 // A node without a known address is reached at the one that it advertises.
 func TestLearnedAddress(t *testing.T) {
 	f := newTCPFixture(t)
-	r1, r2 := newRecorder(), newRecorder()
+	r1, r2 := hosttest.NewRecorder(), hosttest.NewRecorder()
 	f.adjust = func(c *Config) {
 		if c.Node == 1 {
 			c.Addresses = nil
@@ -572,57 +573,57 @@ func TestLearnedAddress(t *testing.T) {
 	}
 	n1 := f.startTCP(1, 1, r1)
 	n2 := f.startTCP(2, 1, r2)
-	if send(n1, 2, "x") {
+	if hosttest.Send(n1, 2, "x") {
 		t.Error("a message to an unknown node was accepted")
 	}
-	send(n2, 1, "hello")
-	r1.await(t, "the message", func() bool { return len(r1.received[2]) == 1 })
-	if !send(n1, 2, "back") {
+	hosttest.Send(n2, 1, "hello")
+	r1.Await(t, "the message", func() bool { return len(r1.Received[2]) == 1 })
+	if !hosttest.Send(n1, 2, "back") {
 		t.Error("the address was not learned")
 	}
-	r2.await(t, "the answer", func() bool { return len(r2.received[1]) == 1 })
+	r2.Await(t, "the answer", func() bool { return len(r2.Received[1]) == 1 })
 }
 
 // Nothing is sent to a removed node, and its goroutine ends.
 func TestRemovedNode(t *testing.T) {
 	f := newTCPFixture(t)
 	f.adjust = func(c *Config) { c.Addresses = nil }
-	r := newRecorder()
+	r := hosttest.NewRecorder()
 	f.startTCP(2, 1, r)
-	n := f.startTCP(1, 1, newRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	n.SetAddress(2, f.address(2))
-	send(n, 2, "x")
-	r.await(t, "the message", func() bool { return len(r.received[1]) == 1 })
+	hosttest.Send(n, 2, "x")
+	r.Await(t, "the message", func() bool { return len(r.Received[1]) == 1 })
 	p := (*n.peers.Load())[2]
 	n.SetAddress(2, "")
-	if send(n, 2, "x") || len(*n.peers.Load()) != 0 {
+	if hosttest.Send(n, 2, "x") || len(*n.peers.Load()) != 0 {
 		t.Error("the node is still known")
 	}
 	if p.send(1, nil, false) || p.enqueueSnapshot(&snapshotTask{}) == nil {
 		t.Error("a forgotten peer takes work")
 	}
 	n.SetAddress(2, f.address(2))
-	poll(t, "node 2 to be reachable again", func() bool { return send(n, 2, "y") })
-	r.await(t, "the message", func() bool { return len(r.received[1]) == 2 })
+	hosttest.Poll(t, "node 2 to be reachable again", func() bool { return hosttest.Send(n, 2, "y") })
+	r.Await(t, "the message", func() bool { return len(r.Received[1]) == 2 })
 }
 
 // Nothing is sent or received before Start. Nodes that try get through afterwards.
 func TestNotStarted(t *testing.T) {
 	f := newTCPFixture(t)
 	n1 := f.startTCP(1, 1, nil)
-	n2 := f.startTCP(2, 1, newRecorder())
-	if send(n1, 2, "x") {
+	n2 := f.startTCP(2, 1, hosttest.NewRecorder())
+	if hosttest.Send(n1, 2, "x") {
 		t.Error("sent before Start")
 	}
-	send(n2, 1, "early")
-	poll(t, "the refusal", func() bool { return n1.Stats().Refused > 0 })
-	r := newRecorder()
+	hosttest.Send(n2, 1, "early")
+	hosttest.Poll(t, "the refusal", func() bool { return n1.Stats().Refused > 0 })
+	r := hosttest.NewRecorder()
 	n1.Start(r)
-	poll(t, "a message", func() bool {
-		send(n2, 1, "now")
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		return len(r.received[2]) > 0
+	hosttest.Poll(t, "a message", func() bool {
+		hosttest.Send(n2, 1, "now")
+		r.Mu.Lock()
+		defer r.Mu.Unlock()
+		return len(r.Received[2]) > 0
 	})
 }
 
@@ -630,25 +631,25 @@ func TestNotStarted(t *testing.T) {
 // failed.
 func TestClose(t *testing.T) {
 	f := newTCPFixture(t)
-	r := newRecorder()
-	r.hold = make(chan struct{})
-	defer close(r.hold)
+	r := hosttest.NewRecorder()
+	r.Hold = make(chan struct{})
+	defer close(r.Hold)
 	f.startTCP(2, 1, r)
-	n := f.startTCP(1, 1, newRecorder())
+	n := f.startTCP(1, 1, hosttest.NewRecorder())
 	const count = 20
 	results := make(chan error, count)
 	for range count {
-		sendSource(n, 2, nil, &source{chunks: [][]byte{{1}}}, func(err error) { results <- err })
+		hosttest.SendSource(n, 2, nil, &hosttest.Source{Chunks: [][]byte{{1}}}, func(err error) { results <- err })
 	}
-	r.await(t, "the first snapshots", func() bool { return r.open == 8 })
-	full := newRecorder()
-	full.refuseLarge = true
+	r.Await(t, "the first snapshots", func() bool { return r.Open == 8 })
+	full := hosttest.NewRecorder()
+	full.RefuseLarge = true
 	f.startTCP(3, 1, full)
 	large := make(chan error, count)
 	for range count {
-		sendSource(n, 3, nil, &source{large: true}, func(err error) { large <- err })
+		hosttest.SendSource(n, 3, nil, &hosttest.Source{Large: true}, func(err error) { large <- err })
 	}
-	poll(t, "large ones to be postponed", func() bool { return n.Stats().SnapshotsPostponed > 2 })
+	hosttest.Poll(t, "large ones to be postponed", func() bool { return n.Stats().SnapshotsPostponed > 2 })
 	n.Close()
 	if len(large) != count {
 		t.Errorf("%d of %d large snapshots ended before Close returned", len(large), count)
@@ -661,13 +662,13 @@ func TestClose(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	}
-	if send(n, 2, "x") {
+	if hosttest.Send(n, 2, "x") {
 		t.Error("a closed transport takes messages")
 	}
-	o, src := newOutcome(), &source{}
-	sendSource(n, 2, nil, src, o.done)
-	if err := o.wait(t); !errors.Is(err, shard.ErrUnavailable) || src.opened != 0 {
-		t.Errorf("%v, opened %d", err, src.opened)
+	o, src := hosttest.NewOutcome(), &hosttest.Source{}
+	hosttest.SendSource(n, 2, nil, src, o.Done)
+	if err := o.Wait(t); !errors.Is(err, shard.ErrUnavailable) || src.Opened != 0 {
+		t.Errorf("%v, opened %d", err, src.Opened)
 	}
 	n.Close()
 	if _, err := answer(t, dialRaw(t, f.address(1)).open(handshakeOf(7, 1, 1))); err == nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -15,7 +16,7 @@ const v1, v2 = clusterversion.V1, clusterversion.V2
 // versionedNode is a node with a gate, which records its refusals.
 type versionedNode struct {
 	*tcpNode
-	*recorder
+	*hosttest.Recorder
 	id       shard.NodeID
 	gate     *clusterversion.Gate
 	refusals chan *RefusedError
@@ -26,7 +27,7 @@ func startVersioned(f *tcpFixture, id shard.NodeID, incarnation uint64, s cluste
 }
 
 func startConfigured(f *tcpFixture, id shard.NodeID, incarnation uint64, gate *clusterversion.Gate, adjust func(*Config)) *versionedNode {
-	n := &versionedNode{recorder: newRecorder(), id: id, gate: gate, refusals: make(chan *RefusedError, 1)}
+	n := &versionedNode{Recorder: hosttest.NewRecorder(), id: id, gate: gate, refusals: make(chan *RefusedError, 1)}
 	f.adjust = func(c *Config) {
 		adjust(c)
 		c.Gate, c.OnRefused = n.gate, func(_ shard.NodeID, why *RefusedError) {
@@ -36,7 +37,7 @@ func startConfigured(f *tcpFixture, id shard.NodeID, incarnation uint64, gate *c
 			}
 		}
 	}
-	n.tcpNode = f.startTCP(id, incarnation, n.recorder)
+	n.tcpNode = f.startTCP(id, incarnation, n.Recorder)
 	return n
 }
 
@@ -46,9 +47,9 @@ func (n *versionedNode) raise(minimum, active clusterversion.Version) {
 }
 
 func (n *versionedNode) has(source *versionedNode, text string) bool {
-	n.recorder.mu.Lock()
-	defer n.recorder.mu.Unlock()
-	return slices.Contains(n.received[source.id], text)
+	n.Recorder.Mu.Lock()
+	defer n.Recorder.Mu.Unlock()
+	return slices.Contains(n.Received[source.id], text)
 }
 
 // exchange sends messages and snapshots in both directions until they arrive.
@@ -56,10 +57,10 @@ func exchange(t *testing.T, a, b *versionedNode, text string) {
 	t.Helper()
 	for _, pair := range [][2]*versionedNode{{a, b}, {b, a}} {
 		sender, receiver := pair[0], pair[1]
-		poll(t, text, func() bool { return send(sender, receiver.id, text) && receiver.has(sender, text) })
-		o := newOutcome()
-		sendSource(sender, receiver.id, []byte(text), &source{}, o.done)
-		if err := o.wait(t); err != nil {
+		hosttest.Poll(t, text, func() bool { return hosttest.Send(sender, receiver.id, text) && receiver.has(sender, text) })
+		o := hosttest.NewOutcome()
+		hosttest.SendSource(sender, receiver.id, []byte(text), &hosttest.Source{}, o.Done)
+		if err := o.Wait(t); err != nil {
 			t.Fatalf("%s: %v", text, err)
 		}
 	}
@@ -69,9 +70,9 @@ func exchange(t *testing.T, a, b *versionedNode, text string) {
 func excluded(t *testing.T, n, older *versionedNode, reason Reason, text string) {
 	t.Helper()
 	failed := n.Stats().ConnectsFailed
-	poll(t, "refusals", func() bool {
-		send(n, older.id, "excluded")
-		send(older, n.id, "excluded")
+	hosttest.Poll(t, "refusals", func() bool {
+		hosttest.Send(n, older.id, "excluded")
+		hosttest.Send(older, n.id, "excluded")
 		return len(older.refusals) > 0 && n.Stats().ConnectsFailed > failed+1
 	})
 	if why := <-older.refusals; why.Reason != reason || !strings.Contains(why.Text, text) {

@@ -87,8 +87,8 @@ func NewWitness(e *storage.Engine, environment env.Env) (*Witness, error) {
 
 func (w *Witness) active() bool { return w != nil && w.engine.Gate().IsActive(clusterversion.V3) }
 
-// position returns the position to tell other nodes; 0 if there is none.
-func (w *Witness) position() uint64 {
+// Position returns the position to tell other nodes; 0 if there is none.
+func (w *Witness) Position() uint64 {
 	if !w.active() {
 		return 0
 	}
@@ -128,6 +128,17 @@ func (w *Witness) admit(node shard.NodeID, incarnation uint64, p *past) (*mark, 
 	}
 	m.advance(p.position)
 	return m, nil
+}
+
+// AdmitLocal checks the store of a node that runs in this process, as a handshake would. other is that node's
+// witness. The transport calls advance for each message that arrives, with other's Position when it was sent.
+func (w *Witness) AdmitLocal(node shard.NodeID, incarnation uint64, other *Witness) (advance func(position uint64), refused *RefusedError) {
+	var p *past
+	if other.active() {
+		p = &past{lineage: other.lineage}
+	}
+	m, refused := w.admit(node, incarnation, p)
+	return m.advance, refused
 }
 
 // check returns a refusal unless a store with this past, in the given incarnation, has passed through seen.

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/envtest"
 	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -197,7 +198,7 @@ func TestRunningProcessIsNotReplaced(t *testing.T) {
 	go func() {
 		defer close(sent)
 		for ; sending.Load(); time.Sleep(time.Millisecond) {
-			send(b, 1, "busy")
+			hosttest.Send(b, 1, "busy")
 		}
 	}()
 	err := copyConnects()
@@ -209,5 +210,5 @@ func TestRunningProcessIsNotReplaced(t *testing.T) {
 	exchange(t, a, b, "after")
 
 	f.stop(2)
-	poll(t, "a later process is admitted", func() bool { return copyConnects() == nil })
+	hosttest.Poll(t, "a later process is admitted", func() bool { return copyConnects() == nil })
 }

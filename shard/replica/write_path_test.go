@@ -13,7 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -65,7 +65,7 @@ type writePathNode struct {
 	engine    *storage.Engine
 	store     *Store
 	host      *raftgroup.Host
-	transport *transport.Memory
+	transport *transporttest.Memory
 }
 
 type writeTarget struct {
@@ -81,7 +81,7 @@ func writePathSpan(i int) shard.Span {
 func startWritePath(b *testing.B, shards int) *writePath {
 	p := &writePath{shards: shards, env: prod.New(), target: map[shard.ID]writeTarget{}}
 	p.led = sync.NewCond(&p.mu)
-	network := transport.NewNetwork(p.env, transport.NetworkConfig{})
+	network := transporttest.NewNetwork(p.env, transporttest.NetworkConfig{})
 	dir := b.TempDir()
 	for i := range p.nodes {
 		p.nodes[i] = p.startNode(b, network, fmt.Sprintf("%s/%d", dir, i), shard.NodeID(i+1))
@@ -98,7 +98,7 @@ func startWritePath(b *testing.B, shards int) *writePath {
 	return p
 }
 
-func (p *writePath) startNode(b *testing.B, network *transport.Network, dir string, id shard.NodeID) *writePathNode {
+func (p *writePath) startNode(b *testing.B, network *transporttest.Network, dir string, id shard.NodeID) *writePathNode {
 	n := &writePathNode{id: shard.ReplicaID(id), env: prod.New()}
 	var err error
 	if n.engine, err = storage.Open(storage.Config{Dir: dir, Logger: slog.New(slog.DiscardHandler)}); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
@@ -115,13 +116,13 @@ func startMeta(b *testing.B, peers peering, kv *unreachable) []*metaNode {
 // inMemory connects nodes within the process.
 type inMemory struct {
 	env *prod.Env
-	net *transport.Network
-	all []*transport.Memory
+	net *transporttest.Network
+	all []*transporttest.Memory
 }
 
 func newInMemory() *inMemory {
 	e := prod.New()
-	return &inMemory{env: e, net: transport.NewNetwork(e, transport.NetworkConfig{})}
+	return &inMemory{env: e, net: transporttest.NewNetwork(e, transporttest.NetworkConfig{})}
 }
 
 func (m *inMemory) join(n *metaNode) interface {

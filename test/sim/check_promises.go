@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -32,7 +32,7 @@ type promised struct{ term, index uint64 }
 // checkedTransport is a node's transport. It needs the right address of the other node, and reports
 // every promise to the checker.
 type checkedTransport struct {
-	*transport.Memory
+	*transporttest.Memory
 	node *Node
 }
 

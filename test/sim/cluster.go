@@ -10,7 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -23,7 +23,7 @@ type Cluster struct {
 	trace              *Trace
 	checker            *Checker
 	net                *Network
-	peers              *transport.Network
+	peers              *transporttest.Network
 	nodes              []*Node
 	raft               node.RaftConfig
 	advanceBoundBy     uint64 // revisions; 0: the default of package node
@@ -78,7 +78,7 @@ func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (
 		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille}
 	checker.cluster = c
 	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts)}
-	c.peers = transport.NewNetwork(loop.NewEnv("peers", exactClockRate), transport.NetworkConfig{Hook: c.net.fate})
+	c.peers = transporttest.NewNetwork(loop.NewEnv("peers", exactClockRate), transporttest.NetworkConfig{Hook: c.net.fate})
 	if len(cfg.Binaries) == 0 {
 		cfg.Binaries = []clusterversion.Version{clusterversion.Newest}
 	}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 )
 
 // Network connects nodes and clients, which it knows by name. It decides which frames pass.
@@ -58,10 +58,10 @@ func (n *Network) latency() time.Duration {
 }
 
 // fate decides what happens to a frame between nodes.
-func (n *Network) fate(d transport.Delivery) transport.Outcome {
+func (n *Network) fate(d transporttest.Delivery) transporttest.Outcome {
 	sourceName, targetName := n.cluster.nodeName(d.From), n.cluster.nodeName(d.To)
 	if sourceName == "" || targetName == "" {
-		return transport.Outcome{Drop: true} // one of them has lost its disk, and has another ID now
+		return transporttest.Outcome{Drop: true} // one of them has lost its disk, and has another ID now
 	}
 	n.checker.checkExchange(n.cluster.nodeNamed(sourceName), n.cluster.nodeNamed(targetName))
 	blocked := n.blocked(sourceName, targetName)
@@ -70,9 +70,9 @@ func (n *Network) fate(d transport.Delivery) transport.Outcome {
 			n.injected[DropFrames]++
 		}
 		n.trace.Detail(n.loop.now, sourceName, "loses %d bytes to %s, snapshot=%v", d.Bytes, targetName, d.Snapshot)
-		return transport.Outcome{Drop: true}
+		return transporttest.Outcome{Drop: true}
 	}
-	f := transport.Outcome{Delay: n.latency()}
+	f := transporttest.Outcome{Delay: n.latency()}
 	if target := n.cluster.nodeNamed(targetName); target.Up() && target.env.pausedUntil > n.loop.now {
 		// A paused process does not read. Frames wait for it, and arrive after the pause together
 		// with newer ones.

@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -46,7 +47,7 @@ type Node struct {
 	// These belong to the incarnation. A crash resets them.
 	env     *Env
 	engine  *storage.Engine
-	peers   *transport.Memory
+	peers   *transporttest.Memory
 	book    *node.AddressBook
 	witness *transport.Witness
 	node    *node.Node // nil while it is starting

@@ -1,11 +1,11 @@
-package transport
+package pace
 
 import (
 	"slices"
 	"time"
 )
 
-// largeQueue holds the large snapshots that a node sends, to all receivers together. It
+// LargeQueue holds the large snapshots that a node sends, to all receivers together. It
 // starts a few at a time, in the order of arrival.
 //
 // A receiver may have no capacity for a large snapshot now. Then the snapshot is postponed:
@@ -14,8 +14,8 @@ import (
 // forever by later ones to the same receiver.
 //
 // Not safe for concurrent use: the owner has a lock.
-type largeQueue[T comparable] struct {
-	activeMax int
+type LargeQueue[T comparable] struct {
+	ActiveMax int
 	active    int              // started, and neither done nor postponed
 	waiting   []queuedLarge[T] // in order of arrival
 	arrivals  uint64
@@ -27,16 +27,19 @@ type queuedLarge[T comparable] struct {
 	notBefore time.Duration
 }
 
-// add appends a snapshot.
-func (q *largeQueue[T]) add(snapshot T) {
+// Len returns the numbers of waiting and of active snapshots.
+func (q *LargeQueue[T]) Len() (waiting, active int) { return len(q.waiting), q.active }
+
+// Add appends a snapshot.
+func (q *LargeQueue[T]) Add(snapshot T) {
 	q.arrivals++
 	q.waiting = append(q.waiting, queuedLarge[T]{snapshot: snapshot, arrival: q.arrivals})
 }
 
-// start removes and returns the first snapshot that may be sent now. ok is false if there is
-// none, or if activeMax are active. The caller then calls done or postpone.
-func (q *largeQueue[T]) start(now time.Duration) (snapshot T, arrival uint64, ok bool) {
-	if q.active >= q.activeMax {
+// Start removes and returns the first snapshot that may be sent now. ok is false if there is
+// none, or if ActiveMax are active. The caller then calls Done or Postpone.
+func (q *LargeQueue[T]) Start(now time.Duration) (snapshot T, arrival uint64, ok bool) {
+	if q.active >= q.ActiveMax {
 		return snapshot, 0, false
 	}
 	for i, w := range q.waiting {
@@ -49,12 +52,12 @@ func (q *largeQueue[T]) start(now time.Duration) (snapshot T, arrival uint64, ok
 	return snapshot, 0, false
 }
 
-// done ends a started snapshot.
-func (q *largeQueue[T]) done() { q.active-- }
+// Done ends a started snapshot.
+func (q *LargeQueue[T]) Done() { q.active-- }
 
-// postpone returns a started snapshot to its place. It is not started again before the
+// Postpone returns a started snapshot to its place. It is not started again before the
 // given time.
-func (q *largeQueue[T]) postpone(snapshot T, arrival uint64, notBefore time.Duration) {
+func (q *LargeQueue[T]) Postpone(snapshot T, arrival uint64, notBefore time.Duration) {
 	q.active--
 	i := slices.IndexFunc(q.waiting, func(w queuedLarge[T]) bool { return w.arrival > arrival })
 	if i < 0 {
@@ -63,8 +66,8 @@ func (q *largeQueue[T]) postpone(snapshot T, arrival uint64, notBefore time.Dura
 	q.waiting = slices.Insert(q.waiting, i, queuedLarge[T]{snapshot: snapshot, arrival: arrival, notBefore: notBefore})
 }
 
-// remove removes and returns the waiting snapshots that match.
-func (q *largeQueue[T]) remove(match func(T) bool) (removed []T) {
+// Remove removes and returns the waiting snapshots that match.
+func (q *LargeQueue[T]) Remove(match func(T) bool) (removed []T) {
 	q.waiting = slices.DeleteFunc(q.waiting, func(w queuedLarge[T]) bool {
 		if match(w.snapshot) {
 			removed = append(removed, w.snapshot)

@@ -1,17 +1,17 @@
-package transport
+package pace
 
 import (
 	"sync"
 	"time"
 )
 
-// pacer limits the rate of the snapshot bytes that a node sends, or of those that it
+// Pacer limits the rate of the snapshot bytes that a node sends, or of those that it
 // receives.
 //
 // Large snapshots wait for their share. Small ones do not wait: a young cluster has many of
 // them, and clients may be waiting for their shards. They are charged, so large ones
 // get less.
-type pacer struct {
+type Pacer struct {
 	mu            sync.Mutex
 	rate          int64         // bytes per second
 	reservedUntil time.Duration // when everything reserved so far has been sent at the given rate
@@ -25,16 +25,16 @@ const (
 	paceDebtMax = time.Second
 )
 
-// setRate sets the rate for later reservations.
-func (p *pacer) setRate(bytesPerSecond int64) {
+// SetRate sets the rate for later reservations.
+func (p *Pacer) SetRate(bytesPerSecond int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.rate = max(bytesPerSecond, 1)
 }
 
-// reserve reserves time for n bytes of a large snapshot, and returns the delay after which
+// Reserve reserves time for n bytes of a large snapshot, and returns the delay after which
 // they may be sent.
-func (p *pacer) reserve(now time.Duration, n int) time.Duration {
+func (p *Pacer) Reserve(now time.Duration, n int) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.reservedUntil = max(p.reservedUntil, now-paceBurst)
@@ -43,8 +43,8 @@ func (p *pacer) reserve(now time.Duration, n int) time.Duration {
 	return wait
 }
 
-// charge counts n bytes of a small snapshot, which are sent at once.
-func (p *pacer) charge(now time.Duration, n int) {
+// Charge counts n bytes of a small snapshot, which are sent at once.
+func (p *Pacer) Charge(now time.Duration, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.reservedUntil = max(p.reservedUntil, now-paceBurst)

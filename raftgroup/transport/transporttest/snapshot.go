@@ -1,4 +1,4 @@
-package transport
+package transporttest
 
 import (
 	"errors"
@@ -8,7 +8,17 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
+)
+
+// frameKind says which part of a snapshot a frame holds.
+type frameKind int
+
+const (
+	frameSnapshotHeader frameKind = iota
+	frameSnapshotChunk
+	frameSnapshotEnd
 )
 
 // transfer is a snapshot that is sent in memory. Sender and receiver take turns, each in
@@ -52,8 +62,8 @@ func (m *Memory) SendSnapshot(to shard.NodeID, open func() (raftgroup.OutgoingSn
 // SetSnapshotRate sets the limit for bytes of large snapshots per second, for sending and
 // for receiving.
 func (m *Memory) SetSnapshotRate(bytesPerSecond int64) {
-	m.sendPacer.setRate(bytesPerSecond)
-	m.receivePacer.setRate(bytesPerSecond)
+	m.sendPacer.SetRate(bytesPerSecond)
+	m.receivePacer.SetRate(bytesPerSecond)
 }
 
 // startTransfers starts waiting transfers, up to the limit. Called under mu.
@@ -70,7 +80,7 @@ func (n *Network) startTransfers(p *memoryPeer) {
 // startLarge starts the large transfers whose turn has come. Called under mu.
 func (m *Memory) startLarge() {
 	for {
-		tr, arrival, ok := m.largeSnapshots.start(m.network.env.Now())
+		tr, arrival, ok := m.largeSnapshots.Start(m.network.env.Now())
 		if !ok {
 			return
 		}
@@ -101,7 +111,7 @@ func (tr *transfer) begin() {
 		tr.large = true
 		tr.leavePeer()
 		tr.from.largeTransfers = append(tr.from.largeTransfers, tr)
-		tr.from.largeSnapshots.add(tr)
+		tr.from.largeSnapshots.Add(tr)
 		tr.from.startLarge()
 		n.startTransfers(tr.peer)
 		n.mu.Unlock()
@@ -110,11 +120,15 @@ func (tr *transfer) begin() {
 	}
 	n.mu.Unlock()
 	tr.snapshot = s
-	if len(s.Header) > SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), SnapshotChunkBytesMax))
+	if len(s.Header) > transport.SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), transport.SnapshotChunkBytesMax))
 		return
 	}
-	tr.send(frameSnapshotHeader, appendSnapshotHeader(nil, s.Header, s.Large))
+	prefix := []byte{0, 0} // as long as over TCP; the second byte says that the snapshot is large
+	if s.Large {
+		prefix[1] = 1
+	}
+	tr.send(frameSnapshotHeader, append(prefix, s.Header...))
 }
 
 func (tr *transfer) leavePeer() {
@@ -129,10 +143,10 @@ func (tr *transfer) leaveLargeQueue() {
 	m := tr.from
 	if tr.largeActive {
 		tr.largeActive = false
-		m.largeSnapshots.done()
+		m.largeSnapshots.Done()
 	}
 	same := func(o *transfer) bool { return o == tr }
-	m.largeSnapshots.remove(same)
+	m.largeSnapshots.Remove(same)
 	m.largeTransfers = slices.DeleteFunc(m.largeTransfers, same)
 }
 
@@ -146,10 +160,10 @@ func (tr *transfer) postpone() {
 		return
 	}
 	m := tr.from
-	m.counters.snapshotsPostponed.Add(1)
+	m.count(&m.stats.SnapshotsPostponed, 1)
 	pause := n.cfg.SnapshotRetryDelay/2 + time.Duration(n.env.Uint64()%uint64(n.cfg.SnapshotRetryDelay))
 	tr.largeActive = false
-	m.largeSnapshots.postpone(tr, tr.arrival, n.env.Now()+pause)
+	m.largeSnapshots.Postpone(tr, tr.arrival, n.env.Now()+pause)
 	m.startLarge()
 	n.mu.Unlock()
 	s := tr.snapshot
@@ -208,7 +222,7 @@ func (tr *transfer) abort(err error) {
 	}
 	sink := tr.sink
 	tr.sink = nil
-	tr.to.counters.snapshotsAborted.Add(1)
+	tr.to.count(&tr.to.stats.SnapshotsAborted, 1)
 	if !tr.to.hasCrashed() {
 		sink.Abort(err)
 	}
@@ -239,9 +253,9 @@ func (tr *transfer) finish(err error) {
 			_ = tr.snapshot.Chunks.Close() // the receiver decides the outcome
 		}
 		if err != nil {
-			tr.from.counters.snapshotsFailed.Add(1)
+			tr.from.count(&tr.from.stats.SnapshotsFailed, 1)
 		} else {
-			tr.from.counters.snapshotsSent.Add(1)
+			tr.from.count(&tr.from.stats.SnapshotsSent, 1)
 		}
 		tr.done(err)
 	})
@@ -253,10 +267,10 @@ func (tr *transfer) finish(err error) {
 
 // send sends a copy of one frame to the receiver. Frames of a large snapshot are delayed as
 // the rates demand. A step of the sender.
-func (tr *transfer) send(kind byte, part []byte) {
+func (tr *transfer) send(kind frameKind, part []byte) {
 	n := tr.from.network
-	if kind == frameSnapshotChunk && len(part) > SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), SnapshotChunkBytesMax))
+	if kind == frameSnapshotChunk && len(part) > transport.SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), transport.SnapshotChunkBytesMax))
 		return
 	}
 	f := n.outcome(Delivery{From: tr.from.node, To: tr.to.node, Bytes: len(part), Snapshot: true})
@@ -264,7 +278,7 @@ func (tr *transfer) send(kind byte, part []byte) {
 		tr.fail(fmt.Errorf("%w: the stream of a snapshot broke", shard.ErrUnavailable))
 		return
 	}
-	tr.from.counters.snapshotBytesSent.Add(uint64(len(part)))
+	tr.from.count(&tr.from.stats.SnapshotBytesSent, len(part))
 	part = slices.Clone(part)
 	if bit := f.FlipBit - 1; bit >= 0 && kind == frameSnapshotChunk {
 		part[bit/8] ^= 1 << (bit % 8)
@@ -272,9 +286,9 @@ func (tr *transfer) send(kind byte, part []byte) {
 	delay := f.Delay
 	if kind == frameSnapshotChunk {
 		if tr.snapshot.Large {
-			delay += max(tr.from.sendPacer.reserve(n.env.Now(), len(part)), tr.to.receivePacer.reserve(n.env.Now(), len(part)))
+			delay += max(tr.from.sendPacer.Reserve(n.env.Now(), len(part)), tr.to.receivePacer.Reserve(n.env.Now(), len(part)))
 		} else {
-			tr.from.sendPacer.charge(n.env.Now(), len(part))
+			tr.from.sendPacer.Charge(n.env.Now(), len(part))
 		}
 	}
 	n.schedule(delay, tr.to, func() { tr.receive(kind, part) })
@@ -295,21 +309,17 @@ func (tr *transfer) over() bool {
 }
 
 // receive handles one frame. A step of the receiver.
-func (tr *transfer) receive(kind byte, part []byte) {
+func (tr *transfer) receive(kind frameKind, part []byte) {
 	receiver, alive := tr.to.running()
 	if tr.over() || !alive {
 		return
 	}
-	tr.to.counters.snapshotBytesRead.Add(uint64(len(part)))
+	tr.to.count(&tr.to.stats.SnapshotBytesRead, len(part))
 	var err error
 	switch kind {
 	case frameSnapshotHeader:
-		var header []byte
-		var large bool
-		if header, large, err = decodeSnapshotHeader(part); err == nil {
-			tr.sink, err = receiver.ReceiveSnapshot(tr.from.node, header, large)
-		}
-		if err != nil {
+		header, large := part[2:], part[1] == 1
+		if tr.sink, err = receiver.ReceiveSnapshot(tr.from.node, header, large); err != nil {
 			tr.sink = nil
 		}
 		if large && errors.Is(err, shard.ErrBusy) {
@@ -322,9 +332,9 @@ func (tr *transfer) receive(kind byte, part []byte) {
 		sink := tr.sink
 		tr.sink = nil
 		if err = sink.Finish(); err == nil {
-			tr.to.counters.snapshotsReceived.Add(1)
+			tr.to.count(&tr.to.stats.SnapshotsReceived, 1)
 		} else {
-			tr.to.counters.snapshotsAborted.Add(1)
+			tr.to.count(&tr.to.stats.SnapshotsAborted, 1)
 		}
 	}
 	if err != nil {
@@ -341,7 +351,7 @@ func (tr *transfer) receive(kind byte, part []byte) {
 }
 
 // next sends the frame after the one that was answered. A step of the sender.
-func (tr *transfer) next(answered byte) {
+func (tr *transfer) next(answered frameKind) {
 	if tr.over() {
 		return
 	}

@@ -1,4 +1,4 @@
-package transport
+package transporttest
 
 import (
 	"cmp"
@@ -10,6 +10,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/raftgroup/transport"
+	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -36,7 +38,7 @@ type Network struct {
 type direction struct{ from, to shard.NodeID }
 
 // NetworkConfig configures a Network. Zero limits and durations mean the defaults of
-// Config.
+// transport.Config.
 type NetworkConfig struct {
 	// Hook returns what happens to a delivery. It is called without a lock, in the step
 	// that sends. Default: everything is delivered at once.
@@ -71,13 +73,13 @@ type Outcome struct {
 
 // NewNetwork returns a network without nodes.
 func NewNetwork(e env.Env, cfg NetworkConfig) *Network {
-	setDefault(&cfg.QueueBytesMax, 64<<20)
-	setDefault(&cfg.SmallSnapshotsMax, 8)
-	setDefault(&cfg.SnapshotQueueMax, 8192)
-	setDefault(&cfg.LargeSnapshotsMax, 2)
-	setDefault(&cfg.SnapshotRate, 40<<20)
-	setDefault(&cfg.SnapshotRetryDelay, 500*time.Millisecond)
-	setDefault(&cfg.UnreachableInterval, 5*time.Second)
+	cfg.QueueBytesMax = cmp.Or(cfg.QueueBytesMax, 64<<20)
+	cfg.SmallSnapshotsMax = cmp.Or(cfg.SmallSnapshotsMax, 8)
+	cfg.SnapshotQueueMax = cmp.Or(cfg.SnapshotQueueMax, 8192)
+	cfg.LargeSnapshotsMax = cmp.Or(cfg.LargeSnapshotsMax, 2)
+	cfg.SnapshotRate = cmp.Or(cfg.SnapshotRate, 40<<20)
+	cfg.SnapshotRetryDelay = cmp.Or(cfg.SnapshotRetryDelay, 500*time.Millisecond)
+	cfg.UnreachableInterval = cmp.Or(cfg.UnreachableInterval, 5*time.Second)
 	return &Network{
 		env: e, cfg: cfg,
 		nodes:    make(map[shard.NodeID]*Memory),
@@ -94,30 +96,32 @@ type Memory struct {
 	node        shard.NodeID
 	incarnation uint64
 	queue       env.Queue
-	counters    counters
+
+	statsMu sync.Mutex
+	stats   transport.Stats // without the current numbers
 
 	// Guarded by network.mu.
 	gate     *clusterversion.Gate
-	witness  *Witness
-	refused  func(by shard.NodeID, why *RefusedError)
+	witness  *transport.Witness
+	refused  func(by shard.NodeID, why *transport.RefusedError)
 	receiver raftgroup.Receiver
 	ended    bool // closed, crashed or replaced by a newer incarnation: it neither sends nor receives
 	crashed  bool // ended, and none of its callbacks is called any more
 	peers    map[shard.NodeID]*memoryPeer
 
-	largeSnapshots largeQueue[*transfer]
+	largeSnapshots pace.LargeQueue[*transfer]
 	largeTransfers []*transfer // large snapshots that wait or are being sent
-	sendPacer      pacer       // of snapshots that are sent
-	receivePacer   pacer       // of large ones that are received
+	sendPacer      pace.Pacer  // of snapshots that are sent
+	receivePacer   pace.Pacer  // of large ones that are received
 }
 
 var _ raftgroup.Transport = (*Memory)(nil)
 
 // memoryPeer is a process's connection to another node.
 type memoryPeer struct {
-	process       *Memory // the connected process; nil if there is none
-	mark          *mark   // that process has it of this one's store
-	bytesInFlight int     // of messages
+	process       *Memory               // the connected process; nil if there is none
+	advanceMark   func(position uint64) // the mark that this process's store has there
+	bytesInFlight int                   // of messages
 	lastReport    time.Duration
 	unreachable   bool // PeerUnreachable was called, and no message was sent since
 	active        []*transfer
@@ -131,11 +135,11 @@ func (n *Network) Join(node shard.NodeID, incarnation uint64) (*Memory, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if latest, ok := n.newest[node]; ok && incarnation <= latest {
-		reason := StaleIncarnation
+		reason := transport.StaleIncarnation
 		if incarnation == latest {
-			reason = CopiedStore
+			reason = transport.CopiedStore
 		}
-		return nil, refuse(reason, "node %d joins with incarnation %d after %d", node, incarnation, latest)
+		return nil, &transport.RefusedError{Reason: reason, Text: fmt.Sprintf("node %d joins with incarnation %d after %d", node, incarnation, latest)}
 	}
 	if old := n.nodes[node]; old != nil {
 		n.end(old, false)
@@ -145,8 +149,9 @@ func (n *Network) Join(node shard.NodeID, incarnation uint64) (*Memory, error) {
 		q = n.env.NewQueue(fmt.Sprintf("transport-%d", node))
 		n.queues[node] = q
 	}
-	m := &Memory{network: n, node: node, incarnation: incarnation, queue: q, gate: gateOrInitial(nil), peers: make(map[shard.NodeID]*memoryPeer),
-		largeSnapshots: largeQueue[*transfer]{activeMax: n.cfg.LargeSnapshotsMax}}
+	m := &Memory{network: n, node: node, incarnation: incarnation, queue: q, peers: make(map[shard.NodeID]*memoryPeer),
+		gate:           clusterversion.NewGate(clusterversion.State{Newest: clusterversion.Newest}),
+		largeSnapshots: pace.LargeQueue[*transfer]{ActiveMax: n.cfg.LargeSnapshotsMax}}
 	m.SetSnapshotRate(n.cfg.SnapshotRate)
 	n.newest[node] = incarnation
 	n.nodes[node] = m
@@ -178,8 +183,8 @@ func (m *Memory) SetGate(gate *clusterversion.Gate) {
 	m.gate = gate
 }
 
-// SetWitness is Config.Witness and Config.OnRefused, for refusals by other nodes' witnesses. Call it before Start.
-func (m *Memory) SetWitness(w *Witness, onRefused func(by shard.NodeID, why *RefusedError)) {
+// SetWitness is Witness and OnRefused of transport.Config, for refusals by other nodes' witnesses. Call it before Start.
+func (m *Memory) SetWitness(w *transport.Witness, onRefused func(by shard.NodeID, why *transport.RefusedError)) {
 	m.network.mu.Lock()
 	defer m.network.mu.Unlock()
 	m.witness, m.refused = w, onRefused
@@ -187,10 +192,9 @@ func (m *Memory) SetWitness(w *Witness, onRefused func(by shard.NodeID, why *Ref
 
 // showPasts lets two processes check each other's stores, as the handshake of m's connection p does. Called under mu.
 func (m *Memory) showPasts(p *memoryPeer, target *Memory) bool {
-	pastOf := func(m *Memory) *past { return m.witness.ownPast(handshakeVersions(m.gate.State()), 0) }
-	var refused *RefusedError
-	if p.mark, refused = target.witness.admit(m.node, m.incarnation, pastOf(m)); refused == nil {
-		_, refused = m.witness.admit(target.node, target.incarnation, pastOf(target))
+	var refused *transport.RefusedError
+	if p.advanceMark, refused = target.witness.AdmitLocal(m.node, m.incarnation, m.witness); refused == nil {
+		_, refused = m.witness.AdmitLocal(target.node, target.incarnation, target.witness)
 	} else if onRefused, why := m.refused, refused; onRefused != nil {
 		m.queue.Submit(func() {
 			if _, ok := m.running(); ok {
@@ -203,10 +207,11 @@ func (m *Memory) showPasts(p *memoryPeer, target *Memory) bool {
 
 // admits reports whether the versions of two processes let them connect. Called under mu.
 func (m *Memory) admits(other *Memory) bool {
-	return checkVersions(m.gate.State(), other.node, other.gate.State()) == nil
+	own, others := m.gate.State(), other.gate.State()
+	return own.CheckPeer(others) == nil && others.CheckPeer(own) == nil
 }
 
-// RefuseOlder is TCP.RefuseOlder.
+// RefuseOlder is transport.TCP.RefuseOlder.
 func (m *Memory) RefuseOlder() {
 	n := m.network
 	n.mu.Lock()
@@ -248,8 +253,10 @@ func (m *Memory) Crash() {
 }
 
 // Stats returns current figures.
-func (m *Memory) Stats() Stats {
-	s := m.counters.stats()
+func (m *Memory) Stats() transport.Stats {
+	m.statsMu.Lock()
+	s := m.stats
+	m.statsMu.Unlock()
 	m.network.mu.Lock()
 	defer m.network.mu.Unlock()
 	for _, p := range m.peers { //order-free: sums
@@ -257,9 +264,17 @@ func (m *Memory) Stats() Stats {
 		s.QueuedSnapshots += int64(len(p.waiting))
 		s.SendingSnapshots += int64(len(p.active))
 	}
-	s.QueuedSnapshots += int64(len(m.largeSnapshots.waiting))
-	s.SendingSnapshots += int64(m.largeSnapshots.active)
+	waiting, active := m.largeSnapshots.Len()
+	s.QueuedSnapshots += int64(waiting)
+	s.SendingSnapshots += int64(active)
 	return s
+}
+
+// count adds n to a field of m.stats.
+func (m *Memory) count(field *uint64, n int) {
+	m.statsMu.Lock()
+	defer m.statsMu.Unlock()
+	*field += uint64(n)
 }
 
 // end removes m from the network. Connected processes find it unreachable. Called under mu.
@@ -317,7 +332,7 @@ func (n *Network) connect(m *Memory, to shard.NodeID) (*memoryPeer, *Memory) {
 			return nil, nil
 		}
 		p.process = target
-		m.counters.connects.Add(1)
+		m.count(&m.stats.Connects, 1)
 	}
 	p.unreachable = false
 	return p, target
@@ -334,9 +349,9 @@ func (n *Network) setUnreachable(m *Memory, p *memoryPeer, node shard.NodeID) {
 	}
 	p.unreachable, p.lastReport = true, now
 	if connected {
-		m.counters.disconnects.Add(1)
+		m.count(&m.stats.Disconnects, 1)
 	} else {
-		m.counters.connectsFailed.Add(1)
+		m.count(&m.stats.ConnectsFailed, 1)
 	}
 	m.queue.Submit(func() {
 		if r, ok := m.running(); ok {
@@ -394,7 +409,7 @@ func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byt
 	p, target := n.connect(m, to)
 	if p == nil || p.bytesInFlight+size > bytesMax {
 		n.mu.Unlock()
-		m.counters.messagesDropped.Add(1)
+		m.count(&m.stats.MessagesDropped, 1)
 		return false
 	}
 	n.mu.Unlock()
@@ -403,9 +418,9 @@ func (m *Memory) send(to shard.NodeID, size int, encode func(frame []byte) []byt
 	if len(frame) > size {
 		panic(fmt.Sprintf("a message was announced with at most %d bytes and encoded with %d", size, len(frame)))
 	}
-	m.counters.framesSent.Add(1)
-	m.counters.messagesSent.Add(1)
-	m.counters.bytesSent.Add(uint64(len(frame)))
+	m.count(&m.stats.FramesSent, 1)
+	m.count(&m.stats.MessagesSent, 1)
+	m.count(&m.stats.BytesSent, len(frame))
 	f := n.outcome(Delivery{From: m.node, To: to, Bytes: len(frame)})
 	if f.Duplicate && !f.Drop {
 		m.deliver(p, target, slices.Clone(frame), f.DuplicateDelay)
@@ -421,7 +436,7 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 	n := m.network
 	n.mu.Lock()
 	p.bytesInFlight += len(frame)
-	mark, position := p.mark, m.witness.position()
+	advanceMark, position := p.advanceMark, m.witness.Position()
 	n.mu.Unlock()
 	n.schedule(delay, target, func() {
 		n.mu.Lock()
@@ -434,9 +449,9 @@ func (m *Memory) deliver(p *memoryPeer, target *Memory, frame []byte, delay time
 		if away || stale {
 			return
 		}
-		mark.advance(position)
-		target.counters.framesReceived.Add(1)
-		target.counters.bytesReceived.Add(uint64(len(frame)))
+		advanceMark(position)
+		target.count(&target.stats.FramesReceived, 1)
+		target.count(&target.stats.BytesReceived, len(frame))
 		err := receiver.Receive(m.node, frame)
 		clear(frame) // the next frame takes its place, as over TCP: the receiver must not keep it
 		if err != nil {
