@@ -44,7 +44,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/porttest":     {imports: []string{"internal/child"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
 	// Programs that start nodes as their children.
-	"internal/child": {importers: []string{"cmd", "internal/porttest", "test/chaos", "test/elastic", "test/compare", "test/releases"}},
+	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/chaos", "test/elastic", "test/compare"}},
+	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/e2e":     {},
 	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion", "internal/words"}},

@@ -5,13 +5,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // commandGrace is how much longer than its own --timeout a command may take.
@@ -27,17 +25,15 @@ func (c *cluster) runCLI(ctx context.Context, timeout time.Duration, v any, args
 func (c *cluster) runCLIAt(ctx context.Context, timeout time.Duration, endpoints []string, v any, args ...string) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout+commandGrace)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, c.binary, append(args, "--timeout", timeout.String(), "-o", "json",
+	cmd := subprocess.Command(ctx, c.binary, append(args, "--timeout", timeout.String(), "-o", "json",
 		"--certs-dir", c.certs, "--client", chaosClient, "--endpoints", strings.Join(endpoints, ","))...)
-	cmd.Env = withoutFlags(os.Environ())
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	child.DieWithParent(cmd.SysProcAttr)
 	cmd.WaitDelay = time.Second
-	err := c.starter.start(cmd)
+	p, err := subprocess.Start(cmd, "")
 	if err == nil {
-		err = cmd.Wait()
+		err = p.Wait()
 	}
 	if v != nil && stdout.Len() > 0 {
 		if jsonErr := json.Unmarshal(stdout.Bytes(), v); err == nil {
@@ -48,17 +44,6 @@ func (c *cluster) runCLIAt(ctx context.Context, timeout time.Duration, endpoints
 		return fmt.Errorf("kiloraft %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return nil
-}
-
-// withoutFlags returns the environment without the variables that set flags.
-func withoutFlags(environ []string) []string {
-	var kept []string
-	for _, e := range environ {
-		if !strings.HasPrefix(e, "KILORAFT_") {
-			kept = append(kept, e)
-		}
-	}
-	return kept
 }
 
 // Fields of the commands' JSON documents that are used here.

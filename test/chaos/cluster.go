@@ -35,7 +35,6 @@ type cluster struct {
 	nodes      []*node
 	proxy      *proxy
 	netns      *netnsNetwork // nil unless namespaced
-	starter    starter
 	failures   *failures
 
 	releasePorts []func() // of the nodes on loopback
@@ -43,7 +42,7 @@ type cluster struct {
 
 // newCluster prepares the network and the certificates. It starts no node.
 func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster, error) {
-	c := &cluster{binary: cfg.binary, upgrading: cfg.old != nil, dir: dir, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", starter: newStarter(), failures: fs}
+	c := &cluster{binary: cfg.binary, upgrading: cfg.old != nil, dir: dir, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", failures: fs}
 	first := cfg.binary
 	if c.upgrading {
 		first = cfg.old.binary
@@ -130,7 +129,7 @@ func (c *cluster) sourceByOwner(conn net.Conn) int {
 		n.mu.Lock()
 		p := n.process
 		n.mu.Unlock()
-		if p != nil && hasSocket(p.cmd.Process.Pid, inode) {
+		if p != nil && hasSocket(p.ID(), inode) {
 			return n.number
 		}
 	}
@@ -158,7 +157,6 @@ func (c *cluster) close(keep bool) {
 	for _, release := range c.releasePorts {
 		release()
 	}
-	close(c.starter)
 	for _, n := range c.nodes {
 		if !n.smallDisk {
 			continue

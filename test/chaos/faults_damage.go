@@ -13,6 +13,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -128,7 +130,7 @@ func (nem *nemesis) startOrReplace(n *node) error {
 	if opened {
 		nem.logf("%-10s node %d has lost no synced write", "", n.number)
 		if n.allowExit(false); !n.running() {
-			return fmt.Errorf("node %d has opened its store and ended:\n%s", n.number, lastLines(n.log, 15))
+			return fmt.Errorf("node %d has opened its store and ended:\n%s", n.number, subprocess.Tail(n.log, 15))
 		}
 		return nil
 	}
@@ -164,7 +166,7 @@ func (nem *nemesis) opensStore(n *node) (bool, error) {
 		case bytes.Contains(log, []byte(storeIsDamaged)):
 			return false, nil
 		default:
-			return false, fmt.Errorf("node %d ends, and does not say %q:\n%s", n.number, storeIsDamaged, lastLines(n.log, 15))
+			return false, fmt.Errorf("node %d ends, and does not say %q:\n%s", n.number, storeIsDamaged, subprocess.Tail(n.log, 15))
 		}
 	}
 	return false, fmt.Errorf("node %d neither opens nor refuses its store in %v", n.number, openTimeout)

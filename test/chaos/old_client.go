@@ -17,13 +17,13 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // oldClient is a running command oldclient. It is safe for concurrent use.
 type oldClient struct {
-	cmd      *exec.Cmd
+	process  *subprocess.Process
 	rpc      *rpc.Client
 	failures *failures
 
@@ -57,7 +57,6 @@ var oldErrors = map[string]error{
 func startOldClient(c *cluster, program string) (*oldClient, error) {
 	cmd := exec.Command(program, "-endpoints", strings.Join(c.endpoints(), ","), "-certs-dir", c.certs, "-client", chaosClient)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setpgid: true}
-	child.DieWithParent(cmd.SysProcAttr)
 	requests, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
@@ -66,18 +65,18 @@ func startOldClient(c *cluster, program string) (*oldClient, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := c.starter.start(cmd); err != nil {
+	p, err := subprocess.Start(cmd, "")
+	if err != nil {
 		return nil, fmt.Errorf("the old client: %w", err)
 	}
-	return &oldClient{cmd: cmd, failures: c.failures, rpc: rpc.NewClient(struct {
+	return &oldClient{process: p, failures: c.failures, rpc: rpc.NewClient(struct {
 		io.Reader
 		io.WriteCloser
 	}{answers, requests})}, nil
 }
 
 func (o *oldClient) close() {
-	_ = o.cmd.Process.Kill() // its watch may wait for ever
-	_ = o.cmd.Wait()
+	o.process.Kill() // its watch may wait for ever
 }
 
 // call makes an operation with opTimeout. It waits for the answer, which alone has the outcome.

@@ -1,20 +1,18 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
+	"sync"
 	"syscall"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -35,10 +33,11 @@ type cluster struct {
 
 // node is a process.
 type node struct {
+	*subprocess.Process
 	address string // for clients
 	http    string // for profiles; only of Kiloraft
-	cmd     *exec.Cmd
-	exited  chan struct{} // closed when the process has ended
+	binary  string
+	args    []string
 }
 
 func newCluster() (*cluster, error) {
@@ -48,8 +47,8 @@ func newCluster() (*cluster, error) {
 
 // start starts a node whose clients use address.
 func (c *cluster) start(address, binary string, args ...string) error {
-	n := &node{address: address}
-	if err := n.spawn(c.logPath(len(c.nodes)), binary, args); err != nil {
+	n := &node{address: address, binary: binary, args: args}
+	if err := n.spawn(c.logPath(len(c.nodes))); err != nil {
 		return err
 	}
 	c.nodes = append(c.nodes, n)
@@ -57,31 +56,17 @@ func (c *cluster) start(address, binary string, args ...string) error {
 }
 
 // restart starts a node that has ended, with the same arguments.
-func (c *cluster) restart(i int) error {
-	n := c.nodes[i]
-	return n.spawn(c.logPath(i), n.cmd.Path, n.cmd.Args[1:])
-}
+func (c *cluster) restart(i int) error { return c.nodes[i].spawn(c.logPath(i)) }
 
-func (n *node) spawn(logPath, binary string, args []string) error {
-	log, err := os.OpenFile(logPath, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the process has a copy
-	cmd, exited := exec.Command(binary, args...), make(chan struct{})
-	cmd.Stdout, cmd.Stderr, cmd.Env = log, log, withoutFlagVariables()
+func (n *node) spawn(logPath string) error {
+	cmd := subprocess.Command(context.Background(), n.binary, n.args...)
 	// A process group of its own keeps Ctrl-C from the node: stop ends it.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	child.DieWithParent(cmd.SysProcAttr)
-	if err := cmd.Start(); err != nil {
-		return err
+	p, err := subprocess.Start(cmd, logPath)
+	if err == nil {
+		n.Process = p
 	}
-	n.cmd, n.exited = cmd, exited
-	go func() {
-		_ = cmd.Wait() // ProcessState has the result
-		close(exited)
-	}()
-	return nil
+	return err
 }
 
 // kill ends a node as a crash does.
@@ -89,10 +74,10 @@ func (c *cluster) kill(i int) error {
 	if _, err := c.peakMemory(); err != nil {
 		return err
 	}
-	if err := c.nodes[i].cmd.Process.Kill(); err != nil {
+	if err := c.nodes[i].Signal(syscall.SIGKILL); err != nil {
 		return err
 	}
-	<-c.nodes[i].exited
+	<-c.nodes[i].Ended()
 	return nil
 }
 
@@ -144,7 +129,7 @@ func (c *cluster) endpoints() (list []string) {
 
 func (c *cluster) processes() (list []int) {
 	for _, n := range c.nodes {
-		list = append(list, n.cmd.Process.Pid)
+		list = append(list, n.ID())
 	}
 	return list
 }
@@ -152,12 +137,8 @@ func (c *cluster) processes() (list []int) {
 // exitError returns an error if a node has ended, with the last line of its log.
 func (c *cluster) exitError() error {
 	for i, n := range c.nodes {
-		select {
-		case <-n.exited:
-			text, _ := os.ReadFile(c.logPath(i))
-			lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
-			return fmt.Errorf("node %d has ended (%v): %s", i+1, n.cmd.ProcessState, lines[len(lines)-1])
-		default:
+		if !n.Running() {
+			return fmt.Errorf("node %d has ended (%v): %s", i+1, n.State(), subprocess.Tail(c.logPath(i), 1))
 		}
 	}
 	return nil
@@ -180,19 +161,11 @@ func (c *cluster) waitUntil(ctx context.Context, timeout time.Duration, ready fu
 
 // terminate asks all nodes to stop, and waits until they have.
 func (c *cluster) terminate() {
+	var stopping sync.WaitGroup
 	for _, n := range c.nodes {
-		_ = n.cmd.Process.Signal(syscall.SIGTERM) // fails only if it has ended
+		stopping.Go(func() { _ = n.Stop(syscall.SIGTERM, stopTimeout) })
 	}
-	timeout, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	for _, n := range c.nodes {
-		select {
-		case <-n.exited:
-		case <-timeout.Done():
-			_ = n.cmd.Process.Kill()
-			<-n.exited
-		}
-	}
+	stopping.Wait()
 }
 
 // stop ends all nodes and removes their data.
@@ -214,9 +187,4 @@ func (c *cluster) reserveAddresses(count int) (list []string, err error) {
 		list, c.releasePorts = append(list, address), append(c.releasePorts, release)
 	}
 	return list, nil
-}
-
-// withoutFlagVariables returns the environment without the variables of kiloraft's flags.
-func withoutFlagVariables() []string {
-	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KILORAFT_") })
 }

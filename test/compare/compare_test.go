@@ -137,7 +137,7 @@ func TestCluster(t *testing.T) {
 	if err := c.stop(); err != nil {
 		t.Error(err)
 	}
-	<-c.nodes[0].exited
+	<-c.nodes[0].Ended()
 	if _, err := os.Stat(c.dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the folder remains: %v", err)
 	}

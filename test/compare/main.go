@@ -63,7 +63,7 @@ func main() {
 	if len(os.Args) == 2 && os.Args[1] == loadCommand {
 		os.Exit(load.Main(openKiloraft))
 	}
-	// The operating system kills the nodes when the thread that started them ends.
+	// The operating system kills a load when the thread that started it ends.
 	runtime.LockOSThread()
 	debug.SetGCPercent(400) // for the load of Kubernetes, as `kiloraft bench` does
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)

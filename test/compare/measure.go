@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"syscall"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -240,8 +240,8 @@ func runLoad(ctx context.Context, binary string, t load.Task) (*load.Result, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary, loadCommand)
-	cmd.Stdin, cmd.Stderr, cmd.Env = bytes.NewReader(task), os.Stderr, withoutFlagVariables()
+	cmd := subprocess.Command(ctx, binary, loadCommand)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(task), os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{}
 	child.DieWithParent(cmd.SysProcAttr)
 	text, err := cmd.Output()

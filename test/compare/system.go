@@ -5,12 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os/exec"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -105,8 +105,7 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 		}
 		cluster.nodes[i].http = addresses[clusterNodes+i]
 	}
-	init := exec.CommandContext(ctx, c.kiloraft, "init", "--endpoints", addresses[0], "--shards", strconv.Itoa(shards), "--timeout", timeout.String())
-	init.Env = withoutFlagVariables()
+	init := subprocess.Command(ctx, c.kiloraft, "init", "--endpoints", addresses[0], "--shards", strconv.Itoa(shards), "--timeout", timeout.String())
 	if text, err := init.CombinedOutput(); err != nil {
 		return fmt.Errorf("kiloraft init: %w: %s", err, text)
 	}
@@ -120,8 +119,7 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 
 // pausePlacement keeps a Kiloraft from splitting, for figures that are about a number of shards.
 func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
-	pause := exec.CommandContext(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
-	pause.Env = withoutFlagVariables()
+	pause := subprocess.Command(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
 	if text, err := pause.CombinedOutput(); err != nil {
 		return fmt.Errorf("kiloraft placement pause: %w: %s", err, text)
 	}
@@ -141,8 +139,7 @@ type status struct {
 
 // readStatus returns an empty status if the cluster does not answer.
 func (c *config) readStatus(ctx context.Context, endpoint string) (s status) {
-	cmd := exec.CommandContext(ctx, c.kiloraft, "status", "--endpoints", endpoint, "-o", "json")
-	cmd.Env = withoutFlagVariables()
+	cmd := subprocess.Command(ctx, c.kiloraft, "status", "--endpoints", endpoint, "-o", "json")
 	text, _ := cmd.Output() // the exit code is 1 while a shard has no leader
 	if json.Unmarshal(text, &s) != nil {
 		return status{}

@@ -129,8 +129,8 @@ func checkDamagedStore(t *testing.T, store string, expected outcome, damage func
 		switch {
 		case expected == starts:
 			return fmt.Errorf("the node did not start: %s", log)
-		case p.cmd.ProcessState.ExitCode() != 1 || !strings.Contains(log, filepath.Base(p.store)):
-			return fmt.Errorf("exit code %d: %s", p.cmd.ProcessState.ExitCode(), log)
+		case p.last.Load().State().ExitCode() != 1 || !strings.Contains(log, filepath.Base(p.store)):
+			return fmt.Errorf("exit code %d: %s", p.last.Load().State().ExitCode(), log)
 		case strings.Contains(log, "goroutine "):
 			return fmt.Errorf("the message shows internals: %s", log)
 		}

@@ -69,7 +69,7 @@ func TestClientBehindALoadBalancer(t *testing.T) {
 	writeUntil(func() bool { return true })
 
 	stopped := c.nodes[0].exited()
-	if err := c.nodes[0].cmd.Process.Signal(syscall.SIGTERM); err != nil {
+	if err := c.nodes[0].last.Load().Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	writeUntil(func() bool {

@@ -21,10 +21,10 @@ func (c *cluster) must(err error) {
 func (c *cluster) copyStore(p *process, name string) string {
 	c.t.Helper()
 	image := filepath.Join(c.dir, name)
-	c.must(p.cmd.Process.Signal(syscall.SIGSTOP))
+	c.must(p.last.Load().Signal(syscall.SIGSTOP))
 	time.Sleep(100 * time.Millisecond) // system calls that are under way end
 	c.must(os.CopyFS(image, os.DirFS(p.store)))
-	c.must(p.cmd.Process.Signal(syscall.SIGCONT))
+	c.must(p.last.Load().Signal(syscall.SIGCONT))
 	return image
 }
 

@@ -8,12 +8,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // process is a node that runs as a process. It can be stopped and started again.
@@ -27,9 +28,7 @@ type process struct {
 	args    []string
 	wrapper []string // a command that runs the node's; nil: none
 
-	mu   sync.Mutex
-	cmd  *exec.Cmd     // nil after signal
-	done chan struct{} // closed when cmd has exited and was reaped
+	last atomic.Pointer[subprocess.Process] // of the last start
 }
 
 // newProcess returns a node that is not started. ports are its address and its HTTP address.
@@ -51,63 +50,33 @@ func freePorts(t *testing.T, n int) []string {
 
 func (p *process) start() {
 	p.t.Helper()
-	log, err := os.OpenFile(p.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	command := slices.Concat(p.wrapper, []string{binaryPath}, p.args)
+	started, err := subprocess.Start(exec.Command(command[0], command[1:]...), p.log)
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	defer log.Close()
-	command := slices.Concat(p.wrapper, []string{binaryPath}, p.args)
-	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	done := make(chan struct{})
-	go func() {
-		_ = cmd.Wait()
-		close(done)
-	}()
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.cmd, p.done = cmd, done
+	p.last.Store(started)
 }
 
 // signal sends a signal and waits until the process has exited.
 func (p *process) signal(sig syscall.Signal) {
 	p.t.Helper()
-	p.mu.Lock()
-	cmd, done := p.cmd, p.done
-	p.cmd = nil
-	p.mu.Unlock()
-	if cmd == nil {
-		return
-	}
-	_ = cmd.Process.Signal(sig)
-	select {
-	case <-done:
-	case <-time.After(30 * time.Second):
-		_ = cmd.Process.Kill()
-		<-done
-		p.t.Errorf("%s did not exit within 30 s of %v", p.name, sig)
+	if last := p.last.Load(); last != nil {
+		if err := last.Stop(sig, 30*time.Second); err != nil {
+			p.t.Errorf("%s: %v", p.name, err)
+		}
 	}
 }
 
 func (p *process) kill() { p.signal(syscall.SIGKILL) }
 
 // exited returns a channel that is closed when the process has exited for any reason.
-func (p *process) exited() <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.done
-}
+func (p *process) exited() <-chan struct{} { return p.last.Load().Ended() }
 
 // waitExit waits until the process exits by itself.
 func (p *process) waitExit() {
 	p.t.Helper()
-	select {
-	case <-p.exited():
-	case <-time.After(30 * time.Second):
+	if !p.last.Load().EndsWithin(30 * time.Second) {
 		p.t.Fatalf("%s still runs:\n%s", p.name, tail(p.log, 20))
 	}
 }
@@ -115,12 +84,9 @@ func (p *process) waitExit() {
 // waitLog waits until the node's log contains text.
 func (p *process) waitLog(text string) {
 	p.t.Helper()
-	for deadline := time.Now().Add(20 * time.Second); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
-		if b, err := os.ReadFile(p.log); err == nil && strings.Contains(string(b), text) {
-			return
-		}
+	if _, err := p.last.Load().AwaitLog(20*time.Second, text); err != nil {
+		p.t.Errorf("%s: %v:\n%s", p.name, err, tail(p.log, 20))
 	}
-	p.t.Errorf("the log of %s does not contain %q:\n%s", p.name, text, tail(p.log, 20))
 }
 
 // metrics returns the node's /metrics.
@@ -162,15 +128,7 @@ func (p *process) findMetric(name string) (v float64, found bool) {
 	return 0, false
 }
 
-// tail returns the last lines of a file.
-func tail(file string, lines int) string {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return err.Error()
-	}
-	all := strings.Split(strings.TrimRight(string(b), "\n"), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
-}
+var tail = subprocess.Tail
 
 func readFile(t *testing.T, name string) string {
 	t.Helper()

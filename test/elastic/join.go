@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -110,8 +111,8 @@ func (f *joinFigures) awaitShare(ctx context.Context, cluster *testCluster, n *j
 			return nil
 		case err != nil:
 			return err
-		case n.hasExited():
-			return fmt.Errorf("the new node has exited: %s", n.exitReason())
+		case !n.Running():
+			return fmt.Errorf("the new node has exited: %v: %s", n.State(), subprocess.LastLines(n.Log(), 1))
 		}
 		f.Nodes = now
 		seconds := time.Since(n.began).Seconds()

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -183,9 +182,6 @@ func runParts(ctx context.Context, cfg config) int {
 // measurePart runs within the demo. It measures one part and writes the report to standard output,
 // where runInDemo reads it.
 func measurePart(ctx context.Context, text string) error {
-	// The operating system kills the joining node when the thread that started it ends.
-	runtime.LockOSThread()
-	defer runtime.UnlockOSThread()
 	debug.SetGCPercent(400) // as `kiloraft bench` does
 	var t task
 	if err := json.Unmarshal([]byte(text), &t); err != nil {

@@ -1,16 +1,16 @@
 package main
 
 import (
-	"bytes"
+	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // nodeStopTimeout is the time that the node has to stop before it is killed.
@@ -18,10 +18,10 @@ const nodeStopTimeout = 10 * time.Second
 
 // joiningNode is a node that joins the demo's cluster.
 type joiningNode struct {
-	dir    string
-	began  time.Time
-	cmd    *exec.Cmd
-	exited chan struct{} // closed when the process has ended
+	*subprocess.Process
+	dir         string
+	began       time.Time
+	releasePort func()
 }
 
 // startNode starts a node. The caller stops it.
@@ -30,7 +30,7 @@ func startNode(endpoints []string) (*joiningNode, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &joiningNode{dir: dir, began: time.Now(), exited: make(chan struct{})}
+	n := &joiningNode{dir: dir, began: time.Now()}
 	if err := n.start(strings.Join(endpoints, ",")); err != nil {
 		_ = os.RemoveAll(dir)
 		return nil, fmt.Errorf("starting a node: %w", err)
@@ -43,59 +43,18 @@ func (n *joiningNode) start(join string) error {
 	if err != nil {
 		return err
 	}
-	log, err := os.Create(n.logPath())
-	if err != nil {
-		return err
-	}
-	defer log.Close() // the process has a copy
 	// The demo puts its own kiloraft first in PATH. The node stays in the process group of this
 	// command, so that the demo can kill both.
-	n.cmd = exec.Command("kiloraft", "start", "--insecure", "--store", filepath.Join(n.dir, "store"), "--listen", address, "--http", "", "--join", join)
-	n.cmd.Env = withoutFlagVariables()
-	n.cmd.Stdout, n.cmd.Stderr = log, log
-	n.cmd.SysProcAttr = &syscall.SysProcAttr{}
-	child.DieWithParent(n.cmd.SysProcAttr)
-	if err := n.cmd.Start(); err != nil {
-		return err
-	}
-	go func() {
-		_ = n.cmd.Wait() // exitReason has the result
-		release()
-		close(n.exited)
-	}()
-	return nil
-}
-
-func (n *joiningNode) logPath() string { return filepath.Join(n.dir, "log") }
-
-// hasExited reports whether the process has ended.
-func (n *joiningNode) hasExited() bool {
-	select {
-	case <-n.exited:
-		return true
-	default:
-		return false
-	}
-}
-
-// exitReason returns how the process ended, and the last line of its log.
-func (n *joiningNode) exitReason() string {
-	text, _ := os.ReadFile(n.logPath())
-	lines := bytes.Split(bytes.TrimSpace(text), []byte("\n"))
-	return fmt.Sprintf("%v: %s", n.cmd.ProcessState, lines[len(lines)-1])
+	cmd := subprocess.Command(context.Background(), "kiloraft", "start", "--insecure", "--store", filepath.Join(n.dir, "store"), "--listen", address, "--http", "", "--join", join)
+	n.releasePort = release
+	n.Process, err = subprocess.Start(cmd, filepath.Join(n.dir, "log"))
+	return err
 }
 
 // stop stops the node and removes its data.
 func (n *joiningNode) stop() {
-	_ = n.cmd.Process.Signal(syscall.SIGTERM)
-	timeout := time.NewTimer(nodeStopTimeout)
-	defer timeout.Stop()
-	select {
-	case <-n.exited:
-	case <-timeout.C:
-		_ = n.cmd.Process.Kill()
-		<-n.exited
-	}
+	_ = n.Stop(syscall.SIGTERM, nodeStopTimeout) // the measurement is over
+	n.releasePort()
 	if err := os.RemoveAll(n.dir); err != nil {
 		fmt.Fprintln(os.Stderr, "elastic:", err)
 	}

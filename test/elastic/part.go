@@ -4,12 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"os"
-	"os/exec"
-	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // part is a measurement, and the cluster that it needs.
@@ -63,8 +62,8 @@ func (p *part) runInDemo(ctx context.Context, cfg config) *report {
 	if err != nil {
 		return fail(err)
 	}
-	cmd := exec.CommandContext(ctx, cfg.binary, "demo", "--nodes", strconv.Itoa(p.nodes), "--shards", strconv.Itoa(p.shards), "--exec", `exec "$`+commandVariable+`"`)
-	cmd.Env = append(withoutFlagVariables(), taskVariable+"="+string(text), commandVariable+"="+self)
+	cmd := subprocess.Command(ctx, cfg.binary, "demo", "--nodes", strconv.Itoa(p.nodes), "--shards", strconv.Itoa(p.shards), "--exec", `exec "$`+commandVariable+`"`)
+	cmd.Env = append(cmd.Env, taskVariable+"="+string(text), commandVariable+"="+self)
 	cmd.Stderr = os.Stderr
 	// The demo has a process group of its own, so that Ctrl-C reaches it only through Cancel. It
 	// then stops its nodes and removes its folder.
@@ -79,9 +78,4 @@ func (p *part) runInDemo(ctx context.Context, cfg config) *report {
 		return fail(err)
 	}
 	return r
-}
-
-// withoutFlagVariables returns the environment without the variables of kiloraft's flags.
-func withoutFlagVariables() []string {
-	return slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, "KILORAFT_") })
 }

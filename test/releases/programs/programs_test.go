@@ -7,12 +7,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -60,18 +59,11 @@ func runOn(t *testing.T, binary, program, part string) []string {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	address := porttest.Reserve(t)
-	var log strings.Builder
-	node := exec.CommandContext(ctx, binary, "start", "--insecure", "--store", filepath.Join(t.TempDir(), "store"), "--listen", address, "--http", "", "--initial-shards", "2")
-	node.Env, node.Stderr, node.SysProcAttr = []string{}, &log, &syscall.SysProcAttr{}
-	child.DieWithParent(node.SysProcAttr)
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
+	node := subprocess.Command(ctx, binary, "start", "--insecure", "--store", filepath.Join(t.TempDir(), "store"), "--listen", address, "--http", "", "--initial-shards", "2")
+	defer subprocess.StartInTest(t, node).Kill()
 	out, err := exec.CommandContext(ctx, program, part, address).CombinedOutput()
-	cancel()
-	_ = node.Wait() // it was killed
 	if err != nil {
-		t.Fatalf("%s %s: %v\n%s\nthe node's log:\n%s", program, part, err, out, &log)
+		t.Fatalf("%s %s: %v\n%s", program, part, err, out)
 	}
 	return strings.Split(strings.TrimSpace(string(out)), "\n")
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -83,7 +84,7 @@ func (c *cluster) endpoints() string { return strings.Join(c.addresses, ",") }
 
 // try runs a command, and decodes what it prints into result unless that is nil.
 func (c *cluster) try(result any, args ...string) error {
-	cmd := command(c.t.Context(), c.binary, append(args, "-o", "json")...)
+	cmd := subprocess.Command(c.t.Context(), c.binary, append(args, "-o", "json")...)
 	cmd.Env = append(cmd.Env, "KILORAFT_ENDPOINTS="+c.endpoints(), "KILORAFT_TIMEOUT=60s")
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr

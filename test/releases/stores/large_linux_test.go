@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -30,7 +31,7 @@ func TestLargeStore(t *testing.T) {
 	} {
 		t.Run(shape.name, func(t *testing.T) {
 			store := filepath.Join(t.TempDir(), "store")
-			out, err := command(t.Context(), programOf(t, history.ReleaseF564b88, "large"), store, strconv.Itoa(*mebibytes), shape.valueBytes, shape.versionsPerKey).CombinedOutput()
+			out, err := subprocess.Command(t.Context(), programOf(t, history.ReleaseF564b88, "large"), store, strconv.Itoa(*mebibytes), shape.valueBytes, shape.versionsPerKey).CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
@@ -38,11 +39,11 @@ func TestLargeStore(t *testing.T) {
 			p.awaitLog("the store of format 1 is kept")
 			p.signal(syscall.SIGKILL)
 			p.wait()
-			usage := p.cmd.ProcessState.SysUsage().(*syscall.Rusage)
+			usage := p.State().SysUsage().(*syscall.Rusage)
 			versions := strings.TrimSpace(string(out))
 			t.Logf("%s versions, %d MiB before and %d MiB after: %s, %d s of CPU, %d MiB resident at most", versions,
 				sizeOf(t, filepath.Join(store, format1.KeptDir))>>20, sizeOf(t, store)>>20,
-				regexp.MustCompile(`took\S+`).FindString(p.log()), usage.Utime.Sec+usage.Stime.Sec, usage.Maxrss>>10)
+				regexp.MustCompile(`took\S+`).FindString(p.Log()), usage.Utime.Sec+usage.Stime.Sec, usage.Maxrss>>10)
 			if usage.Maxrss > 512<<10 {
 				t.Errorf("the conversion takes more than 512 MiB")
 			}

@@ -3,13 +3,10 @@
 package stores
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -54,13 +51,6 @@ func programOf(t *testing.T, release, name string) string {
 		t.Fatal(err)
 	}
 	return path
-}
-
-// command ends with ctx, and does not see the caller's variables of Kiloraft.
-func command(ctx context.Context, path string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, path, args...)
-	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KILORAFT_") })
-	return cmd
 }
 
 // eventually waits until a state is reached: check returns nil.

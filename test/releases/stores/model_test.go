@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const writers = 12
@@ -39,7 +40,7 @@ type model struct {
 // program's outcome.
 func (m *model) write(ctx context.Context, c *cluster, program string, operations int) <-chan error {
 	m.rounds++
-	cmd := command(ctx, program, c.endpoints(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
+	cmd := subprocess.Command(ctx, program, c.endpoints(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()

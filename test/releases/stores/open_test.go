@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/format1"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -148,7 +149,7 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 			defer close(changes)
 			// The kill interrupts these, at whatever point.
 			for _, args := range [][]string{{"split", "--at", "w02/"}, {"move", "--key", "w07", "--from", "3", "--to", "4"}, {"split", "--at", "w04/"}} {
-				_ = command(load, c.binary, slices.Concat([]string{"shard"}, args, []string{"--endpoints", c.endpoints()})...).Run()
+				_ = subprocess.Command(load, c.binary, slices.Concat([]string{"shard"}, args, []string{"--endpoints", c.endpoints()})...).Run()
 			}
 		}()
 		awaitAcks(300)
@@ -187,7 +188,7 @@ func TestStoreOfARunningNodeIsNotConverted(t *testing.T) {
 	old.signal(syscall.SIGKILL)
 	old.wait()
 
-	out, err := command(t.Context(), today, "debug", "recover", "--store", store, "--lost", "2").CombinedOutput()
+	out, err := subprocess.Command(t.Context(), today, "debug", "recover", "--store", store, "--lost", "2").CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "run `kiloraft start` on this store") {
 		t.Errorf("debug recover: %v: %s", err, out)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 	"github.com/kiloraft/kiloraft/storage"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -27,7 +28,7 @@ func writeReplicas(t *testing.T, seed int, applied ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	args := append([]string{dir, strconv.Itoa(seed), strconv.Itoa(logEntries)}, applied...)
-	if out, err := command(t.Context(), programOf(t, history.ReleaseF564b88, "replicas"), args...).CombinedOutput(); err != nil {
+	if out, err := subprocess.Command(t.Context(), programOf(t, history.ReleaseF564b88, "replicas"), args...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return dir

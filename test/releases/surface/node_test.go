@@ -1,7 +1,6 @@
 package surface
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -12,11 +11,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // addNode adds the settings, metrics and routes of a running node. It has certificates, because some metrics are about these.
@@ -25,7 +23,9 @@ func (t *tree) addNode(s sources) {
 	for _, create := range []string{"create-ca", "create-node 127.0.0.1", "create-client ops --admin"} {
 		t.run(t.binary, append(strings.Fields("cert "+create), "--certs-dir", certs)...)
 	}
-	defer t.startNode("--certs-dir", certs, "--listen", address, "--http", web)()
+	node := t.command(t.Context(), t.binary, "start", "--store", filepath.Join(t.TempDir(), "store"), "--memory", "32MiB",
+		"--certs-dir", certs, "--listen", address, "--http", web)
+	defer subprocess.StartInTest(t, node).Kill()
 	ask := func(line string) string {
 		return t.run(t.binary, append(strings.Fields(line), "--certs-dir", certs, "--endpoints", address, "--timeout", "1m")...)
 	}
@@ -54,25 +54,6 @@ func (t *tree) addNode(s sources) {
 		// The query keeps profiles short.
 		if code, _ := get(m[2] + "?seconds=1"); code != http.StatusNotFound {
 			t.add("http", m[1])
-		}
-	}
-}
-
-// startNode starts a node with an empty store. The result ends it, and shows its log if the test has failed.
-func (t *tree) startNode(args ...string) (stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
-	var log strings.Builder
-	node := t.command(ctx, t.binary, append([]string{"start", "--store", filepath.Join(t.TempDir(), "store"), "--memory", "32MiB"}, args...)...)
-	node.Stderr, node.SysProcAttr = &log, &syscall.SysProcAttr{}
-	child.DieWithParent(node.SysProcAttr)
-	if err := node.Start(); err != nil {
-		t.Fatal(err)
-	}
-	return func() {
-		cancel()
-		_ = node.Wait() // it was killed
-		if t.Failed() {
-			t.Logf("the node's log:\n%s", &log)
 		}
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const module = "github.com/kiloraft/kiloraft"
@@ -50,9 +52,8 @@ func (t *tree) add(words ...any) {
 
 // command returns a command that runs in the tree, without the variables of Kiloraft.
 func (t *tree) command(ctx context.Context, name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, name, args...)
+	cmd := subprocess.Command(ctx, name, args...)
 	cmd.Dir = t.dir
-	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool { return strings.HasPrefix(v, "KILORAFT_") })
 	return cmd
 }
 

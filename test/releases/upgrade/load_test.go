@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // load is a running command load.
@@ -63,7 +65,7 @@ func (c *cluster) splitFor(configs ...loadConfig) {
 
 func (c *cluster) startLoad(cfg loadConfig) *load {
 	c.t.Helper()
-	cmd := command(c.t.Context(), cfg.program, "-endpoints", c.endpoints(), "-name", cfg.name,
+	cmd := subprocess.Command(c.t.Context(), cfg.program, "-endpoints", c.endpoints(), "-name", cfg.name,
 		fmt.Sprint("-etcd=", cfg.etcd), "-workers", fmt.Sprint(cfg.workers), "-rate", fmt.Sprint(cfg.rate))
 	requests, err := cmd.StdinPipe()
 	if err != nil {
@@ -77,7 +79,7 @@ func (c *cluster) startLoad(cfg loadConfig) *load {
 	defer stdout.Close()
 	c.t.Cleanup(func() { _ = reports.Close() })
 	cmd.Stdout = stdout
-	return &load{startProcess(c.t, "the "+cfg.name+" client", cmd), cfg.name, requests, json.NewDecoder(reports)}
+	return &load{startProcess(c.t, cmd), cfg.name, requests, json.NewDecoder(reports)}
 }
 
 // loads are clients that run at once.
@@ -122,7 +124,7 @@ func (all loads) reports() []loadReport {
 	reports := make([]loadReport, len(all))
 	for i, l := range all {
 		if err := l.reports.Decode(&reports[i]); err != nil {
-			l.t.Fatalf("the %s client has failed (%v): %s", l.name, err, lastLines(l.wait().stderr, 3))
+			l.t.Fatalf("the %s client has failed (%v): %s", l.name, err, subprocess.LastLines(l.wait().stderr, 3))
 		}
 	}
 	return reports

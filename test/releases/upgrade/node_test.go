@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // node is a store with its addresses, on which any binary can be started.
@@ -33,7 +34,7 @@ func newNode(t *testing.T, flags ...string) *node {
 func (n *node) start(binary string) *node {
 	n.t.Helper()
 	args := append([]string{"start", "--insecure", "--store", n.store, "--listen", n.address, "--http", n.http, "--memory", "64MiB"}, n.flags...)
-	n.process = startProcess(n.t, binary+" at "+n.address, command(n.t.Context(), binary, args...))
+	n.process = startProcess(n.t, subprocess.Command(n.t.Context(), binary, args...))
 	return n
 }
 
@@ -47,7 +48,7 @@ func (n *node) restart(binary string) {
 func (n *node) awaitReady() {
 	n.t.Helper()
 	eventually(n.t, func() error {
-		if !n.running() {
+		if !n.Running() {
 			n.t.Fatalf("the node at %s has ended", n.address)
 		}
 		_, err := n.get("/readyz")

@@ -1,0 +1,10 @@
+// Package subprocess runs nodes and other programs beside a test or a measurement.
+//
+//	p, err := subprocess.Start(subprocess.Command(ctx, binary, "start", ...), logPath)
+//	defer p.Kill()
+//	line, err := p.AwaitLog(time.Minute, "the store is open")
+//	err = p.Stop(syscall.SIGTERM, 30*time.Second)
+//
+// On Linux no process outlives the program that started it, even if that is killed. Signals go to
+// the ID of the process alone.
+package subprocess
