@@ -18,6 +18,9 @@ const (
 	// that do not fit are left out.
 	statusTextBytesMax   = 2 << 10
 	statusDetailBytesMax = 64 << 10
+	// encodedSplitKeys is the field of shard.InputSplitKeys in a detail. Earlier releases send it, and their command lines choose
+	// the exit code by it.
+	encodedSplitKeys = "--at"
 )
 
 // Status returns the gRPC status for an error that a handler returns. An error of package
@@ -100,6 +103,9 @@ func detailOf(err error) []byte {
 	if errors.Is(err, shard.ErrUndetermined) && !errors.As(err, &lost) {
 		err = shard.ErrUndetermined
 	}
+	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok && shard.RefusedInput(err) == shard.InputSplitKeys {
+		err = &shard.InvalidError{Field: encodedSplitKeys, Reason: invalid.Reason}
+	}
 	b := shard.AppendError(nil, err)
 	if len(b) <= statusDetailBytesMax {
 		return b
@@ -147,6 +153,9 @@ func Error(err error) error {
 		sent, decodeErr := shard.DecodeError(detail.GetError())
 		if decodeErr != nil || sent == nil {
 			continue
+		}
+		if invalid, ok := sent.(*shard.InvalidError); ok && invalid.Field == encodedSplitKeys {
+			sent = shard.InputSplitKeys.Invalidf("%s", invalid.Reason)
 		}
 		if sent.Error() == st.Message() {
 			return sent

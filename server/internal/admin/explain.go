@@ -100,7 +100,7 @@ func (v *clusterView) explainShard(id uint64) ([]string, error) {
 
 func (v *clusterView) explainNode(id uint64) ([]string, error) {
 	if v.nodes[id] == nil {
-		return nil, unknownNodeError("", id)
+		return nil, unknownNodeError(id)
 	}
 	p := v.placement()
 	if p == nil {

@@ -225,7 +225,7 @@ func (s *Service) DrainNode(ctx context.Context, q *pb.DrainNodeRequest) (*pb.Op
 	return s.setState(ctx, v, q.Node, shard.Draining, q.DryRun)
 }
 
-// refuseUndo refuses `node drain --undo` for a node that is being decommissioned.
+// refuseUndo refuses to undo the drain of a node that is being decommissioned.
 func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
 	nodes, err := await.Meta(ctx, s.cfg.Catalog.ListNodes)
 	if err != nil {
@@ -289,7 +289,7 @@ func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequ
 	over := op.State != catalog.OperationRunning.String()
 	switch {
 	case over && op.Kind == kindDrain:
-		err = invalidf("operation", "%d is done; `kiloraft node drain %d --undo` lets the node lead again", q.Id, op.Node)
+		err = shard.InputDoneDrain.Invalidf("%d is done; undoing it lets node %d lead again", q.Id, op.Node)
 	case over:
 		err = invalidf("operation", "%d is %s already", q.Id, op.State)
 	case op.Node != 0:

@@ -19,36 +19,36 @@ func invalidf(field, format string, args ...any) error {
 // checkChange checks a request to add, remove or move a replica.
 func (v *clusterView) checkChange(q *pb.ChangeReplicasRequest) error {
 	if q.SourceNode == 0 && q.TargetNode == 0 {
-		return invalidf("request", "names no node; --to names the one that gets a replica, --from the one that loses one")
+		return invalidf("request", "names no node; the target gets a replica, and the source loses one")
 	}
 	sh, err := v.shard(q.Shard)
 	if err != nil {
 		return err
 	}
 	if q.SourceNode != 0 && q.SourceNode == q.TargetNode {
-		return invalidf("--to", "is node %d, the same as --from; a replica moves to another node", q.TargetNode)
+		return shard.InputTargetNode.Invalidf("is node %d, the same as the source; a replica moves to another node", q.TargetNode)
 	}
 	source, target := replicaOn(sh, q.SourceNode), replicaOn(sh, q.TargetNode)
 	if q.SourceNode != 0 {
 		if v.nodes[q.SourceNode] == nil {
-			return unknownNodeError("--from", q.SourceNode)
+			return shard.InputSourceNode.Invalidf("%v", unknownNodeError(q.SourceNode))
 		}
 		if source == nil {
-			return invalidf("--from", "node %d has no replica of shard %d; it has replicas on %s", q.SourceNode, q.Shard, replicaNodes(sh))
+			return shard.InputSourceNode.Invalidf("node %d has no replica of shard %d; it has replicas on %s", q.SourceNode, q.Shard, replicaNodes(sh))
 		}
 	}
 	if q.TargetNode != 0 {
-		if err := v.checkHost("--to", q.TargetNode); err != nil {
+		if err := v.checkHost(q.TargetNode); err != nil {
 			return err
 		}
-		if err := v.checkSpace("--to", q.TargetNode, sh.Bytes); err != nil {
+		if err := v.checkSpace(q.TargetNode, sh.Bytes); err != nil {
 			return err
 		}
 		if target != nil {
-			return invalidf("--to", "node %d already has a replica of shard %d, a %v", q.TargetNode, q.Shard, shard.Role(target.Role))
+			return shard.InputTargetNode.Invalidf("node %d already has a replica of shard %d, a %v", q.TargetNode, q.Shard, shard.Role(target.Role))
 		}
 		if source != nil && shard.Role(source.Role) == shard.Learner {
-			return invalidf("--from", "node %d has a learner of shard %d, and only voters can be moved; `kiloraft shard remove-replica` removes a learner", q.SourceNode, q.Shard)
+			return shard.InputSourceNode.Invalidf("node %d has a learner of shard %d, and only voters can be moved; `kiloraft shard remove-replica` removes a learner", q.SourceNode, q.Shard)
 		}
 		return v.checkSilentVoters(sh, q.SourceNode)
 	}
@@ -91,18 +91,12 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 		return nil
 	}
 	stay, live, _ := v.remainingVoters(sh, source)
-	hosts := 0
-	for id := range v.nodes {
-		if v.checkHost("", id) == nil {
-			hosts++
-		}
-	}
 	switch {
 	case stay == 0:
 		return invalidf(removing, "would leave shard %d without a voter; `kiloraft shard move` moves it to another node", id)
 	case 2*live <= stay:
 		return invalidf(removing, "would leave shard %d without a majority: it would have %d voters, of which %d answer", id, stay, live)
-	case stay < placement.VotersWanted(shard.ID(id), hosts) && !v.placement().GetPaused():
+	case stay < placement.VotersWanted(shard.ID(id), v.hostsBut(0)) && !v.placement().GetPaused():
 		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
 	}
 	return nil
@@ -131,40 +125,55 @@ func (v *clusterView) checkTransfer(q *pb.TransferLeaderRequest, first bool) (*p
 		return sh, 0, err
 	}
 	if state := v.states[q.TargetNode]; state != shard.Serving {
-		return nil, 0, invalidf("--to", "node %d is %v and takes no leadership", q.TargetNode, state)
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d is %v and takes no leadership", q.TargetNode, state)
 	}
 	for _, n := range v.placement().GetNodes() {
 		if n.Id == q.TargetNode && n.SlowSeconds > 0 {
-			return nil, 0, invalidf("--to", "node %d is slow, and leaders leave it; choose another node", q.TargetNode)
+			return nil, 0, shard.InputTargetNode.Invalidf("node %d is slow, and leaders leave it; choose another node", q.TargetNode)
 		}
 	}
-	target, err := transferTarget(sh, q.TargetNode)
-	if err == nil && first && v.reports[q.TargetNode] == nil {
-		err = invalidf("--to", "node %d does not answer; start it, or choose another node", q.TargetNode)
+	target := replicaOn(sh, q.TargetNode)
+	switch {
+	case target == nil:
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d has no replica of the shard; `kiloraft shard show` lists them", q.TargetNode)
+	case shard.Role(target.Role) != shard.Voter:
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d has a replica that does not vote (%v)", q.TargetNode, shard.Role(target.Role))
+	case first && v.reports[q.TargetNode] == nil:
+		return nil, 0, shard.InputTargetNode.Invalidf("node %d does not answer; start it, or choose another node", q.TargetNode)
 	}
-	return sh, target, err
+	return sh, shard.ReplicaID(target.Id), nil
 }
 
-// checkHost checks whether a node accepts replicas.
-func (v *clusterView) checkHost(field string, id uint64) error {
+// checkHost checks whether a target accepts replicas.
+func (v *clusterView) checkHost(id uint64) error {
 	switch {
 	case v.nodes[id] == nil:
-		return unknownNodeError(field, id)
+		return shard.InputTargetNode.Invalidf("%v", unknownNodeError(id))
 	case v.states[id] != shard.Serving:
-		return invalidf(field, "node %d is %v and takes no replicas", id, v.states[id])
+		return shard.InputTargetNode.Invalidf("node %d is %v and takes no replicas", id, v.states[id])
 	case v.reports[id] == nil:
-		return invalidf(field, "node %d does not answer; start it, or choose another node", id)
+		return shard.InputTargetNode.Invalidf("node %d does not answer; start it, or choose another node", id)
 	}
 	return nil
 }
 
+// hostsBut returns the number of other nodes that accept replicas.
+func (v *clusterView) hostsBut(id uint64) (hosts int) {
+	for other := range v.nodes {
+		if other != id && v.checkHost(other) == nil {
+			hosts++
+		}
+	}
+	return hosts
+}
+
 // checkSpace checks whether a node's disk has space for a replica of the given size in bytes.
-func (v *clusterView) checkSpace(field string, id, size uint64) error {
+func (v *clusterView) checkSpace(id, size uint64) error {
 	n, full := v.reports[id].GetNode(), v.placement().GetFullSpace()
 	if full == 0 || !placement.DiskFull(n.GetCapacityBytes(), n.GetAvailableBytes(), size, int(full)) {
 		return nil
 	}
-	return invalidf(field, "node %d has %s and takes no replicas; free space on its disk, or choose another node", id,
+	return shard.InputTargetNode.Invalidf("node %d has %s and takes no replicas; free space on its disk, or choose another node", id,
 		placement.FreeSpaceText(n.GetCapacityBytes(), n.GetAvailableBytes()))
 }
 
@@ -172,15 +181,9 @@ func (v *clusterView) checkSpace(field string, id, size uint64) error {
 // serve without it: a node is drained to be stopped.
 func (v *clusterView) checkDrain(id uint64) error {
 	if v.nodes[id] == nil {
-		return unknownNodeError("", id)
+		return unknownNodeError(id)
 	}
-	hosts := 0
-	for other := range v.nodes {
-		if other != id && v.checkHost("", other) == nil {
-			hosts++
-		}
-	}
-	if hosts == 0 {
+	if v.hostsBut(id) == 0 {
 		return invalidf("node", "%d cannot be drained: no other node can take its leaders", id)
 	}
 	return v.checkStop(id)
@@ -265,14 +268,9 @@ func shardsText(ids []uint64) string {
 // checkDecommission checks whether other nodes can take all replicas of a node.
 func (v *clusterView) checkDecommission(id uint64) error {
 	if v.nodes[id] == nil {
-		return unknownNodeError("", id)
+		return unknownNodeError(id)
 	}
-	hosts := 0
-	for other := range v.nodes {
-		if other != id && v.checkHost("", other) == nil {
-			hosts++
-		}
-	}
+	hosts := v.hostsBut(id)
 	for _, sh := range v.shards() {
 		if replicaOn(sh, id) == nil {
 			continue
@@ -290,11 +288,8 @@ func (v *clusterView) checkDecommission(id uint64) error {
 	return nil
 }
 
-func unknownNodeError(field string, id uint64) error {
-	if field == "" {
-		return invalidf("node", "%d does not exist; `kiloraft node list` shows all nodes", id)
-	}
-	return invalidf(field, "node %d does not exist; `kiloraft node list` shows all nodes", id)
+func unknownNodeError(id uint64) error {
+	return invalidf("node", "%d does not exist; `kiloraft node list` shows all nodes", id)
 }
 
 func (v *clusterView) shard(id uint64) (*pb.ShardInfo, error) {

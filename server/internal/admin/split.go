@@ -45,18 +45,18 @@ func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.
 // splitKeys checks the keys of a request and returns them as full keys in order.
 func splitKeys(users [][]byte) (keys [][]byte, err error) {
 	if len(users) == 0 || len(users) > splitKeysMax {
-		return nil, invalidf("--at", "names %d keys; the limits are 1 and %d", len(users), splitKeysMax)
+		return nil, shard.InputSplitKeys.Invalidf("names %d keys; the limits are 1 and %d", len(users), splitKeysMax)
 	}
 	for _, key := range users {
 		if len(key) == 0 {
-			return nil, invalidf("--at", "is empty; a key has at least 1 byte")
+			return nil, shard.InputSplitKeys.Invalidf("is empty; a key has at least 1 byte")
 		}
 		keys = append(keys, shard.UserKey(key))
 	}
 	slices.SortFunc(keys, bytes.Compare)
 	for i := 1; i < len(keys); i++ {
 		if bytes.Equal(keys[i-1], keys[i]) {
-			return nil, invalidf("--at", "names \"%s\" twice", shard.FormatKey(keys[i]))
+			return nil, shard.InputSplitKeys.Invalidf("names \"%s\" twice", shard.FormatKey(keys[i]))
 		}
 	}
 	return keys, nil

@@ -50,20 +50,6 @@ func transferTimedOut(sh *pb.ShardInfo, target uint64) error {
 	return &shard.InternalError{Reason: "node " + shard.NodeID(target).String() + " did not take over in time; shard show names the leader"}
 }
 
-// transferTarget returns the shard's voter on the given node.
-func transferTarget(sh *pb.ShardInfo, toNode uint64) (shard.ReplicaID, error) {
-	for _, r := range sh.Descriptor_.Replicas {
-		if r.Node != toNode {
-			continue
-		}
-		if shard.Role(r.Role) != shard.Voter {
-			return 0, invalidf("--to", "node %d has a replica that does not vote (%v)", toNode, shard.Role(r.Role))
-		}
-		return shard.ReplicaID(r.Id), nil
-	}
-	return 0, invalidf("--to", "node %d has no replica of the shard; `kiloraft shard show` lists them", toNode)
-}
-
 // handOver asks the leader once. The next view shows whether it worked.
 func (s *Service) handOver(ctx context.Context, sh *pb.ShardInfo, target shard.ReplicaID) {
 	asked := make(chan struct{})
