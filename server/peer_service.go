@@ -14,7 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// peerService serves the calls between nodes.
+// peerService serves the calls between nodes. etcdapi.Control makes statuses of its errors.
 type peerService struct {
 	pb.UnimplementedPeerServer
 	node *node.Node
@@ -22,17 +22,17 @@ type peerService struct {
 
 func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResponse, error) {
 	if q.Address == "" {
-		return nil, api.Status(&shard.InvalidError{Field: "address", Reason: "is empty; a joining node says where it can be reached"})
+		return nil, &shard.InvalidError{Field: "address", Reason: "is empty; a joining node says where it can be reached"}
 	}
 	if err := coversAddress(ctx, q.Address); err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	if q.Token == 0 { // in commit f564b88 the field has bytes, which the decoder drops
-		return nil, api.Status(api.ErrFormat1Node)
+		return nil, api.ErrFormat1Node
 	}
 	m, err := await.Meta(ctx, func(done func(node.Membership, error)) { s.node.Admit(q.Address, q.Token, done) })
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return &pb.JoinResponse{ClusterId: m.Cluster[:], NodeId: uint64(m.Node), Nodes: fromNodeAddresses(m.Nodes),
 		MinimumClusterVersion: uint32(m.Minimum), ActiveClusterVersion: uint32(m.Active)}, nil
@@ -56,18 +56,17 @@ func (s *peerService) NodeReport(ctx context.Context, q *pb.NodeReportRequest) (
 	for _, id := range q.Shards {
 		query.Shards = append(query.Shards, shard.ID(id))
 	}
-	r, err := admin.Report(ctx, s.node, query)
-	return r, api.Status(err)
+	return admin.Report(ctx, s.node, query)
 }
 
 func (s *peerService) ChangeMembership(ctx context.Context, q *pb.ChangeMembershipRequest) (*pb.ChangeMembershipResponse, error) {
 	m, err := shard.DecodeMembershipChange(q.Change)
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	d, err := await.Result(ctx, func(done func(shard.Descriptor, error)) { s.node.ChangeMembership(m, done) })
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	return &pb.ChangeMembershipResponse{Descriptor_: api.FromDescriptor(&d)}, nil
 }
@@ -77,7 +76,7 @@ func (s *peerService) SplitShard(ctx context.Context, q *pb.PeerSplitShardReques
 		Epoch: shard.Epoch{Version: q.Epoch.GetVersion(), ConfVersion: q.Epoch.GetConfVersion()}}
 	after, err := await.Result(ctx, func(done func([]shard.Descriptor, error)) { s.node.SplitShard(split, done) })
 	if err != nil {
-		return nil, api.Status(err)
+		return nil, err
 	}
 	r := &pb.PeerSplitShardResponse{Parent: api.FromDescriptor(&after[0])}
 	for i := range after[1:] {
@@ -90,8 +89,5 @@ func (s *peerService) TransferShard(ctx context.Context, q *pb.TransferShardRequ
 	_, err := await.Result(ctx, func(done func(struct{}, error)) {
 		s.node.TransferLeadership(shard.ID(q.Shard), shard.ReplicaID(q.TargetReplica), func(err error) { done(struct{}{}, err) })
 	})
-	if err != nil {
-		return nil, api.Status(err)
-	}
-	return &pb.TransferShardResponse{}, nil
+	return &pb.TransferShardResponse{}, err
 }

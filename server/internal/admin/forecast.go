@@ -22,11 +22,7 @@ type forecast struct {
 
 // newForecast converts the view to the input of placement.
 func (v *clusterView) newForecast() *forecast {
-	f := &forecast{View: v.placementView(), limits: v.limits(), byID: make(map[uint64]*pb.ShardInfo)}
-	for _, sh := range v.shards() {
-		f.byID[sh.Descriptor_.Id] = sh
-	}
-	return f
+	return &forecast{View: v.placementView(), limits: v.limits(), byID: v.shardsByID()}
 }
 
 // shard returns the shard with an ID, or nil.

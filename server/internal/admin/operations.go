@@ -28,16 +28,8 @@ const (
 // reports for running ones.
 func (s *Service) ListOperations(ctx context.Context, q *pb.ListOperationsRequest) (*pb.ListOperationsResponse, error) {
 	ops, err := s.operations(ctx)
-	if err != nil {
-		return nil, err
-	}
-	r := &pb.ListOperationsResponse{}
-	for _, op := range ops {
-		if q.Id == 0 || op.Id == q.Id {
-			r.Operations = append(r.Operations, op)
-		}
-	}
-	return r, nil
+	ops = slices.DeleteFunc(ops, func(op *pb.Operation) bool { return q.Id != 0 && op.Id != q.Id })
+	return &pb.ListOperationsResponse{Operations: ops}, err
 }
 
 func (s *Service) operations(ctx context.Context) ([]*pb.Operation, error) {

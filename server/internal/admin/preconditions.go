@@ -298,11 +298,7 @@ func (v *clusterView) shard(id uint64) (*pb.ShardInfo, error) {
 			return sh, nil
 		}
 	}
-	return nil, noSuchShard(id)
-}
-
-func noSuchShard(id uint64) error {
-	return invalidf("shard", "%d does not exist; `kiloraft shard list` shows all shards", id)
+	return nil, invalidf("shard", "%d does not exist; `kiloraft shard list` shows all shards", id)
 }
 
 // replicaOn returns the shard's replica on a node, or nil.

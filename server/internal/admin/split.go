@@ -73,11 +73,10 @@ func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*
 	if err != nil {
 		return nil, err
 	}
-	known := v.shards()
 	shards := make(map[shard.ID]shard.Descriptor) // as the splits planned so far leave them
 	plan := make([]*pb.ShardSplit, len(keys))
 	for i := len(keys) - 1; i >= 0; i-- {
-		sh, err := splitShard(known, id, keys[i])
+		sh, err := v.shardToSplit(id, keys[i])
 		if err != nil {
 			return nil, err
 		}
@@ -104,15 +103,12 @@ func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*
 	return plan, nil
 }
 
-// splitShard returns the shard with an ID or, for id 0, the one that covers a key. shards are in key
-// order.
-func splitShard(shards []*pb.ShardInfo, id uint64, key []byte) (*pb.ShardInfo, error) {
+// shardToSplit returns the shard with an ID or, for id 0, the one that covers a key.
+func (v *clusterView) shardToSplit(id uint64, key []byte) (*pb.ShardInfo, error) {
 	if id != 0 {
-		if i := slices.IndexFunc(shards, func(sh *pb.ShardInfo) bool { return sh.Descriptor_.Id == id }); i >= 0 {
-			return shards[i], nil
-		}
-		return nil, noSuchShard(id)
+		return v.shard(id)
 	}
+	shards := v.shards()
 	next, _ := slices.BinarySearchFunc(shards, key, func(sh *pb.ShardInfo, key []byte) int {
 		if bytes.Compare(sh.Descriptor_.Start, key) <= 0 {
 			return -1
@@ -121,7 +117,7 @@ func splitShard(shards []*pb.ShardInfo, id uint64, key []byte) (*pb.ShardInfo, e
 	})
 	// While a shard's news is on its way, spans may overlap, or leave a gap.
 	for i := next - 1; i >= 0; i-- {
-		if (shard.Span{Start: shards[i].Descriptor_.Start, End: shards[i].Descriptor_.End}).Contains(key) {
+		if spanOf(shards[i]).Contains(key) {
 			return shards[i], nil
 		}
 	}
@@ -136,7 +132,7 @@ func (s *Service) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit
 	for {
 		v, err := s.view(ctx, allShards)
 		if err == nil {
-			err = s.splitRound(ctx, v.shards(), keys, done)
+			err = s.splitRound(ctx, v, keys, done)
 		}
 		if len(done) == len(keys) {
 			splits := make([]*pb.ShardSplit, len(keys))
@@ -167,14 +163,14 @@ func (s *Service) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit
 
 // splitRound asks the leader of each shard to split it at those of the keys that are not done, at most
 // shard.SplitKeysMax of them, and adds to done. It returns the first error.
-func (s *Service) splitRound(ctx context.Context, shards []*pb.ShardInfo, keys [][]byte, done map[string]*pb.ShardSplit) error {
+func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte, done map[string]*pb.ShardSplit) error {
 	byShard := make(map[*pb.ShardInfo][][]byte)
 	var order []*pb.ShardInfo
 	for _, key := range keys {
 		if done[string(key)] != nil {
 			continue
 		}
-		sh, err := splitShard(shards, 0, key)
+		sh, err := v.shardToSplit(0, key)
 		switch {
 		case err != nil:
 			return err
