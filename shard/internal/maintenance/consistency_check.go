@@ -58,6 +58,9 @@ const reasonSnapshot = "the replica was replaced by a snapshot"
 // together with the check on one replica, and later on another. The next check may do better.
 const ReasonOtherIndex = "the leader's digest is of another applied index"
 
+// MetWrite reports whether the reason is ReasonOtherIndex. Its text is frozen: on the wire nothing else tells it from others.
+func (r CheckReport) MetWrite() bool { return r.Reason == ReasonOtherIndex }
+
 // digestJob is a digest to compute.
 type digestJob struct {
 	t       *Tracker

@@ -87,11 +87,10 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 	return ExitFailed
 }
 
-// FlagError returns err as a usage error if it refuses the value of a flag whatever the state of the
+// FlagError returns err as a usage error if it refuses a flag or an argument whatever the state of the
 // cluster is. Only the caller knows the latter: a node that does not exist yet may exist tomorrow.
 func FlagError(err error) error {
-	var invalid *shard.InvalidError
-	if errors.As(err, &invalid) && strings.HasPrefix(invalid.Field, "--") {
+	if shard.RefusedInput(err) == shard.InputArgument {
 		return Usagef("%v", err)
 	}
 	return err

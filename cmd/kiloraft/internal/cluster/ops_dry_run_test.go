@@ -18,7 +18,7 @@ func serveForecasts(t *testing.T) string {
 		}
 		switch node {
 		case 77:
-			return nil, &shard.InvalidError{Field: "--to", Reason: "node 77 does not exist"}
+			return nil, &shard.InvalidError{Field: "--to", Reason: "node 77 does not exist"} // as earlier releases say it
 		case 1:
 			return &kiloraftpb.Forecast{}, nil
 		}

@@ -34,7 +34,7 @@ func serveOperations(t *testing.T, end string) (s *fakeOperations, address strin
 	}
 	s.OnChange = func(q *kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error) {
 		if q.GetTargetNode() == 77 {
-			return nil, &shard.InvalidError{Field: "--to", Reason: "node 77 does not exist"}
+			return nil, shard.InputTargetNode.Invalidf("node 77 does not exist")
 		}
 		kind := "move"
 		switch {

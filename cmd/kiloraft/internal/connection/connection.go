@@ -86,9 +86,26 @@ func CallCluster[Q, R any](ctx context.Context, c *Conn, method func(kiloraftpb.
 
 // CallAdmin calls a method of the service Admin, which changes the cluster.
 func CallAdmin[Q, R any](ctx context.Context, c *Conn, method func(kiloraftpb.AdminClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
-	return CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*R, error) {
+	r, err := CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*R, error) {
 		return method(kiloraftpb.NewAdminClient(conn), ctx, request)
 	})
+	return r, withFlag(err)
+}
+
+// withFlag names the flag in a refusal of the service Admin. Nodes of earlier releases name it themselves.
+func withFlag(err error) error {
+	invalid, _ := errors.AsType[*shard.InvalidError](err)
+	switch shard.RefusedInput(err) {
+	case shard.InputSourceNode:
+		return &shard.InvalidError{Field: "--from", Reason: invalid.Reason}
+	case shard.InputTargetNode:
+		return &shard.InvalidError{Field: "--to", Reason: invalid.Reason}
+	case shard.InputSplitKeys:
+		return &shard.InvalidError{Field: "--at", Reason: invalid.Reason}
+	case shard.InputDoneDrain:
+		return fmt.Errorf("%w: run `kiloraft node drain NODE --undo`", err)
+	}
+	return err
 }
 
 // Status returns the cluster's health, and its nodes.

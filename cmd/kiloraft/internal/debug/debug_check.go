@@ -234,7 +234,7 @@ func (r *checkRecord) update(s *kiloraftpb.ShardInfo) bool {
 // another check is made.
 func (r *checkRecord) metWrite() bool {
 	return r.Verdict == verdictIncomplete && !slices.ContainsFunc(r.Replicas, func(p checkReplicaRecord) bool {
-		return p.State == string(replica.CheckNotCompared) && p.Reason != replica.ReasonOtherIndex
+		return p.State == string(replica.CheckNotCompared) && !(replica.CheckReport{Reason: p.Reason}).MetWrite()
 	})
 }
 

@@ -1,7 +1,6 @@
 package process
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -12,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // certRecord is a new certificate as JSON.
@@ -114,10 +112,6 @@ func createCert(cc *cli.Context, kind string, r *certs.Request, create func() (c
 		return cli.Usagef("--certs-dir is missing: the folder for the certificates")
 	}
 	c, err := create()
-	var invalid *shard.InvalidError
-	if errors.As(err, &invalid) && (invalid.Field == "HOST" || invalid.Field == "NAME") {
-		return cli.Usagef("%v", err)
-	}
 	if err != nil {
 		return cli.FlagError(err)
 	}

@@ -95,7 +95,7 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 		flag, anyHost string
 		address       *string
 	}{{"--listen", "0.0.0.0", &c.Listen}, {"--advertise", "", &c.Advertise}, {"--http", "0.0.0.0", &c.HTTP}} {
-		if *own.address == "" && own.flag != "--listen" {
+		if *own.address == "" && own.address != &c.Listen {
 			continue
 		}
 		if *own.address, err = cc.OwnAddress(own.flag, *own.address, own.anyHost); err != nil {
