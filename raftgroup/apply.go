@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -89,13 +88,7 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 	}
 	if g.applied != before {
 		w.advanced = true
-		if planted.On(planted.StateApartFromData) {
-			apart := g.host.engine.NewBatch()
-			g.machine.EndApply(apart, g.applied)
-			_ = g.host.engine.CommitSync(apart, 0, func() {})
-		} else {
-			g.machine.EndApply(b, g.applied)
-		}
+		g.machine.EndApply(b, g.applied)
 		if err == nil {
 			err = g.truncate(b, before.Index)
 		}

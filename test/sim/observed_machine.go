@@ -110,6 +110,10 @@ func (m *observedMachine) EndApply(b *storage.Batch, position raftgroup.Position
 		m.checker.Fail("%s shard %d: applied index goes from %d back to %d", m.node, m.shard, max(m.applied.Index, m.current.Index), position.Index)
 	}
 	m.applied, m.current, m.currentOps = position, raftgroup.Position{}, 0
+	if planted.On(planted.StateApartFromData) {
+		b = m.engine.NewBatch()
+		defer m.engine.CommitSync(b, 0, func() {})
+	}
 	m.Machine.EndApply(b, position)
 }
 
