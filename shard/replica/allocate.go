@@ -258,19 +258,9 @@ func (a *revisionAllocator) isIdle() bool {
 // which may take long.
 func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 	a.mu.Lock()
-	var refused []*write
-	kept := a.waiting[:0]
-	for _, w := range a.waiting {
-		if l.Leading && w.term == l.Term {
-			kept = append(kept, w)
-		} else {
-			refused = append(refused, w)
-		}
-	}
-	clear(a.waiting[len(kept):])
-	a.waiting = kept
+	kept, refused := divide(a.waiting, func(w *write) bool { return !l.Leading || w.term != l.Term })
 	reads := a.reads
-	a.reads = nil
+	a.waiting, a.reads = kept, nil
 	a.mu.Unlock()
 	for _, w := range refused {
 		w.finish(shard.Response{Err: a.r.notLeader()})

@@ -41,14 +41,10 @@ func TestCheckOnDemand(t *testing.T) {
 		h.store.CheckConsistency(7, func(uint64, error) {})
 		g.apply(t)
 		own := r.LastCheck().Index
-		g.mu.Lock()
 		g.proposals = nil
-		g.mu.Unlock()
 		h.env.Drain()
 		r.proposeInternal(r.leadership.Load().Term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: own, DigestApplied: own, Value: []byte(digest)}, nothing)
-		g.mu.Lock()
 		g.proposals = g.proposals[len(g.proposals)-1:]
-		g.mu.Unlock()
 		g.apply(t)
 		h.env.Drain()
 		if c := r.LastCheck(); c.State != state || r.Differs() != differs {
@@ -192,9 +188,7 @@ func TestCheckOfTheSystemKeyspace(t *testing.T) {
 	g.apply(t)
 	own := r.LastCheck()
 	h.env.Drain()
-	g.mu.Lock()
 	g.proposals = nil
-	g.mu.Unlock()
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: own.Index, DigestApplied: own.Applied + 1, Value: []byte("digest")}, nothing)
 	g.apply(t)
 	h.env.Drain()

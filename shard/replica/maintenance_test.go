@@ -69,6 +69,15 @@ func (h *testStore) stored(keys ...string) (all []string) {
 	return all
 }
 
+// putVersion writes to the engine behind the replica's back, as a snapshot does.
+func (h *testStore) putVersion(key []byte, revision shard.Revision, header storage.VersionHeader, value []byte) {
+	b := h.engine.NewBatch()
+	b.PutVersion(key, revision, header, value)
+	if err := h.engine.Commit(b); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
 // do carries out a write.
 func (h *testStore) do(g *fakeGroup, c shard.Command) {
 	h.t.Helper()
@@ -132,11 +141,7 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 		if got := h.stored("\x02k"); len(got) != 0 {
 			t.Fatalf("left are %q", got)
 		}
-		b := h.engine.NewBatch()
-		b.PutVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil) // only the tombstone is left
-		if err := h.engine.Commit(b); err != nil {
-			t.Fatal(err)
-		}
+		h.putVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil) // only the tombstone is left
 		r.tracker.SnapshotInstalled()
 		h.env.Advance(200 * time.Millisecond)
 		if len(g.turnRequests) != 1 {
@@ -146,12 +151,8 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 		if !ended {
 			g.runTurns() // a batch while the snapshot is being installed
 		}
-		b = h.engine.NewBatch()
-		b.PutVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("old"))
-		b.PutVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil)
-		if err := h.engine.Commit(b); err != nil {
-			t.Fatal(err)
-		}
+		h.putVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("old"))
+		h.putVersion([]byte("\x02k"), 2, storage.VersionHeader{Tombstone: true}, nil)
 		state, _ := r.State()
 		state.Applied = g.index + 5
 		g.index += 5
@@ -188,11 +189,7 @@ func TestGCAfterASnapshot(t *testing.T) {
 		t.Fatalf("left are %q", got)
 	}
 	g.machine.InstallBegin()
-	b := h.engine.NewBatch()
-	b.PutVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("value"))
-	if err := h.engine.Commit(b); err != nil {
-		t.Fatal(err)
-	}
+	h.putVersion([]byte("\x02k"), 1, storage.VersionHeader{}, []byte("value"))
 	state, _ := r.State()
 	g.machine.InstallEnd(&state)
 	h.runFor(time.Second, g)
@@ -342,4 +339,21 @@ func TestLoadFollowsRequests(t *testing.T) {
 	h.env.Advance(time.Second)
 	near("monitored again", r.Load().Reads, 100*(1-math.Exp(-1.0/4)))
 	h.checkIdle()
+}
+
+// A client that does not read holds the GC threshold back. It gains no time by subscribing again.
+func TestWatchesHoldTheGCThresholdForAMinute(t *testing.T) {
+	h := newTestStore(t, withRetention(10*time.Second))
+	r, g := h.addShard(7, "\x02b", "\x02m")
+	for range 5 {
+		h.write(g, "\x02k", "v")
+	}
+	st := h.stream(1)
+	for _, want := range []shard.Revision{2, 2, 2, 5} {
+		st.send(t, target(7), shard.Command{Kind: shard.KindWatch, Start: []byte("\x02b"), End: []byte("\x02m"), Revision: 2})
+		h.runFor(20*time.Second, g)
+		if threshold, _ := r.revisions(); threshold != want {
+			t.Fatalf("after %v the GC threshold is %d, want %d", h.env.Now(), threshold, want)
+		}
+	}
 }

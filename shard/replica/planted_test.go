@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -75,4 +76,30 @@ func TestPlantedBugsOfReadsAtARevision(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Each of these bugs makes the test fail that is named for its rule.
+func TestPlantedBugsFailTheirTests(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.RetryGuardedByLeader, Test: TestRetryOfAGuardedWrite},
+		{Bug: planted.GuardIgnoresEarlierWrite, Test: TestGuardedWritesThatRace},
+		{Bug: planted.PreviousKeptOverEntries, Test: TestGuardOvertakenByATransaction},
+
+		{Bug: planted.DecisionForgottenEarly, Test: TestParticipantAwayPastRetention},
+		{Bug: planted.PartsEndedUndetermined, Test: TestLeaderLostWithDecideInLog},
+		{Bug: planted.AttemptIDKept, Test: TestLateEndOfEarlierAttempt},
+		{Bug: planted.ReadsIgnoreParts, Test: TestPagedScanAcrossAPart},
+		{Bug: planted.ReadsAtRevisionIgnoreParts, Test: TestOldReadRepeatedElsewhere},
+		{Bug: planted.FollowersIgnoreParts, Test: TestFollowerReadMeetsPart},
+		{Bug: planted.PartsNotedAfterView, Test: TestPartEndsAfterTheViewIsOpened},
+		{Bug: planted.ScanWaitsForPageOnly, Test: TestPagedScanAcrossAPart},
+		{Bug: planted.SnapshotWithoutParts, Test: TestSnapshotCarriesParts},
+		{Bug: planted.DigestPassesParts, Test: TestDigestAmidParts},
+		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
+		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},
+
+		{Bug: planted.ClosedDuringAllocation, Test: TestCloseWaitsForOwnWrites},
+		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
+		{Bug: planted.BlindDelete, Test: TestDeleteLeased},
+	})
 }

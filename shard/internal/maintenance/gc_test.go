@@ -100,7 +100,7 @@ func TestGCWaitsForEnoughGarbage(t *testing.T) {
 func (r *fakeReplica) writeFor(d time.Duration) {
 	for ; d > 0; d -= 100 * time.Millisecond {
 		r.put("\x02b key 00999", "value")
-		r.store.runFor(100*time.Millisecond)
+		r.store.runFor(100 * time.Millisecond)
 	}
 }
 
