@@ -88,3 +88,13 @@ func ToClusterID(b []byte) (shard.ClusterID, error) {
 func FromPart(p *shard.Part, age time.Duration) *kiloraftpb.HeldPart {
 	return &kiloraftpb.HeldPart{Attempt: p.Attempt().String(), AgeSeconds: age.Seconds(), Anchor: p.Prepare.Transaction.Anchor}
 }
+
+// LeaderReplica returns the report of the replica that leads a shard, or nil if there is none.
+func LeaderReplica(s *kiloraftpb.ShardInfo) *kiloraftpb.ReplicaInfo {
+	for _, r := range s.GetReplicas() {
+		if r.GetLeading() && r.GetNode() == s.GetLeaderNode() {
+			return r
+		}
+	}
+	return nil
+}

@@ -14,6 +14,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,17 +34,7 @@ const (
 )
 
 // NodeSearch is the result of a search for nodes that were declared lost.
-type NodeSearch struct {
-	// Running names the lost nodes that run, and where. A process that accepts connections and does
-	// not say who it is counts too, unless another node was last known at its address: a node that
-	// hangs does so, and so does one that expects a certificate.
-	Running []string
-	// Silent names the other lost nodes, with their last known addresses.
-	Silent []string
-	// Others are the addresses at which nodes of the cluster have answered that are not lost. They know
-	// the addresses at which the lost nodes were last.
-	Others []string
-}
+type NodeSearch = recovery.NodeSearch
 
 // FindNodes searches for nodes of the store's cluster. addresses are more places to begin at.
 func (o *Offline) FindNodes(ctx context.Context, nodes []shard.NodeID, addresses []string, creds credentials.TransportCredentials) (NodeSearch, error) {

@@ -13,14 +13,14 @@ var layers = [][]string{
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env"},
 	{"storage", "placement", "api"},
-	{"raftgroup", "router"},
+	{"raftgroup", "router", "internal/describe", "internal/upgrade"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
 	{"shard/internal/maintenance"},
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "client"},
-	{"server/etcdapi", "server/internal/admin", "internal/etcdimport", "internal/format1"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport", "internal/format1"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }
@@ -39,7 +39,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "cmd"}},
 	// Snapshots of etcd need real files.
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
-	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/internal/admin", "internal/etcdimport"}},
+	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport"}},
 	"internal/lint":         {},
 	"internal/porttest":     {imports: []string{"internal/child"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},

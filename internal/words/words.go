@@ -73,3 +73,27 @@ func Duration(d time.Duration) string {
 	}
 	return s
 }
+
+// Elapsed formats the time since something happened, in its two largest units: 3d 4h.
+func Elapsed(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second)).Round(time.Second)
+	days, hours, minutes := d/(24*time.Hour), d/time.Hour%24, d/time.Minute%60
+	switch {
+	case days > 0:
+		return fmt.Sprintf("%dd %dh", days, hours)
+	case hours > 0:
+		return fmt.Sprintf("%dh %dm", hours, minutes)
+	case minutes > 0:
+		return fmt.Sprintf("%dm %ds", minutes, d/time.Second%60)
+	}
+	return fmt.Sprintf("%ds", d/time.Second)
+}
+
+// Join lists items, with a conjunction before the last one.
+func Join(items []string, conjunction string) string {
+	last := len(items) - 1
+	if last < 1 {
+		return strings.Join(items, "")
+	}
+	return strings.Join(items[:last], ", ") + " " + conjunction + " " + items[last]
+}

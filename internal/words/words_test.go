@@ -12,6 +12,7 @@ func TestTexts(t *testing.T) {
 		{IDs("node", []int{3}), "node 3"}, {IDs("node", []int{2, 3}), "nodes 2, 3"},
 		{Size(1023), "1023 B"}, {Size(3 << 29), "1.5 GiB"}, {Size(100 << 20), "100 MiB"},
 		{Duration(90 * time.Second), "1m30s"}, {Duration(10 * time.Minute), "10m"}, {Duration(2 * time.Hour), "2h"},
+		{Elapsed(0.4), "0s"}, {Elapsed(59), "59s"}, {Elapsed(130), "2m 10s"}, {Elapsed(3 * 3600), "3h 0m"}, {Elapsed(3*86400 + 4*3600 + 59), "3d 4h"},
 	} {
 		if c[0] != c[1] {
 			t.Errorf("got %q, want %q", c[0], c[1])

@@ -4,10 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,16 +12,27 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/server/doctor"
 )
-
-// doctorInterval is the time between the two samples that doctor takes. Their difference shows
-// rates, and what makes no progress.
-const doctorInterval = 2 * time.Second
 
 // doctorRecord is the JSON output of doctor.
 type doctorRecord struct {
-	Healthy  bool      `json:"healthy"`  // all findings are notes
-	Findings []finding `json:"findings"` // the most severe first
+	Healthy  bool            `json:"healthy"`  // all findings are notes
+	Findings []findingRecord `json:"findings"` // the most severe first
+}
+
+// findingRecord is a doctor.Finding as JSON.
+type findingRecord struct {
+	Severity     doctor.Severity `json:"severity"`
+	About        string          `json:"about"`
+	What         string          `json:"what"`
+	SinceSeconds uint64          `json:"since_seconds"`
+	Doing        string          `json:"doing"`
+	Todo         string          `json:"todo"`
+}
+
+func newFindingRecord(f doctor.Finding) findingRecord {
+	return findingRecord{Severity: f.Severity, About: f.About, What: f.What, SinceSeconds: f.SinceSeconds, Doing: f.Doing, Todo: f.Todo}
 }
 
 func doctorCommand(cc *cli.Context) *cobra.Command {
@@ -37,17 +45,16 @@ func doctorCommand(cc *cli.Context) *cobra.Command {
   kiloraft doctor -o json`,
 		Args: cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-			state, err := examineCluster(ctx, cc, c)
+			status, found, err := doctor.Examine(ctx, doctor.Config{Cluster: c, Plaintext: cc.Global.CertsDir == "",
+				ErrorText: func(err error) string { return connection.PlainText(err.Error()) }})
 			if err != nil {
 				return err
 			}
-			found := runChecks(state)
-			problems := countProblems(found)
-			r := doctorRecord{Healthy: problems == 0, Findings: append([]finding{}, found...)}
-			if err := cc.Print(r, func(w io.Writer) error { return writeFindings(cc, w, state, found) }); err != nil {
+			r := doctorRecord{Healthy: doctor.CountProblems(found) == 0, Findings: output.ConvertAll(found, newFindingRecord)}
+			if err := cc.Print(r, func(w io.Writer) error { return writeFindings(cc, w, status, found) }); err != nil {
 				return err
 			}
-			if problems > 0 {
+			if !r.Healthy {
 				return &cli.ExitError{Code: cli.ExitFailed} // the findings are the message
 			}
 			return nil
@@ -55,110 +62,23 @@ func doctorCommand(cc *cli.Context) *cobra.Command {
 	}
 }
 
-// examineCluster takes two samples of the cluster, and reads what the meta shard records. It
-// fails if no node answers. What the meta shard does not answer is a finding.
-func examineCluster(ctx context.Context, cc *cli.Context, c *connection.Conn) (*clusterState, error) {
-	state := &clusterState{plaintext: cc.Global.CertsDir == ""}
-	var err error
-	if state.before, err = takeSample(ctx, c); err != nil {
-		return nil, err
-	}
-	started := time.Now()
-	select {
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	case <-time.After(doctorInterval):
-	}
-	if state.now, err = takeSample(ctx, c); err != nil {
-		return nil, err
-	}
-	state.interval, state.nowUnix = time.Since(started), uint64(max(0, time.Now().Unix()))
-	readMetaShard(ctx, cc, c, state)
-	return state, nil
-}
-
-// readMetaShard reads what the meta shard records and what its leader knows, all at once: without an
-// answer each request takes its whole share of --timeout.
-func readMetaShard(ctx context.Context, cc *cli.Context, c *connection.Conn, state *clusterState) {
-	var reads sync.WaitGroup
-	var operationsErr, settingsErr, explainErr error
-	reads.Go(func() {
-		var r *kiloraftpb.ListOperationsResponse
-		r, operationsErr = listOperations(ctx, c)
-		state.operations = r.GetOperations()
-	})
-	reads.Go(func() {
-		var r *kiloraftpb.ListSettingsResponse
-		r, settingsErr = listSettings(ctx, c)
-		state.settings = r.GetSettings()
-	})
-	reads.Go(func() {
-		var r *kiloraftpb.ExplainPlacementResponse
-		r, explainErr = explainPlacement(ctx, c, 0, 0)
-		state.placementRuns, state.explanations = r.GetRunning(), map[uint64]string{}
-		for _, note := range r.GetShards() {
-			state.explanations[note.GetId()] = note.GetText()
-		}
-	})
-	reads.Wait()
-	for _, err := range []error{operationsErr, settingsErr, explainErr} {
-		if err == nil {
-			continue
-		}
-		if text := connection.PlainText(err.Error()); !slices.Contains(state.metaShardErrors, text) {
-			state.metaShardErrors = append(state.metaShardErrors, text)
-		}
-	}
-}
-
-func takeSample(ctx context.Context, c *connection.Conn) (sample, error) {
-	status, err := c.StatusWithShards(ctx)
-	return sample{status, status.GetShardInfos()}, err
-}
-
-// countProblems counts the findings that are not notes.
-func countProblems(found []finding) (n uint64) {
-	for _, f := range found {
-		if f.Severity != severityNote {
-			n++
-		}
-	}
-	return n
-}
-
-func writeFindings(cc *cli.Context, w io.Writer, state *clusterState, found []finding) error {
-	problems := countProblems(found)
+func writeFindings(cc *cli.Context, w io.Writer, s *kiloraftpb.StatusResponse, found []doctor.Finding) error {
+	problems := doctor.CountProblems(found)
 	summary := output.Plural(problems, "problem")
 	if problems == 0 {
 		summary = "no problems"
 	}
-	s := state.now.status
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s   %d of %d nodes live, %s shards\n", cc.Emphasis(w, problems == 0, summary), s.GetNodesLive(), s.GetNodes(), output.Commas(s.GetShards()))
 	for _, f := range found {
-		b.WriteString(f.text())
+		fmt.Fprintf(&b, "\n%-8s  %s\n", f.Severity, f.Summary())
+		if f.Doing != "" {
+			fmt.Fprintf(&b, "          meanwhile: %s\n", f.Doing)
+		}
+		if f.Todo != "" {
+			fmt.Fprintf(&b, "          to do: %s\n", f.Todo)
+		}
 	}
 	_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
 	return err
-}
-
-// text returns the finding on a few lines.
-func (f *finding) text() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "\n%-8s  %s: %s", f.Severity, f.About, f.What)
-	if f.SinceSeconds > 0 {
-		format := " (for %s)"
-		if f.event {
-			format = " (%s ago)"
-		}
-		fmt.Fprintf(&b, format, output.ElapsedText(float64(f.SinceSeconds)))
-	}
-	b.WriteString("\n")
-	if f.Doing != "" {
-		fmt.Fprintf(&b, "          meanwhile: %s\n", f.Doing)
-	}
-	if f.Todo != "" {
-		fmt.Fprintf(&b, "          to do: %s\n", f.Todo)
-	}
-	return b.String()
 }

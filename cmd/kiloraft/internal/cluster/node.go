@@ -12,6 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // nodeRecord is a node as JSON.
@@ -44,9 +46,9 @@ func (n *nodeRecord) stateText() string {
 	switch {
 	case n.Live:
 	case n.Dead:
-		text = "dead for " + output.ElapsedText(float64(n.SilentSeconds))
+		text = "dead for " + words.Elapsed(float64(n.SilentSeconds))
 	case n.SilentSeconds > 0:
-		text = "not answering for " + output.ElapsedText(float64(n.SilentSeconds))
+		text = "not answering for " + words.Elapsed(float64(n.SilentSeconds))
 	}
 	if !n.Live && (n.State == "draining" || n.State == "decommissioning") {
 		text = n.State + ", " + text
@@ -65,7 +67,7 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
 		if n.Live {
 			row = append(row, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes), output.BytesText(n.LogBytes),
-				output.ElapsedText(n.UptimeSeconds), output.Truncate(n.Version, 20))
+				words.Elapsed(n.UptimeSeconds), describe.Truncate(n.Version, 20))
 		} else {
 			row = append(row, "–", "–", "–", "–", "–", "–")
 		}

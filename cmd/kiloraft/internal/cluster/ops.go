@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -15,6 +14,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // waitHelp ends the help of commands that start an operation.
@@ -48,57 +49,22 @@ type operationRecord struct {
 	BytesTotal   uint64 `json:"bytes_total"`
 	ReplicasLeft uint64 `json:"replicas_left"` // on the node
 	LeadersLeft  uint64 `json:"leaders_left"`  // on the node
+
+	description, details string
 }
 
 func newOperationRecord(op *kiloraftpb.Operation) operationRecord {
 	return operationRecord{ID: op.GetId(), Kind: op.GetKind(), Shard: op.GetShard(), From: op.GetSourceNode(), To: op.GetTargetNode(), Node: op.GetNode(),
 		Nodes: append([]uint64{}, op.GetNodes()...),
 		State: op.GetState(), Progress: op.GetProgress(), Reason: op.GetReason(), BeganUnix: op.GetBeganUnix(), EndedUnix: op.GetEndedUnix(),
-		BytesDone: op.GetBytesDone(), BytesTotal: op.GetBytesTotal(), ReplicasLeft: op.GetReplicasLeft(), LeadersLeft: op.GetLeadersLeft()}
-}
-
-// description returns what the operation does, in words.
-func (r *operationRecord) description() string {
-	if r.Node != 0 {
-		return fmt.Sprintf("%s node %d", r.Kind, r.Node)
-	}
-	if r.Kind == "scatter" && len(r.Nodes) > 0 {
-		nodes := output.ConvertAll(slices.Sorted(slices.Values(r.Nodes)), output.Decimal)
-		return fmt.Sprintf("scatter shard %d to nodes %s, leader on node %d", r.Shard, strings.Join(nodes, ", "), r.Nodes[0])
-	}
-	return describeChange(r.Kind, r.Shard, r.From, r.To)
-}
-
-// describeChange returns a change of a shard's replicas or leader, in words.
-func describeChange(kind string, shard, source, target uint64) string {
-	switch kind {
-	case "add-replica":
-		return fmt.Sprintf("add a replica of shard %d on node %d", shard, target)
-	case "remove-replica":
-		return fmt.Sprintf("remove the replica of shard %d on node %d", shard, source)
-	case "move":
-		return fmt.Sprintf("move the replica of shard %d from node %d to node %d", shard, source, target)
-	case "transfer-leader":
-		return fmt.Sprintf("transfer the leader of shard %d from node %d to node %d", shard, source, target)
-	}
-	return fmt.Sprintf("%s shard %d", kind, shard)
-}
-
-// details returns the operation's progress, or why it failed.
-func (r *operationRecord) details() string {
-	switch {
-	case r.Reason != "":
-		return r.Reason
-	case r.BytesDone > 0 && r.BytesDone < r.BytesTotal:
-		return fmt.Sprintf("%s, %d%%", r.Progress, 100*r.BytesDone/r.BytesTotal)
-	}
-	return r.Progress
+		BytesDone: op.GetBytesDone(), BytesTotal: op.GetBytesTotal(), ReplicasLeft: op.GetReplicasLeft(), LeadersLeft: op.GetLeadersLeft(),
+		description: describe.Operation(op), details: describe.Progress(op)}
 }
 
 func writeOperationTable(w io.Writer, records []operationRecord) error {
 	var rows [][]string
 	for _, r := range records {
-		rows = append(rows, []string{output.Decimal(r.ID), r.description(), r.State, agoText(r.BeganUnix), agoText(r.EndedUnix), r.details()})
+		rows = append(rows, []string{output.Decimal(r.ID), r.description, r.State, agoText(r.BeganUnix), agoText(r.EndedUnix), r.details})
 	}
 	return output.WriteTable(w, []string{"OPERATION", "DESCRIPTION", "STATE", "STARTED", "ENDED", "DETAILS"}, rows)
 }
@@ -108,7 +74,7 @@ func agoText(unix uint64) string {
 	if unix == 0 {
 		return "–"
 	}
-	return output.ElapsedText(max(0, time.Since(time.Unix(int64(unix), 0)).Seconds())) + " ago"
+	return words.Elapsed(max(0, time.Since(time.Unix(int64(unix), 0)).Seconds())) + " ago"
 }
 
 func opsListCommand(cc *cli.Context) *cobra.Command {
@@ -120,7 +86,7 @@ func opsListCommand(cc *cli.Context) *cobra.Command {
   kiloraft ops list -o json`,
 		Args: cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-			response, err := listOperations(ctx, c)
+			response, err := c.ListOperations(ctx)
 			if err != nil {
 				return err
 			}
@@ -180,16 +146,12 @@ func opsCancelCommand(cc *cli.Context) *cobra.Command {
 func printOperation(cc *cli.Context, op *kiloraftpb.Operation, text string) error {
 	r := newOperationRecord(op)
 	if text == "" {
-		text = fmt.Sprintf("operation %d: %s: %s", r.ID, r.description(), r.State)
-		if details := r.details(); details != "" {
+		text = fmt.Sprintf("operation %d: %s: %s", r.ID, r.description, r.State)
+		if details := r.details; details != "" {
 			text += ": " + details
 		}
 	}
 	return cc.PrintLine(r, "%s", text)
-}
-
-func listOperations(ctx context.Context, c *connection.Conn) (*kiloraftpb.ListOperationsResponse, error) {
-	return connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListOperations, &kiloraftpb.ListOperationsRequest{})
 }
 
 // errNoOperation reports that an operation is not recorded. Recorded is only the last operation of
@@ -268,7 +230,7 @@ func awaitOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 func stoppedWaiting(cause error, op *kiloraftpb.Operation) error {
 	r := newOperationRecord(op)
 	return fmt.Errorf("%w, but operation %d continues (%s): `kiloraft ops show %d` shows its progress, `kiloraft ops cancel %d` cancels it",
-		cause, r.ID, r.details(), r.ID, r.ID)
+		cause, r.ID, r.details, r.ID, r.ID)
 }
 
 // showOperation shows how far an operation has come.
@@ -320,7 +282,7 @@ func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 			b.WriteString("dry run: nothing was changed; the command would\n")
 		}
 		for _, c := range r.Changes {
-			b.WriteString("  " + describeChange(c.Kind, c.Shard, c.From, c.To))
+			b.WriteString("  " + describe.Change(c.Kind, c.Shard, c.From, c.To))
 			if c.To != 0 && c.Kind != "transfer-leader" {
 				fmt.Fprintf(&b, ", about %s", output.BytesText(c.Bytes))
 			}

@@ -11,16 +11,14 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 )
-
-// pausedHelp is what placement does not do while it is paused.
-const pausedHelp = "no automatic splits, no replacement of dead nodes, no new voters, no rebalancing"
 
 func placementPauseCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "pause",
 		Short: "Pause automatic placement",
-		Long: "Pause automatic placement: " + pausedHelp + ". Changes that have begun are " +
+		Long: "Pause automatic placement: " + describe.Paused + ". Changes that have begun are " +
 			"finished, and operations that you start are carried out.",
 		Example: `  kiloraft placement pause
   kiloraft placement pause -o json`,
@@ -88,7 +86,7 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 			}
 			r.Shard = s.GetDescriptor_().GetId()
 		}
-		response, err := explainPlacement(ctx, c, r.Shard, r.Node)
+		response, err := c.ExplainPlacement(ctx, r.Shard, r.Node)
 		if err != nil {
 			return err
 		}
@@ -103,9 +101,4 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 		})
 	})
 	return cmd
-}
-
-// explainPlacement asks about a shard, a node or, if both are 0, all shards that need something.
-func explainPlacement(ctx context.Context, c *connection.Conn, shard, node uint64) (*kiloraftpb.ExplainPlacementResponse, error) {
-	return connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ExplainPlacement, &kiloraftpb.ExplainPlacementRequest{Shard: shard, Node: node})
 }

@@ -23,7 +23,7 @@ const rebalancingTimeout = 2 * time.Second
 func rebalancing(ctx context.Context, c *connection.Conn) (leaders, replicas bool) {
 	ctx, cancel := context.WithTimeout(ctx, rebalancingTimeout)
 	defer cancel()
-	list, _ := listSettings(ctx, c)
+	list, _ := c.ListSettings(ctx)
 	values := map[string]string{}
 	for _, s := range list.GetSettings() {
 		values[s.GetName()] = s.GetValue()

@@ -49,10 +49,6 @@ func newSettingRecord(s *kiloraftpb.Setting) settingRecord {
 		Min: value(s.GetMin()), Max: value(s.GetMax()), Set: s.GetSet(), Description: s.GetDoc(), Problem: s.GetProblem(), zeroAllowed: s.GetZeroAllowed()}
 }
 
-func listSettings(ctx context.Context, c *connection.Conn) (*kiloraftpb.ListSettingsResponse, error) {
-	return connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.ListSettings, &kiloraftpb.ListSettingsRequest{})
-}
-
 func settingsListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
@@ -62,7 +58,7 @@ func settingsListCommand(cc *cli.Context) *cobra.Command {
   kiloraft settings list -o json`,
 		Args: cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
-			response, err := listSettings(ctx, c)
+			response, err := c.ListSettings(ctx)
 			if err != nil {
 				return err
 			}
@@ -80,7 +76,7 @@ func settingsGetCommand(cc *cli.Context) *cobra.Command {
   kiloraft settings get kv.retention -o json`,
 		Args: cli.ArgumentNames(1, "NAME"),
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-			response, err := listSettings(ctx, c)
+			response, err := c.ListSettings(ctx)
 			if err != nil {
 				return err
 			}

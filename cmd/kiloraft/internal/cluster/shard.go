@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,6 +31,13 @@ type ReplicaRecord struct {
 	Role    string `json:"role"`
 }
 
+// ReplicaRecords returns the records of replicas.
+func ReplicaRecords(replicas []shard.Replica) []ReplicaRecord {
+	return output.ConvertAll(replicas, func(r shard.Replica) ReplicaRecord {
+		return ReplicaRecord{Node: uint64(r.Node), Replica: uint64(r.ID), Role: r.Role.String()}
+	})
+}
+
 // ShardRecord is a shard as JSON.
 type ShardRecord struct {
 	ID       uint64          `json:"id"`
@@ -47,6 +52,8 @@ type ShardRecord struct {
 	Bytes    uint64          `json:"bytes"`
 	Revision uint64          `json:"revision"`
 	Keyspace string          `json:"keyspace"` // "user" or "system"
+
+	replicas []shard.Replica
 }
 
 // NewShardRecord returns the record of what a node reports about a shard.
@@ -58,21 +65,11 @@ func NewShardRecord(s *kiloraftpb.ShardInfo) ShardRecord {
 	if start := d.GetStart(); len(start) > 0 && start[0] == shard.SystemKeyspace {
 		r.Keyspace = "system"
 	}
-	r.Replicas = output.ConvertAll(d.GetReplicas(), func(m *kiloraftpb.Replica) ReplicaRecord {
-		return ReplicaRecord{m.GetNode(), m.GetId(), shard.Role(m.GetRole()).String()}
-	})
+	for _, m := range d.GetReplicas() {
+		r.replicas = append(r.replicas, shard.Replica{ID: shard.ReplicaID(m.GetId()), Node: shard.NodeID(m.GetNode()), Role: shard.Role(m.GetRole())})
+	}
+	r.Replicas = ReplicaRecords(r.replicas)
 	return r
-}
-
-// BoundText formats the start or the end of a span for a table.
-func BoundText(bound string) string {
-	if bound == "" {
-		return "–"
-	}
-	if strings.TrimSpace(bound) != bound { // spaces at the ends would be invisible
-		bound = `"` + bound + `"`
-	}
-	return output.Truncate(bound, 22)
 }
 
 // spanText returns the start and the end of a shard for a table.
@@ -80,7 +77,7 @@ func spanText(keyspace, start, end string) (startText, endText string) {
 	if keyspace == "system" {
 		return "(system)", "(system)"
 	}
-	return BoundText(start), BoundText(end)
+	return describe.Bound(start), describe.Bound(end)
 }
 
 // leaderText formats the node that leads a shard; 0 is none.
@@ -91,20 +88,6 @@ func leaderText(node uint64) string {
 	return output.Decimal(node)
 }
 
-// ReplicasText lists the nodes of replicas. It names roles other than voter: "1, 2, 3 learner".
-func ReplicasText(replicas []ReplicaRecord) string {
-	var texts []string
-	byNode := func(a, b ReplicaRecord) int { return cmp.Compare(a.Node, b.Node) }
-	for _, r := range slices.SortedFunc(slices.Values(replicas), byNode) {
-		text := output.Decimal(r.Node)
-		if r.Role != shard.Voter.String() {
-			text += " " + r.Role
-		}
-		texts = append(texts, text)
-	}
-	return strings.Join(texts, ", ")
-}
-
 func writeShardTable(w io.Writer, records []ShardRecord) error {
 	var rows [][]string
 	for _, r := range records {
@@ -113,7 +96,7 @@ func writeShardTable(w io.Writer, records []ShardRecord) error {
 		if r.Keyspace == "system" {
 			keys = "–" // its records are not keys of users
 		}
-		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), ReplicasText(r.Replicas), keys, output.BytesText(r.Bytes)})
+		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), describe.Replicas(r.replicas), keys, output.BytesText(r.Bytes)})
 	}
 	return output.WriteTable(w, []string{"SHARD", "START", "END", "EPOCH", "LEADER", "NODES", "KEYS", "DATA"}, rows)
 }

@@ -89,7 +89,7 @@ func changeReplicasCommand(cc *cli.Context, cmd *cobra.Command, removes, adds bo
 
 // aboutShard puts the shard in front of an error that does not name it.
 func aboutShard(id uint64, err error) error {
-	if strings.Contains(err.Error(), shardName(id)) {
+	if strings.Contains(err.Error(), fmt.Sprintf("shard %d", id)) {
 		return err
 	}
 	return fmt.Errorf("shard %d: %w", id, err)

@@ -68,7 +68,7 @@ func waitForScatter(ctx context.Context, cc *cli.Context, c *connection.Conn, op
 			return stopped(ctx.Err())
 		case <-time.After(operationPollInterval):
 		}
-		response, err := listOperations(ctx, c)
+		response, err := c.ListOperations(ctx)
 		switch {
 		case err == nil:
 			answered = time.Now()
@@ -129,7 +129,7 @@ func printScatter(cc *cli.Context, operations []*kiloraftpb.Operation, dryRun bo
 			b.WriteString("nothing to do: no shard would move\n")
 		}
 		for _, r := range record.Operations {
-			fmt.Fprintf(&b, "%s: %s\n", r.description(), r.State)
+			fmt.Fprintf(&b, "%s: %s\n", r.description, r.State)
 		}
 		_, err := io.WriteString(w, b.String())
 		return err

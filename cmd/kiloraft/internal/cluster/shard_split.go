@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -63,7 +64,7 @@ type splitRecord struct {
 }
 
 func (r *splitRecord) text() string {
-	start, end := BoundText(r.Start), BoundText(r.End)
+	start, end := describe.Bound(r.Start), describe.Bound(r.End)
 	switch {
 	case r.DryRun:
 		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, r.At, r.At, end)

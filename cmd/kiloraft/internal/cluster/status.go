@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/upgrade"
 )
 
 // statusRecord is the cluster's health as JSON.
@@ -42,8 +43,8 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
 		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
 		Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
-	upgrade := newUpgradeState(s.GetNodeInfos())
-	r.ClusterVersion, r.Problems = upgrade.cluster.Active, append(r.Problems, upgrade.problems()...)
+	u := upgrade.Of(s.GetNodeInfos())
+	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
 		r.Cluster = id.String()
 	}

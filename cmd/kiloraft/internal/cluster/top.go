@@ -15,10 +15,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -78,7 +80,7 @@ func newTopRecord(nodes []*kiloraftpb.NodeInfo, shards []*kiloraftpb.ShardInfo, 
 	for _, s := range shards {
 		info := NewShardRecord(s)
 		one := topShard{ID: info.ID, Start: info.Start, End: info.End, Keyspace: info.Keyspace, Leader: info.Leader, Keys: info.Keys, Bytes: info.Bytes}
-		if leader := leaderReplica(s); leader != nil {
+		if leader := api.LeaderReplica(s); leader != nil {
 			one.loadRecord = loadRecord{leader.GetReadsPerSecond(), leader.GetWritesPerSecond(), leader.GetBytesWrittenPerSecond()}
 			one.SplitAt, one.SplitReason = shard.FormatKey(leader.GetSplitKey()), leader.GetSplitReason()
 			for _, k := range leader.GetHotKeys() {
@@ -95,16 +97,6 @@ func newTopRecord(nodes []*kiloraftpb.NodeInfo, shards []*kiloraftpb.ShardInfo, 
 	})
 	r.sort(sortKey)
 	return r
-}
-
-// leaderReplica returns the report of the replica that leads a shard, or nil if there is none.
-func leaderReplica(s *kiloraftpb.ShardInfo) *kiloraftpb.ReplicaInfo {
-	for _, r := range s.GetReplicas() {
-		if r.GetLeading() && r.GetNode() == s.GetLeaderNode() {
-			return r
-		}
-	}
-	return nil
 }
 
 // topSortKeys are the values of --sort.
@@ -164,7 +156,7 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 		if !n.Live {
 			state = "not answering"
 		}
-		nodes = append(nodes, []string{output.Decimal(n.ID), output.Truncate(n.Address, 24), state, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes),
+		nodes = append(nodes, []string{output.Decimal(n.ID), describe.Truncate(n.Address, 24), state, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes),
 			rateText(n.Reads), rateText(n.Writes), output.BytesText(uint64(n.BytesWritten)) + "/s"})
 	}
 	for _, s := range r.Shards[:rowsOf[1]] {
@@ -172,7 +164,7 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 		shards = append(shards, []string{output.Decimal(s.ID), start, end, leaderText(s.Leader), output.BytesText(s.Bytes), rateText(s.Reads), rateText(s.Writes), s.SplitReason})
 	}
 	for _, k := range r.HotKeys[:rowsOf[2]] {
-		keys = append(keys, []string{output.Truncate(k.Key, 60), output.Decimal(k.Shard), rateText(k.PerSecond)})
+		keys = append(keys, []string{describe.Truncate(k.Key, 60), output.Decimal(k.Shard), rateText(k.PerSecond)})
 	}
 	err := output.WriteTable(w, []string{"NODE", "ADDRESS", "STATE", "SHARDS", "LEADERS", "DATA", "READS/S", "WRITES/S", "WRITTEN"}, nodes)
 	fmt.Fprintln(w)
@@ -274,7 +266,7 @@ func refreshTop(ctx context.Context, cc *cli.Context, c *connection.Conn, f *top
 		if err == nil {
 			last = r
 		} else {
-			title += "   " + cc.Emphasis(terminal, false, "no answer:") + " " + output.Truncate(cc.ErrorText(err), max(20, width-80))
+			title += "   " + cc.Emphasis(terminal, false, "no answer:") + " " + describe.Truncate(cc.ErrorText(err), max(20, width-80))
 		}
 		var b strings.Builder
 		if err := last.write(&b, height-2); err != nil {
@@ -298,7 +290,7 @@ func screenText(title, body string, width, height int, colored bool) string {
 	b.WriteString("\x1b[H")
 	for i, line := range lines {
 		if i > 0 {
-			line = output.Truncate(line, max(2, width))
+			line = describe.Truncate(line, max(2, width))
 		}
 		if colored && (strings.HasPrefix(line, "NODE ") || strings.HasPrefix(line, "SHARD ") || strings.HasPrefix(line, "HOT KEY ")) {
 			line = "\x1b[1m" + line + "\x1b[0m"

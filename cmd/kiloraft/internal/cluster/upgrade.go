@@ -19,11 +19,13 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/upgrade"
 )
 
 // upgradeRecord is the JSON output of upgrade status.
 type upgradeRecord struct {
-	Phase   upgradePhase           `json:"phase"`
+	Phase   upgrade.Phase          `json:"phase"`
 	Minimum clusterversion.Version `json:"minimum"`
 	Active  clusterversion.Version `json:"active"`
 	Summary string                 `json:"summary"`
@@ -55,7 +57,7 @@ func (r nodeVersionsRecord) row() []string {
 	if !r.Live {
 		return []string{output.Decimal(r.ID), r.Address, output.YesNo(false), "–", "–", "–", "–"}
 	}
-	return []string{output.Decimal(r.ID), r.Address, output.YesNo(true), output.Truncate(r.Version, 40), fmt.Sprint(r.Newest), fmt.Sprint(r.Minimum), fmt.Sprint(r.Active)}
+	return []string{output.Decimal(r.ID), r.Address, output.YesNo(true), describe.Truncate(r.Version, 40), fmt.Sprint(r.Newest), fmt.Sprint(r.Minimum), fmt.Sprint(r.Active)}
 }
 
 func upgradeStatusCommand(cc *cli.Context) *cobra.Command {
@@ -72,11 +74,11 @@ func upgradeStatusCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			u := newUpgradeState(list.GetNodes())
-			r := upgradeRecord{Phase: u.phase, Minimum: u.cluster.Minimum, Active: u.cluster.Active, Nodes: output.ConvertAll(list.GetNodes(), newNodeVersionsRecord)}
-			r.Summary, r.Todo = u.describe()
+			u := upgrade.Of(list.GetNodes())
+			r := upgradeRecord{Phase: u.Phase, Minimum: u.Cluster.Minimum, Active: u.Cluster.Active, Nodes: output.ConvertAll(list.GetNodes(), newNodeVersionsRecord)}
+			r.Summary, r.Todo = u.Describe()
 			return cc.Print(r, func(w io.Writer) error {
-				lines := append([]string{r.Summary}, u.refusals()...)
+				lines := append([]string{r.Summary}, u.Refusals()...)
 				if r.Todo != "" {
 					lines = append(lines, "to do: "+r.Todo)
 				}
@@ -145,15 +147,15 @@ func waitUntilActive(ctx context.Context, cc *cli.Context, c *connection.Conn, t
 	waiting := "the nodes have not reported it yet"
 	for {
 		if list, err := c.ListNodes(ctx); err == nil {
-			u := newUpgradeState(list.GetNodes())
-			if u.cluster.Active >= target && !slices.ContainsFunc(list.GetNodes(), func(n *kiloraftpb.NodeInfo) bool {
+			u := upgrade.Of(list.GetNodes())
+			if u.Cluster.Active >= target && !slices.ContainsFunc(list.GetNodes(), func(n *kiloraftpb.NodeInfo) bool {
 				v := api.ToClusterVersions(n.GetClusterVersions())
 				return n.GetLive() && v.Minimum >= target && v.Active < target
 			}) {
 				return nil
 			}
-			if u.phase == phaseFinalizing {
-				waiting = u.problems()[0]
+			if u.Phase == upgrade.Finalizing {
+				waiting = u.Problems()[0]
 			}
 		} else if ctx.Err() == nil {
 			waiting = cc.ErrorText(err)

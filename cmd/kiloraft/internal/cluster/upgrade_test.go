@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/upgrade"
 )
 
 // nodesAt returns nodes with IDs from 1 on. Each has three digits: its newest, minimum and active version. "-" is a
@@ -29,18 +30,18 @@ func nodesAt(versions string) (nodes []*kiloraftpb.NodeInfo) {
 func TestUpgradeStatus(t *testing.T) {
 	for _, c := range []struct {
 		nodes string
-		phase upgradePhase
+		phase upgrade.Phase
 		text  string // of upgrade status and of status
 	}{
-		{"111 111 -", phaseFinalized, ""},
-		{"211 111 111", phaseMixed, "restart nodes 2, 3 with the new binary"},
-		{"211 211 211", phaseUpgraded, "run `kiloraft upgrade finalize`"},
-		{"211 211 -", phaseUpgraded, "start or decommission node 3"},
-		{"221 211 221", phaseFinalizing, "it waits for node 2"},
-		{"221 - 111", phaseFinalizing, "it waits for nodes 2, 3"},
-		{"222 222 221", phaseFinalized, ""},
-		{"222 222 211", phaseFinalized, "node 3 is refused by the others: the node's store is at cluster version 1"},
-		{"322 222 222", phaseMixed, "only some nodes support version 3"},
+		{"111 111 -", upgrade.Finalized, ""},
+		{"211 111 111", upgrade.Mixed, "restart nodes 2, 3 with the new binary"},
+		{"211 211 211", upgrade.Upgraded, "run `kiloraft upgrade finalize`"},
+		{"211 211 -", upgrade.Upgraded, "start or decommission node 3"},
+		{"221 211 221", upgrade.Finalizing, "it waits for node 2"},
+		{"221 - 111", upgrade.Finalizing, "it waits for nodes 2, 3"},
+		{"222 222 221", upgrade.Finalized, ""},
+		{"222 222 211", upgrade.Finalized, "node 3 is refused by the others: the node's store is at cluster version 1"},
+		{"322 222 222", upgrade.Mixed, "only some nodes support version 3"},
 	} {
 		address := clitest.Serve(t, &clitest.Cluster{
 			OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
@@ -50,14 +51,14 @@ func TestUpgradeStatus(t *testing.T) {
 				return &kiloraftpb.StatusResponse{NodeInfos: nodesAt(c.nodes)}, nil
 			},
 		})
-		var upgrade upgradeRecord
-		clitest.ReadJSON(t, clitest.Command{}.Run(t, "upgrade", "status", "-o", "json", "--endpoints", address), &upgrade)
-		if r := (clitest.Command{}).Run(t, "upgrade", "status", "--endpoints", address); upgrade.Phase != c.phase || len(upgrade.Nodes) != 3 || !strings.Contains(r.Stdout, c.text) {
-			t.Errorf("%s: %+v\n%s", c.nodes, upgrade, r.Stdout)
+		var record upgradeRecord
+		clitest.ReadJSON(t, clitest.Command{}.Run(t, "upgrade", "status", "-o", "json", "--endpoints", address), &record)
+		if r := (clitest.Command{}).Run(t, "upgrade", "status", "--endpoints", address); record.Phase != c.phase || len(record.Nodes) != 3 || !strings.Contains(r.Stdout, c.text) {
+			t.Errorf("%s: %+v\n%s", c.nodes, record, r.Stdout)
 		}
 		var s statusRecord
 		clitest.ReadJSON(t, clitest.Command{}.Run(t, "status", "-o", "json", "--endpoints", address), &s)
-		if problems := strings.Join(s.Problems, "\n"); (problems == "") != (c.text == "") || !strings.Contains(problems, c.text) || s.ClusterVersion != upgrade.Active {
+		if problems := strings.Join(s.Problems, "\n"); (problems == "") != (c.text == "") || !strings.Contains(problems, c.text) || s.ClusterVersion != record.Active {
 			t.Errorf("%s: status has version %d and the problems %q", c.nodes, s.ClusterVersion, problems)
 		}
 	}

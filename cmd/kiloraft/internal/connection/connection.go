@@ -128,6 +128,21 @@ func (c *Conn) ListShards(ctx context.Context, request *kiloraftpb.ListShardsReq
 	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListShards, request)
 }
 
+// ListOperations returns the operations that run, and the last that ended.
+func (c *Conn) ListOperations(ctx context.Context) (*kiloraftpb.ListOperationsResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListOperations, &kiloraftpb.ListOperationsRequest{})
+}
+
+// ListSettings returns all settings.
+func (c *Conn) ListSettings(ctx context.Context) (*kiloraftpb.ListSettingsResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ListSettings, &kiloraftpb.ListSettingsRequest{})
+}
+
+// ExplainPlacement asks about a shard, a node or, if both are 0, all shards that need something.
+func (c *Conn) ExplainPlacement(ctx context.Context, shard, node uint64) (*kiloraftpb.ExplainPlacementResponse, error) {
+	return CallCluster(ctx, c, kiloraftpb.ClusterClient.ExplainPlacement, &kiloraftpb.ExplainPlacementRequest{Shard: shard, Node: node})
+}
+
 // minAttemptTimeout is the least time that an endpoint has to answer before the next is called.
 const minAttemptTimeout = time.Second
 

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -249,7 +250,7 @@ func writeChecks(w io.Writer, records []checkRecord) error {
 			if p.Leading {
 				node += " (leader)"
 			}
-			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, node, p.State, output.Truncate(p.Digest, 16), output.Commas(p.Versions), output.BytesText(p.Bytes), p.Reason})
+			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, node, p.State, describe.Truncate(p.Digest, 16), output.Commas(p.Versions), output.BytesText(p.Bytes), p.Reason})
 		}
 	}
 	return output.WriteTable(w, []string{"SHARD", "VERDICT", "NODE", "STATE", "DIGEST", "VERSIONS", "SIZE", "REASON"}, rows)

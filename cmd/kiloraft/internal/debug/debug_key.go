@@ -16,6 +16,8 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -183,7 +185,7 @@ func (r *keyReplicaRecord) read(ctx context.Context, c *connection.Conn, node *k
 }
 
 func writeKey(w io.Writer, r *keyRecord) error {
-	fmt.Fprintf(w, "key %s is in shard %d, from %s to %s, epoch %s\n\n", r.Key, r.Shard, cluster.BoundText(r.Start), cluster.BoundText(r.End), r.Epoch)
+	fmt.Fprintf(w, "key %s is in shard %d, from %s to %s, epoch %s\n\n", r.Key, r.Shard, describe.Bound(r.Start), describe.Bound(r.End), r.Epoch)
 	var rows [][]string
 	for _, p := range r.Replicas {
 		row := []string{output.Decimal(p.Node), output.Decimal(p.Replica), p.Error}
@@ -218,7 +220,7 @@ func writeTransactions(w io.Writer, r *keyRecord) error {
 		for _, p := range replica.Parts {
 			age, blocks := "–", "writes"
 			if replica.Leading {
-				age = output.ElapsedText(p.AgeSeconds)
+				age = words.Elapsed(p.AgeSeconds)
 			}
 			if p.MayWrite {
 				blocks = "reads and writes"

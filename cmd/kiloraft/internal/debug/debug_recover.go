@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,8 +14,10 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
-	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -45,7 +46,7 @@ type recoveryRecord struct {
 	UnappliedSplit *splitEntryRecord `json:"unapplied_split,omitempty"`
 	Recovered      bool              `json:"recovered"`
 
-	refusal error // why the shard cannot be recovered from this store; nil if it can
+	plan recovery.Shard
 }
 
 // splitEntryRecord is a log entry that splits a shard, as JSON.
@@ -55,14 +56,14 @@ type splitEntryRecord struct {
 	NewShard uint64 `json:"new_shard"`
 }
 
-func newRecoveryRecord(p *node.Recovery) recoveryRecord {
+func newRecoveryRecord(p recovery.Shard) recoveryRecord {
 	r := recoveryRecord{Shard: uint64(p.Before.ID), Keyspace: "user", Start: shard.FormatKey(p.Before.Span.Start), End: shard.FormatKey(p.Before.Span.End),
 		Epoch:    cluster.EpochRecord{Version: p.Before.Epoch.Version, ConfVersion: p.Before.Epoch.ConfVersion},
 		NewEpoch: cluster.EpochRecord{Version: p.After.Epoch.Version, ConfVersion: p.After.Epoch.ConfVersion},
 		Replica:  uint64(p.Old.ID), Role: p.Old.Role.String(), NewReplica: uint64(p.New),
 		Applied: p.Applied, AppliedTerm: p.AppliedTerm, Committed: p.Committed, Last: p.Last, LastTerm: p.LastTerm,
 		NotCommitted: p.Last - p.Committed, Revision: uint64(p.LastRevision),
-		Lost: replicaRecords(p.Lost), Others: replicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, refusal: p.Refusal()}
+		Lost: cluster.ReplicaRecords(p.Lost), Others: cluster.ReplicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, plan: p}
 	if s := p.UnappliedSplit; s != nil {
 		r.UnappliedSplit = &splitEntryRecord{s.Index, shard.FormatKey(s.Key), uint64(s.Child)}
 	}
@@ -70,12 +71,6 @@ func newRecoveryRecord(p *node.Recovery) recoveryRecord {
 		r.Keyspace = "system"
 	}
 	return r
-}
-
-func replicaRecords(replicas []shard.Replica) []cluster.ReplicaRecord {
-	return output.ConvertAll(replicas, func(r shard.Replica) cluster.ReplicaRecord {
-		return cluster.ReplicaRecord{Node: uint64(r.Node), Replica: uint64(r.ID), Role: r.Role.String()}
-	})
 }
 
 type recoverFlags struct {
@@ -162,39 +157,26 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	lost := output.ConvertAll(f.lost, func(n uint) shard.NodeID { return shard.NodeID(n) })
-	plans, err := planRecovery(store, f, lost)
+	plan, err := recovery.Prepare(ctx, store, remainingNodes{cc, store, f.join}, recovery.Request{Force: f.force,
+		Lost:   output.ConvertAll(f.lost, func(n uint) shard.NodeID { return shard.NodeID(n) }),
+		Shards: output.ConvertAll(f.shards, func(n uint) shard.ID { return shard.ID(n) })})
 	if err != nil {
-		return err
-	}
-	found, err := findLost(ctx, cc, store, f, lost)
-	if err != nil {
-		return err
+		return withFlagAdvice(err)
 	}
 	id, err := store.Identity()
 	if err != nil {
 		return err
 	}
-	records := make([]recoveryRecord, 0, len(plans))
-	for i := range plans {
-		records = append(records, newRecoveryRecord(&plans[i]))
-	}
-	if len(found.Others) > 0 && !f.force {
-		if err := findLaterSplits(ctx, cc, found.Others, records); err != nil {
-			return err
-		}
-	}
+	records := output.ConvertAll(plan.Shards, newRecoveryRecord)
 	writeRecovery(cc.Stderr, uint64(id.Node), records)
 	if f.dryRun {
 		return cc.Print(records, func(io.Writer) error { return nil })
 	}
-	if err := recoveryRefusal(records); err != nil {
+	destroyed, err := confirmRecovery(ctx, cc, f, plan)
+	if err != nil {
 		return err
 	}
-	if err := confirmRecovery(ctx, cc, f, &found); err != nil {
-		return err
-	}
-	if err := store.Recover(ctx, plans); err != nil {
+	if err := plan.Execute(ctx, destroyed); err != nil {
 		return err
 	}
 	for i := range records {
@@ -203,102 +185,56 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 	return cc.PrintLine(records, "%s recovered; start node %d", output.Plural(uint64(len(records)), "shard"), id.Node)
 }
 
-// findLost searches for the lost nodes. That one of them runs is an error, except with --force.
-func findLost(ctx context.Context, cc *cli.Context, store *server.Offline, f *recoverFlags, lost []shard.NodeID) (server.NodeSearch, error) {
-	creds, err := cc.Credentials()
-	if err != nil {
-		return server.NodeSearch{}, err
-	}
-	found, err := store.FindNodes(ctx, lost, f.join, creds)
-	if err == nil && len(found.Running) > 0 && !f.force {
-		err = fmt.Errorf("nothing was done: %s. What runs is not lost, and a recovery would give up what it has. Start this node again, with --join if "+
-			"addresses have changed. To recover nevertheless, stop what runs there for good, or give --force --shard ID", strings.Join(found.Running, "; "))
-	}
-	return found, err
+// remainingNodes is the recovery.Cluster that this machine reaches.
+type remainingNodes struct {
+	cc    *cli.Context
+	store *server.Offline
+	join  []string
 }
 
-// planRecovery returns the recoveries of the shards that --shard names, or of all that have
-// lost their majority.
-func planRecovery(store *server.Offline, f *recoverFlags, lost []shard.NodeID) ([]node.Recovery, error) {
-	all, err := store.PlanRecovery(lost)
+func (n remainingNodes) FindNodes(ctx context.Context, lost []shard.NodeID) (recovery.NodeSearch, error) {
+	creds, err := n.cc.Credentials()
+	if err != nil {
+		return recovery.NodeSearch{}, err
+	}
+	return n.store.FindNodes(ctx, lost, n.join, creds)
+}
+
+func (n remainingNodes) ListShards(ctx context.Context, addresses []string) ([]*kiloraftpb.ShardInfo, error) {
+	creds, err := n.cc.Credentials()
 	if err != nil {
 		return nil, err
 	}
-	var plans []node.Recovery
-	for _, p := range all {
-		switch named := slices.Contains(f.shards, uint(p.Before.ID)); {
-		case len(f.shards) > 0 && !named:
-		case !p.MajorityRemains || f.force:
-			plans = append(plans, p)
-		case named:
-			return nil, fmt.Errorf("nothing was done: shard %d may have a majority left: its replicas on nodes %s are not named as lost; start them, or give --force --shard %d",
-				p.Before.ID, cluster.ReplicasText(replicaRecords(append(slices.Clone(p.Others), p.Old))), p.Before.ID)
-		}
-	}
-	for _, id := range f.shards {
-		if !slices.ContainsFunc(plans, func(p node.Recovery) bool { return uint(p.Before.ID) == id }) {
-			return nil, fmt.Errorf("nothing was done: the store has no replica of shard %d that could be recovered", id)
-		}
-	}
-	if len(plans) == 0 {
-		return nil, fmt.Errorf("nothing was done: none of the %s in the store has lost its majority with these nodes", output.Plural(uint64(len(all)), "shard"))
-	}
-	return plans, nil
-}
-
-// findLaterSplits asks the nodes that run for their shards, and refuses those that this store has at an
-// earlier version.
-func findLaterSplits(ctx context.Context, cc *cli.Context, addresses []string, records []recoveryRecord) error {
-	creds, err := cc.Credentials()
+	c, err := connection.Dial(connection.Target{Endpoints: addresses, Creds: creds, Timeout: n.cc.Global.Timeout})
 	if err != nil {
-		return err
-	}
-	c, err := connection.Dial(connection.Target{Endpoints: addresses, Creds: creds, Timeout: cc.Global.Timeout})
-	if err != nil {
-		return err
+		return nil, err
 	}
 	defer c.Close()
 	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
 	if err != nil {
-		return fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split later: %w", err)
+		return nil, fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split later: %w", err)
 	}
-	refuseEarlierVersions(records, list.GetShards())
-	return nil
+	return list.GetShards(), nil
 }
 
-// refuseEarlierVersions sets the refusal of each shard that the cluster has split since. The directory
-// would never accept what is recovered, and the shard's keys would be out of reach for good.
-func refuseEarlierVersions(records []recoveryRecord, known []*kiloraftpb.ShardInfo) {
-	for i := range records {
-		r := &records[i]
-		for _, s := range known {
-			if e := s.GetDescriptor_().GetEpoch(); s.GetDescriptor_().GetId() == r.Shard && e.GetVersion() > r.Epoch.Version && r.refusal == nil {
-				r.refusal = fmt.Errorf("shard %d cannot be recovered from this store: the cluster has split it since, and clients would not find it; "+
-					"recover it from a store where its epoch has version %d, which is %d here", r.Shard, e.GetVersion(), r.Epoch.Version)
-			}
-		}
+// withFlagAdvice adds to a refusal the flags that lead on. It returns other errors as they are.
+func withFlagAdvice(err error) error {
+	r, ok := errors.AsType[*recovery.Refusal](err)
+	if !ok {
+		return err
 	}
-}
-
-// recoveryRefusal returns why nothing is done if one of the shards cannot be recovered from
-// this store, and which flag recovers the others. It returns nil if all can be recovered.
-func recoveryRefusal(records []recoveryRecord) error {
-	var refusals []error
-	var others []string
-	for _, r := range records {
-		if r.refusal != nil {
-			refusals = append(refusals, r.refusal)
-		} else {
-			others = append(others, output.Decimal(r.Shard))
-		}
-	}
+	advice, shards := "", strings.ReplaceAll(words.List(r.Shards), " ", "")
 	switch {
-	case len(refusals) == 0:
-		return nil
-	case len(others) > 0:
-		refusals = append(refusals, fmt.Errorf("to recover only the others, give --shard %s", strings.Join(others, ",")))
+	case r.Rule == recovery.MajorityMayRemain:
+		advice = "; start them, or give --force --shard " + shards
+	case r.Rule == recovery.LostNodeRuns:
+		advice = ". To recover nevertheless, stop what runs there for good, or give --force --shard ID"
+	case r.Rule == recovery.StoreLacksSplit && shards != "":
+		advice = "\nto recover only the others, give --shard " + shards
+	case r.Rule == recovery.LossUnproven:
+		advice = ". If the disks are destroyed, add --destroyed"
 	}
-	return fmt.Errorf("nothing was done: %w", errors.Join(refusals...))
+	return fmt.Errorf("nothing was done: %w%s", err, advice)
 }
 
 // writeRecovery writes what will be done, and what may be lost by it. self is the node of the
@@ -306,7 +242,7 @@ func recoveryRefusal(records []recoveryRecord) error {
 func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 	recoverable := uint64(0)
 	for _, r := range records {
-		if r.refusal == nil {
+		if r.plan.Refusal == nil {
 			recoverable++
 		}
 	}
@@ -326,12 +262,12 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 		if r.Keyspace == "system" {
 			fmt.Fprint(w, "\nshard 1 is the meta shard: the IDs of new nodes and shards, and revisions, will jump ahead.\n")
 		}
-		if r.refusal != nil {
-			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.refusal)
+		if r.plan.Refusal != nil {
+			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.plan.Refusal)
 		}
 		if len(r.Others) > 0 {
 			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not named as lost: %s. Look at them with --dry-run: if one has a later\n"+
-				"LAST TERM, or the same and a larger LAST INDEX, recover the shard from that one instead.\n", r.Shard, cluster.ReplicasText(r.Others))
+				"LAST TERM, or the same and a larger LAST INDEX, recover the shard from that one instead.\n", r.Shard, describe.Replicas(r.plan.Others))
 		}
 		if r.MajorityIsLeft {
 			fmt.Fprintf(w, "\nshard %d MAY STILL HAVE A MAJORITY. If those replicas run, the shard is served twice, with different data.\n", r.Shard)
@@ -352,22 +288,20 @@ func replicaIDsText(replicas []cluster.ReplicaRecord) string {
 	return strings.Join(texts, ", ")
 }
 
-// confirmRecovery returns nil if the user wants the recovery. If no other node of the cluster
-// answers, a lost node that has moved to an address unknown here looks like a destroyed one. Then
-// the user has to confirm that the disks are gone.
-func confirmRecovery(ctx context.Context, cc *cli.Context, f *recoverFlags, found *server.NodeSearch) error {
+// confirmRecovery fails if the plan is refused, or if the user does not want it. destroyed is the user's word that
+// the disks of the lost nodes are gone.
+func confirmRecovery(ctx context.Context, cc *cli.Context, f *recoverFlags, plan *recovery.Plan) (destroyed bool, err error) {
+	destroyed = f.destroyed || !f.yes && plan.Doubt != "" // by the flag, or by the answer below
+	if err := plan.Check(destroyed); err != nil {
+		return false, withFlagAdvice(err)
+	}
 	word, question := "recover", "to go on"
-	if len(found.Silent) > 0 && len(found.Others) == 0 {
-		silence := fmt.Sprintf("nothing answers for %s. That does not prove a loss: a node that runs at a new address looks the same from here. If one of "+
-			"their disks still exists, start that node and this one with --join instead, and nothing is lost", output.JoinWords(found.Silent, "and"))
-		if f.yes && !f.destroyed {
-			return fmt.Errorf("nothing was done: %s. If the disks are destroyed, add --destroyed", silence)
-		}
-		fmt.Fprintf(cc.Stderr, "%s.\n\n", output.Wrap("WARNING: "+silence, cli.HelpWidth))
+	if plan.Doubt != "" {
+		fmt.Fprintf(cc.Stderr, "%s.\n\n", output.Wrap("WARNING: "+plan.Doubt, cli.HelpWidth))
 		word, question = "destroyed", "if these disks no longer exist, and to go on"
 	}
 	if !f.yes && !cc.Confirmed(ctx, word, question) {
-		return errors.New("nothing was done: it was not confirmed")
+		return false, errors.New("nothing was done: it was not confirmed")
 	}
-	return nil
+	return destroyed, nil
 }

@@ -7,20 +7,16 @@ import (
 	"io"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/sync/errgroup"
 
-	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/recovery"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-// restoreConcurrency is the number of keys that restore compares at the same time.
-const restoreConcurrency = 64
 
 // restoreRecord is the JSON output of restore.
 type restoreRecord struct {
@@ -29,12 +25,12 @@ type restoreRecord struct {
 	DryRun   bool          `json:"dry_run"`
 }
 
-// restoredKey is a key whose value in the copy is newer than the cluster's.
+// restoredKey is a recovery.NewerKey as JSON.
 type restoredKey struct {
 	Key      string         `json:"key"`
-	Revision shard.Revision `json:"revision"`         // in the copy
-	Current  shard.Revision `json:"current_revision"` // in the cluster, before; 0: the key had no value
-	Restored bool           `json:"restored"`         // false: --dry-run, or somebody has just written the key
+	Revision shard.Revision `json:"revision"`
+	Current  shard.Revision `json:"current_revision"`
+	Restored bool           `json:"restored"`
 }
 
 func debugRestoreCommand(cc *cli.Context) *cobra.Command {
@@ -77,7 +73,8 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 		return err
 	}
 	defer copied.Close()
-	if err := checkCluster(ctx, cc, copied); err != nil {
+	job, err := prepareRestore(ctx, cc, copied)
+	if err != nil {
 		return err
 	}
 	c, err := cc.OpenClient(ctx, t)
@@ -85,87 +82,26 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 		return &cli.OperationError{Operation: "restore", Err: err}
 	}
 	defer c.Close()
-	r := restoreRecord{Newer: []restoredKey{}, DryRun: dryRun}
-	for start := []byte(nil); ; {
-		rows, resume, err := copied.UserKeys(start)
-		if err == nil {
-			err = restoreRows(ctx, cc, c, rows, &r)
-		}
-		if err != nil {
-			return fmt.Errorf("%w; %s were compared until then, and the command can be repeated", err, output.Plural(r.Compared, "key"))
-		}
-		if start = resume; resume == nil {
-			break
-		}
+	if err := job.Run(ctx, c, cc.Global.Timeout, dryRun); err != nil {
+		return fmt.Errorf("%w; %s were compared until then, and the command can be repeated", err, words.Plural(job.Compared, "key"))
 	}
+	r := restoreRecord{Compared: job.Compared, DryRun: dryRun, Newer: output.ConvertAll(job.Newer, func(k recovery.NewerKey) restoredKey { return restoredKey(k) })}
 	return cc.Print(r, func(w io.Writer) error { return writeRestored(w, &r) })
 }
 
-// checkCluster refuses a copy of another cluster: the revisions of two clusters cannot be compared.
-func checkCluster(ctx context.Context, cc *cli.Context, copied *server.Offline) error {
-	id, err := copied.Identity()
-	if err != nil {
+// prepareRestore returns the restore of a copy into the cluster of --endpoints.
+func prepareRestore(ctx context.Context, cc *cli.Context, copied *server.Offline) (job *recovery.Restore, err error) {
+	err = cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
+		info, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.Info, &kiloraftpb.InfoRequest{})
+		if err == nil {
+			job, err = recovery.NewRestore(copied, info)
+		}
 		return err
-	}
-	return cc.WithCluster(ctx, func(ctx context.Context, c *connection.Conn) error {
-		r, err := connection.CallCluster(ctx, c, kiloraftpb.ClusterClient.Info, &kiloraftpb.InfoRequest{})
-		if err != nil {
-			return err
-		}
-		if other, err := api.ToClusterID(r.GetClusterId()); err != nil || other != id.Cluster {
-			return fmt.Errorf("the copy is of cluster %v, and --endpoints leads to another one", id.Cluster)
-		}
-		return nil
 	})
-}
-
-// restoreRows restores a page of the copy.
-func restoreRows(ctx context.Context, cc *cli.Context, c *client.Client, rows []shard.Row, r *restoreRecord) error {
-	found := make([]restoredKey, len(rows))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(restoreConcurrency)
-	for i := range rows {
-		group.Go(func() (err error) {
-			ctx, cancel := cc.WithTimeout(ctx)
-			defer cancel()
-			found[i], err = restoreKey(ctx, c, &rows[i], r.DryRun)
-			return err
-		})
+	if r, ok := errors.AsType[*recovery.Refusal](err); ok && r.Rule == recovery.OtherCluster {
+		err = fmt.Errorf("%w, and --endpoints leads to another one", err)
 	}
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	r.Compared += uint64(len(rows))
-	for _, k := range found {
-		if k.Revision != 0 {
-			r.Newer = append(r.Newer, k)
-		}
-	}
-	return nil
-}
-
-// restoreKey writes a key if its value in the copy is newer than the cluster's. Revisions have one
-// order over the recovery. The condition protects a write of this moment.
-func restoreKey(ctx context.Context, c *client.Client, row *shard.Row, dryRun bool) (k restoredKey, err error) {
-	key := row.Key[1:]
-	current, err := c.Get(ctx, key)
-	if errors.Is(err, client.ErrNotFound) {
-		current, err = client.KeyValue{}, nil
-	}
-	if err != nil || current.Revision >= row.Revision {
-		return k, err
-	}
-	k = restoredKey{Key: shard.FormatUserKey(key), Revision: row.Revision, Current: current.Revision}
-	if dryRun {
-		return k, nil
-	}
-	condition := client.IfAbsent()
-	if current.Revision != 0 {
-		condition = client.IfRevision(current.Revision)
-	}
-	swap, err := c.CompareAndSwap(ctx, key, condition, row.Value)
-	k.Restored = swap.Swapped
-	return k, err
+	return job, err
 }
 
 func writeRestored(w io.Writer, r *restoreRecord) error {

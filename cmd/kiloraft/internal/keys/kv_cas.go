@@ -9,7 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -65,7 +65,7 @@ func kvCasCommand(cc *cli.Context) *cobra.Command {
 func (f *casFlags) condition(cmd *cobra.Command) (c client.Condition, text string, err error) {
 	given := 0
 	if cmd.Flags().Changed("if-value") {
-		c, text = client.IfValue([]byte(f.value)), `--if-value "`+output.Truncate(visibleText([]byte(f.value), ""), 60)+`"`
+		c, text = client.IfValue([]byte(f.value)), `--if-value "`+describe.Truncate(visibleText([]byte(f.value), ""), 60)+`"`
 		given++
 	}
 	if cmd.Flags().Changed("if-revision") {

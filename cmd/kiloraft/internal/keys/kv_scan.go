@@ -10,7 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -126,7 +126,7 @@ func writeScanLine(cc *cli.Context, kv client.KeyValue, keysOnly bool) error {
 func valueText(cc *cli.Context, value []byte) string {
 	text := visibleText(value, "")
 	if cc.IsTerminal(cc.Stdout) {
-		return output.Truncate(text, 100)
+		return describe.Truncate(text, 100)
 	}
 	return text
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -178,7 +179,7 @@ func leaseListCommand(cc *cli.Context) *cobra.Command {
 				}
 				return cc.Print(records, func(w io.Writer) error {
 					return output.WriteTable(w, []string{"LEASE", "STATE", "TTL", "REMAINING"}, output.ConvertAll(records, func(r leaseRecord) []string {
-						return []string{r.ID, r.State, output.ElapsedText(r.TTL), output.ElapsedText(r.Remaining)}
+						return []string{r.ID, r.State, words.Elapsed(r.TTL), words.Elapsed(r.Remaining)}
 					}))
 				})
 			})
@@ -224,6 +225,6 @@ func (r *leaseRecord) writeDetails(w io.Writer) error {
 		count = "more than " + count + " (--limit)"
 	}
 	keys := strings.Join(append([]string{count}, r.Keys...), "\n  ")
-	_, err := fmt.Fprintf(w, "lease      %s\nremaining  %s of %s\nkeys       %s\n", r.ID, output.ElapsedText(r.Remaining), output.ElapsedText(r.TTL), keys)
+	_, err := fmt.Fprintf(w, "lease      %s\nremaining  %s of %s\nkeys       %s\n", r.ID, words.Elapsed(r.Remaining), words.Elapsed(r.TTL), keys)
 	return err
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -108,7 +109,7 @@ func readTxn(ctx context.Context, cc *cli.Context, file string) (client.BatchReq
 	if file != "-" {
 		place = file + ": "
 	}
-	return batch, cli.Usagef("%s%s", place, output.Truncate(visibleText([]byte(err.Error()), ""), 400)) // it may quote a long word
+	return batch, cli.Usagef("%s%s", place, describe.Truncate(visibleText([]byte(err.Error()), ""), 400)) // it may quote a long word
 }
 
 // txnRecord is the JSON output of a batch.

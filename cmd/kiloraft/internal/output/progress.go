@@ -7,6 +7,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -115,14 +117,14 @@ func (p *Progress) rateText(u ProgressUpdate, now time.Time) string {
 	elapsed := now.Sub(p.started).Seconds()
 	switch still := now.Sub(p.movedAt); {
 	case still >= stalledAfter:
-		return ", unchanged for " + ElapsedText(still.Seconds())
+		return ", unchanged for " + words.Elapsed(still.Seconds())
 	case u.Unit != "bytes" || u.Done <= p.startDone || elapsed <= 0:
 		return ""
 	}
 	rate := float64(u.Done-p.startDone) / elapsed
 	text := fmt.Sprintf(", %s/s", BytesText(uint64(rate)))
 	if remaining := u.Total - min(u.Done, u.Total); remaining > 0 {
-		text += ", about " + ElapsedText(float64(remaining)/rate) + " left"
+		text += ", about " + words.Elapsed(float64(remaining)/rate) + " left"
 	}
 	return text
 }
@@ -145,7 +147,7 @@ func (p *Progress) drawBar(u ProgressUpdate) {
 		p.bar, p.spinner = newBar(p.w, &u), u.Total == 0
 	}
 	// Errors mean that the terminal is gone.
-	p.bar.Describe(Truncate(u.Text, width))
+	p.bar.Describe(describe.Truncate(u.Text, width))
 	if u.Total == 0 {
 		_ = p.bar.Add(1) // turns the spinner
 		return

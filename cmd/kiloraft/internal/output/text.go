@@ -7,19 +7,11 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // JoinChoices lists words: "list, show or cancel".
-func JoinChoices(words []string) string { return JoinWords(words, "or") }
-
-// JoinWords lists words, with a conjunction before the last one.
-func JoinWords(words []string, conjunction string) string {
-	last := len(words) - 1
-	if last < 1 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:last], ", ") + " " + conjunction + " " + words[last]
-}
+func JoinChoices(choices []string) string { return words.Join(choices, "or") }
 
 // Commas formats a quantity with commas: 1,234,567.
 func Commas(n uint64) string { return bench.Count(n) }
@@ -49,21 +41,6 @@ func BytesText(n uint64) string {
 		return fmt.Sprintf("%.0f %ciB", v, units[unit])
 	}
 	return fmt.Sprintf("%.1f %ciB", v, units[unit])
-}
-
-// ElapsedText formats the time since something happened, in its two largest units: 3d 4h.
-func ElapsedText(seconds float64) string {
-	d := time.Duration(seconds * float64(time.Second)).Round(time.Second)
-	days, hours, minutes := d/(24*time.Hour), d/time.Hour%24, d/time.Minute%60
-	switch {
-	case days > 0:
-		return fmt.Sprintf("%dd %dh", days, hours)
-	case hours > 0:
-		return fmt.Sprintf("%dh %dm", hours, minutes)
-	case minutes > 0:
-		return fmt.Sprintf("%dm %ds", minutes, d/time.Second%60)
-	}
-	return fmt.Sprintf("%ds", d/time.Second)
 }
 
 // DurationText formats d as flags take it, without trailing zero units: 1m30s, 2h.

@@ -11,11 +11,6 @@ func TestTexts(t *testing.T) {
 			t.Errorf("%d bytes are %q, want %q", n, got, want)
 		}
 	}
-	for s, want := range map[float64]string{0.4: "0s", 59: "59s", 130: "2m 10s", 3 * 3600: "3h 0m", 3*86400 + 4*3600 + 59: "3d 4h"} {
-		if got := ElapsedText(s); got != want {
-			t.Errorf("%v seconds are %q, want %q", s, got, want)
-		}
-	}
 	for d, want := range map[time.Duration]string{10 * time.Second: "10s", time.Minute: "1m", 90 * time.Second: "1m30s", time.Hour: "1h"} {
 		if got := DurationText(d); got != want {
 			t.Errorf("%v is written %q, want %q", d, got, want)

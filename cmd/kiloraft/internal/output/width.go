@@ -132,20 +132,5 @@ func Wrap(text string, width int) string {
 	return strings.Join(lines, "\n")
 }
 
-// Truncate shortens s to at most widthMax columns of a terminal.
-func Truncate(s string, widthMax int) string {
-	if uniseg.StringWidth(s) <= widthMax {
-		return s
-	}
-	start, rest, state := 0, s, -1
-	for width := 0; ; {
-		character, next, columns, newState := uniseg.FirstGraphemeClusterInString(rest, state)
-		if width += columns; width > widthMax-1 {
-			return s[:start] + "…"
-		}
-		start, rest, state = start+len(character), next, newState
-	}
-}
-
 // MessageIndent is the column at which messages of status and doctor begin.
 const MessageIndent = 10

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/describe"
 )
 
 func TestFold(t *testing.T) {
@@ -49,7 +51,7 @@ func TestTablesOfWideCharacters(t *testing.T) {
 		t.Errorf("the table is\n%swant\n%s", b.String(), want)
 	}
 	for widthMax, want := range map[int]string{6: "用户/1", 5: "用户…", 4: "用…", 1: "…"} {
-		if got := Truncate("用户/1", widthMax); got != want {
+		if got := describe.Truncate("用户/1", widthMax); got != want {
 			t.Errorf("in %d columns: %q, want %q", widthMax, got, want)
 		}
 	}

@@ -1,0 +1,180 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/upgrade"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// checkNodesJoining finds nodes of the --join list that were outside the cluster in both samples.
+func checkNodesJoining(s *clusterState) (found []Finding) {
+	for _, address := range s.now.GetJoining() {
+		if slices.Contains(s.before.GetJoining(), address) {
+			found = append(found, Finding{Severity: Warning, About: "cluster", What: "the node at " + address + " is on the --join list, and has not joined",
+				Todo: "check that it runs; its log says what it waits for"})
+		}
+	}
+	return found
+}
+
+// checkMinorityView warns that the other findings may be wrong. A node that is cut off sees the same as one whose
+// cluster is down, and a load balancer may have chosen it.
+func checkMinorityView(s *clusterState) *Finding {
+	if s.metaShardServes() || 2*s.now.GetNodesLive() > s.now.GetNodes() {
+		return nil
+	}
+	return &Finding{Severity: Note, What: fmt.Sprintf("all of this is the view of a node that reaches %d of %d nodes", s.now.GetNodesLive(), s.now.GetNodes()),
+		Todo: "if the others are running, this node is cut off, and they may serve: ask one of them with --endpoints"}
+}
+
+// checkOperations finds operations that take long for the bytes that they copy, and those that
+// have failed recently.
+func checkOperations(s *clusterState) (found []Finding) {
+	const timeout, recent = 10 * time.Minute, time.Hour
+	const minBytesPerSecond = 1 << 20
+	for _, op := range s.operations {
+		about := fmt.Sprintf("operation %d", op.GetId())
+		running, ended := s.nowUnix-min(s.nowUnix, op.GetBeganUnix()), s.nowUnix-min(s.nowUnix, op.GetEndedUnix())
+		switch {
+		case op.GetState() == catalog.OperationRunning.String() && op.GetBeganUnix() > 0 && running > uint64(timeout.Seconds())+op.GetBytesTotal()/minBytesPerSecond:
+			found = append(found, Finding{Severity: Warning, About: about, What: "takes long: " + describe.Operation(op), SinceSeconds: running, Doing: describe.Progress(op),
+				Todo: fmt.Sprintf("`kiloraft ops cancel %d` cancels it", op.GetId())})
+		case op.GetState() == catalog.OperationFailed.String() && ended < uint64(recent.Seconds()):
+			found = append(found, Finding{Severity: Note, About: about, What: "failed: " + describe.Operation(op) + ": " + op.GetReason(), SinceSeconds: ended, event: true})
+		}
+	}
+	return found
+}
+
+func checkPlacementWorks(s *clusterState) (found []Finding) {
+	if s.paused() {
+		found = append(found, Finding{Severity: Warning, About: "placement", What: "paused: " + describe.Paused,
+			Doing: "operations that you start are carried out", Todo: "`kiloraft placement resume`"})
+	}
+	if !s.placementRuns && len(s.metaShardErrors) == 0 && s.metaShardServes() {
+		found = append(found, Finding{Severity: Warning, About: "placement", What: "not running: a new leader of the meta shard has not looked at the cluster yet",
+			Todo: "if this lasts, read the log of the node that leads the meta shard (`kiloraft shard show 1`)"})
+	}
+	return found
+}
+
+func checkMetaShardAnswers(s *clusterState) (found []Finding) {
+	if !s.metaShardServes() {
+		return nil // checkLeaders has found that
+	}
+	for _, text := range s.metaShardErrors {
+		found = append(found, Finding{Severity: Warning, About: "cluster", What: "the meta shard did not answer: " + text})
+	}
+	return found
+}
+
+func checkSettings(s *clusterState) (found []Finding) {
+	for _, setting := range s.settings {
+		if setting.GetProblem() != "" {
+			found = append(found, Finding{Severity: Warning, About: "setting " + setting.GetName(), What: "nodes cannot read it: " + setting.GetProblem(),
+				Doing: "nodes keep its last value", Todo: fmt.Sprintf("`kiloraft settings set %s VALUE`", setting.GetName())})
+		}
+	}
+	return found
+}
+
+func checkVersions(s *clusterState) *Finding {
+	nodes := map[string][]uint64{} // by version
+	for _, n := range s.now.GetNodeInfos() {
+		if n.GetLive() {
+			nodes[n.GetVersion()] = append(nodes[n.GetVersion()], n.GetId())
+		}
+	}
+	if len(nodes) < 2 || upgrade.Of(s.now.GetNodeInfos()).Phase == upgrade.Mixed { // checkUpgrade says more
+		return nil
+	}
+	var texts []string
+	for version, ids := range nodes {
+		texts = append(texts, fmt.Sprintf("%s on %s", cmp.Or(version, "unknown"), words.List(ids)))
+	}
+	slices.Sort(texts)
+	return &Finding{Severity: Warning, What: "nodes run different versions: " + strings.Join(texts, "; "), Todo: "restart the nodes with the same binary, one at a time; `kiloraft upgrade status` lists them"}
+}
+
+// checkUpgrade finds an upgrade that has not ended, and nodes that it has left behind. Operators may watch new
+// binaries for weeks before they finalize, so that is only a note.
+func checkUpgrade(s *clusterState) (found []Finding) {
+	u := upgrade.Of(s.now.GetNodeInfos())
+	for _, n := range u.Refused {
+		what, todo, _ := strings.Cut(n.Why.Error(), "; ")
+		found = append(found, Finding{Severity: Warning, About: nodeName(n.ID), What: "is refused by the others: " + what, Todo: todo})
+	}
+	if u.Phase == upgrade.Finalized {
+		return found
+	}
+	f := Finding{Severity: Warning, About: "cluster"}
+	if u.Phase == upgrade.Upgraded {
+		f.Severity = Note
+	}
+	f.What, f.Todo = u.Describe()
+	return append(found, f)
+}
+
+// checkBalance compares the serving nodes with the most and the fewest replicas, and likewise
+// leaders.
+func checkBalance(s *clusterState) (found []Finding) {
+	const minDifference = 8
+	for _, kind := range []struct {
+		name  string
+		count func(*pb.NodeInfo) uint64
+	}{{"replicas", (*pb.NodeInfo).GetShards}, {"leaders", (*pb.NodeInfo).GetLeaders}} {
+		var least, most *pb.NodeInfo
+		for _, n := range s.now.GetNodeInfos() {
+			if !n.GetLive() || n.GetState() != shard.Serving.String() || kind.name == "leaders" && n.GetSlowSeconds() > 0 {
+				continue
+			}
+			if least == nil || kind.count(n) < kind.count(least) {
+				least = n
+			}
+			if most == nil || kind.count(n) > kind.count(most) {
+				most = n
+			}
+		}
+		if least == nil || kind.count(most) < kind.count(least)+minDifference || kind.count(most) < 2*kind.count(least) {
+			continue
+		}
+		f := Finding{Severity: Note, About: "cluster",
+			What:  fmt.Sprintf("node %d has %s %s, and node %d has %s", most.GetId(), words.Count(kind.count(most)), kind.name, least.GetId(), words.Count(kind.count(least))),
+			Doing: "placement rebalances them, unless there are reasons not to; see `kiloraft placement explain`"}
+		switch {
+		case s.paused():
+			f.Doing, f.Todo = "nothing, because placement is paused", "`kiloraft placement resume`"
+		case kind.name == "replicas" && s.setting(catalog.PlacementRebalance) == "false": // it does not apply to leaders
+			f.Doing, f.Todo = "nothing, because the setting placement.rebalance is false", "`kiloraft settings set placement.rebalance true`"
+		}
+		found = append(found, f)
+	}
+	return found
+}
+
+func checkNodeCount(s *clusterState) *Finding {
+	switch s.now.GetNodes() + uint64(len(s.now.GetJoining())) {
+	case 0, 1:
+		return &Finding{Severity: Note, What: "there is only one node: if it is lost, all data is lost", Todo: "start two more nodes with --join"}
+	case 2:
+		return &Finding{Severity: Note, What: "there are only two nodes: if one stops, shards that need both stop serving", Todo: "start one more node with --join"}
+	}
+	return nil
+}
+
+func checkEncryption(s *clusterState) *Finding {
+	if !s.plaintext {
+		return nil
+	}
+	return &Finding{Severity: Note, What: "speaks plaintext (--insecure): every user of this machine can do everything",
+		Todo: "in production, start nodes with --certs-dir (`kiloraft cert --help`)"}
+}

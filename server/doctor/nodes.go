@@ -1,0 +1,157 @@
+package doctor
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+func checkNodesAnswer(s *clusterState, n *pb.NodeInfo) *Finding {
+	if n.GetLive() {
+		return nil
+	}
+	f := &Finding{Severity: Warning, What: "not answering at " + n.GetAddress(), SinceSeconds: n.GetSilentSeconds(),
+		Doing: n.GetOutlook(), Todo: "start it again with its store"}
+	switch {
+	case !s.metaShardServes():
+		f.Doing = "nothing, because the meta shard has no leader"
+	case s.paused():
+		f.Doing, f.Todo = "nothing, because placement is paused", "start it again with its store, or `kiloraft placement resume`"
+	case n.GetDead():
+		f.Todo = fmt.Sprintf("start it again with its store; if it is lost for good, `kiloraft node decommission %d`", n.GetId())
+	}
+	if r := s.refusedStore(n.GetId()); r != nil {
+		f.What += fmt.Sprintf("; a process at %s was refused, because its store is a copy or went back in time", r.GetAddress())
+		f.Todo = "start the node with its newest store; if that is lost, " + replaceNodeText(fmt.Sprint(n.GetId()))
+	}
+	return f
+}
+
+// checkCopiedStores finds live nodes of whose store a copy was started.
+func checkCopiedStores(s *clusterState, n *pb.NodeInfo) *Finding {
+	const reportedFor = time.Hour // a refused copy does not connect again, so nobody knows whether it still exists
+	r := s.refusedStore(n.GetId())
+	if r == nil || r.GetAgeSeconds() > uint64(reportedFor.Seconds()) {
+		return nil
+	}
+	return &Finding{Severity: Warning, SinceSeconds: r.GetAgeSeconds(), event: true,
+		What:  fmt.Sprintf("its address is %s, and a process at %s was started on a copy of its store", n.GetAddress(), r.GetAddress()),
+		Doing: "the copy was refused, and stays refused",
+		Todo:  fmt.Sprintf("delete the copy at %s; to add a node there, start it with an empty store and --join", r.GetAddress())}
+}
+
+// refusedStore returns the latest refusal of a process with a node's store by any other node, or nil.
+func (s *clusterState) refusedStore(node uint64) (latest *pb.RefusedStore) {
+	for _, witness := range s.now.GetNodeInfos() {
+		for _, r := range witness.GetRefusedStores() {
+			if r.GetNode() == node && (latest == nil || r.GetAgeSeconds() < latest.GetAgeSeconds()) {
+				latest = r
+			}
+		}
+	}
+	return latest
+}
+
+// replaceNodeText returns the steps that replace all replicas of a node. Without --join an empty
+// store would create a new cluster. With it the node gets a new ID, and the old one still has its
+// replicas until it is decommissioned.
+func replaceNodeText(id string) string {
+	return fmt.Sprintf("stop node %s, empty its store, start it with --join, then run `kiloraft node decommission %s`; one node at a time", id, id)
+}
+
+// checkSlowNodes finds nodes that most other nodes find slow.
+func checkSlowNodes(s *clusterState, n *pb.NodeInfo) *Finding {
+	if n.GetSlowSeconds() == 0 {
+		return nil
+	}
+	f := &Finding{Severity: Warning, What: fmt.Sprintf("slow: other nodes often wait more than %s for its answers, or its disk is far slower than theirs", words.Duration(placement.SlowDelay)), SinceSeconds: n.GetSlowSeconds(),
+		Doing: "its leaders have moved to faster nodes: it has none left, and gets some again when it has been well for a minute",
+		Todo:  "look at its machine and its network: a stopped process, swapping, a busy processor or disk, lost packets"}
+	if n.GetLeaders() > 0 {
+		f.Doing = fmt.Sprintf("it still leads %s, which move to faster nodes that have a voter", words.Plural(n.GetLeaders(), "shard"))
+	}
+	if s.paused() {
+		f.Doing, f.Todo = "nothing, because placement is paused", "`kiloraft placement resume`; "+f.Todo
+	}
+	return f
+}
+
+// checkSetAside finds nodes whose replicas were removed by a recovery. They may have had what the
+// cluster lacks since.
+func checkSetAside(_ *clusterState, n *pb.NodeInfo) *Finding {
+	if n.GetGauges()["set_aside_copies"] == 0 {
+		return nil
+	}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("a recovery removed replicas of it, which may have had newer data; the folder set-aside of its store keeps them (up to %s)",
+		words.Size(uint64(n.GetGauges()["set_aside_bytes"]))),
+		Todo: "on its machine, `kiloraft debug restore --store STORE/set-aside/1 --dry-run` lists what is newer there; then delete the folder"}
+}
+
+func checkCertificates(s *clusterState, n *pb.NodeInfo) *Finding {
+	const warningTime, criticalTime = 30 * 24 * time.Hour, 3 * 24 * time.Hour
+	expiry, ok := n.GetGauges()["certificate_expiry_seconds"]
+	left := time.Duration(expiry-float64(s.nowUnix)) * time.Second
+	if !ok || left >= warningTime {
+		return nil
+	}
+	f := &Finding{Severity: Warning, What: "its certificate expires in " + words.Elapsed(left.Seconds()),
+		Todo: "create a new one in the same folder (`kiloraft cert create-node`); the node reads it without a restart"}
+	switch {
+	case left <= 0:
+		f.Severity, f.What = Critical, "its certificate has expired"
+	case left < criticalTime:
+		f.Severity = Critical
+	}
+	return f
+}
+
+// checkSnapshotQueue finds nodes with a long queue that did not get shorter between the samples.
+func checkSnapshotQueue(s *clusterState, n *pb.NodeInfo) *Finding {
+	const maxQueued = 20
+	queued, before := n.GetGauges()["snapshots_queued"], findNode(s.before, n.GetId()).GetGauges()["snapshots_queued"]
+	if queued < maxQueued || queued < before {
+		return nil
+	}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("%.0f snapshots wait to be sent, and the queue does not get shorter", queued),
+		Doing: "large snapshots are sent two at a time, at " + cmp.Or(s.setting(catalog.SnapshotRate), "a limited rate") + " per second",
+		Todo:  "if the network allows it, increase the setting snapshot.rate"}
+}
+
+// checkRestarts finds nodes that have started much more often than the others, and recently.
+func checkRestarts(s *clusterState, n *pb.NodeInfo) *Finding {
+	const manyMore, recent = 5, time.Hour
+	fewest := uint64(1<<64 - 1)
+	for _, other := range s.now.GetNodeInfos() {
+		if other.GetLive() {
+			fewest = min(fewest, other.GetIncarnation())
+		}
+	}
+	if n.GetIncarnation() < fewest+manyMore || n.GetUptimeSeconds() >= recent.Seconds() {
+		return nil
+	}
+	return &Finding{Severity: Warning, What: fmt.Sprintf("may be crashing: another node started %d times, and this one started %d times", fewest, n.GetIncarnation()),
+		SinceSeconds: uint64(n.GetUptimeSeconds()), event: true, Todo: "read the messages that it logged before its last start"}
+}
+
+func checkNodesLeaving(_ *clusterState, n *pb.NodeInfo) *Finding {
+	switch n.GetState() {
+	case shard.Draining.String():
+		what := "drained: it leads no shard"
+		if !n.GetLive() {
+			what = "draining, and not answering"
+		} else if n.GetLeaders() > 0 {
+			what = fmt.Sprintf("draining: it still leads %s", words.Plural(n.GetLeaders(), "shard"))
+		}
+		return &Finding{Severity: Note, What: what, Todo: fmt.Sprintf("to let it lead again, restart it or run `kiloraft node drain %d --undo`", n.GetId())}
+	case shard.Decommissioning.String():
+		return &Finding{Severity: Note, What: "being decommissioned",
+			Doing: fmt.Sprintf("its replicas move to other nodes; %s are left", words.Count(n.GetShards())), Todo: "`kiloraft ops list` shows the progress"}
+	}
+	return nil
+}

@@ -1,0 +1,251 @@
+package doctor
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// healthyShard returns a shard with voters on nodes, the first of which leads.
+func healthyShard(id uint64, nodes ...uint64) *pb.ShardInfo {
+	s := &pb.ShardInfo{LeaderNode: nodes[0], Term: 3, Descriptor_: &pb.Descriptor{Id: id, Epoch: &pb.Epoch{Version: 1, ConfVersion: 5}}}
+	for i, n := range nodes {
+		s.Descriptor_.Replicas = append(s.Descriptor_.Replicas, &pb.Replica{Id: uint64(i + 1), Node: n, Role: uint32(shard.Voter)})
+		s.Replicas = append(s.Replicas, &pb.ReplicaInfo{Node: n, Replica: uint64(i + 1), Leading: i == 0, Term: 3})
+	}
+	return s
+}
+
+func healthySample() *pb.StatusResponse {
+	s := &pb.StatusResponse{Healthy: true, Nodes: 3, NodesLive: 3, Shards: 2, ShardInfos: []*pb.ShardInfo{healthyShard(1, 1, 2, 3), healthyShard(2, 2, 3, 1)}}
+	for id := range uint64(3) {
+		s.NodeInfos = append(s.NodeInfos, &pb.NodeInfo{Id: id + 1, Address: fmt.Sprintf("n%d:1", id+1), Live: true, State: "serving", Shards: 2, Leaders: 1,
+			Incarnation: 2, UptimeSeconds: 9000, Version: "0.1.0", CapacityBytes: 100 << 30, AvailableBytes: 60 << 30,
+			Counters: map[string]float64{"wal_syncs_total": 1000, "wal_sync_seconds_total": 1}, Gauges: map[string]float64{"l0_sublevels": 1, "snapshots_queued": 0}})
+	}
+	return s
+}
+
+// healthyState returns a cluster of three nodes without findings.
+func healthyState() *clusterState {
+	f := &clusterState{before: healthySample(), now: healthySample(), nowUnix: 1_800_000_000, placementRuns: true,
+		settings: []*pb.Setting{{Name: "placement.paused", Value: "false"}, {Name: "placement.rebalance", Value: "true"}, {Name: "placement.dead_after", Value: "5m"}, {Name: "snapshot.rate", Value: "64MiB"}, {Name: "kv.retention", Value: "10m"}}}
+	for _, n := range f.now.NodeInfos {
+		n.Counters["wal_syncs_total"], n.Counters["wal_sync_seconds_total"] = 1100, 1.2
+	}
+	return f
+}
+
+func TestChecks(t *testing.T) {
+	node := func(f *clusterState, id int) *pb.NodeInfo { return f.now.NodeInfos[id-1] }
+	silent := func(f *clusterState, dead bool) {
+		n := node(f, 3)
+		n.Live, n.SilentSeconds, n.Dead = false, 130, dead
+		f.now.NodesLive, f.now.Healthy = 2, false
+		n.Outlook = "its 9 replicas are replaced in 2m50s unless it returns"
+	}
+	pause := func(f *clusterState) { f.settings[0].Value = "true" }
+	overlap := func(s *pb.StatusResponse) {
+		d, child := s.ShardInfos[1].Descriptor_, healthyShard(9, 2, 3)
+		d.Start, d.End, d.Epoch.ConfVersion = shard.UserSpan().Start, shard.UserSpan().End, shard.RecoveryJump
+		child.Descriptor_.Start, child.Descriptor_.End = shard.UserKey([]byte("m")), shard.UserSpan().End
+		s.ShardInfos = append(s.ShardInfos, child)
+	}
+	for _, c := range []struct {
+		name   string
+		change func(*clusterState)
+		want   []string // for each finding "severity about|part of its text|another part"
+	}{
+		{"nothing", func(*clusterState) {}, nil},
+		{"plaintext", func(f *clusterState) { f.plaintext = true }, []string{"note cluster|plaintext|--certs-dir"}},
+		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|not answering at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|start it again with its store"}},
+		{"a dead node", func(f *clusterState) { silent(f, true) }, []string{"warning node 3|kiloraft node decommission 3"}},
+		{"a silent node without the meta shard", func(f *clusterState) {
+			silent(f, false)
+			for _, sh := range f.now.ShardInfos {
+				sh.LeaderNode = 0
+			}
+			f.now.Leaderless, f.now.UnderReplicated, f.settings, f.placementRuns = 2, 2, nil, false
+			f.metaShardErrors = []string{"the meta shard has no known leader"}
+		}, []string{"critical shards 1, 2|no leader|elected as soon as a majority|start node 3", "warning node 3|nothing, because the meta shard has no leader"}},
+		{"the view of a minority", func(f *clusterState) {
+			f.now.NodesLive, f.now.ShardInfos[0].LeaderNode = 1, 0
+		}, []string{"note cluster|a node that reaches 1 of 3 nodes|cut off"}},
+		{"nodes that join", func(f *clusterState) {
+			f.before.Joining, f.now.Joining = []string{"n4:1"}, []string{"n4:1", "n5:1"}
+		}, []string{"warning cluster|the node at n4:1|has not joined"}},
+		{"a drained node", func(f *clusterState) { node(f, 1).State, node(f, 1).Leaders = "draining", 0 }, []string{"note node 1|drained: it leads no shard"}},
+		{"a silent node while placement is paused", func(f *clusterState) { silent(f, false); pause(f) }, []string{"warning node 3|nothing, because placement is paused", "warning placement|paused|kiloraft placement resume"}},
+		{"a shard without a leader", func(f *clusterState) {
+			f.now.ShardInfos[1].LeaderNode, f.now.Leaderless, f.now.UnderReplicated = 0, 1, 1
+			f.explanations = map[uint64]string{2: "no leader is known: a majority of nodes 1, 2, 3 has to be up"}
+		}, []string{"critical shard 2|no leader|a majority of nodes 1, 2, 3|read the logs"}},
+		{"a transaction without an outcome", func(f *clusterState) {
+			for i, sh := range f.now.ShardInfos[:2] {
+				sh.Descriptor_.Start, sh.Descriptor_.End = []byte{2, byte('a' + i)}, []byte{2, byte('b' + i)}
+			}
+			f.now.ShardInfos = append(f.now.ShardInfos, healthyShard(3, 1, 2, 3))
+			for i, sh := range f.now.ShardInfos[1:] {
+				sh.Replicas[0].OldParts = &pb.OldParts{Count: 3, Blocked: 4, MoreKeys: 2, Keys: []*pb.BlockedKeys{{Start: []byte("\x02k")}, {Start: []byte("\x02m"), End: []byte("\x02p")}},
+					Oldest: &pb.HeldPart{Attempt: fmt.Sprintf("%d.2.1", 7-i), AgeSeconds: 70 + float64(i), Anchor: []byte("\x02aa")}}
+			}
+		}, []string{"critical shards 2, 3|blocks k, m to p and 2 more; 8 reads and writes wait now (for 1m 11s)|shard 1 decides it (attempt 6.2.1, key aa), and is asked|read the log of node 1, which leads shard 1"}},
+		{"a transaction that a lost shard decides", func(f *clusterState) {
+			silent(f, false)
+			f.now.ShardInfos[0].Descriptor_.Start, f.now.ShardInfos[0].Descriptor_.End, f.now.ShardInfos[0].LeaderNode = []byte{2}, []byte{3}, 0
+			f.now.Leaderless, f.now.UnderReplicated = 1, 1
+			f.now.ShardInfos[1].Replicas[0].OldParts = &pb.OldParts{Count: 1, Keys: []*pb.BlockedKeys{{Start: []byte("\x02k")}}, Oldest: &pb.HeldPart{AgeSeconds: 11, Anchor: []byte("\x02a")}}
+		}, []string{"critical shard 1|no leader", "critical shard 2|restore a majority of shard 1: start node 3", "warning node 3"}},
+		{"no replica of the meta shard", func(f *clusterState) {
+			f.now.ShardInfos = f.now.ShardInfos[1:]
+			f.now.Leaderless, f.now.UnderReplicated, f.metaShardErrors = 1, 1, []string{"no endpoint serves"}
+		}, []string{"critical meta shard|no leader"}},
+		{"a request to the meta shard that fails", func(f *clusterState) { f.metaShardErrors = []string{"denied"} }, []string{"warning cluster|denied"}},
+		{"many shards without enough voters", func(f *clusterState) {
+			f.explanations = map[uint64]string{}
+			for id := uint64(3); id < 12; id++ {
+				f.now.ShardInfos = append(f.now.ShardInfos, healthyShard(id, 1, 2))
+				f.explanations[id] = "needs 1 more of 3 voters"
+			}
+			f.now.UnderReplicated = 9
+		}, []string{"warning shards 3, 4, 5, 6, 7 and 4 more|fewer than 3 voters|needs 1 more of 3 voters"}},
+		{"voters that lag", func(f *clusterState) { f.now.UnderReplicated = 1 }, []string{"warning cluster|1 of 2 shards have voters that are not caught up"}},
+		{"a stopped replica", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Stopped = "checksum" }, []string{"critical shard 1|node 2 has stopped: checksum"}},
+		{"a replica that differs", func(f *clusterState) { f.now.ShardInfos[0].Replicas[1].Check = &pb.ReplicaCheck{Differs: true} }, []string{"critical shard 1|node 2 differs from the leader's on node 1|debug check 1"}},
+		{"a joint configuration for a while", func(f *clusterState) {
+			f.before.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Replicas[2].Role = uint32(shard.Outgoing), uint32(shard.Outgoing)
+		}, nil},
+		{"a joint configuration with a silent node", func(f *clusterState) {
+			silent(f, false)
+			f.before.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Replicas[2].Role = uint32(shard.Outgoing), uint32(shard.Outgoing)
+		}, []string{"warning node 3", "warning shard 2|joint configuration|not all of them answer|shard show 2"}},
+		{"a joint configuration that is new", func(f *clusterState) {
+			f.now.ShardInfos[1].Descriptor_.Replicas[2].Role, f.now.ShardInfos[1].Descriptor_.Epoch.ConfVersion = uint32(shard.Outgoing), 6
+		}, nil},
+		{"a long operation", func(f *clusterState) {
+			f.operations = []*pb.Operation{{Id: 4, Kind: "move", Shard: 2, SourceNode: 1, TargetNode: 4, State: "running", Progress: "node 4 does not answer", BeganUnix: f.nowUnix - 3600}}
+		}, []string{"warning operation 4|move the replica of shard 2|(for 1h 0m)|node 4 does not answer|ops cancel 4"}},
+		{"an operation that has much to copy", func(f *clusterState) {
+			f.operations = []*pb.Operation{{Id: 4, Kind: "move", Shard: 2, State: "running", BeganUnix: f.nowUnix - 3600, BytesTotal: 10 << 30}}
+		}, nil},
+		{"operations that failed", func(f *clusterState) {
+			f.operations = []*pb.Operation{{Id: 4, Kind: "move", State: "failed", Reason: "node 4 is dead", EndedUnix: f.nowUnix - 60}, {Id: 5, Kind: "move", State: "failed", EndedUnix: f.nowUnix - 9999}, {Id: 6, Kind: "move", State: "done", EndedUnix: f.nowUnix}}
+		}, []string{"note operation 4|node 4 is dead|(1m 0s ago)"}},
+		{"placement does not run", func(f *clusterState) {
+			f.placementRuns = false
+		}, []string{"warning placement|not running"}},
+		{"a shard that a recovery did not know", func(f *clusterState) { overlap(f.before); overlap(f.now) }, []string{"critical shards 2, 9|keys from m on|shard 2 was recovered|stop nodes 3, and keep their stores: shard 9"}},
+		{"a split that is being applied", func(f *clusterState) { overlap(f.now) }, nil},
+		{"a slow node", func(f *clusterState) { node(f, 2).SlowSeconds = 70 }, []string{"warning node 2|wait more than 250ms|(for 1m 10s)|still leads 1 shard"}},
+		{"a slow node without leaders", func(f *clusterState) { node(f, 2).SlowSeconds, node(f, 2).Leaders, node(f, 1).Leaders = 70, 0, 30 }, []string{"warning node 2|has none left|well for a minute", "note cluster|node 1 has 30 leaders, and node 3 has 1"}},
+		{"a slow node while placement is paused", func(f *clusterState) { node(f, 2).SlowSeconds = 70; pause(f) }, []string{"warning node 2|nothing, because placement is paused", "warning placement"}},
+		{"replicas that a recovery has removed", func(f *clusterState) {
+			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
+		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
+		{"a copy of a store", func(f *clusterState) {
+			node(f, 2).Address = "own:7400"
+			node(f, 1).RefusedStores = []*pb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 60}}
+		}, []string{"warning node 2|own:7400|copy:7400|stays refused"}},
+		{"a copy of a store, long ago", func(f *clusterState) {
+			node(f, 1).RefusedStores = []*pb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 4000}}
+		}, nil},
+		{"a disk that fills", func(f *clusterState) {
+			n := node(f, 2)
+			n.AvailableBytes, n.Gauges["disk_pressure"], n.Gauges["table_bytes"] = 19<<30, 7, 70<<20
+			f.now.ShardInfos[1].Bytes, f.now.ShardInfos[1].Replicas[0].Bytes = 30<<20, 30<<20
+			n.LargeKeys = []*pb.LargeKey{{Key: []byte("\x02big"), Bytes: 20 << 20}, {Key: []byte("\x02small"), Bytes: 1 << 20}}
+			n.Gauges["retention_seconds"] = 300
+		}, []string{"warning node 2|only 19.0 GiB of its disk of 100 GiB are free|30.0 MiB of keys and values, and 40.0 MiB of old versions|largest shards are 2 (30.0 MiB)|big (20.0 MiB)|add a node",
+			"warning cluster|kept for 5m only|kv.retention (10m)"}},
+		{"a disk with many other files", func(f *clusterState) {
+			f.settings = append(f.settings, &pb.Setting{Name: "placement.low_space", Value: "80"})
+			node(f, 2).AvailableBytes = 19 << 30
+		}, []string{"note node 2|only 19.0 GiB of its disk of 100 GiB are free|other files"}},
+		{"a disk that hangs", func(f *clusterState) { node(f, 2).Gauges["disk_stall_seconds"] = 7 }, []string{"critical node 2|hanging for 7|ends after 30"}},
+		{"a disk that is full", func(f *clusterState) { node(f, 2).AvailableBytes, node(f, 2).Gauges["disk_pressure"] = 4<<30, 100 }, []string{"critical node 2|refuse values"}},
+		{"one value that is overwritten", func(f *clusterState) {
+			node(f, 1).Gauges["table_bytes"] = 500 << 20
+			node(f, 1).LargeKeys = []*pb.LargeKey{{Key: []byte("\x02big"), Bytes: 490 << 20}}
+		}, []string{"note node 1|overwritten and deleted values take 500 MiB|big (490 MiB)|kv.retention, 10m|kiloraft settings set kv.retention"}},
+		{"a disk of which nothing is known", func(f *clusterState) { node(f, 2).CapacityBytes, node(f, 2).AvailableBytes = 0, 0 }, nil},
+		{"a certificate that expires", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 10*86400 }, []string{"warning node 1|expires in 10d 0h|cert create-node"}},
+		{"a certificate that expires soon", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 86400 }, []string{"critical node 1|expires in 1d 0h"}},
+		{"a certificate that has expired", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) - 1 }, []string{"critical node 1|has expired"}},
+		{"a good certificate", func(f *clusterState) { node(f, 1).Gauges["certificate_expiry_seconds"] = float64(f.nowUnix) + 90*86400 }, nil},
+		{"a slow disk", func(f *clusterState) { node(f, 3).Counters["wal_sync_seconds_total"] = 9 }, []string{"warning node 3|takes 80 ms"}},
+		{"a slow disk of which too little was seen", func(f *clusterState) {
+			node(f, 3).Counters["wal_syncs_total"], node(f, 3).Counters["wal_sync_seconds_total"] = 1002, 2
+		}, nil},
+		{"compaction behind", func(f *clusterState) { node(f, 3).Gauges["l0_sublevels"] = 25 }, []string{"warning node 3|L0 of its store has 25 sublevels"}},
+		{"a queue of snapshots", func(f *clusterState) {
+			f.before.NodeInfos[0].Gauges["snapshots_queued"], node(f, 1).Gauges["snapshots_queued"] = 40, 41
+		}, []string{"warning node 1|41 snapshots wait to be sent|64MiB per second"}},
+		{"a queue of snapshots that gets shorter", func(f *clusterState) {
+			f.before.NodeInfos[0].Gauges["snapshots_queued"], node(f, 1).Gauges["snapshots_queued"] = 42, 41
+		}, nil},
+		{"restarts", func(f *clusterState) { node(f, 2).Incarnation, node(f, 2).UptimeSeconds = 9, 30 }, []string{"warning node 2|another node started 2 times, and this one started 9 times|(30s ago)"}},
+		{"restarts of long ago", func(f *clusterState) { node(f, 2).Incarnation = 9 }, nil},
+		{"versions", func(f *clusterState) { node(f, 2).Version = "0.2.0" }, []string{"warning cluster|0.1.0 on 1, 3; 0.2.0 on 2"}},
+		{"an upgrade that is half done", func(f *clusterState) {
+			node(f, 2).Version, node(f, 2).ClusterVersions = "0.2.0", &pb.ClusterVersions{Newest: 2}
+		}, []string{"warning cluster|half done|restart nodes 1, 3"}},
+		{"an upgrade that is not finalized", func(f *clusterState) {
+			for _, n := range f.now.NodeInfos {
+				n.ClusterVersions = &pb.ClusterVersions{Newest: 2}
+			}
+		}, []string{"note cluster|not finalized|upgrade finalize"}},
+		{"a finalization that waits for an old node", func(f *clusterState) {
+			node(f, 1).ClusterVersions = &pb.ClusterVersions{Newest: 2, Minimum: 2}
+			node(f, 2).ClusterVersions = node(f, 1).ClusterVersions
+		}, []string{"warning node 3|refused|up to 1|start the node with a binary that supports version 2", "warning cluster|waits for node 3|decommission"}},
+		{"a bad setting", func(f *clusterState) { f.settings[2].Problem = "is of no known format" }, []string{"warning setting placement.dead_after|no known format|settings set placement.dead_after"}},
+		{"nodes on their way out", func(f *clusterState) { node(f, 1).State, node(f, 2).State = "draining", "decommissioning" }, []string{"note node 1|draining: it still leads 1 shard|--undo", "note node 2|decommissioned|2 are left"}},
+		{"an even number of voters", func(f *clusterState) { f.now.ShardInfos[1] = healthyShard(2, 1, 2, 3, 4) }, []string{"note shard 2|even number of voters"}},
+		{"a shard that cannot be split", func(f *clusterState) {
+			f.now.ShardInfos[1].Replicas[0].SplitReason, f.now.ShardInfos[1].Replicas[0].SplitRefusal = "load", "one key has it all"
+			f.now.ShardInfos[1].Replicas[1].SplitRefusal = "not the leader"
+		}, []string{"note shard 2|due to load|one key has it all"}},
+		{"a busy shard that stays whole", func(f *clusterState) {
+			for _, s := range []*pb.ShardInfo{f.before.ShardInfos[1], f.now.ShardInfos[1]} {
+				s.Replicas[0].SplitReason, s.Replicas[0].SplitKey = "load", []byte{shard.UserKeyspace, 'm'}
+			}
+		}, []string{"note shard 2|a split would not help now|placement explain --shard 2"}},
+		{"a busy shard that is about to be split", func(f *clusterState) {
+			f.now.ShardInfos[1].Replicas[0].SplitReason, f.now.ShardInfos[1].Replicas[0].SplitKey = "load", []byte{shard.UserKeyspace, 'm'}
+		}, nil},
+		{"an imbalance", func(f *clusterState) { node(f, 1).Leaders, node(f, 2).Leaders = 30, 20 }, []string{"note cluster|node 1 has 30 leaders, and node 3 has 1|placement rebalances them"}},
+		{"an imbalance that stays", func(f *clusterState) { node(f, 1).Shards, f.settings[1].Value = 40, "false" }, []string{"note cluster|node 1 has 40 replicas, and node 2 has 2|placement.rebalance is false"}},
+		{"an imbalance of leaders without rebalancing of replicas", func(f *clusterState) { node(f, 1).Leaders, f.settings[1].Value = 40, "false" }, []string{"note cluster|node 1 has 40 leaders|placement rebalances them"}},
+		{"two nodes", func(f *clusterState) {
+			f.now.NodeInfos, f.now.Nodes = f.now.NodeInfos[:2], 2
+		}, []string{"note cluster|only two nodes"}},
+		{"the most severe first", func(f *clusterState) { f.plaintext = true; pause(f); node(f, 2).Gauges["disk_pressure"] = 100 }, []string{"critical node 2", "warning placement", "note cluster"}},
+	} {
+		f := healthyState()
+		c.change(f)
+		found := runChecks(f)
+		if len(found) != len(c.want) {
+			t.Errorf("%s: %+v", c.name, found)
+			continue
+		}
+		for i, x := range found {
+			head, parts, _ := strings.Cut(c.want[i], "|")
+			if got := string(x.Severity) + " " + x.About; got != head {
+				t.Errorf("%s: %q, want %q", c.name, got, head)
+			}
+			text := x.Summary() + "\n" + x.Doing + "\n" + x.Todo
+			for _, w := range strings.Split(parts, "|") {
+				if !strings.Contains(text, w) {
+					t.Errorf("%s: no %q in %q", c.name, w, text)
+				}
+			}
+		}
+		problem := strings.Contains(strings.Join(c.want, " ")+" ", "critical ") || strings.Contains(strings.Join(c.want, " "), "warning ")
+		if (CountProblems(found) > 0) != problem {
+			t.Errorf("%s: %d problems", c.name, CountProblems(found))
+		}
+	}
+}
