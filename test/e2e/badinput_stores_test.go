@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // storedKeys is the number of keys in the stores that are damaged.
@@ -125,7 +126,7 @@ func checkDamagedStore(t *testing.T, store string, expected outcome, damage func
 	lost, err := readStoredKeys(ctx, p.address)
 	select {
 	case <-exited:
-		log := tail(p.log, 100)
+		log := subprocess.Tail(p.log, 100)
 		switch {
 		case expected == starts:
 			return fmt.Errorf("the node did not start: %s", log)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // cluster is a cluster of processes whose stores are in one temporary folder.
@@ -63,7 +64,7 @@ func (c *cluster) stop() {
 	c.signalAll(syscall.SIGKILL)
 	if c.t.Failed() {
 		for _, p := range c.nodes {
-			c.t.Logf("last lines of %s:\n%s", p.name, tail(p.log, 30))
+			c.t.Logf("last lines of %s:\n%s", p.name, subprocess.Tail(p.log, 30))
 		}
 	}
 }

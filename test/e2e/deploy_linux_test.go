@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestKubernetesManifest runs the command line of docs/deploy/kubernetes.yaml in three pods, whose
@@ -36,7 +38,7 @@ func TestKubernetesManifest(t *testing.T) {
 	if err != nil || !status.Healthy || status.Nodes != 3 {
 		t.Errorf("%v: %s", err, out)
 		for _, log := range []string{"log0", "log1", "log2"} {
-			t.Logf("%s:\n%s", log, tail(filepath.Join(dir, log), 15))
+			t.Logf("%s:\n%s", log, subprocess.Tail(filepath.Join(dir, log), 15))
 		}
 	}
 }

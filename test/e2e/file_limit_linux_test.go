@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestFewFileDescriptors lets a node run with few file descriptors, and opens many more connections
@@ -39,7 +41,7 @@ func TestFewFileDescriptors(t *testing.T) {
 	c.mustGet("key-99", value)
 	select {
 	case <-p.exited():
-		t.Errorf("the node has ended:\n%s", tail(p.log, 5))
+		t.Errorf("the node has ended:\n%s", subprocess.Tail(p.log, 5))
 	default:
 	}
 }

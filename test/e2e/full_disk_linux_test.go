@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestFullDisk fills the disk of one node of three while it receives a snapshot, and while it
@@ -137,7 +138,7 @@ func TestAllDisksFull(t *testing.T) {
 	c.waitAccepted("first", "again")
 	for _, p := range c.nodes {
 		if strings.Contains(readFile(t, p.log), "the process ends") {
-			t.Errorf("%s has ended:\n%s", p.name, tail(p.log, 5))
+			t.Errorf("%s has ended:\n%s", p.name, subprocess.Tail(p.log, 5))
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestManual types the commands of each page, from the first line to the last, as a newcomer does: in one shell in an empty
@@ -136,7 +138,7 @@ func (r *reader) run(line string) output {
 	hangs := time.AfterFunc(time.Minute, func() { _ = syscall.Kill(-r.shell.Process.Pid, syscall.SIGKILL) })
 	defer hangs.Stop()
 	if _, err := fmt.Fprintf(r.input, "{ %s\n} >%s 2>%s </dev/null; echo $?\n", line, out, errors); err != nil || !r.results.Scan() {
-		r.t.Fatalf("%s: no end within a minute, or the shell has ended: %v\n%s", line, err, tail(errors, 10))
+		r.t.Fatalf("%s: no end within a minute, or the shell has ended: %v\n%s", line, err, subprocess.Tail(errors, 10))
 	}
 	o := output{stdout: readFile(r.t, out), stderr: readFile(r.t, errors)}
 	if _, err := fmt.Sscan(r.results.Text(), &o.code); err != nil {
@@ -289,7 +291,7 @@ func (r *reader) await(what, log string, ready func() bool) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); !ready(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			r.t.Fatalf("%s is not ready:\n%s", what, bytes.TrimSpace([]byte(tail(log, 30))))
+			r.t.Fatalf("%s is not ready:\n%s", what, bytes.TrimSpace([]byte(subprocess.Tail(log, 30))))
 		}
 	}
 }

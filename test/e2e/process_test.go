@@ -77,7 +77,7 @@ func (p *process) exited() <-chan struct{} { return p.last.Load().Ended() }
 func (p *process) waitExit() {
 	p.t.Helper()
 	if !p.last.Load().EndsWithin(30 * time.Second) {
-		p.t.Fatalf("%s still runs:\n%s", p.name, tail(p.log, 20))
+		p.t.Fatalf("%s still runs:\n%s", p.name, subprocess.Tail(p.log, 20))
 	}
 }
 
@@ -85,7 +85,7 @@ func (p *process) waitExit() {
 func (p *process) waitLog(text string) {
 	p.t.Helper()
 	if _, err := p.last.Load().AwaitLog(20*time.Second, text); err != nil {
-		p.t.Errorf("%s: %v:\n%s", p.name, err, tail(p.log, 20))
+		p.t.Errorf("%s: %v:\n%s", p.name, err, subprocess.Tail(p.log, 20))
 	}
 }
 
@@ -127,8 +127,6 @@ func (p *process) findMetric(name string) (v float64, found bool) {
 	}
 	return 0, false
 }
-
-var tail = subprocess.Tail
 
 func readFile(t *testing.T, name string) string {
 	t.Helper()

@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestRollingRestart stops one node after the other by SIGTERM, and starts it again, while clients
@@ -58,5 +60,5 @@ func (p *process) waitReady() {
 			return
 		}
 	}
-	p.t.Fatalf("%s is not ready:\n%s", p.name, tail(p.log, 20))
+	p.t.Fatalf("%s is not ready:\n%s", p.name, subprocess.Tail(p.log, 20))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // createCerts runs a `kiloraft cert` command.
@@ -210,7 +211,7 @@ func (c *secureCluster) connectUntilLogged(text string, count int, nodes ...*pro
 				break
 			}
 			if time.Now().After(deadline) {
-				c.t.Fatalf("the log of %s does not contain %q %d times:\n%s", p.name, text, count, tail(p.log, 20))
+				c.t.Fatalf("the log of %s does not contain %q %d times:\n%s", p.name, text, count, subprocess.Tail(p.log, 20))
 			}
 		}
 	}
