@@ -3,8 +3,10 @@ package clitest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"net"
+	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -14,23 +16,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 )
 
-// Secure adds TLS to a listener if certsDir is not empty.
-func Secure(certsDir string, l net.Listener) (net.Listener, []grpc.ServerOption, error) {
-	if certsDir == "" {
-		return l, api.ServerOptions(), nil
-	}
-	log := slog.New(slog.DiscardHandler)
-	source, err := certs.OpenNode(certsDir, "127.0.0.1", log)
-	if err != nil {
-		return nil, nil, err
-	}
-	return source.ListenGRPC(l, nil, log), append(api.ServerOptions(), grpc.Creds(certs.ServerCredentials())), nil
-}
-
-// Cluster serves Cluster and Admin. A call panics if its function is nil.
+// Cluster serves the services Cluster and Admin with its functions. A call panics if its function is nil.
 type Cluster struct {
-	kiloraftpb.UnimplementedClusterServer
-	kiloraftpb.UnimplementedAdminServer
 	Node           uint64 // in the answer to Info
 	OnInit         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
 	OnStatus       func() (*kiloraftpb.StatusResponse, error)
@@ -51,127 +38,95 @@ type Cluster struct {
 	OnFinalize     func(*kiloraftpb.FinalizeUpgradeRequest) (*kiloraftpb.FinalizeUpgradeResponse, error)
 }
 
-func (f *Cluster) Info(context.Context, *kiloraftpb.InfoRequest) (*kiloraftpb.InfoResponse, error) {
-	return &kiloraftpb.InfoResponse{ClusterId: bytes.Repeat([]byte{1}, 16), NodeId: f.Node}, nil
-}
-
-func (f *Cluster) Init(_ context.Context, q *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {
-	r, err := f.OnInit(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ScatterShards(_ context.Context, q *kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error) {
-	r, err := f.OnScatter(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ChangeReplicas(_ context.Context, q *kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error) {
-	r, err := f.OnChange(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) DrainNode(_ context.Context, q *kiloraftpb.DrainNodeRequest) (*kiloraftpb.OperationResponse, error) {
-	r, err := f.OnDrain(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) DecommissionNode(_ context.Context, q *kiloraftpb.DecommissionNodeRequest) (*kiloraftpb.OperationResponse, error) {
-	r, err := f.OnDecommission(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) CancelOperation(_ context.Context, q *kiloraftpb.CancelOperationRequest) (*kiloraftpb.OperationResponse, error) {
-	r, err := f.OnCancel(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ListOperations(_ context.Context, q *kiloraftpb.ListOperationsRequest) (*kiloraftpb.ListOperationsResponse, error) {
-	r, err := f.OnOperations(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ExplainPlacement(_ context.Context, q *kiloraftpb.ExplainPlacementRequest) (*kiloraftpb.ExplainPlacementResponse, error) {
-	r, err := f.OnExplain(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) CheckShard(_ context.Context, q *kiloraftpb.CheckShardRequest) (*kiloraftpb.CheckShardResponse, error) {
-	r, err := f.OnCheckShard(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) Status(_ context.Context, q *kiloraftpb.StatusRequest) (*kiloraftpb.StatusResponse, error) {
-	r, err := f.OnStatus()
-	if q.Shards && err == nil {
-		var list *kiloraftpb.ListShardsResponse
-		list, err = f.OnListShards(&kiloraftpb.ListShardsRequest{})
-		r.ShardInfos = list.GetShards()
+// answer returns the response to a request. For a method without a function it asks unimplemented.
+func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.UnaryHandler) (any, error) {
+	switch q := request.(type) {
+	case *kiloraftpb.InfoRequest:
+		return &kiloraftpb.InfoResponse{ClusterId: bytes.Repeat([]byte{1}, 16), NodeId: f.Node}, nil
+	case *kiloraftpb.StatusRequest:
+		r, err := f.OnStatus()
+		if q.Shards && err == nil {
+			var list *kiloraftpb.ListShardsResponse
+			list, err = f.OnListShards(&kiloraftpb.ListShardsRequest{})
+			r.ShardInfos = list.GetShards()
+		}
+		return r, err
+	case *kiloraftpb.ListSettingsRequest:
+		if f.OnSettings == nil { // commands that move something ask whether it will stay
+			return &kiloraftpb.ListSettingsResponse{}, nil
+		}
+		return f.OnSettings()
+	case *kiloraftpb.ListNodesRequest:
+		return f.OnListNodes()
+	case *kiloraftpb.InitRequest:
+		return f.OnInit(q)
+	case *kiloraftpb.ListShardsRequest:
+		return f.OnListShards(q)
+	case *kiloraftpb.TransferLeaderRequest:
+		return f.OnTransfer(q)
+	case *kiloraftpb.SetSettingRequest:
+		return f.OnSetSetting(q)
+	case *kiloraftpb.InspectKeyRequest:
+		return f.OnInspectKey(q)
+	case *kiloraftpb.ChangeReplicasRequest:
+		return f.OnChange(q)
+	case *kiloraftpb.ScatterShardsRequest:
+		return f.OnScatter(q)
+	case *kiloraftpb.DrainNodeRequest:
+		return f.OnDrain(q)
+	case *kiloraftpb.DecommissionNodeRequest:
+		return f.OnDecommission(q)
+	case *kiloraftpb.CancelOperationRequest:
+		return f.OnCancel(q)
+	case *kiloraftpb.ListOperationsRequest:
+		return f.OnOperations(q)
+	case *kiloraftpb.ExplainPlacementRequest:
+		return f.OnExplain(q)
+	case *kiloraftpb.CheckShardRequest:
+		return f.OnCheckShard(q)
+	case *kiloraftpb.FinalizeUpgradeRequest:
+		return f.OnFinalize(q)
 	}
-	return r, api.Status(err)
+	return unimplemented(ctx, request)
 }
 
-func (f *Cluster) ListNodes(context.Context, *kiloraftpb.ListNodesRequest) (*kiloraftpb.ListNodesResponse, error) {
-	r, err := f.OnListNodes()
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ListShards(_ context.Context, q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-	r, err := f.OnListShards(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) TransferLeader(_ context.Context, q *kiloraftpb.TransferLeaderRequest) (*kiloraftpb.TransferLeaderResponse, error) {
-	r, err := f.OnTransfer(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) ListSettings(context.Context, *kiloraftpb.ListSettingsRequest) (*kiloraftpb.ListSettingsResponse, error) {
-	if f.OnSettings == nil { // commands that move something ask whether it will stay
-		return &kiloraftpb.ListSettingsResponse{}, nil
+// Listen returns a server of f, and the listener to serve it on. With a certsDir it speaks TLS, as a node.
+func (f *Cluster) Listen(address, certsDir string) (*grpc.Server, net.Listener, error) {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return nil, nil, err
 	}
-	r, err := f.OnSettings()
-	return r, api.Status(err)
-}
-
-func (f *Cluster) SetSetting(_ context.Context, q *kiloraftpb.SetSettingRequest) (*kiloraftpb.SetSettingResponse, error) {
-	r, err := f.OnSetSetting(q)
-	return r, api.Status(err)
-}
-
-func (f *Cluster) InspectKey(_ context.Context, q *kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error) {
-	r, err := f.OnInspectKey(q)
-	return r, api.Status(err)
+	options := append(api.ServerOptions(), grpc.ChainUnaryInterceptor(func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+		r, err := f.answer(ctx, q, next)
+		return r, api.Status(err)
+	}))
+	if certsDir != "" {
+		log := slog.New(slog.DiscardHandler)
+		source, err := certs.OpenNode(certsDir, "127.0.0.1", log)
+		if err != nil {
+			return nil, nil, errors.Join(err, l.Close())
+		}
+		l, options = source.ListenGRPC(l, nil, log), append(options, grpc.Creds(certs.ServerCredentials()))
+	}
+	s := grpc.NewServer(options...)
+	kiloraftpb.RegisterClusterServer(s, kiloraftpb.UnimplementedClusterServer{})
+	kiloraftpb.RegisterAdminServer(s, kiloraftpb.UnimplementedAdminServer{})
+	return s, l, nil
 }
 
 // Serve serves f on a loopback port until the test ends.
-func Serve(t *testing.T, f *Cluster) (address string) {
-	t.Helper()
-	return ServeTLS(t, "", f)
-}
+func Serve(t *testing.T, f *Cluster) (address string) { return ServeTLS(t, "", f) }
 
 // ServeTLS is Serve with the certificates of a node in certsDir.
 func ServeTLS(t *testing.T, certsDir string, f *Cluster) (address string) {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	s, l, err := f.Listen("127.0.0.1:0", certsDir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, options, err := Secure(certsDir, l)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := grpc.NewServer(options...)
-	kiloraftpb.RegisterClusterServer(s, f)
-	kiloraftpb.RegisterAdminServer(s, f)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = s.Serve(l)
-	}()
-	t.Cleanup(func() {
-		s.Stop()
-		<-done
-	})
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = s.Serve(l) })
+	t.Cleanup(serving.Wait)
+	t.Cleanup(s.Stop)
 	return l.Addr().String()
 }
 
@@ -183,9 +138,4 @@ func HealthyStatus() *kiloraftpb.StatusResponse {
 			{Id: 1, Address: "127.0.0.1:7400", HttpAddress: "127.0.0.1:7401", Live: true, Shards: 9, Leaders: 5, Bytes: 1 << 30, LogBytes: 61 << 20, Incarnation: 3, UptimeSeconds: 130, Version: "0.1.0", State: "serving"},
 			{Id: 2, Address: "127.0.0.1:7402", State: "serving", SilentSeconds: 65},
 		}}
-}
-
-func (f *Cluster) FinalizeUpgrade(_ context.Context, q *kiloraftpb.FinalizeUpgradeRequest) (*kiloraftpb.FinalizeUpgradeResponse, error) {
-	r, err := f.OnFinalize(q)
-	return r, api.Status(err)
 }

@@ -53,7 +53,7 @@ func (c Command) Run(t *testing.T, args ...string) Result {
 	return c.RunContext(t, context.Background(), args...)
 }
 
-// RunContext is run with a context, whose end is a Ctrl-C.
+// RunContext is Run with a context, whose end is a Ctrl-C.
 func (c Command) RunContext(t *testing.T, ctx context.Context, args ...string) Result {
 	t.Helper()
 	var stdout, stderr bytes.Buffer

@@ -59,7 +59,7 @@ func (c Command) Keys(t *testing.T) (keys []string) {
 	return keys
 }
 
-// OpenClient returns a client of the store. It sends no write twice, so ErrUndetermined ends a command at once.
+// openClient returns a client of the store. It sends no write twice, so ErrUndetermined ends a command at once.
 func (c Command) openClient(ctx context.Context, timeout time.Duration) (*client.Client, error) {
 	return client.Open(ctx, client.Options{Endpoints: []string{c.Store.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: c.Store}, Timeout: timeout, MaxRetries: -1})
 }

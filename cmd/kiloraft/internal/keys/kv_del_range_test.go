@@ -58,9 +58,7 @@ func TestKVDelRangeRefusesEmptyBounds(t *testing.T) {
 
 func TestKVPrefix(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
-	for _, k := range []string{"t", "t/", "t/a", "t0", `\xfe\xff`, `\xfe\xff\xff`, `\xff`, `\xff\xffz`} {
-		c.Run(t, "kv", "put", k, "v")
-	}
+	c.Put("t", "t/", "t/a", "t0", "\xfe\xff", "\xfe\xff\xff", "\xff", "\xff\xffz")
 	for prefix, want := range map[string]string{"t/": "t/\nt/a\n", "t": "t\nt/\nt/a\nt0\n", `\xfe\xff`: "\\xfe\\xff\n\\xfe\\xff\\xff\n", `\xff`: "\\xff\n\\xff\\xffz\n", "x": ""} {
 		if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", prefix); r.Code != cli.ExitDone || r.Stdout != want {
 			t.Errorf("scan --prefix %s: %+v, want %q", prefix, r, want)

@@ -88,42 +88,35 @@ func TestSecureDemo(t *testing.T) {
 	}
 }
 
-func TestSecureDemoPrintsInstructions(t *testing.T) {
+// interruptDemo runs a demo of fake nodes, presses Ctrl-C when it has printed a text, and returns its output.
+func interruptDemo(t *testing.T, after string, wantCode int, flags ...string) string {
+	t.Helper()
 	useFakeNodes(t, "fine")
-	ctx, cancel := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	stdout := &syncBuffer{onWrite: func(text string) {
-		if strings.Contains(text, "Ctrl-C stops the cluster.") {
+	stdout, stderr := &syncBuffer{onWrite: func(text string) {
+		if strings.Contains(text, after) {
 			cancel()
 		}
-	}}
-	stderr := &syncBuffer{}
+	}}, &syncBuffer{}
 	cc := cli.New(clitest.Build, strings.NewReader(""), stdout, stderr, func(string) (string, bool) { return "", false })
-	if code := cc.Run(ctx, Commands(cc, nil), []string{"demo", "--nodes", "1", "--secure"}); code != cli.ExitDone {
-		t.Errorf("exit %d: %s", code, stderr)
+	if code := cc.Run(ctx, Commands(cc, nil), append([]string{"demo"}, flags...)); code != wantCode {
+		t.Errorf("exit %d, want %d: %s", code, wantCode, stderr)
 	}
+	return stdout.String()
+}
+
+func TestSecureDemoPrintsInstructions(t *testing.T) {
+	text := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone, "--nodes", "1", "--secure")
 	for _, want := range []string{"https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR=" + os.TempDir(), "/certs\n"} {
-		if text := stdout.String(); !strings.Contains(text, want) {
+		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
 }
 
 func TestDemoUntilInterrupted(t *testing.T) {
-	useFakeNodes(t, "fine")
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	stdout := &syncBuffer{onWrite: func(text string) {
-		if strings.Contains(text, "Ctrl-C stops the cluster.") {
-			cancel()
-		}
-	}}
-	stderr := &syncBuffer{}
-	cc := cli.New(clitest.Build, strings.NewReader(""), stdout, stderr, func(string) (string, bool) { return "", false })
-	if code := cc.Run(ctx, Commands(cc, nil), []string{"demo"}); code != cli.ExitDone {
-		t.Errorf("exit %d: %s", code, stderr)
-	}
-	text := stdout.String()
+	text := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
 	for _, want := range []string{"kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
 		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:"} {
 		if !strings.Contains(text, want) {
@@ -132,17 +125,9 @@ func TestDemoUntilInterrupted(t *testing.T) {
 	}
 }
 
+// The exit code is the command's own. The shell runs its trap after its child has ended, so the signal must reach the child, too.
 func TestDemoInterruptedWhileACommandRuns(t *testing.T) {
-	useFakeNodes(t, "fine")
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	stdout := &syncBuffer{onWrite: func(string) { cancel() }}
-	cc := cli.New(clitest.Build, strings.NewReader(""), stdout, &syncBuffer{}, func(string) (string, bool) { return "", false })
-	// The shell runs its trap after its child has ended, so the signal must reach the child, too.
-	code := cc.Run(ctx, Commands(cc, nil), []string{"demo", "--nodes", "1", "--exec", `trap 'exit 9' TERM; sh -c 'echo ready; exec sleep 1000'; exit 3`})
-	if code != 9 {
-		t.Errorf("exit %d, want the command's own 9", code)
-	}
+	interruptDemo(t, "ready", 9, "--nodes", "1", "--exec", `trap 'exit 9' TERM; sh -c 'echo ready; exec sleep 1000'; exit 3`)
 }
 
 func TestDemoShowsWhyANodeFailed(t *testing.T) {

@@ -3,7 +3,6 @@ package process
 import (
 	"context"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -11,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -37,19 +35,7 @@ func runFakeNode(ctx context.Context, c server.Config) error {
 	if os.Getenv(fakeNodeVariable) == "broken" && len(c.Join) > 0 {
 		return &shard.InvalidError{Field: "store", Reason: "is broken on purpose"}
 	}
-	l, err := net.Listen("tcp", c.Listen)
-	if err != nil {
-		return err
-	}
 	dir := filepath.Dir(c.Store)
-	if err := os.WriteFile(filepath.Join(dir, "live-"+c.Listen), nil, 0o600); err != nil {
-		return err
-	}
-	l, options, err := clitest.Secure(c.CertsDir, l)
-	if err != nil {
-		return err
-	}
-	s := grpc.NewServer(options...)
 	var shards atomic.Uint64
 	fake := &clitest.Cluster{OnInit: func(q *kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error) {
 		shards.Store(uint64(q.GetShards()) + 1)
@@ -67,8 +53,13 @@ func runFakeNode(ctx context.Context, c server.Config) error {
 		}
 		return r, err
 	}
-	kiloraftpb.RegisterClusterServer(s, fake)
-	kiloraftpb.RegisterAdminServer(s, fake)
+	s, l, err := fake.Listen(c.Listen, c.CertsDir)
+	if err != nil {
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(dir, "live-"+c.Listen), nil, 0o600); err != nil {
+		return err
+	}
 	return s.Serve(l)
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -154,5 +155,14 @@ func TestStartEnds(t *testing.T) {
 	})}
 	if r := refused.Run(t, args...); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, "--listen is odd") {
 		t.Errorf("refused: %+v", r)
+	}
+}
+
+// TestInitOfANodeThatIsDown: init waits for a node that starts, and says in the end why it got no answer.
+func TestInitOfANodeThatIsDown(t *testing.T) {
+	dead := porttest.Reserve(t)
+	r := clitest.Command{}.Run(t, "init", "--timeout", "1s", "--endpoints", dead)
+	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.Contains(r.Stderr, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused") {
+		t.Errorf("%+v", r)
 	}
 }
