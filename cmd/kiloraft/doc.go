@@ -15,7 +15,7 @@
 //
 //   - cli: the context that a command takes, flags, help, errors and exit codes
 //   - connection: calls to the cluster
-//   - output: tables, JSON, formatted numbers, progress and questions
+//   - output: tables, JSON, progress and questions
 //
 // Scripts depend on commands, flags, exit codes and the fields of JSON documents. They are
 // added to, and not changed. With -o json a command writes exactly one document to standard

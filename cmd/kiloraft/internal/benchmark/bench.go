@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -156,17 +156,14 @@ func runBench(ctx context.Context, cc *cli.Context, store *client.Client, c benc
 		return err
 	}
 	report.Environment.Kiloraft = cc.Build.String()
-	if err := cc.Print(report, func(w io.Writer) error {
-		var b strings.Builder
-		_ = report.WriteText(&b) // a builder takes all
-		_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
-		return err
-	}); err != nil {
+	var text strings.Builder
+	_ = report.WriteText(&text) // a builder takes all
+	if err := cc.PrintFolded(report, text.String(), output.MessageIndent); err != nil {
 		return err
 	}
 	switch {
 	case report.Errors > 0:
-		return fmt.Errorf("%s of %s operations failed; the first error: %s", output.Commas(report.Errors), output.Commas(report.Errors+report.Ops), report.FirstErrors[0])
+		return fmt.Errorf("%s of %s operations failed; the first error: %s", words.Count(report.Errors), words.Count(report.Errors+report.Ops), report.FirstErrors[0])
 	case report.Interrupted:
 		return ctx.Err()
 	}
@@ -256,7 +253,7 @@ func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client,
 		}
 		if done.Deleted == 0 {
 			line.End()
-			fmt.Fprintf(cc.Stderr, "removed the benchmark's keys: %s\n", output.Commas(removed))
+			fmt.Fprintf(cc.Stderr, "removed the benchmark's keys: %s\n", words.Count(removed))
 			return nil
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -128,10 +127,7 @@ func benchKubernetes(ctx context.Context, cc *cli.Context, c kubernetes.Config) 
 		return err
 	}
 	report.Environment.Kiloraft = cc.Build.String()
-	printErr := cc.Print(report, func(w io.Writer) error {
-		_, err := io.WriteString(w, output.Fold(report.Text(), output.TerminalWidth(w), output.MessageIndent))
-		return err
-	})
+	printErr := cc.PrintFolded(report, report.Text(), output.MessageIndent)
 	if err := errors.Join(report.Err(), err, printErr); err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/credentials"
@@ -74,30 +75,27 @@ func (cc *Context) RunOnCluster(run func(ctx context.Context, c *connection.Conn
 // take as long as that takes, unless --timeout is on the command line. Each call has --timeout.
 func (cc *Context) WaitOnCluster(run func(ctx context.Context, c *connection.Conn, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		c, err := cc.Dial()
-		if err != nil {
-			return err
-		}
-		defer c.Close()
-		ctx := cmd.Context()
-		if cc.Global.waitLimit > 0 {
-			limited, cancel := context.WithTimeout(ctx, cc.Global.waitLimit)
-			defer cancel()
-			ctx = limited
-		}
-		return run(ctx, c, args)
+		return cc.withConn(cmd.Context(), cc.Global.waitLimit, func(ctx context.Context, c *connection.Conn) error { return run(ctx, c, args) })
 	}
 }
 
 // WithCluster calls do with a connection to the cluster. do has --timeout to finish.
 func (cc *Context) WithCluster(ctx context.Context, do func(context.Context, *connection.Conn) error) error {
+	return cc.withConn(ctx, cc.Global.Timeout, do)
+}
+
+// withConn calls do with a connection to the cluster. do has limit to finish, unless that is 0.
+func (cc *Context) withConn(ctx context.Context, limit time.Duration, do func(context.Context, *connection.Conn) error) error {
 	c, err := cc.Dial()
 	if err != nil {
 		return err
 	}
 	defer c.Close()
-	ctx, cancel := cc.WithTimeout(ctx)
-	defer cancel()
+	if limit > 0 {
+		limited, cancel := context.WithTimeout(ctx, limit)
+		defer cancel()
+		ctx = limited
+	}
 	return do(ctx, c)
 }
 

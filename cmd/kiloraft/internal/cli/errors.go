@@ -11,7 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -116,7 +116,7 @@ func (cc *Context) ErrorText(err error) string {
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
-		text = replaceCause(text, deadlineText, "timed out after "+output.DurationText(cc.Global.Timeout)+" (--timeout)")
+		text = replaceCause(text, deadlineText, "timed out after "+words.Duration(cc.Global.Timeout)+" (--timeout)")
 	case errors.Is(err, context.Canceled):
 		text = replaceCause(text, interruptText, "interrupted")
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -47,9 +47,9 @@ func hasVariable(cmd *cobra.Command, flag string) bool {
 
 // NameVariables adds to an error the variables that have set the flags in it.
 func (cc *Context) NameVariables(text string) string {
-	words := strings.FieldsFunc(text, func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
+	fields := strings.FieldsFunc(text, func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
 	for _, flag := range cc.flagsFromEnv {
-		if slices.Contains(words, "--"+flag) {
+		if slices.Contains(fields, "--"+flag) {
 			text += fmt.Sprintf(" (--%s comes from %s)", flag, EnvName(flag))
 		}
 	}
@@ -124,7 +124,7 @@ func (f *ChoiceFlag) String() string {
 func (f *ChoiceFlag) Type() string { return "string" }
 func (f *ChoiceFlag) Set(s string) error {
 	if s = strings.ToLower(input.Clean(s)); !slices.Contains(f.Choices, s) {
-		return Usagef("must be %s", output.JoinChoices(f.Choices))
+		return Usagef("must be %s", words.Join(f.Choices, "or"))
 	}
 	*f.Value = s
 	return nil

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // DefaultEndpoint is where a node listens, and commands look for one, without a flag.
@@ -84,7 +84,7 @@ func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	}
 	group := &cobra.Command{Use: use, Short: short, Long: short + ".", Args: refuseUnknownCommand,
 		RunE: func(*cobra.Command, []string) error {
-			return Usagef("a subcommand is missing: %s", output.JoinChoices(names))
+			return Usagef("a subcommand is missing: %s", words.Join(names, "or"))
 		}}
 	group.AddCommand(commands...)
 	group.Example = firstExamples(commands, 2)

@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/doctor"
 )
 
@@ -64,12 +65,12 @@ func doctorCommand(cc *cli.Context) *cobra.Command {
 
 func writeFindings(cc *cli.Context, w io.Writer, s *kiloraftpb.StatusResponse, found []doctor.Finding) error {
 	problems := doctor.CountProblems(found)
-	summary := output.Plural(problems, "problem")
+	summary := words.Plural(problems, "problem")
 	if problems == 0 {
 		summary = "no problems"
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s   %d of %d nodes live, %s shards\n", cc.Emphasis(w, problems == 0, summary), s.GetNodesLive(), s.GetNodes(), output.Commas(s.GetShards()))
+	fmt.Fprintf(&b, "%s   %d of %d nodes live, %s shards\n", cc.Emphasis(w, problems == 0, summary), s.GetNodesLive(), s.GetNodes(), words.Count(s.GetShards()))
 	for _, f := range found {
 		fmt.Fprintf(&b, "\n%-8s  %s\n", f.Severity, f.Summary())
 		if f.Doing != "" {

@@ -66,7 +66,7 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 	for _, n := range nodes {
 		row := []string{output.Decimal(n.ID), n.Address, output.YesNo(n.Live), n.stateText()}
 		if n.Live {
-			row = append(row, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes), output.BytesText(n.LogBytes),
+			row = append(row, words.Count(n.Shards), words.Count(n.Leaders), words.Size(n.Bytes), words.Size(n.LogBytes),
 				words.Elapsed(n.UptimeSeconds), describe.Truncate(n.Version, 20))
 		} else {
 			row = append(row, "–", "–", "–", "–", "–", "–")
@@ -125,8 +125,8 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 func writeNode(w io.Writer, r *nodeRecord, n *kiloraftpb.NodeInfo) error {
 	err := writeNodeTable(w, []nodeRecord{*r})
 	for _, detail := range []struct{ name, text string }{
-		{"http", r.HTTPAddress}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", output.Commas(r.Incarnation)},
-		{"disk", fmt.Sprintf("%s free of %s", output.BytesText(n.GetAvailableBytes()), output.BytesText(n.GetCapacityBytes()))},
+		{"http", r.HTTPAddress}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", words.Count(r.Incarnation)},
+		{"disk", fmt.Sprintf("%s free of %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()))},
 	} {
 		if detail.text != "" && (n.GetLive() || detail.name != "disk" && detail.name != "starts") {
 			_, lineErr := fmt.Fprintf(w, "%-9s %s\n", detail.name, detail.text)

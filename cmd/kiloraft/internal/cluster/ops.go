@@ -274,27 +274,24 @@ func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 	for _, c := range r.Changes {
 		r.Bytes += c.Bytes
 	}
-	return cc.Print(r, func(w io.Writer) error {
-		var b strings.Builder
-		if len(r.Changes) == 0 {
-			b.WriteString("dry run: there is nothing to do\n")
-		} else {
-			b.WriteString("dry run: nothing was changed; the command would\n")
+	var b strings.Builder
+	if len(r.Changes) == 0 {
+		b.WriteString("dry run: there is nothing to do\n")
+	} else {
+		b.WriteString("dry run: nothing was changed; the command would\n")
+	}
+	for _, c := range r.Changes {
+		b.WriteString("  " + describe.Change(c.Kind, c.Shard, c.From, c.To))
+		if c.To != 0 && c.Kind != "transfer-leader" {
+			fmt.Fprintf(&b, ", about %s", words.Size(c.Bytes))
 		}
-		for _, c := range r.Changes {
-			b.WriteString("  " + describe.Change(c.Kind, c.Shard, c.From, c.To))
-			if c.To != 0 && c.Kind != "transfer-leader" {
-				fmt.Fprintf(&b, ", about %s", output.BytesText(c.Bytes))
-			}
-			b.WriteString("\n")
-		}
-		for _, text := range r.Waits {
-			fmt.Fprintf(&b, "it would wait: %s\n", text)
-		}
-		if len(r.Changes) > 1 && r.Bytes > 0 {
-			fmt.Fprintf(&b, "it would copy about %s in all\n", output.BytesText(r.Bytes))
-		}
-		_, err := io.WriteString(w, b.String())
-		return err
-	})
+		b.WriteString("\n")
+	}
+	for _, text := range r.Waits {
+		fmt.Fprintf(&b, "it would wait: %s\n", text)
+	}
+	if len(r.Changes) > 1 && r.Bytes > 0 {
+		fmt.Fprintf(&b, "it would copy about %s in all\n", words.Size(r.Bytes))
+	}
+	return cc.PrintText(r, b.String())
 }

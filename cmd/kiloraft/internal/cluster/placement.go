@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -10,7 +9,6 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
 )
 
@@ -91,14 +89,11 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 			return err
 		}
 		r.Lines = append([]string{}, response.GetLines()...)
-		return cc.Print(r, func(w io.Writer) error {
-			var b strings.Builder
-			for _, line := range r.Lines {
-				b.WriteString(line + "\n")
-			}
-			_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), 2))
-			return err
-		})
+		var b strings.Builder
+		for _, line := range r.Lines {
+			b.WriteString(line + "\n")
+		}
+		return cc.PrintFolded(r, b.String(), 2)
 	})
 	return cmd
 }

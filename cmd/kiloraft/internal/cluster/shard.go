@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -92,11 +93,11 @@ func writeShardTable(w io.Writer, records []ShardRecord) error {
 	var rows [][]string
 	for _, r := range records {
 		start, end := spanText(r.Keyspace, r.Start, r.End)
-		keys := output.Commas(r.Keys)
+		keys := words.Count(r.Keys)
 		if r.Keyspace == "system" {
 			keys = "–" // its records are not keys of users
 		}
-		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), describe.Replicas(r.replicas), keys, output.BytesText(r.Bytes)})
+		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), describe.Replicas(r.replicas), keys, words.Size(r.Bytes)})
 	}
 	return output.WriteTable(w, []string{"SHARD", "START", "END", "EPOCH", "LEADER", "NODES", "KEYS", "DATA"}, rows)
 }
@@ -248,7 +249,7 @@ func printShard(cc *cli.Context, s *kiloraftpb.ShardInfo) error {
 		var rows [][]string
 		for _, r := range record.Details {
 			rows = append(rows, []string{output.Decimal(r.Node), output.Decimal(r.Replica), output.Decimal(r.Term), output.Decimal(r.Last), output.Decimal(r.Commit), output.Decimal(r.Applied),
-				output.BytesText(r.LogBytes), r.state()})
+				words.Size(r.LogBytes), r.state()})
 		}
 		return output.WriteTable(w, []string{"NODE", "REPLICA", "TERM", "LAST INDEX", "COMMITTED", "APPLIED", "RAFT LOG", "STATE"}, rows)
 	})

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -123,15 +122,12 @@ func printScatter(cc *cli.Context, operations []*kiloraftpb.Operation, dryRun bo
 			record.Operations[i].State, record.Operations[i].Progress = "planned", ""
 		}
 	}
-	return cc.Print(record, func(w io.Writer) error {
-		var b strings.Builder
-		if len(record.Operations) == 0 {
-			b.WriteString("nothing to do: no shard would move\n")
-		}
-		for _, r := range record.Operations {
-			fmt.Fprintf(&b, "%s: %s\n", r.description, r.State)
-		}
-		_, err := io.WriteString(w, b.String())
-		return err
-	})
+	var b strings.Builder
+	if len(record.Operations) == 0 {
+		b.WriteString("nothing to do: no shard would move\n")
+	}
+	for _, r := range record.Operations {
+		fmt.Fprintf(&b, "%s: %s\n", r.description, r.State)
+	}
+	return cc.PrintText(record, b.String())
 }

@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -84,12 +83,9 @@ func printSplits(cc *cli.Context, response *kiloraftpb.SplitShardResponse, dryRu
 		}
 		return r
 	})
-	return cc.Print(records, func(w io.Writer) error {
-		var b strings.Builder
-		for _, r := range records {
-			b.WriteString(r.text() + "\n")
-		}
-		_, err := io.WriteString(w, b.String())
-		return err
-	})
+	var b strings.Builder
+	for _, r := range records {
+		b.WriteString(r.text() + "\n")
+	}
+	return cc.PrintText(records, b.String())
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // statusRecord is the cluster's health as JSON.
@@ -108,13 +109,13 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
 	}
 	switch {
 	case r.Healthy:
-		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, output.Commas(r.Shards))
+		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
 	case r.Leaderless > 0:
-		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, output.Commas(r.Leaderless), output.Commas(r.Shards))
+		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(r.Leaderless), words.Count(r.Shards))
 	default:
-		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, output.Commas(r.Shards))
+		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, words.Count(r.Shards))
 		if r.UnderReplicated > 0 {
-			fmt.Fprintf(&b, ", %s with too few caught-up voters", output.Commas(r.UnderReplicated))
+			fmt.Fprintf(&b, ", %s with too few caught-up voters", words.Count(r.UnderReplicated))
 		}
 		b.WriteString("\n")
 	}
@@ -125,7 +126,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
 	if r.CompactedRevision != nil {
 		revisions += ", compacted " + output.Decimal(*r.CompactedRevision)
 	}
-	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, revisions, output.BytesText(r.Bytes), output.Plural(r.Keys, "key"))
+	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, revisions, words.Size(r.Bytes), words.Plural(r.Keys, "key"))
 	_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -133,7 +134,7 @@ func rateText(v float64) string {
 	if v > 0 && v < 9.95 {
 		return strconv.FormatFloat(v, 'f', 1, 64)
 	}
-	return output.Commas(uint64(v + 0.5))
+	return words.Count(uint64(v + 0.5))
 }
 
 // write writes the record in at most maxLines lines. 0 is no limit.
@@ -142,8 +143,8 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 	for i := range r.Shards {
 		total.add(r.Shards[i].loadRecord)
 	}
-	fmt.Fprintf(w, "%d nodes, %s shards   %s reads/s, %s writes/s, %s/s written\n", len(r.Nodes), output.Commas(uint64(len(r.Shards))),
-		rateText(total.Reads), rateText(total.Writes), output.BytesText(uint64(total.BytesWritten)))
+	fmt.Fprintf(w, "%d nodes, %s shards   %s reads/s, %s writes/s, %s/s written\n", len(r.Nodes), words.Count(len(r.Shards)),
+		rateText(total.Reads), rateText(total.Writes), words.Size(uint64(total.BytesWritten)))
 	if r.Watches.Count > 0 {
 		fmt.Fprintln(w, r.Watches)
 		maxLines--
@@ -156,12 +157,12 @@ func (r *topRecord) write(w io.Writer, maxLines int) error {
 		if !n.Live {
 			state = "not answering"
 		}
-		nodes = append(nodes, []string{output.Decimal(n.ID), describe.Truncate(n.Address, 24), state, output.Commas(n.Shards), output.Commas(n.Leaders), output.BytesText(n.Bytes),
-			rateText(n.Reads), rateText(n.Writes), output.BytesText(uint64(n.BytesWritten)) + "/s"})
+		nodes = append(nodes, []string{output.Decimal(n.ID), describe.Truncate(n.Address, 24), state, words.Count(n.Shards), words.Count(n.Leaders), words.Size(n.Bytes),
+			rateText(n.Reads), rateText(n.Writes), words.Size(uint64(n.BytesWritten)) + "/s"})
 	}
 	for _, s := range r.Shards[:rowsOf[1]] {
 		start, end := spanText(s.Keyspace, s.Start, s.End)
-		shards = append(shards, []string{output.Decimal(s.ID), start, end, leaderText(s.Leader), output.BytesText(s.Bytes), rateText(s.Reads), rateText(s.Writes), s.SplitReason})
+		shards = append(shards, []string{output.Decimal(s.ID), start, end, leaderText(s.Leader), words.Size(s.Bytes), rateText(s.Reads), rateText(s.Writes), s.SplitReason})
 	}
 	for _, k := range r.HotKeys[:rowsOf[2]] {
 		keys = append(keys, []string{describe.Truncate(k.Key, 60), output.Decimal(k.Shard), rateText(k.PerSecond)})
@@ -262,7 +263,7 @@ func refreshTop(ctx context.Context, cc *cli.Context, c *connection.Conn, f *top
 		if sizeErr != nil || width == 0 || height == 0 {
 			width, height = 100, 40
 		}
-		title := fmt.Sprintf("%s   sorted by %s, every %s, Ctrl-C to quit", time.Now().Format(time.TimeOnly), f.sortKey, output.DurationText(f.interval))
+		title := fmt.Sprintf("%s   sorted by %s, every %s, Ctrl-C to quit", time.Now().Format(time.TimeOnly), f.sortKey, words.Duration(f.interval))
 		if err == nil {
 			last = r
 		} else {

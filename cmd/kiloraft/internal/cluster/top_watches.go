@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // topWatches are the watches of all nodes. A watch counts once for each of its shards that has a leader.
@@ -34,9 +34,9 @@ func newTopWatches(nodes []*kiloraftpb.NodeInfo) (w topWatches) {
 }
 
 func (w topWatches) String() string {
-	text := fmt.Sprintf("watches: %s with %s in rings, %s behind, %s held back", output.Commas(w.Count), output.BytesText(w.RingBytes), output.Commas(w.Behind), output.Commas(w.HeldBack))
+	text := fmt.Sprintf("watches: %s with %s in rings, %s behind, %s held back", words.Count(w.Count), words.Size(w.RingBytes), words.Count(w.Behind), words.Count(w.HeldBack))
 	if w.HeldBackShard != 0 {
-		text += fmt.Sprintf(", longest by shard %d (%s)", w.HeldBackShard, output.DurationText(time.Duration(w.HeldBackSeconds*float64(time.Second)).Round(time.Millisecond)))
+		text += fmt.Sprintf(", longest by shard %d (%s)", w.HeldBackShard, words.Duration(time.Duration(w.HeldBackSeconds*float64(time.Second)).Round(time.Millisecond)))
 	}
 	return text
 }

@@ -147,8 +147,7 @@ func (c *Conn) ExplainPlacement(ctx context.Context, shard, node uint64) (*kilor
 const minAttemptTimeout = time.Second
 
 // CallAnyEndpoint makes a call at one endpoint after the other until one of them answers, for at
-// most c.timeout. An
-// error is an answer, unless it says that the endpoint is unavailable or did not answer in time.
+// most c.Timeout. An error is an answer, unless it says that the endpoint is unavailable or did not answer in time.
 func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Context, *grpc.ClientConn) (*R, error)) (*R, error) {
 	if c.Timeout > 0 {
 		limited, cancel := context.WithTimeout(ctx, c.Timeout)

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -110,12 +111,12 @@ func checkShards(ctx context.Context, cc *cli.Context, ids []uint64) error {
 	if err := cc.Print(records, func(w io.Writer) error { return writeChecks(w, records) }); err != nil {
 		return err
 	}
-	checked := output.Plural(uint64(len(records)), "shard")
+	checked := words.Plural(len(records), "shard")
 	switch {
 	case verdicts[verdictDiffers] > 0:
-		return fmt.Errorf("%s of %s have replicas that differ", output.Commas(verdicts[verdictDiffers]), checked)
+		return fmt.Errorf("%s of %s have replicas that differ", words.Count(verdicts[verdictDiffers]), checked)
 	case verdicts[verdictIncomplete] > 0:
-		return fmt.Errorf("%s of %s were not compared on all replicas", output.Commas(verdicts[verdictIncomplete]), checked)
+		return fmt.Errorf("%s of %s were not compared on all replicas", words.Count(verdicts[verdictIncomplete]), checked)
 	}
 	return nil
 }
@@ -250,7 +251,7 @@ func writeChecks(w io.Writer, records []checkRecord) error {
 			if p.Leading {
 				node += " (leader)"
 			}
-			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, node, p.State, describe.Truncate(p.Digest, 16), output.Commas(p.Versions), output.BytesText(p.Bytes), p.Reason})
+			rows = append(rows, []string{output.Decimal(r.Shard), r.Verdict, node, p.State, describe.Truncate(p.Digest, 16), words.Count(p.Versions), words.Size(p.Bytes), p.Reason})
 		}
 	}
 	return output.WriteTable(w, []string{"SHARD", "VERDICT", "NODE", "STATE", "DIGEST", "VERSIONS", "SIZE", "REASON"}, rows)

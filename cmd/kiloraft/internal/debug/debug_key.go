@@ -255,7 +255,7 @@ func (r *keyReplicaRecord) state() string {
 }
 
 func (r *keyReplicaRecord) versionsText() string {
-	text := output.Commas(uint64(len(r.Versions)))
+	text := words.Count(len(r.Versions))
 	if r.More {
 		text += " or more"
 	}
@@ -268,16 +268,13 @@ func (r *keyReplicaRecord) sameVersions(o *keyReplicaRecord) bool {
 
 // nodesWith names the nodes whose replicas have the same versions as p.
 func (r *keyRecord) nodesWith(p *keyReplicaRecord) string {
-	var nodes []string
+	var nodes []uint64
 	for i := range r.Replicas {
 		if r.Replicas[i].sameVersions(p) {
-			nodes = append(nodes, output.Decimal(r.Replicas[i].Node))
+			nodes = append(nodes, r.Replicas[i].Node)
 		}
 	}
-	if len(nodes) == 1 {
-		return "node " + nodes[0]
-	}
-	return "nodes " + strings.Join(nodes, ", ")
+	return words.IDs("node", nodes)
 }
 
 func writeVersions(w io.Writer, nodes string, r *keyReplicaRecord) error {
@@ -288,7 +285,7 @@ func writeVersions(w io.Writer, nodes string, r *keyReplicaRecord) error {
 		if v.Version != 0 {
 			created, version = output.Decimal(v.CreateRevision), output.Decimal(v.Version)
 		}
-		rows = append(rows, []string{output.Decimal(v.Revision), v.Kind, output.BytesText(v.Bytes), created, version, cmp.Or(v.Lease, "–"), fmt.Sprintf("%s/%d", v.Session, v.Sequence)})
+		rows = append(rows, []string{output.Decimal(v.Revision), v.Kind, words.Size(v.Bytes), created, version, cmp.Or(v.Lease, "–"), fmt.Sprintf("%s/%d", v.Session, v.Sequence)})
 	}
 	if err := output.WriteTable(w, []string{"REVISION", "KIND", "SIZE", "CREATED", "VERSION", "LEASE", "OPERATION"}, rows); err != nil || !r.More {
 		return err

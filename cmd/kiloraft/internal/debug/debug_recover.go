@@ -182,7 +182,7 @@ func recoverShards(ctx context.Context, cc *cli.Context, f *recoverFlags) (err e
 	for i := range records {
 		records[i].Recovered = true
 	}
-	return cc.PrintLine(records, "%s recovered; start node %d", output.Plural(uint64(len(records)), "shard"), id.Node)
+	return cc.PrintLine(records, "%s recovered; start node %d", words.Plural(len(records), "shard"), id.Node)
 }
 
 // remainingNodes is the recovery.Cluster that this machine reaches.
@@ -250,7 +250,7 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 		fmt.Fprintf(w, "node %d becomes the only voter of %s. For each of them:\n"+
 			"  - what the lost replicas had acknowledged above LAST INDEX is lost\n"+
 			"  - the entries MAYBE UNCOMMITTED are committed, whether they had been acknowledged or not\n"+
-			"  - the replicas that are removed stop serving if they ever start again; their nodes keep a copy of the data\n\n", self, output.Plural(recoverable, "shard"))
+			"  - the replicas that are removed stop serving if they ever start again; their nodes keep a copy of the data\n\n", self, words.Plural(recoverable, "shard"))
 	}
 	var rows [][]string
 	for _, r := range records {

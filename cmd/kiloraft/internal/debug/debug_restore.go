@@ -122,6 +122,6 @@ func writeRestored(w io.Writer, r *restoreRecord) error {
 			return err
 		}
 	}
-	_, err := fmt.Fprintf(w, "%s compared, %s newer in the copy, %s restored\n", output.Plural(r.Compared, "key"), output.Commas(uint64(len(rows))), output.Commas(restored))
+	_, err := fmt.Fprintf(w, "%s compared, %s newer in the copy, %s restored\n", words.Plural(r.Compared, "key"), words.Count(len(rows)), words.Count(restored))
 	return err
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -69,7 +69,7 @@ func FuzzParseTTL(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, s string) {
 		ttl, err := parseTTL(s)
-		if again, _ := parseTTL(output.DurationText(ttl)); err == nil && (ttl < 0 || ttl > client.LeaseTTLMax || again != ttl) {
+		if again, _ := parseTTL(words.Duration(ttl)); err == nil && (ttl < 0 || ttl > client.LeaseTTLMax || again != ttl) {
 			t.Fatalf("%q became %v and %v", s, ttl, again)
 		}
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -201,18 +202,18 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 	done, total := uint64(p.Done), uint64(p.Total)
 	switch {
 	case p.Phase == etcdimport.Reading && total == 0:
-		m.progress.Show(output.ProgressUpdate{Text: "reading; " + output.Plural(done, "key")})
+		m.progress.Show(output.ProgressUpdate{Text: "reading; " + words.Plural(done, "key")})
 	case p.Phase == etcdimport.Reading:
 		m.progress.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
 	case p.Phase == etcdimport.Writing:
 		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.CatchingUp:
-		m.progress.Show(output.ProgressUpdate{Text: "catching up; " + output.Plural(total-done, "revision") + " behind"})
+		m.progress.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
 	case !m.once && !m.caughtUp.Swap(true):
-		m.say("caught up with etcd at revision " + output.Commas(done) + ", and following it")
+		m.say("caught up with etcd at revision " + words.Count(done) + ", and following it")
 		m.say("To switch: stop etcd's clients, press Ctrl-C once (or send SIGTERM), and wait for \"imported\".")
 	default:
-		m.progress.Show(output.ProgressUpdate{Text: "caught up at revision " + output.Commas(done)})
+		m.progress.Show(output.ProgressUpdate{Text: "caught up at revision " + words.Count(done)})
 	}
 }
 
@@ -236,10 +237,10 @@ func explainImportError(err error, targetChanged bool) error {
 
 func (m *etcdImport) printResult(r etcdimport.Result) error {
 	if r.Missed > 0 {
-		m.say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", output.Plural(uint64(r.Missed), "revision")))
+		m.say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", words.Plural(uint64(r.Missed), "revision")))
 	}
 	if r.Skipped > 0 {
-		m.say("warning: skipped " + output.Plural(uint64(r.Skipped), "write"))
+		m.say("warning: skipped " + words.Plural(uint64(r.Skipped), "write"))
 	}
 	record := struct {
 		Keys           int64  `json:"keys"`
@@ -250,6 +251,6 @@ func (m *etcdImport) printResult(r etcdimport.Result) error {
 		SourceRevision int64  `json:"source_revision"`
 		Revision       uint64 `json:"revision"`
 	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision)}
-	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s", output.Plural(uint64(r.Keys), "key"),
-		output.Plural(uint64(r.Changes), "later change"), output.Plural(uint64(r.Leases), "lease"), output.Commas(uint64(r.SourceRevision)), output.Commas(uint64(r.Revision)))
+	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s", words.Plural(uint64(r.Keys), "key"),
+		words.Plural(uint64(r.Changes), "later change"), words.Plural(uint64(r.Leases), "lease"), words.Count(uint64(r.SourceRevision)), words.Count(uint64(r.Revision)))
 }

@@ -2,11 +2,9 @@ package keys
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // keyRange is the keys from start up to, but not including, end. An empty start or end is no
@@ -19,7 +17,7 @@ type keyRange struct {
 // parsePrefix returns the range of the keys that begin with a prefix.
 func parsePrefix(text string) (keyRange, error) {
 	prefix, err := cli.ParseKey(text)
-	return keyRange{prefix, client.PrefixEnd(prefix), ` with the prefix "` + shard.AbbreviateUserKey(prefix, 100) + `"`}, err
+	return keyRange{prefix, client.PrefixEnd(prefix), " with the prefix " + quoted(prefix)}, err
 }
 
 // parseRange returns the range between two bounds.
@@ -30,14 +28,14 @@ func parseRange(startText, endText string) (r keyRange, err error) {
 	if r.end, err = cli.ParseKey(endText); err != nil {
 		return r, err
 	}
-	start, end := shard.AbbreviateUserKey(r.start, 100), shard.AbbreviateUserKey(r.end, 100)
+	start, end := quoted(r.start), quoted(r.end)
 	switch {
 	case len(r.end) > 0 && bytes.Compare(r.start, r.end) > 0:
-		return r, cli.Usagef(`END is before START: "%s", "%s"`, end, start)
+		return r, cli.Usagef("END is before START: %s, %s", end, start)
 	case len(r.end) > 0:
-		r.text = fmt.Sprintf(` from "%s" to "%s"`, start, end)
+		r.text = " from " + start + " to " + end
 	case len(r.start) > 0:
-		r.text = fmt.Sprintf(` from "%s" on`, start)
+		r.text = " from " + start + " on"
 	}
 	return r, nil
 }

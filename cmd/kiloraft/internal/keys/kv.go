@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,7 +73,7 @@ func readValue(ctx context.Context, cc *cli.Context, args []string, file string)
 		return nil, fmt.Errorf("--value-file: %w", err)
 	}
 	if len(value) > maxRead {
-		return nil, fmt.Errorf("--value-file %s: the value has more than %s bytes, the limit is %s", file, output.Commas(maxRead), output.Commas(shard.ValueBytesMax))
+		return nil, fmt.Errorf("--value-file %s: the value has more than %s bytes, the limit is %s", file, words.Count(maxRead), words.Count(shard.ValueBytesMax))
 	}
 	return value, nil
 }
@@ -194,8 +195,11 @@ func withClient(ctx context.Context, cc *cli.Context, operation string, do func(
 
 // operationOn returns the start of errors about an operation on a key: put "user/17".
 func operationOn(operation string, key []byte) string {
-	return operation + ` "` + shard.AbbreviateUserKey(key, 100) + `"`
+	return operation + " " + quoted(key)
 }
+
+// quoted returns a key for a message: abbreviated, and in quotes.
+func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 100) + `"` }
 
 // writeRecord is the JSON output of a write.
 type writeRecord struct {

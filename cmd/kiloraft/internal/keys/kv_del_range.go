@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -122,7 +123,7 @@ func countKeys(ctx context.Context, cc *cli.Context, c *client.Client, r keyRang
 		}
 		keys++
 		elapsed := time.Since(started)
-		line.Show(elapsed, fmt.Sprintf("%4.0fs  counted %s", elapsed.Seconds(), output.Plural(keys, "key")))
+		line.Show(elapsed, fmt.Sprintf("%4.0fs  counted %s", elapsed.Seconds(), words.Plural(keys, "key")))
 	}
 	return keys, nil
 }
@@ -133,7 +134,7 @@ func forecastDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client,
 		return err
 	}
 	record := delRangeForecast{true, shard.FormatUserKey(r.start), shard.FormatUserKey(r.end), keys}
-	return cc.PrintLine(record, "dry run: would delete %s%s", output.Plural(keys, "key"), r.text)
+	return cc.PrintLine(record, "dry run: would delete %s%s", words.Plural(keys, "key"), r.text)
 }
 
 // confirmDeleteRange asks the user before many keys are deleted, or a range that has no end. It
@@ -144,9 +145,9 @@ func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, 
 	if err != nil || keys == 0 || keys <= unasked && len(r.end) > 0 {
 		return err
 	}
-	question := fmt.Sprintf("This deletes %s%s.", output.Plural(keys, "key"), r.text)
+	question := fmt.Sprintf("This deletes %s%s.", words.Plural(keys, "key"), r.text)
 	if keys > unasked {
-		question = fmt.Sprintf("This deletes more than %s%s; --dry-run counts them.", output.Plural(unasked, "key"), r.text)
+		question = fmt.Sprintf("This deletes more than %s%s; --dry-run counts them.", words.Plural(unasked, "key"), r.text)
 	}
 	fmt.Fprintln(cc.Stderr, question)
 	if !cc.Confirmed(ctx, "delete", "to go on") {
@@ -165,7 +166,7 @@ func deleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRa
 	if err != nil {
 		return partialDeleteError(err, done)
 	}
-	text := fmt.Sprintf("deleted %s, the last at revision %d", output.Plural(done.Deleted, "key"), done.Revision)
+	text := fmt.Sprintf("deleted %s, the last at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
 	switch done.Deleted {
 	case 0:
 		text = "deleted nothing: the range has no keys"
@@ -184,7 +185,7 @@ func partialDeleteError(err error, done client.DeleteRangeResult) error {
 	}
 	rest := "the rest of the range is left"
 	if len(done.Next) > 0 {
-		rest = fmt.Sprintf(`the keys from "%s" on are left`, shard.AbbreviateUserKey(done.Next, 100))
+		rest = "the keys from " + quoted(done.Next) + " on are left"
 	}
-	return fmt.Errorf("%w; deleted %s, %s: run the command again", err, output.Plural(done.Deleted, "key"), rest)
+	return fmt.Errorf("%w; deleted %s, %s: run the command again", err, words.Plural(done.Deleted, "key"), rest)
 }

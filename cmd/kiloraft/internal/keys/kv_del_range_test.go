@@ -9,7 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -64,7 +64,7 @@ func TestKVPrefix(t *testing.T) {
 			t.Errorf("scan --prefix %s: %+v, want %q", prefix, r, want)
 		}
 		r := c.Run(t, "kv", "del-range", "--dry-run", "--prefix", prefix)
-		if want := fmt.Sprintf("dry run: would delete %s with the prefix \"%s\"\n", output.Plural(uint64(strings.Count(want, "\n")), "key"), prefix); r.Code != cli.ExitDone || r.Stdout != want {
+		if want := fmt.Sprintf("dry run: would delete %s with the prefix \"%s\"\n", words.Plural(uint64(strings.Count(want, "\n")), "key"), prefix); r.Code != cli.ExitDone || r.Stdout != want {
 			t.Errorf("%+v, want %q", r, want)
 		}
 	}

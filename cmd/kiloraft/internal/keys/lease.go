@@ -90,7 +90,7 @@ func leaseGrantCommand(cc *cli.Context) *cobra.Command {
 				case !cc.IsTerminal(cc.Stdout):
 					return cc.PrintLine(newLeaseRecord(l), "%v", l.ID)
 				}
-				return cc.PrintLine(newLeaseRecord(l), "lease %v granted for %s", l.ID, output.DurationText(l.TTL))
+				return cc.PrintLine(newLeaseRecord(l), "lease %v granted for %s", l.ID, words.Duration(l.TTL))
 			})
 		},
 	}
@@ -147,7 +147,7 @@ func leaseKeepAliveCommand(cc *cli.Context) *cobra.Command {
 				case cc.AsJSON():
 					err = json.NewEncoder(cc.Stdout).Encode(newLeaseRecord(l))
 				default:
-					_, err = fmt.Fprintf(cc.Stdout, "lease %v kept alive for %s\n", id, output.DurationText(l.TTL))
+					_, err = fmt.Fprintf(cc.Stdout, "lease %v kept alive for %s\n", id, words.Duration(l.TTL))
 				}
 				if err != nil || once || !bench.Sleep(ctx, l.TTL/3) {
 					return err
@@ -220,7 +220,7 @@ func leaseShowCommand(cc *cli.Context) *cobra.Command {
 }
 
 func (r *leaseRecord) writeDetails(w io.Writer) error {
-	count := output.Commas(uint64(len(r.Keys)))
+	count := words.Count(len(r.Keys))
 	if r.MoreKeys {
 		count = "more than " + count + " (--limit)"
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -212,9 +213,9 @@ func writeTxnResult(cc *cli.Context, w io.Writer, o *client.BatchOp, r *client.O
 			line = "get " + txnKeyText(o.Key) + " = " + valueText(cc, r.Value)
 		}
 	case shard.KindDeleteRange:
-		line = fmt.Sprintf("del-range %s: deleted %s", txnRangeText(o), output.Plural(uint64(r.Deleted), "key"))
+		line = fmt.Sprintf("del-range %s: deleted %s", txnRangeText(o), words.Plural(uint64(r.Deleted), "key"))
 	case shard.KindScan:
-		line = fmt.Sprintf("scan %s: %s", txnRangeText(o), output.Plural(uint64(len(r.Rows)), "key"))
+		line = fmt.Sprintf("scan %s: %s", txnRangeText(o), words.Plural(len(r.Rows), "key"))
 		if r.More {
 			line += ", and there are more"
 		}

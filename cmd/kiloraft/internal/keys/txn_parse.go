@@ -10,8 +10,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -30,7 +30,7 @@ var txnSections = []string{"if", "then", "else"}
 // parseTxn returns the batch in text, which is JSON if it begins with a brace. Errors name the place.
 func parseTxn(text []byte) (client.BatchRequest, error) {
 	if len(text) > txnBytesMax {
-		return client.BatchRequest{}, fmt.Errorf("the input has more than %s bytes, which no batch needs", output.Commas(txnBytesMax))
+		return client.BatchRequest{}, fmt.Errorf("the input has more than %s bytes, which no batch needs", words.Count(txnBytesMax))
 	}
 	text, err := input.DecodeText(text)
 	if err != nil {
@@ -83,7 +83,7 @@ func (p *txnParser) addLine(line string) error {
 func (p *txnParser) add(compare func() (client.Compare, error), operation func() (client.BatchOp, error)) error {
 	b := &p.batch
 	if len(b.Compares)+len(b.Then)+len(b.Else) == shard.BatchOpsMax {
-		return fmt.Errorf("a batch has at most %s conditions and operations", output.Commas(shard.BatchOpsMax))
+		return fmt.Errorf("a batch has at most %s conditions and operations", words.Count(shard.BatchOpsMax))
 	}
 	if txnSections[p.section] == "if" {
 		c, err := compare()
@@ -204,12 +204,12 @@ func newTxnCompare(words []txnWord) (c client.Compare, err error) {
 var txnOperationForms = []string{"put KEY VALUE", "get KEY", "delete KEY", "scan START .. END [limit N] [reverse] [keys-only]", "del-range START .. END"}
 
 // newTxnOperation returns the operation that a line says.
-func newTxnOperation(words []txnWord) (client.BatchOp, error) {
-	form := slices.IndexFunc(txnOperationForms, func(form string) bool { return words[0].is(strings.Fields(form)[0]) })
+func newTxnOperation(line []txnWord) (client.BatchOp, error) {
+	form := slices.IndexFunc(txnOperationForms, func(form string) bool { return line[0].is(strings.Fields(form)[0]) })
 	if form < 0 {
-		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan and del-range", words[0].text)
+		return client.BatchOp{}, fmt.Errorf("%q is no operation; there are put, get, delete, scan and del-range", line[0].text)
 	}
-	name, arguments := words[0].text, words[1:]
+	name, arguments := line[0].text, line[1:]
 	switch {
 	case name == "scan":
 		return newTxnScan(arguments)
@@ -217,7 +217,7 @@ func newTxnOperation(words []txnWord) (client.BatchOp, error) {
 		r, err := newTxnRange(arguments)
 		return client.DeleteRangeOp(r.start, r.end), err
 	case len(arguments) != len(strings.Fields(txnOperationForms[form]))-1:
-		return client.BatchOp{}, fmt.Errorf("%s has %s; write %s, with double quotes around what has spaces", name, output.Plural(uint64(len(arguments)), "argument"), txnOperationForms[form])
+		return client.BatchOp{}, fmt.Errorf("%s has %s; write %s, with double quotes around what has spaces", name, words.Plural(len(arguments), "argument"), txnOperationForms[form])
 	}
 	key, err := txnKey(arguments[0].text)
 	switch {
@@ -264,7 +264,7 @@ func newTxnScan(arguments []txnWord) (client.BatchOp, error) {
 
 func checkTxnLimit(limit int) error {
 	if limit < 0 || limit > shard.PageRowsMax {
-		return fmt.Errorf("limit is %d and must be from 1 to %s, or 0 for none", limit, output.Commas(shard.PageRowsMax))
+		return fmt.Errorf("limit is %d and must be from 1 to %s, or 0 for none", limit, words.Count(shard.PageRowsMax))
 	}
 	return nil
 }

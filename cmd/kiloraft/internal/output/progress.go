@@ -103,9 +103,9 @@ func (p *Progress) printLine(u ProgressUpdate, now time.Time) {
 
 func (u *ProgressUpdate) amount() string {
 	if u.Unit == "bytes" {
-		return fmt.Sprintf("%s of about %s", BytesText(u.Done), BytesText(u.Total))
+		return fmt.Sprintf("%s of about %s", words.Size(u.Done), words.Size(u.Total))
 	}
-	return fmt.Sprintf("%s of %s %s", Commas(u.Done), Commas(u.Total), u.Unit)
+	return fmt.Sprintf("%s of %s %s", words.Count(u.Done), words.Count(u.Total), u.Unit)
 }
 
 // stalledAfter is how long a count may stand until that is said instead of a rate.
@@ -122,7 +122,7 @@ func (p *Progress) rateText(u ProgressUpdate, now time.Time) string {
 		return ""
 	}
 	rate := float64(u.Done-p.startDone) / elapsed
-	text := fmt.Sprintf(", %s/s", BytesText(uint64(rate)))
+	text := fmt.Sprintf(", %s/s", words.Size(uint64(rate)))
 	if remaining := u.Total - min(u.Done, u.Total); remaining > 0 {
 		text += ", about " + words.Elapsed(float64(remaining)/rate) + " left"
 	}
@@ -247,7 +247,7 @@ func (l *ProgressLine) End() {
 // next key shows how far the deletion has come.
 func DeletionText(elapsed time.Duration, deleted uint64, next []byte) string {
 	rate := uint64(float64(deleted) / max(elapsed.Seconds(), 0.001))
-	text := fmt.Sprintf("%4.0fs  deleted %s  %s/s", elapsed.Seconds(), Plural(deleted, "key"), Commas(rate))
+	text := fmt.Sprintf("%4.0fs  deleted %s  %s/s", elapsed.Seconds(), words.Plural(deleted, "key"), words.Count(rate))
 	if len(next) > 0 {
 		text += `  at "` + shard.AbbreviateUserKey(next, 40) + `"`
 	}

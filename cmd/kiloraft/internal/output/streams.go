@@ -63,12 +63,22 @@ func (s *Streams) Print(record any, writeText func(w io.Writer) error) error {
 	return writeText(s.Stdout)
 }
 
-// PrintLine is Print for commands whose text is one line.
-func (s *Streams) PrintLine(record any, format string, args ...any) error {
+// PrintText is Print for a text that is complete.
+func (s *Streams) PrintText(record any, text string) error {
 	return s.Print(record, func(w io.Writer) error {
-		_, err := fmt.Fprintf(w, format+"\n", args...)
+		_, err := io.WriteString(w, text)
 		return err
 	})
+}
+
+// PrintFolded is PrintText for a text whose lines a terminal may break; see Fold.
+func (s *Streams) PrintFolded(record any, text string, indent int) error {
+	return s.PrintText(record, Fold(text, TerminalWidth(s.Stdout), indent))
+}
+
+// PrintLine is PrintText for one line.
+func (s *Streams) PrintLine(record any, format string, args ...any) error {
+	return s.PrintText(record, fmt.Sprintf(format+"\n", args...))
 }
 
 // Emphasis colours a word green or red if w takes colours. The word alone carries the meaning.

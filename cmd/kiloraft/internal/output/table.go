@@ -2,6 +2,7 @@ package output
 
 import (
 	"io"
+	"strconv"
 	"strings"
 
 	"github.com/rivo/uniseg"
@@ -44,4 +45,15 @@ func WriteTable(w io.Writer, headings []string, rows [][]string) error {
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
+}
+
+// Decimal formats a number that operators copy, like an ID or a revision, without commas.
+func Decimal(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// YesNo formats a boolean for a table.
+func YesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
 }

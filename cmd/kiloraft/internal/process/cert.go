@@ -2,7 +2,6 @@ package process
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -117,10 +116,10 @@ func createCert(cc *cli.Context, kind string, r *certs.Request, create func() (c
 	}
 	record := certRecord{Kind: kind, Role: string(c.Role), Name: c.Name, Hosts: append([]string{}, c.Hosts...), Serial: c.Serial,
 		ValidFrom: c.ValidFrom.UTC(), ValidUntil: c.ValidUntil.UTC(), Certificate: c.CertFile, Key: c.KeyFile}
-	return cc.Print(record, func(w io.Writer) error { return writeCert(w, &record) })
+	return cc.PrintText(record, record.text())
 }
 
-func writeCert(w io.Writer, r *certRecord) error {
+func (r *certRecord) text() string {
 	var b strings.Builder
 	switch r.Kind {
 	case "ca":
@@ -131,6 +130,5 @@ func writeCert(w io.Writer, r *certRecord) error {
 		fmt.Fprintf(&b, "client       %s (role %s)\n", r.Name, r.Role)
 	}
 	fmt.Fprintf(&b, "valid until  %s\ncertificate  %s\nkey          %s (secret)\n", r.ValidUntil.Format("2006-01-02 15:04 MST"), r.Certificate, r.Key)
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }

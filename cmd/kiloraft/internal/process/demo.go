@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 const (
@@ -186,7 +187,7 @@ func (d *demo) createCluster(ctx context.Context) error {
 	return d.startError(ctx, err)
 }
 
-// WaitForStatus asks the first node until ready reports true. It fails when a node exits.
+// waitForStatus asks the first node until ready reports true. It fails when a node exits.
 func (d *demo) waitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusResponse) bool) (*kiloraftpb.StatusResponse, error) {
 	c, err := connection.Dial(connection.Target{Endpoints: []string{d.nodes[0].address}, Creds: d.creds})
 	if err != nil {
@@ -218,7 +219,7 @@ func (d *demo) startError(ctx context.Context, err error) error {
 // which are removed with the folder.
 func (d *demo) notReadyError(missing string) error {
 	var b strings.Builder
-	fmt.Fprintf(&b, "the cluster is not ready after %s: %s", output.DurationText(d.readyTimeout()), missing)
+	fmt.Fprintf(&b, "the cluster is not ready after %s: %s", words.Duration(d.readyTimeout()), missing)
 	for _, n := range d.nodes {
 		fmt.Fprintf(&b, "\nnode %d:\n%s", n.number, lastLines(n.logPath, 5))
 	}
@@ -236,7 +237,7 @@ func (d *demo) printInstructions(status *kiloraftpb.StatusResponse) {
 		scheme, exportCerts = "https", "\n  export KILORAFT_CERTS_DIR="+d.certsDir()
 	}
 	for _, n := range d.nodes {
-		d.printf("  node %-2d %-15s  %s://%-15s  %s\n", n.number, n.address, scheme, n.http, output.Plural(leaders[n.address], "leader"))
+		d.printf("  node %-2d %-15s  %s://%-15s  %s\n", n.number, n.address, scheme, n.http, words.Plural(leaders[n.address], "leader"))
 	}
 	d.printf(`
 Try, in another terminal:

@@ -11,8 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
@@ -56,7 +56,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 				}
 			}
 			return cc.PrintLine(initRecord{Cluster: cluster.String(), Node: r.GetNodeId(), Shards: shards, ClusterVersion: api.ToClusterVersion(r.GetClusterVersion())},
-				"created cluster %v with %s; other nodes join it with --join %s", cluster, output.Plural(uint64(shards), "shard"), c.Endpoints[0])
+				"created cluster %v with %s; other nodes join it with --join %s", cluster, words.Plural(uint64(shards), "shard"), c.Endpoints[0])
 		}),
 	}
 	cmd.Flags().IntVar(&shards, "shards", 1, "divide the keys into `N` shards at first")

@@ -9,9 +9,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -107,7 +107,7 @@ func planMemory(cc *cli.Context, start *cobra.Command, c *server.Config, afterCo
 
 // log says how a container's memory is divided, and warns if the node may not fit. explicit is GOMEMLIMIT, or 0.
 func (p memoryPlan) log(log *slog.Logger, explicit int64) {
-	text := func(bytes int64) string { return output.BytesText(uint64(max(bytes, 0))) }
+	text := func(bytes int64) string { return words.Size(uint64(max(bytes, 0))) }
 	switch {
 	case p.limit == 0:
 	case p.needs() > p.limit:

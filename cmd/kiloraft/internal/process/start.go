@@ -8,8 +8,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -89,7 +89,7 @@ func completeStartConfig(cc *cli.Context, c *server.Config) (err error) {
 	case c.Insecure && c.CertsDir != "":
 		return cli.Usagef("give --certs-dir or --insecure, not both")
 	case c.MemoryBytes < minMemory:
-		return cli.Usagef("--memory: it is %s and must be at least %s", output.BytesText(uint64(max(c.MemoryBytes, 0))), output.BytesText(minMemory))
+		return cli.Usagef("--memory: it is %s and must be at least %s", words.Size(uint64(max(c.MemoryBytes, 0))), words.Size(minMemory))
 	}
 	for _, own := range []struct {
 		flag, anyHost string
