@@ -3,8 +3,8 @@
 //   - identities, spans, descriptors and epochs (ids.go, span.go, descriptor.go)
 //   - changes of a descriptor: splits and membership changes (split.go, membership.go)
 //   - commands, which a client encodes once, except for the retry fields, and which enter the
-//     log of a group in that encoding (command.go), with their limits (limits.go,
-//     command_check.go)
+//     log of a group in that encoding (command.go), with the table of their kinds (kind.go)
+//     and their limits (limits.go, command_check.go)
 //   - batches of compares and operations (command_batch.go), and their shares and two-phase
 //     commit over several shards (batch_share.go, transaction.go)
 //   - leases on keys (lease.go), and what a key records beside its value (key_meta.go)
