@@ -80,8 +80,11 @@ func TestManualSourceNames(t *testing.T) {
 	for _, p := range readPages(t) {
 		for _, m := range sourceName.FindAllStringSubmatch(p.text, -1) {
 			name, function := m[1], m[2]
-			if top, _, _ := strings.Cut(name, "/"); path.Ext(name) != ".go" && !slices.Contains(paths, top) {
-				continue // not of this module
+			if path.Ext(name) != ".go" {
+				if top, _, _ := strings.Cut(name, "/"); slices.Contains(paths, top) && !slices.Contains(paths, name) {
+					t.Errorf("%s: the folder %s does not exist", p.path, name)
+				}
+				continue
 			}
 			declares := regexp.MustCompile(`(?m)^(func|type) (\(.*?\) )?` + function + `\b`)
 			if !slices.ContainsFunc(paths, func(file string) bool {
