@@ -131,6 +131,3 @@ func threeDigits(v float64) string {
 	}
 	return fmt.Sprintf("%.0f", v)
 }
-
-// Count is words.Count.
-func Count(n uint64) string { return words.Count(n) }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -62,7 +61,7 @@ func (r *Report) Text() string {
 	line := func(label, format string, args ...any) {
 		fmt.Fprintf(&b, "%-9s %s\n", label, fmt.Sprintf(format, args...))
 	}
-	n := bench.Count
+	n := words.Count[uint64]
 	if l := r.Limit; l != nil {
 		line("limit", "%s nodes with both p99 below %g ms, after %d steps", n(uint64(l.Nodes)), l.ThresholdMillis, len(l.Steps))
 	}
@@ -99,7 +98,7 @@ func (r *Report) Text() string {
 }
 
 func (r *Report) checkText() string {
-	n := bench.Count
+	n := words.Count[uint64]
 	return fmt.Sprintf("%s events lost, %s repeated, %s reordered, %s wrong; %s wrong answers",
 		n(r.LostEvents), n(r.RepeatedEvents), n(r.ReorderedEvents), n(r.WrongEvents), n(r.WrongAnswers))
 }
