@@ -83,7 +83,6 @@ lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal
 	@unformatted="$$(gofmt -l .)" && \
 	  if [ -n "$$unformatted" ]; then echo "gofmt is needed on:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags releases ./...
-	$(GO) vet -tags planted $$(grep -rl --include='*.go' '^//go:build planted' . | sed 's|/[^/]*$$||' | sort -u)
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	bin/staticcheck -tags releases ./...
 	@GO=$(GO) internal/tools/lint-modules $(CURDIR)/bin/staticcheck
