@@ -38,7 +38,7 @@
 // # Large reads
 //
 // A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection wait
-// for slots (package admission). Large pages and counts over many shards take turns on the whole node, and yield to writes (pacer.go).
+// for slots (package admission). Large pages and large counts also wait for a pacer of the whole node, and yield to writes.
 //
 // # Time
 //

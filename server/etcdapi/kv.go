@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // kvService is etcd's KV service.
@@ -19,12 +20,14 @@ type kvService struct {
 	pb.UnimplementedKVServer
 	counts countCache
 	// Counts have a pacer of their own, so that a first page does not wait behind large lists.
-	largePages, wideCounts *pacer
-	turns                  txnTurns
+	largePages, largeCounts *admission.Pacer
+	largeSpans              largeSpans
+	turns                   txnTurns
 }
 
 func newKVService(s *Server) *kvService {
-	return &kvService{Server: s, counts: newCountCache(), largePages: newPacer(s.cfg.KnownRevision), wideCounts: newPacer(s.cfg.KnownRevision), turns: newTxnTurns()}
+	return &kvService{Server: s, counts: newCountCache(), largeSpans: newLargeSpans(), turns: newTxnTurns(),
+		largePages: admission.NewPacer(s.cfg.KnownRevision), largeCounts: admission.NewPacer(s.cfg.KnownRevision)}
 }
 
 // Range implements pb.KVServer.

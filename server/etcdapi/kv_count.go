@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"bytes"
 	"context"
+	"hash/maphash"
 
 	lru "github.com/hashicorp/golang-lru/v2"
 
@@ -35,8 +36,39 @@ func newCountCache() countCache {
 	return c
 }
 
-// wideCountShards is the number of shards above which a count is a bulk read (pacer.go).
-const wideCountShards = 16
+// A count is large, and so is paced, if its span lies in many shards or had many keys at its last count. The shards walk up to a
+// few thousand keys at the bounds of a span. Small counts are part of most ranges with a limit, and must not wait for each other.
+const (
+	largeCountShards = 16
+	largeCountKeys   = 1000
+	largeSpansMax    = 512
+)
+
+// largeSpans remembers the spans whose last count was large, by a hash.
+type largeSpans struct {
+	seed   maphash.Seed
+	hashes *lru.Cache[uint64, struct{}]
+}
+
+func newLargeSpans() largeSpans {
+	hashes, _ := lru.New[uint64, struct{}](largeSpansMax) // fails only for a size below 1
+	return largeSpans{maphash.MakeSeed(), hashes}
+}
+
+func (l largeSpans) hash(start, end []byte) uint64 {
+	return maphash.Comparable(l.seed, [2]uint64{maphash.Bytes(l.seed, start), maphash.Bytes(l.seed, end)})
+}
+
+func (l largeSpans) contains(start, end []byte) bool { return l.hashes.Contains(l.hash(start, end)) }
+
+// record notes the result of a count.
+func (l largeSpans) record(start, end []byte, keys int64) {
+	if keys >= largeCountKeys {
+		l.hashes.Add(l.hash(start, end), struct{}{})
+	} else {
+		l.hashes.Remove(l.hash(start, end))
+	}
+}
 
 // count returns how many keys of a span have a value.
 func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
@@ -49,14 +81,18 @@ func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	}
 	defer done()
 	start, end := keys.bounds()
-	if spans := v.s.cfg.SpansShards; spans != nil && spans(start, end, wideCountShards) {
-		paced, err := v.s.wideCounts.take(ctx)
+	if spans := v.s.cfg.SpansShards; v.s.largeSpans.contains(start, end) || spans != nil && spans(start, end, largeCountShards) {
+		paced, err := v.s.largeCounts.Reserve(ctx)
 		if err != nil {
 			return 0, err
 		}
 		defer paced()
 	}
-	return v.s.client.Count(ctx, start, end, v.at)
+	count, err := v.s.client.Count(ctx, start, end, v.at)
+	if err == nil {
+		v.s.largeSpans.record(start, end, count)
+	}
+	return count, err
 }
 
 // countRest is count for what follows a page of a list. The page begins at start and has a number of rows.

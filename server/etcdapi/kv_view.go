@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// Most ranges end within their first page. Later pages double, are paced (pacer.go), and reserve their memory while they are read.
+	// Most ranges end within their first page. Later pages double, are paced, and reserve their memory while they are read.
 	firstPageBytes   = 128 << 10
 	largestPageBytes = 1 << 20
 	// rowOverheadBytes is the memory of a row besides its key and value.
@@ -158,7 +158,7 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 	}
 	defer done()
 	if pageBytes > firstPageBytes {
-		paced, err := v.s.largePages.take(ctx)
+		paced, err := v.s.largePages.Reserve(ctx)
 		if err != nil {
 			return nil, false, err
 		}

@@ -26,9 +26,10 @@
 // wants. A refusal would hit whoever asks next, not the client that does not read. So an EvictingBudget grants first, and then
 // makes room: it ends the largest call of the connection that holds the most. A Queue keeps its items in such a reservation.
 //
-// # Waiting (scan_slots.go)
+// # Waiting (scan_slots.go, pacer.go)
 //
 // Memory does not bound time. Nodes serve reads in the order of arrival, so a client with 1,000 ranges under way would put 1,000
 // pages before every get of another client. A scan therefore reserves one of its connection's slots, and waits if none is free.
 // A slot expires, because a scan that waits for a shard without a majority must not stop the others.
+// Reads that are known to be large also wait for the node's Pacer, which leaves the CPUs to writes.
 package admission

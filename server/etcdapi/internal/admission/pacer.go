@@ -1,4 +1,4 @@
-package etcdapi
+package admission
 
 import (
 	"context"
@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -18,27 +18,28 @@ const (
 	restFactorMax = 3
 )
 
-// pacer keeps bulk reads from taking the CPUs that writes need. Ten lists of everything would otherwise fill the run queues, and
+// Pacer keeps bulk reads from taking the CPUs that writes need. Ten lists of everything would otherwise fill the run queues, and
 // each of a write's dozens of hand-offs would wait there.
 //
 // Only a few reads run at once. If many wait while the cluster is written, a slot also rests after each read. A single list is
 // never slowed down, and nothing rests in a cluster that is only read.
-type pacer struct {
+type Pacer struct {
 	slots   chan struct{} // has an element for each slot that is taken
 	waiting atomic.Int64
-	newest  func() client.Revision
+	newest  func() shard.Revision
 	seen    atomic.Uint64 // what newest returned after the last read
 }
 
-func newPacer(newest func() client.Revision) *pacer {
+// NewPacer returns a Pacer that learns of writes from newest, the newest revision that the node knows. newest may be nil.
+func NewPacer(newest func() shard.Revision) *Pacer {
 	if newest == nil {
-		newest = func() client.Revision { return 0 }
+		newest = func() shard.Revision { return 0 }
 	}
-	return &pacer{slots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1)), newest: newest}
+	return &Pacer{slots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/cpusPerPacerSlot, 1)), newest: newest}
 }
 
-// take waits for a slot. The caller calls done after its read.
-func (p *pacer) take(ctx context.Context) (done func(), err error) {
+// Reserve waits for a slot. The caller calls release after its read.
+func (p *Pacer) Reserve(ctx context.Context) (release func(), err error) {
 	p.waiting.Add(1)
 	defer p.waiting.Add(-1)
 	select {
@@ -47,13 +48,13 @@ func (p *pacer) take(ctx context.Context) (done func(), err error) {
 		return nil, ctx.Err()
 	}
 	began := time.Now()
-	release := time.AfterFunc(pacerSlotTime, func() { <-p.slots })
+	expiry := time.AfterFunc(pacerSlotTime, func() { <-p.slots })
 	return func() {
-		if !release.Stop() {
+		if !expiry.Stop() {
 			return
 		}
 		if rest := p.rest(time.Since(began)); rest > 0 {
-			release.Reset(rest)
+			expiry.Reset(rest)
 		} else {
 			<-p.slots
 		}
@@ -61,7 +62,7 @@ func (p *pacer) take(ctx context.Context) (done func(), err error) {
 }
 
 // rest returns how long a slot stays unused after a read.
-func (p *pacer) rest(took time.Duration) time.Duration {
+func (p *Pacer) rest(took time.Duration) time.Duration {
 	if newest := uint64(p.newest()); p.seen.Swap(newest) == newest {
 		return 0
 	}

@@ -1,4 +1,4 @@
-package etcdapi
+package admission
 
 import (
 	"context"
@@ -9,11 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
-func pacerWithOneSlot(newest func() client.Revision) *pacer {
-	p := newPacer(newest)
+func pacerWithOneSlot(newest func() shard.Revision) *Pacer {
+	p := NewPacer(newest)
 	p.slots = make(chan struct{}, 1)
 	return p
 }
@@ -34,12 +34,12 @@ func TestPacerRestsOnlyForWritesUnderManyReads(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var revision atomic.Uint64
-				p, began := pacerWithOneSlot(func() client.Revision { return client.Revision(revision.Load()) }), time.Now()
+				p, began := pacerWithOneSlot(func() shard.Revision { return shard.Revision(revision.Load()) }), time.Now()
 				var readers sync.WaitGroup
 				for range c.readers {
 					readers.Go(func() {
 						for range readsEach {
-							done, _ := p.take(context.Background()) // fails only if the context ends
+							done, _ := p.Reserve(context.Background()) // fails only if the context ends
 							if time.Sleep(read); c.written {
 								revision.Add(1)
 							}
@@ -59,13 +59,13 @@ func TestPacerRestsOnlyForWritesUnderManyReads(t *testing.T) {
 func TestPacerPassesAReadThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, began := pacerWithOneSlot(nil), time.Now()
-		hung, _ := p.take(t.Context())
+		hung, _ := p.Reserve(t.Context())
 		brief, cancel := context.WithTimeout(t.Context(), pacerSlotTime/2)
 		defer cancel()
-		if _, err := p.take(brief); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := p.Reserve(brief); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a caller that gives up: %v", err)
 		}
-		done, err := p.take(t.Context())
+		done, err := p.Reserve(t.Context())
 		if waited := time.Since(began); err != nil || waited != pacerSlotTime {
 			t.Fatalf("the next read has waited %v: %v", waited, err)
 		}
