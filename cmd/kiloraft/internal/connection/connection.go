@@ -194,8 +194,10 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 }
 
 // closedAtOnce matches the errors of a connection that was accepted, and closed before a call could be sent. That
-// is what a load balancer does when the node that it has chosen is down.
-var closedAtOnce = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|ended the connection during the TLS handshake|failed to write (client preface|initial settings|window update)`)
+// is what a load balancer does when the node that it has chosen is down. gRPC passes on the bare error of a write only
+// for its first settings.
+var closedAtOnce = regexp.MustCompile(`error reading server preface: (EOF|.*connection reset)|ended the connection during the TLS handshake|failed to write (client preface|initial settings|window update)` +
+	`|^rpc error: code = Unavailable desc = write tcp \S+: write: (broken pipe|connection reset by peer)$`)
 
 // reconnectTimeout has room for about five of gRPC's attempts to connect.
 const reconnectTimeout = 1500 * time.Millisecond

@@ -17,3 +17,19 @@ func TestRefusalsOfTheAdminServiceGetTheirFlag(t *testing.T) {
 		}
 	}
 }
+
+// Which of these a client gets from a load balancer is a race between its writes and the balancer's close.
+func TestClosedAtOnce(t *testing.T) {
+	const status, write = "rpc error: code = Unavailable desc = ", "write tcp 127.0.0.1:5->127.0.0.1:6: write: "
+	for text, want := range map[string]bool{
+		status + `connection error: desc = "error reading server preface: EOF"`: true,
+		status + write + "broken pipe":                                          true,
+		status + write + "connection reset by peer":                             true,
+		status + "error reading from server: EOF":                               false,
+		status + "asking node 2: " + write + "broken pipe":                      false,
+	} {
+		if closedAtOnce.MatchString(text) != want {
+			t.Errorf("%s: want %v", text, want)
+		}
+	}
+}
