@@ -6,12 +6,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -51,19 +51,7 @@ func TestRecordBytes(t *testing.T) {
 	for i, n := range sampleNodes() {
 		add(fmt.Sprintf("node %d", i), NodeKey(n.ID), AppendNodeRecord(nil, &n))
 	}
-	const file = "testdata/records.golden"
-	if *update {
-		if err := os.WriteFile(file, []byte(text.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(want) != text.String() {
-		t.Errorf("the bytes changed; got\n%s", text.String())
-	}
+	goldentest.CheckFile(t, "records", text.String(), *update)
 }
 
 func TestRecordsRoundTrip(t *testing.T) {

@@ -2,51 +2,16 @@ package shard
 
 import (
 	"bytes"
-	"encoding/hex"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"slices"
-	"strings"
 	"testing"
 )
 
+// The golden files pin bytes that are stored in logs and sent between versions: a difference is a
+// change of the format.
 var update = flag.Bool("update", false, "rewrite the golden files")
-
-// golden compares named byte strings with a file of hexadecimal lines. These bytes are stored
-// in logs and sent between versions: a difference is a change of the format.
-type golden struct {
-	t    *testing.T
-	name string
-	text strings.Builder
-}
-
-func (g *golden) add(name string, b []byte) {
-	fmt.Fprintf(&g.text, "%s\n", name)
-	for len(b) > 0 {
-		n := min(len(b), 32)
-		fmt.Fprintf(&g.text, "  %s\n", hex.EncodeToString(b[:n]))
-		b = b[n:]
-	}
-}
-
-func (g *golden) check() {
-	g.t.Helper()
-	file := filepath.Join("testdata", g.name+".golden")
-	if *update {
-		if err := os.WriteFile(file, []byte(g.text.String()), 0o644); err != nil {
-			g.t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(file)
-	if err != nil {
-		g.t.Fatal(err)
-	}
-	if !bytes.Equal(want, []byte(g.text.String())) {
-		g.t.Errorf("%s: the bytes changed; got\n%s", file, g.text.String())
-	}
-}
 
 // sampleCommands returns commands with every kind and every flag.
 func sampleCommands() []struct {
@@ -148,20 +113,20 @@ func sampleErrors() []struct {
 }
 
 func TestGoldenCommands(t *testing.T) {
-	g := &golden{t: t, name: "commands"}
+	g := goldentest.NewSamples(t, "commands", *update)
 	for _, s := range sampleCommands() {
 		b := AppendCommand(nil, &s.c)
-		g.add(s.name, b)
+		g.Bytes(s.name, b)
 		var c Command
 		if err := DecodeCommand(b, &c); err != nil || !sameCommand(&c, &s.c) {
 			t.Errorf("%s: decoded %+v, %v", s.name, c, err)
 		}
 	}
-	g.check()
+	g.Check()
 }
 
 func TestGoldenDescriptors(t *testing.T) {
-	g := &golden{t: t, name: "descriptors"}
+	g := goldentest.NewSamples(t, "descriptors", *update)
 	d := sampleDescriptor()
 	one := Descriptor{ID: MetaID, Span: SystemSpan(), Epoch: Epoch{1, 1}, Replicas: []Replica{{1, 1, Voter}}, NextReplica: 2}
 	none := Descriptor{ID: 7, Span: UserSpan(), Epoch: Epoch{1, 1}, NextReplica: 1}
@@ -170,44 +135,44 @@ func TestGoldenDescriptors(t *testing.T) {
 		d    Descriptor
 	}{{"every role", d}, {"the meta shard", one}, {"no replicas", none}} {
 		b := AppendDescriptor(nil, &s.d)
-		g.add(s.name, b)
+		g.Bytes(s.name, b)
 		got, err := DecodeDescriptor(b)
 		if err != nil || !sameDescriptor(&got, &s.d) {
 			t.Errorf("%s: decoded %+v, %v", s.name, got, err)
 		}
 	}
 	m := MembershipChange{Shard: 42, Epoch: Epoch{3, 500}, Changes: []Change{{Kind: Promote, Replica: 300}, {Kind: Demote, Replica: 1}}}
-	g.add("a joint change", AppendMembershipChange(nil, &m))
+	g.Bytes("a joint change", AppendMembershipChange(nil, &m))
 	m = MembershipChange{Shard: 42, Epoch: Epoch{3, 500}, Changes: []Change{{Kind: AddLearner, Replica: 301, Node: 15}}}
-	g.add("a learner is added", AppendMembershipChange(nil, &m))
-	g.check()
+	g.Bytes("a learner is added", AppendMembershipChange(nil, &m))
+	g.Check()
 }
 
 func TestGoldenErrors(t *testing.T) {
-	g := &golden{t: t, name: "errors"}
+	g := goldentest.NewSamples(t, "errors", *update)
 	for _, s := range sampleErrors() {
 		b := AppendError(nil, s.err)
-		g.add(s.name, b)
+		g.Bytes(s.name, b)
 		sent, err := DecodeError(b)
 		if err != nil || !sameError(sent, s.err) {
 			t.Errorf("%s: decoded %v, %v", s.name, sent, err)
 		}
 	}
-	g.check()
+	g.Check()
 }
 
 func TestGoldenFrames(t *testing.T) {
-	g := &golden{t: t, name: "frames"}
+	g := goldentest.NewSamples(t, "frames", *update)
 	cluster := ClusterID{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15}
 	server := ServerHandshake{Cluster: cluster, Node: 3, Incarnation: 200, NewestRevision: 300}
 	b := AppendServerHandshake(nil, server)
-	g.add("server handshake", b)
+	g.Bytes("server handshake", b)
 	if got, err := DecodeServerHandshake(b); err != nil || got != server {
 		t.Errorf("server handshake: %+v, %v", got, err)
 	}
 	client := ClientHandshake{Cluster: cluster, Session: 1 << 63, Stream: 5, Node: 6}
 	b = AppendClientHandshake(nil, client)
-	g.add("client handshake", b)
+	g.Bytes("client handshake", b)
 	if got, err := DecodeClientHandshake(b); err != nil || got != client {
 		t.Errorf("client handshake: %+v, %v", got, err)
 	}
@@ -216,7 +181,7 @@ func TestGoldenFrames(t *testing.T) {
 	for i, s := range sampleCommands()[:2] {
 		b = AppendRequest(b, &Request{ID: uint64(i + 1), Target: Target{Shard: 42, EpochVersion: 3, Replica: 4, Term: 77}, Command: AppendCommand(nil, &s.c)})
 	}
-	g.add("requests", b)
+	g.Bytes("requests", b)
 
 	b = BeginResponses(nil, 77)
 	for i, p := range []Response{
@@ -231,13 +196,13 @@ func TestGoldenFrames(t *testing.T) {
 		p.ID = uint64(i + 1)
 		b = AppendResponse(b, &p)
 	}
-	g.add("responses", b)
+	g.Bytes("responses", b)
 	b = BeginResponses(nil, 78)
-	g.add("no responses", b)
+	g.Bytes("no responses", b)
 	if newest, err := DecodeResponses(b, func(Response) { t.Error("a response in a frame without any") }); newest != 78 || err != nil {
 		t.Errorf("no responses: newest %d, %v", newest, err)
 	}
-	g.check()
+	g.Check()
 }
 
 // sameError compares the encodings and types of two errors.

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
@@ -15,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -91,7 +90,7 @@ func goldenRecords() []struct {
 // The golden files pin the bytes on disk: existing stores must stay readable.
 func TestGoldenRecords(t *testing.T) {
 	for _, r := range goldenRecords() {
-		checkGolden(t, r.name, fmt.Sprintf("key   %x\nvalue %x\n", r.key, r.value))
+		goldentest.CheckFile(t, r.name, fmt.Sprintf("key   %x\nvalue %x\n", r.key, r.value), *update)
 	}
 }
 
@@ -107,24 +106,7 @@ func TestGoldenChunks(t *testing.T) {
 	for _, chunk := range export(t, e, 5) {
 		fmt.Fprintf(&text, "%x\n", chunk)
 	}
-	checkGolden(t, "chunks", text.String())
-}
-
-func checkGolden(t *testing.T, name, got string) {
-	t.Helper()
-	path := filepath.Join("testdata", name+".golden")
-	if *update {
-		if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got != string(want) {
-		t.Errorf("%s is written as\n%sand was\n%s", name, got, want)
-	}
+	goldentest.CheckFile(t, "chunks", text.String(), *update)
 }
 
 func TestRecordsReadBack(t *testing.T) {
@@ -187,10 +169,7 @@ func TestReplicas(t *testing.T) {
 		b.PutTombstone(5, Tombstone{NextReplica: 9})
 	})
 	for _, id := range []shard.ID{2, 300} { // have voted, and have no state
-		l, err := e.OpenLog(id, 7)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := openLog(t, e, id, 7)
 		commit(t, e, func(b *Batch) { l.SetHardState(b, raftpb.HardState{Term: 3, Vote: 2}) })
 	}
 	found, err := e.Replicas()

@@ -19,15 +19,15 @@ const advice = `A format of an existing cluster version never changes: keep it, 
 // Samples collects named encodings, and compares them with one golden file.
 type Samples struct {
 	t      testing.TB
-	path   string
+	name   string
 	update bool
 	text   strings.Builder
 }
 
 // NewSamples returns the samples of the file testdata/<name>.golden. name begins with the cluster version,
-// like "v1_". With update, Check writes the file.
+// like "v1_", except for some files of version 1. With update, Check writes the file.
 func NewSamples(t testing.TB, name string, update bool) *Samples {
-	return &Samples{t: t, path: filepath.Join(folder, name+suffix), update: update}
+	return &Samples{t: t, name: name, update: update}
 }
 
 // Bytes adds an encoding, and returns it.
@@ -47,16 +47,24 @@ func (s *Samples) Text(name, format string, args ...any) {
 // Check fails the test if the samples differ from the file.
 func (s *Samples) Check() {
 	s.t.Helper()
-	if s.update {
-		writeFile(s.t, s.path, s.text.String())
+	CheckFile(s.t, s.name, s.text.String(), s.update)
+}
+
+// CheckFile fails the test if got differs from the file testdata/<name>.golden. With update, it writes the
+// file. It is for files with a layout of their own; new formats use Samples.
+func CheckFile(t testing.TB, name, got string, update bool) {
+	t.Helper()
+	path := filepath.Join(folder, name+suffix)
+	if update {
+		writeFile(t, path, got)
 	}
-	want, err := os.ReadFile(s.path)
+	want, err := os.ReadFile(path)
 	if err != nil {
-		s.t.Errorf("%v; -update writes a new golden file", err)
+		t.Errorf("%v; -update writes a new golden file", err)
 		return
 	}
-	if got := s.text.String(); got != string(want) {
-		s.t.Errorf("%s: %s\n%s", s.path, firstDifference(got, string(want)), advice)
+	if got != string(want) {
+		t.Errorf("%s: %s\n%s", path, firstDifference(got, string(want)), advice)
 	}
 }
 

@@ -39,6 +39,23 @@ func (h *fixture) wait(start func(done func())) {
 	}
 }
 
+// await is wait for a method that passes a result to done.
+func await[T any](h *fixture, start func(done func(T, error))) (result T, err error) {
+	h.t.Helper()
+	h.wait(func(done func()) { start(func(got T, e error) { result, err = got, e; done() }) })
+	return result, err
+}
+
+// mustList returns what a method lists. An error fails the test.
+func mustList[T any](h *fixture, start func(done func([]T, error))) []T {
+	h.t.Helper()
+	all, err := await(h, start)
+	if err != nil {
+		h.t.Error(err)
+	}
+	return all
+}
+
 func (h *fixture) register(n router.NodeRecord) (err error) {
 	h.t.Helper()
 	h.wait(func(done func()) { h.RegisterNode(n, func(e error) { err = e; done() }) })
@@ -47,16 +64,12 @@ func (h *fixture) register(n router.NodeRecord) (err error) {
 
 func (h *fixture) update(e router.DirectoryRecord, known []byte) (value []byte, err error) {
 	h.t.Helper()
-	h.wait(func(done func()) {
-		h.UpdateDirectory(e, known, func(v []byte, e error) { value, err = v, e; done() })
-	})
-	return value, err
+	return await(h, func(done func([]byte, error)) { h.UpdateDirectory(e, known, done) })
 }
 
 func (h *fixture) allocate() (id shard.NodeID, err error) {
 	h.t.Helper()
-	h.wait(func(done func()) { h.AllocateNode(func(n shard.NodeID, e error) { id, err = n, e; done() }) })
-	return id, err
+	return await(h, h.AllocateNode)
 }
 
 // bootstrap writes the records of a cluster with the given number of user shards.
@@ -123,24 +136,8 @@ func TestBootstrapRecordsCanBeRead(t *testing.T) {
 	h := newFixture(t)
 	ds := h.bootstrap(25)
 	h.kv.PageRows = 10
-	var rows []DirectoryRow
-	var nodes []router.NodeRecord
-	h.wait(func(done func()) {
-		h.ListDirectory(func(r []DirectoryRow, err error) {
-			if rows = r; err != nil {
-				t.Error(err)
-			}
-			done()
-		})
-	})
-	h.wait(func(done func()) {
-		h.ListNodes(func(n []router.NodeRecord, err error) {
-			if nodes = n; err != nil {
-				t.Error(err)
-			}
-			done()
-		})
-	})
+	rows := mustList(h, h.ListDirectory)
+	nodes := mustList(h, h.ListNodes)
 	if len(rows) != len(ds) {
 		t.Fatalf("%d entries of %d shards", len(rows), len(ds))
 	}
@@ -177,28 +174,18 @@ func TestListRepeatsAPageThatFailedWithoutDoublingRows(t *testing.T) {
 		}
 		return nil, true
 	}
-	h.wait(func(done func()) {
-		h.ListDirectory(func(r []DirectoryRow, err error) {
-			if err != nil || len(r) != 26 {
-				t.Errorf("%d rows, %v", len(r), err)
-			}
-			done()
-		})
-	})
+	if r, err := await(h, h.ListDirectory); err != nil || len(r) != 26 {
+		t.Errorf("%d rows, %v", len(r), err)
+	}
 }
 
 func TestListReportsAMalformedRecord(t *testing.T) {
 	h := newFixture(t)
 	h.bootstrap(2)
 	h.kv.Put(router.DirectoryKey([]byte{2, 9}), []byte{0xff})
-	h.wait(func(done func()) {
-		h.ListDirectory(func(r []DirectoryRow, err error) {
-			if !errors.Is(err, shard.ErrMalformed) {
-				t.Errorf("%d rows, %v", len(r), err)
-			}
-			done()
-		})
-	})
+	if r, err := await(h, h.ListDirectory); !errors.Is(err, shard.ErrMalformed) {
+		t.Errorf("%d rows, %v", len(r), err)
+	}
 }
 
 func TestNoIDIsAllocatedTwice(t *testing.T) {

@@ -19,14 +19,9 @@ func TestClusterVersionNeverFalls(t *testing.T) {
 		{VersionRecord{Minimum: 2, Active: 1}, VersionRecord{Minimum: 7, Active: 2, Raised: []shard.NodeID{1, 3}}},
 	} {
 		h.wait(func(done func()) { h.RaiseClusterVersion(c.target, func(VersionRecord, error) { done() }) })
-		h.wait(func(done func()) {
-			h.ClusterVersion(func(got VersionRecord, err error) {
-				if err != nil || !reflect.DeepEqual(got, c.want) {
-					t.Errorf("after %+v: %+v, %v", c.target, got, err)
-				}
-				done()
-			})
-		})
+		if got, err := await(h, h.ClusterVersion); err != nil || !reflect.DeepEqual(got, c.want) {
+			t.Errorf("after %+v: %+v, %v", c.target, got, err)
+		}
 		if written := h.kv.Get(VersionKey()) != nil; written != (c.want.Minimum > 1) {
 			t.Errorf("after %+v the record exists: %v", c.target, written)
 		}

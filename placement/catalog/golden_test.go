@@ -5,9 +5,9 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -25,19 +25,7 @@ func TestBootstrapBytes(t *testing.T) {
 	for _, w := range BootstrapRecords(first, ds) {
 		fmt.Fprintf(&b, "%x %s\n  %x\n", w.Key, shard.FormatKey(w.Key), w.Value)
 	}
-	const path = "testdata/bootstrap.golden"
-	if *update {
-		if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(b.Bytes(), want) {
-		t.Fatalf("the records' bytes have changed:\n%s\nwant\n%s", b.Bytes(), want)
-	}
+	goldentest.CheckFile(t, "bootstrap", b.String(), *update)
 }
 
 func FuzzDecodeCounter(f *testing.F) {

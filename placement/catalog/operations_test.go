@@ -4,19 +4,18 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func (h *fixture) begin(op Operation) (got Operation, err error) {
 	h.t.Helper()
-	h.wait(func(done func()) { h.BeginOperation(op, func(o Operation, e error) { got, err = o, e; done() }) })
-	return got, err
+	return await(h, func(done func(Operation, error)) { h.BeginOperation(op, done) })
 }
 
 func (h *fixture) mayBegin(id shard.ID) (err error) {
@@ -27,23 +26,7 @@ func (h *fixture) mayBegin(id shard.ID) (err error) {
 
 func (h *fixture) end(id shard.ID, op uint64, state OperationState, reason string) (got Operation, err error) {
 	h.t.Helper()
-	h.wait(func(done func()) {
-		h.EndOperation(id, op, state, reason, 1_700_000_001, func(o Operation, e error) { got, err = o, e; done() })
-	})
-	return got, err
-}
-
-func (h *fixture) operations() (ops []Operation) {
-	h.t.Helper()
-	h.wait(func(done func()) {
-		h.ListOperations(func(got []Operation, err error) {
-			if ops = got; err != nil {
-				h.t.Error(err)
-			}
-			done()
-		})
-	})
-	return ops
+	return await(h, func(done func(Operation, error)) { h.EndOperation(id, op, state, reason, 1_700_000_001, done) })
 }
 
 func TestOneOperationPerShardAtATime(t *testing.T) {
@@ -60,8 +43,8 @@ func TestOneOperationPerShardAtATime(t *testing.T) {
 	if may := h.mayBegin(7); may == nil || may.Error() != err.Error() {
 		t.Fatalf("beginning it returns %v, checking %v", err, may)
 	}
-	if may := h.mayBegin(8); may != nil || len(h.operations()) != 1 {
-		t.Fatalf("on another shard: %v, %+v", may, h.operations())
+	if may := h.mayBegin(8); may != nil || len(mustList(h, h.ListOperations)) != 1 {
+		t.Fatalf("on another shard: %v, %+v", may, mustList(h, h.ListOperations))
 	}
 	other, err := h.begin(Operation{Shard: 8, Target: 3})
 	if err != nil || other.ID <= first.ID {
@@ -80,7 +63,7 @@ func TestOneOperationPerShardAtATime(t *testing.T) {
 	if err != nil || again.ID <= other.ID {
 		t.Fatalf("%+v, %v", again, err)
 	}
-	if got := h.operations(); len(got) != 2 || !same(got[0], again) || !same(got[1], other) {
+	if got := mustList(h, h.ListOperations); len(got) != 2 || !same(got[0], again) || !same(got[1], other) {
 		t.Fatalf("%+v", got)
 	}
 	if got, err := h.end(9, 1, OperationDone, ""); err != nil || got.ID != 0 {
@@ -106,13 +89,13 @@ func TestOnlyEndedOperationsAreForgotten(t *testing.T) {
 	if err != nil || forget(ended) != nil {
 		t.Fatal(err)
 	}
-	if got := h.operations(); len(got) != 1 || !same(got[0], next) {
+	if got := mustList(h, h.ListOperations); len(got) != 1 || !same(got[0], next) {
 		t.Fatalf("the next one was forgotten: %+v", got)
 	}
 	if ended, err = h.end(7, next.ID, OperationFailed, "why"); err != nil || forget(ended) != nil {
 		t.Fatal(err)
 	}
-	if got := h.operations(); len(got) != 0 {
+	if got := mustList(h, h.ListOperations); len(got) != 0 {
 		t.Fatalf("%+v", got)
 	}
 }
@@ -151,16 +134,10 @@ func TestALostAnswerDoesNotBeginAnOperationTwice(t *testing.T) {
 func TestNodeStates(t *testing.T) {
 	h := newFixture(t)
 	set := func(id shard.NodeID, to shard.NodeState) (n router.NodeRecord, err error) {
-		h.wait(func(done func()) {
-			h.SetNodeState(id, to, 5, func(got router.NodeRecord, e error) { n, err = got, e; done() })
-		})
-		return n, err
+		return await(h, func(done func(router.NodeRecord, error)) { h.SetNodeState(id, to, 5, done) })
 	}
 	check := func(id shard.NodeID, to shard.NodeState) (n router.NodeRecord, err error) {
-		h.wait(func(done func()) {
-			h.CheckSetNodeState(id, to, func(got router.NodeRecord, e error) { n, err = got, e; done() })
-		})
-		return n, err
+		return await(h, func(done func(router.NodeRecord, error)) { h.CheckSetNodeState(id, to, done) })
 	}
 	var invalid *shard.InvalidError
 	if _, err := set(2, shard.Draining); !errors.As(err, &invalid) {
@@ -263,19 +240,7 @@ func TestOperationBytes(t *testing.T) {
 	for _, op := range sampleOperations() {
 		fmt.Fprintf(&b, "%x\n  %x\n", operationKey(op.Shard), op.encode())
 	}
-	const path = "testdata/operations.golden"
-	if *update {
-		if err := os.WriteFile(path, b.Bytes(), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	want, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !bytes.Equal(b.Bytes(), want) {
-		t.Fatalf("the records' bytes have changed:\n%s\nwant\n%s", b.Bytes(), want)
-	}
+	goldentest.CheckFile(t, "operations", b.String(), *update)
 }
 
 func FuzzDecodeOperation(f *testing.F) {

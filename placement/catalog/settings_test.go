@@ -14,24 +14,7 @@ import (
 
 func (h *fixture) set(name, text string) (v SettingValue, err error) {
 	h.t.Helper()
-	h.wait(func(done func()) {
-		h.SetSetting(name, text, func(got SettingValue, e error) { v, err = got, e; done() })
-	})
-	return v, err
-}
-
-func (h *fixture) listSettings() []SettingValue {
-	h.t.Helper()
-	var values []SettingValue
-	h.wait(func(done func()) {
-		h.ListSettings(func(got []SettingValue, err error) {
-			if values = got; err != nil {
-				h.t.Error(err)
-			}
-			done()
-		})
-	})
-	return values
+	return await(h, func(done func(SettingValue, error)) { h.SetSetting(name, text, done) })
 }
 
 func TestSettingsAreInOrderWithinTheirBoundsAndDocumented(t *testing.T) {
@@ -127,7 +110,7 @@ func TestSettingValues(t *testing.T) {
 func TestSettingsAreDefaultsUntilSet(t *testing.T) {
 	h := newFixture(t)
 	h.bootstrap(3)
-	for _, v := range h.listSettings() {
+	for _, v := range mustList(h, h.ListSettings) {
 		if v.Set || v.Value != v.Default || v.Err != nil {
 			t.Errorf("%+v", v)
 		}
@@ -135,7 +118,7 @@ func TestSettingsAreDefaultsUntilSet(t *testing.T) {
 	if v, err := h.set(KVRetention, "5s"); err != nil || v.Value != int64(5*time.Second) || !v.Set {
 		t.Fatalf("%+v, %v", v, err)
 	}
-	got := h.listSettings()
+	got := mustList(h, h.ListSettings)
 	if len(got) != len(settings) || got[0].Set || got[1].Name != KVRetention || got[1].Value != int64(5*time.Second) || !got[1].Set || got[1].Err != nil {
 		t.Fatalf("%+v", got)
 	}
@@ -150,7 +133,7 @@ func TestSettingsOfAnotherVersion(t *testing.T) {
 	h.kv.Put(settingKey("kv.future"), []byte("\x01on"))
 	h.kv.Put(settingKey(KVDropRate), []byte("\x01-7"))
 	h.kv.Put(settingKey(KVRetention), []byte("\x0210m"))
-	got := h.listSettings()
+	got := mustList(h, h.ListSettings)
 	var invalid *shard.InvalidError
 	if len(got) != len(settings) || !errors.As(got[0].Err, &invalid) || !errors.Is(got[1].Err, shard.ErrMalformed) {
 		t.Fatalf("%+v", got)

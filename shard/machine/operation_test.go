@@ -6,10 +6,10 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -51,15 +51,7 @@ func TestGoldenOperations(t *testing.T) {
 			t.Errorf("%s: %+v, %+v, %v", s.name, h, c, err)
 		}
 	}
-	const file = "testdata/operations.golden"
-	if *update {
-		if err := os.WriteFile(file, []byte(text.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if want, err := os.ReadFile(file); err != nil || string(want) != text.String() {
-		t.Errorf("%s: %v; got\n%s", file, err, text.String())
-	}
+	goldentest.CheckFile(t, "operations", text.String(), *update)
 }
 
 func TestHeaderFitsItsBound(t *testing.T) {
