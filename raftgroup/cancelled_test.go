@@ -11,10 +11,7 @@ import (
 // A proposal that is cancelled while it waits for its entry never gets into the log. One that is
 // in the log takes effect.
 func TestCancelledProposalsAreDropped(t *testing.T) {
-	c := newCluster(t, 41, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 41, 3)
 	l := c.waitLeader(5)
 	c.isolate(l.id)
 	// Without a quorum one entry stays uncommitted, and everything after it waits.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -73,6 +74,36 @@ func newCluster(t testing.TB, seed uint64, nodes int) *cluster {
 		}
 	})
 	return c
+}
+
+// newStartedCluster returns a running cluster with shard 5 on nodes 1 to 3.
+func newStartedCluster(t testing.TB, seed uint64, nodes int) *cluster {
+	c := newCluster(t, seed, nodes)
+	c.bootstrap(5, 1, 2, 3)
+	c.start()
+	return c
+}
+
+// newWrittenCluster returns a cluster after startAndPut.
+func newWrittenCluster(t testing.TB, seed uint64, nodes int) *cluster {
+	c := newCluster(t, seed, nodes)
+	c.startAndPut()
+	return c
+}
+
+// newAgreedCluster is newWrittenCluster, after all replicas have applied the put.
+func newAgreedCluster(t testing.TB, seed uint64, nodes int) (c *cluster, leader *testNode) {
+	c = newWrittenCluster(t, seed, nodes)
+	c.mustAgree(5)
+	return c, c.waitLeader(5)
+}
+
+// startAndPut starts the cluster with shard 5 on nodes 1 to 3, and writes "k=v" to it.
+func (c *cluster) startAndPut() {
+	c.t.Helper()
+	c.bootstrap(5, 1, 2, 3)
+	c.start()
+	c.put(5, "k=v")
 }
 
 // withoutSupport makes a cluster whose nodes do not support each other. So there are no leases, and no
@@ -182,6 +213,14 @@ func (c *cluster) start() {
 	}
 }
 
+// crashAndStart crashes all nodes at once, and starts them again.
+func (c *cluster) crashAndStart() {
+	for _, n := range c.nodes {
+		n.crash()
+	}
+	c.start()
+}
+
 func (c *cluster) node(id shard.NodeID) *testNode { return c.nodes[id-1] }
 
 // bootstrap writes the first replicas of a shard: replica i on the i-th of nodes.
@@ -229,6 +268,14 @@ func (c *cluster) until(what string, cond func() bool) {
 	if !c.within(time.Minute, cond) {
 		c.t.Fatalf("%v: not within a minute: %s", c.env.Now(), what)
 	}
+}
+
+// untilAll runs the loop until cond holds for all nodes at once.
+func (c *cluster) untilAll(what string, cond func(*testNode) bool) {
+	c.t.Helper()
+	c.until(what, func() bool {
+		return !slices.ContainsFunc(c.nodes, func(n *testNode) bool { return !cond(n) })
+	})
 }
 
 // within runs the loop until cond holds, and reports whether it did so within d.
@@ -378,6 +425,21 @@ func (c *cluster) change(id shard.ID, changes ...shard.Change) error {
 	return result
 }
 
+// mustChange is change for one that the leader has to accept at once.
+func (c *cluster) mustChange(id shard.ID, changes ...shard.Change) {
+	c.t.Helper()
+	if err := c.change(id, changes...); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// transfer asks the node's replica to hand its leadership over.
+func (n *testNode) transfer(id shard.ID, target shard.ReplicaID) *outcome {
+	o := &outcome{}
+	n.group(id).TransferLeader(target, func(err error) { o.err = err; o.calls++ })
+	return o
+}
+
 // converged reports whether all replicas of the leader's descriptor have applied the same
 // entries.
 func (c *cluster) converged(id shard.ID) bool {
@@ -408,11 +470,16 @@ func (c *cluster) mustAgree(id shard.ID) {
 	}
 }
 
+// disconnect cuts both ways between two nodes.
+func (c *cluster) disconnect(a, b shard.NodeID) {
+	c.cut[[2]shard.NodeID{a, b}] = true
+	c.cut[[2]shard.NodeID{b, a}] = true
+}
+
 // isolate cuts all connections of a node, and heal restores all connections.
 func (c *cluster) isolate(id shard.NodeID) {
 	for _, n := range c.nodes {
-		c.cut[[2]shard.NodeID{id, n.id}] = true
-		c.cut[[2]shard.NodeID{n.id, id}] = true
+		c.disconnect(id, n.id)
 	}
 }
 

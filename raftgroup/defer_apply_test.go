@@ -13,12 +13,7 @@ import (
 // waitingAt returns a cluster of three with a shard, its leader, and a follower that has applied
 // everything.
 func waitingAt(t *testing.T, seed uint64) (c *cluster, l, f *testNode) {
-	c = newCluster(t, seed, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l = c.waitLeader(5)
+	c, l = newAgreedCluster(t, seed, 3)
 	return c, l, c.node(l.id%3 + 1)
 }
 
@@ -87,13 +82,7 @@ func TestSnapshotReplacesWaitingEntries(t *testing.T) {
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != f.id || e.msg.Type != raftpb.MsgApp }
 	c.put(5, "k=y")
 	view := l.engine.NewSnapshot()
-	state, _, err := view.State(5)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := raftpb.Message{Type: raftpb.MsgSnap, From: uint64(l.id), To: uint64(f.id), Term: l.machine(5).leadership.Term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-			ConfState: confState(state.Descriptor.Replicas)}}}
+	m := l.snapshotMessage(view, 5, shard.ReplicaID(f.id), l.machine(5).leadership.Term)
 	if err := (&loopTransport{n: l, incarnation: l.incarnation}).stream(f.id, outgoing(&m, false, view)); err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +90,7 @@ func TestSnapshotReplacesWaitingEntries(t *testing.T) {
 		t.Fatal("nothing waits any more when the snapshot is installed")
 	}
 	c.until("the snapshot is installed", func() bool { return f.machine(5).installs == 1 })
-	if n := len(f.group(5).committed.msg.Entries); n > 0 || f.machine(5).Applied().Index != state.Applied {
+	if n := len(f.group(5).committed.msg.Entries); n > 0 || f.machine(5).Applied().Index != m.Snapshot.Metadata.Index {
 		t.Errorf("%d entries wait after the installation, applied is %+v", n, f.machine(5).Applied())
 	}
 	c.filter = nil

@@ -48,9 +48,7 @@ func TestLoneVoterLeadsAtOnce(t *testing.T) {
 
 // Many operations share few entries, and results arrive in the order of the calls.
 func TestProposalsArePackedInOrder(t *testing.T) {
-	c := newCluster(t, 3, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 3, 3)
 	l := c.waitLeader(5)
 	before := l.host.Stats()
 	var all []*outcome
@@ -71,9 +69,7 @@ func TestProposalsArePackedInOrder(t *testing.T) {
 
 // Operations that are larger than an entry of packed ones get an entry each.
 func TestLargeProposals(t *testing.T) {
-	c := newCluster(t, 4, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 4, 3)
 	l := c.waitLeader(5)
 	before := l.host.Stats().Entries
 	big := string(make([]byte, entryBytesMax+1))
@@ -94,9 +90,7 @@ func TestLargeProposals(t *testing.T) {
 }
 
 func TestProposalsForAnotherTermAreRefused(t *testing.T) {
-	c := newCluster(t, 5, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 5, 3)
 	l := c.waitLeader(5)
 	term := l.machine(5).leadership.Term
 	for _, n := range c.nodes {
@@ -108,8 +102,7 @@ func TestProposalsForAnotherTermAreRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.until("refused", func() bool { return calls == 1 })
-			var nl *shard.NotLeaderError
-			if !errors.As(got, &nl) || nl.Shard != 5 || nl.Leader.Node != l.id || nl.Leader.Term != term {
+			if nl, ok := errors.AsType[*shard.NotLeaderError](got); !ok || nl.Shard != 5 || nl.Leader.Node != l.id || nl.Leader.Term != term {
 				t.Errorf("node %d, term %d: %v", n.id, at, got)
 			}
 		}
@@ -167,9 +160,7 @@ func TestBudgets(t *testing.T) {
 
 func TestLostMessages(t *testing.T) {
 	for seed := range uint64(5) {
-		c := newCluster(t, seed, 3)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
+		c := newStartedCluster(t, seed, 3)
 		c.lossPercent = 20
 		for i := range 60 {
 			c.put(5, fmt.Sprintf("k%d=%d", i%5, i))
@@ -199,10 +190,7 @@ func TestRestartWithLossOfUnsyncedData(t *testing.T) {
 				}
 			}
 			if round%2 == 0 {
-				for _, n := range c.nodes {
-					n.crash()
-				}
-				c.start()
+				c.crashAndStart()
 			} else {
 				n := c.waitLeader(5)
 				n.crash()
@@ -224,9 +212,7 @@ func TestRestartWithLossOfUnsyncedData(t *testing.T) {
 // The proposals of a leader that is cut off are dropped when another entry is applied in their
 // place. They never take effect.
 func TestDeposedLeadersProposalsAreDropped(t *testing.T) {
-	c := newCluster(t, 7, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 7, 3)
 	c.put(5, "k=1")
 	old := c.waitLeader(5)
 	c.isolate(old.id)
@@ -264,9 +250,7 @@ func TestDeposedLeadersProposalsAreDropped(t *testing.T) {
 // Entries above the end of the new leader's log are dropped too, without another proposal that
 // reaches their index.
 func TestEntriesAboveTheNewLogAreDropped(t *testing.T) {
-	c := newCluster(t, 17, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 17, 3)
 	c.put(5, "k=1")
 	old := c.waitLeader(5)
 	c.isolate(old.id)
@@ -288,9 +272,7 @@ func TestEntriesAboveTheNewLogAreDropped(t *testing.T) {
 // No read of a deposed leader is served from an old state, although it does not know that it was
 // deposed.
 func TestDeposedLeaderServesNoReads(t *testing.T) {
-	c := newCluster(t, 8, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 8, 3)
 	c.put(5, "k=old")
 	old := c.waitLeader(5)
 	c.isolate(old.id)
@@ -326,20 +308,16 @@ func TestDeposedLeaderServesNoReads(t *testing.T) {
 
 // Reads follow transfers of leadership, and see every acknowledged write.
 func TestReadAfterLeaderChange(t *testing.T) {
-	c := newCluster(t, 9, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 9, 3)
 	for i := range 12 {
 		c.put(5, fmt.Sprintf("k=%d", i))
 		l := c.waitLeader(5)
 		to := shard.ReplicaID(uint64(l.id)%3 + 1)
-		var result error
-		done := false
-		l.group(5).TransferLeader(to, func(err error) { result, done = err, true })
+		moved := l.transfer(5, to)
 		early := l.read(5, "k")
-		c.until("transferred", func() bool { return done })
-		if result != nil {
-			t.Fatal(result)
+		c.until("transferred", moved.done)
+		if moved.err != nil {
+			t.Fatal(moved.err)
 		}
 		c.until("the successor leads", func() bool { n := c.leader(5); return n != nil && n != l })
 		if got := c.leader(5).id; got != shard.NodeID(to) {
@@ -354,16 +332,12 @@ func TestReadAfterLeaderChange(t *testing.T) {
 }
 
 func TestTransferIsRefused(t *testing.T) {
-	c := newCluster(t, 10, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 10, 3)
 	l := c.waitLeader(5)
 	refusal := func(n *testNode, to shard.ReplicaID) error {
-		var result error
-		done := false
-		n.group(5).TransferLeader(to, func(err error) { result, done = err, true })
-		c.until("answered", func() bool { return done })
-		return result
+		o := n.transfer(5, to)
+		c.until("answered", o.done)
+		return o.err
 	}
 	var nl *shard.NotLeaderError
 	var invalid *shard.InvalidError
@@ -380,13 +354,11 @@ func TestTransferIsRefused(t *testing.T) {
 	// another term. Proposals that waited were meant for the term before.
 	to := shard.NodeID(uint64(l.id)%3 + 1)
 	c.isolate(to)
-	done := false
-	var result error
-	l.group(5).TransferLeader(shard.ReplicaID(to), func(err error) { result, done = err, true })
+	moved := l.transfer(5, shard.ReplicaID(to))
 	o := l.propose(5, "k=v")
-	c.until("given up", func() bool { return done })
-	if !errors.Is(result, shard.ErrDropped) {
-		t.Errorf("result %v", result)
+	c.until("given up", moved.done)
+	if !errors.Is(moved.err, shard.ErrDropped) {
+		t.Errorf("result %v", moved.err)
 	}
 	c.until("refused", o.done)
 	if !errors.As(o.err, &nl) {
@@ -399,9 +371,7 @@ func TestTransferIsRefused(t *testing.T) {
 func TestLostReadIsRetried(t *testing.T) {
 	c := newCluster(t, 11, 3)
 	c.withoutSupport()
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	l := c.waitLeader(5)
 	contexts := map[string]bool{}
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool {
@@ -420,10 +390,7 @@ func TestLostReadIsRetried(t *testing.T) {
 
 // All reads that wait share one ReadIndex.
 func TestReadsAreBatched(t *testing.T) {
-	c := newCluster(t, 12, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 12, 3)
 	l := c.waitLeader(5)
 	before := l.host.Stats()
 	var all []*outcome
@@ -519,14 +486,7 @@ func TestCorruptionStopsReplica(t *testing.T) {
 		t.Errorf("the corrupt operation: %v", bad.err)
 	}
 	_ = good
-	c.until("all replicas have stopped", func() bool {
-		for _, n := range c.nodes {
-			if n.machine(5).stopped == nil {
-				return false
-			}
-		}
-		return true
-	})
+	c.untilAll("all replicas have stopped", func(n *testNode) bool { return n.machine(5).stopped != nil })
 	for _, n := range c.nodes {
 		if err := n.group(5).Status().Err; !errors.Is(err, shard.ErrStopped) || !errors.Is(err, errCorrupt) {
 			t.Errorf("node %d: status %v", n.id, err)
@@ -608,10 +568,7 @@ func TestManyGroupsElect(t *testing.T) {
 }
 
 func TestStatus(t *testing.T) {
-	c := newCluster(t, 16, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 16, 3)
 	l := c.waitLeader(5)
 	c.until("published", func() bool {
 		s := l.group(5).Status()
@@ -636,10 +593,7 @@ func TestStatus(t *testing.T) {
 // A node reports on thousands of sleeping groups every second, so their status allocates nothing. It says which
 // members' nodes live, although the members are silent.
 func TestStatusAsleep(t *testing.T) {
-	c := newCluster(t, 95, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 95, 3)
 	l := c.waitLeader(5)
 	g := l.group(5)
 	c.until("the leader sleeps", func() bool { return g.Status().Asleep })
@@ -657,12 +611,7 @@ func TestStatusAsleep(t *testing.T) {
 
 // A leader sends no entries ahead to a node that does not answer.
 func TestPeerUnreachable(t *testing.T) {
-	c := newCluster(t, 20, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 20, 3)
 	far := shard.NodeID(uint64(l.id)%3 + 1)
 	state := func() (probing bool) {
 		l.group(5).raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {

@@ -10,12 +10,7 @@ import (
 // leader's notice of its removal may be lost. So it must inquire too, or its data would stay
 // until the node is started again.
 func TestStoppedReplicaInquires(t *testing.T) {
-	c := newCluster(t, 48, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 48)
 	c.mustAgree(5)
 	from.machine(5).corrupt = true
 	c.put(5, "k=w")

@@ -15,24 +15,18 @@ import (
 
 func mustBeNotReady(t *testing.T, what string, err error, text string) {
 	t.Helper()
-	var notReady *shard.NotReadyError
-	if !errors.As(err, &notReady) || notReady.Shard != 5 || !strings.Contains(notReady.Reason, text) {
+	if notReady, ok := errors.AsType[*shard.NotReadyError](err); !ok || notReady.Shard != 5 || !strings.Contains(notReady.Reason, text) {
 		t.Errorf("%s: %v, want a NotReadyError about %q", what, err, text)
 	}
 }
 
 // A learner becomes a voter only when it is caught up and answers.
 func TestPromotionNeedsALearnerThatIsReady(t *testing.T) {
-	c := newCluster(t, 41, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 41, 4)
 	next := c.descriptor(5).NextReplica
 	promote := shard.Change{Kind: shard.Promote, Replica: next}
 	c.snapshotDelay = 2 * time.Second
-	if err := c.change(5, shard.Change{Kind: shard.AddLearner, Replica: next, Node: 4}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.AddLearner, Replica: next, Node: 4})
 	mustBeNotReady(t, "a learner of which nothing is known", c.change(5, promote), "not caught up")
 	c.until("it is heard from", func() bool { return len(c.waitLeader(5).group(5).outgoingSnapshots.deliveries) > 0 })
 	mustBeNotReady(t, "a learner that waits for its snapshot", c.change(5, promote), "not caught up")
@@ -56,10 +50,7 @@ func TestPromotionNeedsALearnerThatIsReady(t *testing.T) {
 
 // No change may leave the shard without a live majority.
 func TestMajorityIsNotLost(t *testing.T) {
-	c := newCluster(t, 42, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 42, 4)
 	l := c.waitLeader(5)
 	dead, other := c.node(l.id%3+1), c.node((l.id+1)%3+1)
 	c.addLearner(5, 4)
@@ -89,16 +80,11 @@ func TestMajorityIsNotLost(t *testing.T) {
 // changes of leadership.
 func TestJointStateIsFinishedByWhoeverLeads(t *testing.T) {
 	for _, crash := range []bool{false, true} {
-		c := newCluster(t, 43, 4)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
-		c.put(5, "k=v")
+		c := newWrittenCluster(t, 43, 4)
 		added := c.addLearner(5, 4)
 		l := c.waitLeader(5)
 		out := c.node(l.id%3 + 1)
-		if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, out.id)}); err != nil {
-			t.Fatal(err)
-		}
+		c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, out.id)})
 		joint := c.env.Now()
 		if crash {
 			l.crash()
@@ -138,9 +124,7 @@ func TestDemotedLeaderHandsOver(t *testing.T) {
 		old := c.replicaOn(5, l.id)
 		// No other replica can take over yet, so the test can try to leave.
 		c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
-		if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: old}); err != nil {
-			t.Fatal(err)
-		}
+		c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: old})
 		var refused error
 		c.until("leaving is refused", func() bool {
 			refused = c.change(5, shard.Change{Kind: shard.LeaveJoint})
@@ -164,10 +148,7 @@ func TestDemotedLeaderHandsOver(t *testing.T) {
 // worse than others. The leader wins the next election, and must try the others too.
 func TestDemotedLeaderTriesAllTargets(t *testing.T) {
 	for seed := range uint64(8) {
-		c := newCluster(t, 300+seed, 4)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
-		c.put(5, "k=v")
+		c := newWrittenCluster(t, 300+seed, 4)
 		added := c.addLearner(5, 4)
 		c.mustAgree(5)
 		l := c.waitLeader(5)
@@ -177,14 +158,11 @@ func TestDemotedLeaderTriesAllTargets(t *testing.T) {
 		}
 		for _, n := range c.nodes {
 			if n != l && n != first {
-				c.cut[[2]shard.NodeID{first.id, n.id}] = true
-				c.cut[[2]shard.NodeID{n.id, first.id}] = true
+				c.disconnect(first.id, n.id)
 			}
 		}
 		term := l.machine(5).leadership.Term
-		if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, l.id)}); err != nil {
-			t.Fatal(err)
-		}
+		c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, l.id)})
 		c.until("it is left", func() bool { n := c.leader(5); return n != nil && !n.machine(5).Descriptor().IsJoint() })
 		if now := c.waitLeader(5).machine(5).leadership.Term; now > term+12 {
 			t.Errorf("it took %d terms", now-term)
@@ -224,24 +202,16 @@ func TestHandoverBacksOff(t *testing.T) {
 // Leadership is not transferred to a replica that cannot take it, and no membership change begins
 // during a transfer.
 func TestTransferNeedsATargetThatIsReady(t *testing.T) {
-	c := newCluster(t, 45, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 45, 4)
 	l := c.waitLeader(5)
 	silent, other := c.node(l.id%3+1), c.node((l.id+1)%3+1)
-	transfer := func(to shard.ReplicaID) *outcome {
-		o := &outcome{}
-		l.group(5).TransferLeader(to, func(err error) { o.err = err; o.calls++ })
-		return o
-	}
 	silent.crash()
 	c.runFor(3 * time.Second)
-	o := transfer(shard.ReplicaID(silent.id))
+	o := l.transfer(5, shard.ReplicaID(silent.id))
 	c.until("answered", o.done)
 	mustBeNotReady(t, "to one that is silent", o.err, "cannot lead now")
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.msg.Type != raftpb.MsgTimeoutNow }
-	o = transfer(shard.ReplicaID(other.id))
+	o = l.transfer(5, shard.ReplicaID(other.id))
 	mustBeNotReady(t, "a change during a transfer", c.change(5, shard.Change{Kind: shard.AddLearner, Replica: 4, Node: 4}), "being transferred")
 	c.until("given up", o.done)
 	c.filter = nil
@@ -249,7 +219,7 @@ func TestTransferNeedsATargetThatIsReady(t *testing.T) {
 	if l = c.waitLeader(5); l == other { // either of the two may lead in the next term
 		other = c.node(6 - silent.id - l.id)
 	}
-	o = transfer(shard.ReplicaID(other.id))
+	o = l.transfer(5, shard.ReplicaID(other.id))
 	c.until("handed over", o.done)
 	if o.err != nil {
 		t.Error(o.err)
@@ -258,15 +228,10 @@ func TestTransferNeedsATargetThatIsReady(t *testing.T) {
 
 // The order to take over may arrive together with the commit of a membership change.
 func TestTransferRightAfterAChange(t *testing.T) {
-	c := newCluster(t, 45, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 45, 4)
 	for id := shard.ReplicaID(4); id < 14; id++ {
 		for _, change := range []shard.Change{{Kind: shard.AddLearner, Replica: id, Node: 4}, {Kind: shard.RemoveLearner, Replica: id}} {
-			if err := c.change(5, change); err != nil {
-				t.Fatal(err)
-			}
+			c.mustChange(5, change)
 			l, o := c.waitLeader(5), &outcome{}
 			target := c.node(l.id%3 + 1)
 			target.env.pause()
@@ -295,8 +260,7 @@ func lostCommitAfterRemoval(t testing.TB) error {
 	gone := c.node(3 - l.id)
 	old := c.replicaOn(5, gone.id)
 	err := c.change(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
-	var invalid *shard.InvalidError
-	if errors.As(err, &invalid) {
+	if _, ok := errors.AsType[*shard.InvalidError](err); ok {
 		// It votes, and has to be demoted first.
 		c.changeUntilApplied(5, shard.Change{Kind: shard.Demote, Replica: old})
 		c.changeUntilApplied(5, shard.Change{Kind: shard.LeaveJoint})

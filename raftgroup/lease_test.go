@@ -16,9 +16,7 @@ import (
 // leader's node and the other two.
 func (c *cluster) startShard() (leader, a, b *testNode) {
 	c.t.Helper()
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	c.mustAgree(5)
 	leader = c.waitLeader(5)
 	a, b = c.node(leader.id%3+1), c.node((leader.id+1)%3+1)
@@ -72,9 +70,7 @@ func (c *cluster) briefSupport() {
 func leaseByOneHalf(t testing.TB) error {
 	c := newCluster(t, 61, 4)
 	c.briefSupport()
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	added, l := c.addLearner(5, 4), c.waitLeader(5)
 	c.mustAgree(5)
 	joint := l.machine(5).Applied().Index + 1

@@ -14,12 +14,7 @@ import (
 // be applied. The shard is idle, so it would wait forever: no other membership change, no way
 // out of a joint configuration, no transfer of leadership.
 func TestLostMembershipChangeBlocksNothing(t *testing.T) {
-	c := newCluster(t, 47, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 47, 4)
 	c.isolate(l.id)
 	var lost []*outcome
 	for range 4 { // each is too large to share an entry
@@ -37,16 +32,14 @@ func TestLostMembershipChangeBlocksNothing(t *testing.T) {
 		t.Fatalf("the lost change: %v", change.err)
 	}
 	c.mustAgree(5)
-	handed := &outcome{}
-	c.leader(5).group(5).TransferLeader(shard.ReplicaID(l.id), func(err error) { handed.err = err; handed.calls++ })
+	handed := c.leader(5).transfer(5, shard.ReplicaID(l.id))
 	c.until("the first one leads again", func() bool { return handed.done() && c.leader(5) == l })
 	c.mustAgree(5)
 	if err := c.change(5, add.Changes...); err != nil {
 		t.Errorf("a change after it: %v", err)
 	}
 	c.runFor(3 * time.Second) // so that the next leader has been heard from
-	back := &outcome{}
-	l.group(5).TransferLeader(shard.ReplicaID(l.id%3+1), func(err error) { back.err = err; back.calls++ })
+	back := l.transfer(5, shard.ReplicaID(l.id%3+1))
 	c.until("handed over", back.done)
 	if back.err != nil {
 		t.Errorf("a transfer after it: %v", back.err)

@@ -15,9 +15,7 @@ import (
 func (c *cluster) addLearner(id shard.ID, node shard.NodeID) shard.ReplicaID {
 	c.t.Helper()
 	next := c.waitLeader(id).machine(id).state.Descriptor.NextReplica
-	if err := c.change(id, shard.Change{Kind: shard.AddLearner, Replica: next, Node: node}); err != nil {
-		c.t.Fatal(err)
-	}
+	c.mustChange(id, shard.Change{Kind: shard.AddLearner, Replica: next, Node: node})
 	c.until(fmt.Sprintf("the learner on node %d has caught up", node), func() bool {
 		m, l := c.node(node).machine(id), c.waitLeader(id)
 		return m != nil && m.state != nil && m.Applied() == l.machine(id).Applied() && l.group(id).followers().isCaughtUp(next)
@@ -38,13 +36,9 @@ func TestOneVoterBecomesThree(t *testing.T) {
 			c.lossPercent = 10
 		}
 		r2, r3 := c.addLearner(5, 2), c.addLearner(5, 3)
-		if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: r2}, shard.Change{Kind: shard.Promote, Replica: r3}); err != nil {
-			t.Fatal(err)
-		}
+		c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: r2}, shard.Change{Kind: shard.Promote, Replica: r3})
 		c.put(5, "joint=yes")
-		if err := c.change(5, shard.Change{Kind: shard.LeaveJoint}); err != nil {
-			t.Fatal(err)
-		}
+		c.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
 		c.put(5, "after=yes")
 		c.lossPercent = 0
 		c.mustAgree(5)
@@ -67,30 +61,21 @@ func TestOneVoterBecomesThree(t *testing.T) {
 
 // A voter leaves by way of a joint change and as a learner.
 func TestVoterIsReplaced(t *testing.T) {
-	c := newCluster(t, 21, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 21, 4)
 	added := c.addLearner(5, 4)
 	l := c.waitLeader(5)
 	leaves := shard.ReplicaID(uint64(l.id)%3 + 1)
-	if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: leaves}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: leaves})
 	// While joint nothing but leaving is accepted.
 	var invalid *shard.InvalidError
 	if err := c.change(5, shard.Change{Kind: shard.RemoveLearner, Replica: leaves}); !errors.As(err, &invalid) {
 		t.Errorf("a simple change while joint: %v", err)
 	}
-	if err := c.change(5, shard.Change{Kind: shard.LeaveJoint}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
 	if err := c.change(5, shard.Change{Kind: shard.LeaveJoint}); !errors.As(err, &invalid) {
 		t.Errorf("a second leave: %v", err)
 	}
-	if err := c.change(5, shard.Change{Kind: shard.RemoveLearner, Replica: leaves}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.RemoveLearner, Replica: leaves})
 	c.put(5, "k=w")
 	c.mustAgree(5)
 	if _, ok := c.leader(5).machine(5).state.Descriptor.Replica(leaves); ok {
@@ -116,8 +101,7 @@ func TestMembershipRefusals(t *testing.T) {
 	}
 	first := propose(term, epoch, shard.Change{Kind: shard.AddLearner, Replica: 3, Node: 3})
 	second := propose(term, epoch, shard.Change{Kind: shard.AddLearner, Replica: 3, Node: 3})
-	busy := &outcome{}
-	l.group(5).TransferLeader(shard.ReplicaID(uint64(l.id)%2+1), func(err error) { busy.err = err; busy.calls++ })
+	busy := l.transfer(5, shard.ReplicaID(uint64(l.id)%2+1))
 	c.until("decided", func() bool { return first.done() && second.done() && busy.done() })
 	if first.err != nil || !errors.Is(second.err, shard.ErrDropped) || !errors.Is(busy.err, shard.ErrDropped) {
 		t.Errorf("first %v, second %v, transfer %v", first.err, second.err, busy.err)
@@ -153,9 +137,7 @@ func TestMembershipRefusals(t *testing.T) {
 		t.Error("the machine left the joint configuration")
 	}
 	// Were raft's configuration another, this would stop the replicas.
-	if err := c.change(5, shard.Change{Kind: shard.LeaveJoint}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.LeaveJoint})
 	c.mustAgree(5)
 	for _, n := range c.nodes {
 		if err := n.machine(5).stopped; err != nil {
@@ -199,9 +181,7 @@ func TestUninitializedReplica(t *testing.T) {
 	n := c.node(2)
 	deliver := func(m raftpb.Message) {
 		m.From, m.To = 1, 2
-		if err := n.host.Receive(1, appendMessage(nil, 7, nil, &m, 0, messageBytes(7, nil, &m, 0))); err != nil {
-			t.Fatal(err)
-		}
+		n.deliver(1, 7, m)
 	}
 	var votes []raftpb.Message
 	c.onSend = func(from *testNode, e *envelope) {
@@ -231,9 +211,7 @@ func TestUninitializedReplica(t *testing.T) {
 	// It must not vote for another in the same term.
 	deliver(raftpb.Message{Type: raftpb.MsgVote, Term: 4, Index: 12, LogTerm: 3})
 	m := raftpb.Message{Type: raftpb.MsgVote, From: 3, To: 2, Term: 4, Index: 12, LogTerm: 3}
-	if err := n.host.Receive(1, appendMessage(nil, 7, nil, &m, 0, messageBytes(7, nil, &m, 0))); err != nil {
-		t.Fatal(err)
-	}
+	n.deliver(1, 7, m)
 	c.until("it answers", func() bool { return len(votes) >= 2 })
 	c.runFor(time.Second)
 	for _, v := range votes[1:] {
@@ -245,9 +223,7 @@ func TestUninitializedReplica(t *testing.T) {
 	dropped := n.host.Stats().MessagesDropped
 	for _, to := range []uint64{1, 3} {
 		m := raftpb.Message{Type: raftpb.MsgHeartbeat, From: 4, To: to, Term: 9}
-		if err := n.host.Receive(1, appendMessage(nil, 7, nil, &m, 0, messageBytes(7, nil, &m, 0))); err != nil {
-			t.Fatal(err)
-		}
+		n.deliver(1, 7, m)
 	}
 	if got := n.host.Stats().MessagesDropped - dropped; got != 2 {
 		t.Errorf("%d messages to other replicas were dropped, want 2", got)

@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
-
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // A turn takes a large snapshot out of the mailbox together with other mail. That mail must wait
@@ -13,15 +11,8 @@ import (
 // append entries to a log that is not the installed one yet, and would never see the end of the
 // installation.
 func TestMailTakenWithLargeSnapshotWaits(t *testing.T) {
-	c := newCluster(t, 36, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c, far := newLaggingCluster(t, 36, 10<<10)
 	l := c.waitLeader(5)
-	far := c.node(shard.NodeID(uint64(l.id)%3 + 1))
-	c.leaveBehind(5, far, 10<<10)
-	l = c.waitLeader(5)
 	g := far.group(5)
 	c.heal()
 	sent := c.snapshotsSent
@@ -44,9 +35,7 @@ func TestMailTakenWithLargeSnapshotWaits(t *testing.T) {
 	}
 	m := raftpb.Message{Type: raftpb.MsgApp, From: uint64(l.id), To: uint64(far.id), Term: l.machine(5).leadership.Term,
 		Index: at.Applied, LogTerm: at.AppliedTerm, Entries: entries}
-	if err := far.host.Receive(l.id, appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0))); err != nil {
-		t.Fatal(err)
-	}
+	far.deliver(l.id, 5, m)
 	c.until("the snapshot is installed", func() bool { return far.machine(5).installs > 0 && !g.incomingSnapshot.receiving.Load() })
 	c.put(5, "after=snapshot")
 	c.mustAgree(5)

@@ -10,10 +10,7 @@ import (
 // The proposals of a leader that has lost its quorum for good end, and return their bytes to the
 // budget.
 func TestProposalsWithoutQuorumEnd(t *testing.T) {
-	c := newCluster(t, 37, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 37, 3)
 	l := c.waitLeader(5)
 	c.isolate(l.id)
 	o := l.propose(5, "k=w")

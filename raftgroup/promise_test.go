@@ -24,8 +24,7 @@ func promotedLearner(t testing.TB) error {
 	c.changeUntilApplied(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: c.replicaOn(5, demoted.id)})
 	c.changeUntilApplied(5, shard.Change{Kind: shard.LeaveJoint})
 	c.until("the candidate knows the new voters", func() bool { return candidate.machine(5).Applied() == l.machine(5).Applied() })
-	c.cut[[2]shard.NodeID{l.id, candidate.id}] = true
-	c.cut[[2]shard.NodeID{candidate.id, l.id}] = true
+	c.disconnect(l.id, candidate.id)
 	return c.leaseConflict(5, 10*time.Second)
 }
 
@@ -35,9 +34,7 @@ func lateAnswer(t testing.TB) error {
 	c := newCluster(t, 66, 3)
 	c.briefSupport()
 	l, voter, candidate := c.startShard()
-	for _, way := range [][2]shard.NodeID{{l.id, candidate.id}, {candidate.id, l.id}} {
-		c.cut[way] = true
-	}
+	c.disconnect(l.id, candidate.id)
 	voter.env.stuck = "storage sync"
 	l.propose(5, "k=w")
 	c.runFor(10 * time.Millisecond)
@@ -60,8 +57,7 @@ func lateRelease(t testing.TB) error {
 	c.until("there is a later term", func() bool { return l.group(5).Term() > term })
 	c.leadBy(l)
 	c.awaitPromises(l, voter, candidate)
-	c.cut[[2]shard.NodeID{l.id, candidate.id}] = true
-	c.cut[[2]shard.NodeID{candidate.id, l.id}] = true
+	c.disconnect(l.id, candidate.id)
 	c.until("the candidate is free", func() bool { return candidate.group(5).promise.term == 0 })
 	c.until("the others sleep", func() bool { return l.group(5).Status().Asleep && voter.group(5).Status().Asleep })
 	if err := voter.host.Receive(l.id, appendRelease(nil, 5, l.group(5).replica, term)); err != nil {
@@ -77,8 +73,7 @@ func promiseToRemovedLeader(t testing.TB) error {
 	old, follower, next := c.startShard()
 	removed := c.replicaOn(5, old.id)
 	for _, n := range []*testNode{next, c.node(4)} {
-		c.cut[[2]shard.NodeID{n.id, follower.id}] = true
-		c.cut[[2]shard.NodeID{follower.id, n.id}] = true
+		c.disconnect(n.id, follower.id)
 	}
 	c.leadBy(next)
 	added := c.addLearner(5, 4)

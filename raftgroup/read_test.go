@@ -14,9 +14,7 @@ import (
 // A node with the maximum of waiting reads accepts no more of them. It still accepts
 // confirmations, of which there are few, and on which all writes depend.
 func TestConfirmationsAreAcceptedWhenReadsAreNot(t *testing.T) {
-	c := newCluster(t, 21, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 21, 3)
 	l := c.waitLeader(5)
 	c.put(5, "k=v")
 	g := l.group(5)

@@ -45,12 +45,7 @@ func TestSupersededAppends(t *testing.T) {
 // The next entry leaves in the message that tells of the commit before it. So a busy group sends
 // one append per entry and follower, not two.
 func TestCommitTravelsWithTheNextEntry(t *testing.T) {
-	c := newCluster(t, 41, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 41, 3)
 	before := l.host.Stats()
 	const entries = 50
 	last := l.propose(5, "k=v")
@@ -70,12 +65,7 @@ func TestCommitTravelsWithTheNextEntry(t *testing.T) {
 // Followers learn of a commit with the next entry, or with a heartbeat if there is none. Only the
 // commit of an urgent entry has a message of its own.
 func TestCommitWaitsForTheNextEntry(t *testing.T) {
-	c := newCluster(t, 42, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 42, 3)
 	f := c.node(l.id%3 + 1)
 	empty := 0
 	c.onSend = func(from *testNode, e *envelope) {
@@ -102,12 +92,7 @@ func TestCommitWaitsForTheNextEntry(t *testing.T) {
 
 // An append that is lost on the way to all followers is sent again.
 func TestLostAppendIsRepeated(t *testing.T) {
-	c := newCluster(t, 44, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 44, 3)
 	lost := 0
 	c.filter = func(from, _ shard.NodeID, e *envelope) bool {
 		if from == l.id && len(e.msg.Entries) > 0 && lost < 2 {
@@ -125,12 +110,7 @@ func TestLostAppendIsRepeated(t *testing.T) {
 
 // Probes are always sent, because raft waits for the answer.
 func TestProbesAreAlwaysSent(t *testing.T) {
-	c := newCluster(t, 43, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	_, l := newAgreedCluster(t, 43, 3)
 	g := l.group(5)
 	m := raftpb.Message{Type: raftpb.MsgApp, To: uint64(l.id%3 + 1), Term: l.machine(5).leadership.Term}
 	if !g.commitCanWait(&m) {
@@ -149,12 +129,7 @@ func TestProbesAreAlwaysSent(t *testing.T) {
 // A follower may owe so many answers that raft sends it no further entry. Then empty appends are
 // sent: they bring the answer.
 func TestAppendsToThrottledFollowersAreSent(t *testing.T) {
-	c := newCluster(t, 45, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 45, 3)
 	f := c.node(l.id%3 + 1)
 	lost := 0
 	c.filter = func(from, to shard.NodeID, e *envelope) bool {

@@ -25,11 +25,7 @@ func (n *testNode) recoverAlone(old, replica shard.ReplicaID) {
 	if err := n.engine.StageRecovery(b, old, replica, d); err != nil {
 		n.c.t.Fatal(err)
 	}
-	done := false
-	if err := n.engine.CommitSync(b, 0, func() { done = true }); err != nil {
-		n.c.t.Fatal(err)
-	}
-	n.c.until("it is durable", func() bool { return done })
+	n.commitSync(b)
 }
 
 // A replica is recovered after its shard has lost the majority. It commits its whole log,
@@ -40,12 +36,7 @@ func TestRecoveredReplica(t *testing.T) {
 	for _, kind := range []string{"write", "membership"} {
 		t.Run(kind, func(t *testing.T) {
 			const recovered = 500 + shard.RecoveryJump
-			c := newCluster(t, 140, 4)
-			c.bootstrap(5, 1, 2, 3)
-			c.start()
-			c.put(5, "k=v")
-			c.mustAgree(5)
-			l := c.waitLeader(5)
+			c, l := newAgreedCluster(t, 140, 4)
 			left := c.node(l.id%3 + 1)
 			lost := c.node(6 - l.id - left.id)
 			c.isolate(lost.id)
@@ -65,8 +56,8 @@ func TestRecoveredReplica(t *testing.T) {
 				if o.err != nil {
 					t.Fatal(o.err)
 				}
-			} else if err := c.change(5, shard.Change{Kind: shard.AddLearner, Replica: 4, Node: 4}); err != nil {
-				t.Fatal(err)
+			} else {
+				c.mustChange(5, shard.Change{Kind: shard.AddLearner, Replica: 4, Node: 4})
 			}
 			applied, last := left.machine(5).Applied().Index, func() uint64 { i, _ := left.group(5).log.LastIndex(); return i }()
 			if last <= applied {
@@ -99,9 +90,7 @@ func TestRecoveredReplica(t *testing.T) {
 			}
 			c.mustRead(5, "new", "line")
 			c.addLearner(5, l.id)
-			if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: recovered + 1}); err != nil {
-				t.Fatal(err)
-			}
+			c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: recovered + 1})
 			c.mustAgree(5)
 			c.runFor(3 * time.Second)
 			c.put(5, "more=writes")

@@ -66,6 +66,13 @@ func (c *cluster) replaceVoter(id shard.ID, from, to shard.NodeID) shard.Replica
 	return old
 }
 
+// newDemotedCluster returns four nodes. Node 4 has replaced the voter of shard 5 on from, which is left as learner old.
+func newDemotedCluster(t testing.TB, seed uint64) (c *cluster, from *testNode, old shard.ReplicaID) {
+	c = newWrittenCluster(t, seed, 4)
+	from = c.node(c.waitLeader(5).id%3 + 1)
+	return c, from, c.replaceVoter(5, from.id, 4)
+}
+
 // holds returns what a node has of a shard.
 func (n *testNode) holds(id shard.ID) (what []string) {
 	n.c.t.Helper()
@@ -81,13 +88,7 @@ func (n *testNode) holds(id shard.ID) (what []string) {
 			what = append(what, fmt.Sprintf("records of replica %d", r.Replica))
 		}
 	}
-	v := n.engine.NewView()
-	defer v.Close()
-	rows, _, err := v.Scan(storage.ScanOptions{Span: testSpan(id), At: shard.MaxRevision, RowsMax: 1})
-	if err != nil {
-		n.c.t.Fatal(err)
-	}
-	if len(rows) > 0 {
+	if n.rows(testSpan(id)) > 0 {
 		what = append(what, "data")
 	}
 	return what
@@ -135,10 +136,7 @@ func TestRemovedReplicaLeavesNothing(t *testing.T) {
 		c.put(6, "after=removal")
 		c.mustAgree(6)
 		from.sync()
-		for _, n := range c.nodes {
-			n.crash()
-		}
-		c.start()
+		c.crashAndStart()
 		c.mustAgree(5)
 		c.mustAgree(6)
 		c.mustRead(5, "after", "removal")
@@ -152,12 +150,7 @@ func TestRemovedReplicaLeavesNothing(t *testing.T) {
 // The leader sends a notice to the replica that it removes. The replica need not learn of it from
 // its log.
 func TestLeaderNotifiesRemovedReplica(t *testing.T) {
-	c := newCluster(t, 59, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 59)
 	c.mustAgree(5)
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != from.id || !e.isRaft() }
 	c.changeUntilApplied(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
@@ -170,12 +163,7 @@ func TestLeaderNotifiesRemovedReplica(t *testing.T) {
 // and after a crash. They must not create it again: it would vote with an empty log and without
 // knowing its earlier votes.
 func zombieReplicaVotes(t testing.TB) error {
-	c := newCluster(t, 60, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 60)
 	c.changeUntilApplied(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
 	c.until("the replica is gone", func() bool { return from.free(5) })
 	votes := 0
@@ -210,12 +198,7 @@ func TestZombieReplicaVotes(t *testing.T) {
 // back. No member sends messages to a learner that was removed: it has to inquire, and to get an
 // answer.
 func absentReplicaLearnsOfRemoval(t testing.TB, restarts bool) error {
-	c := newCluster(t, 61, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 61)
 	c.mustAgree(5)
 	if restarts {
 		from.sync()
@@ -251,10 +234,7 @@ func TestAbsentReplicaLearnsOfItsRemoval(t *testing.T) {
 // A node is away while all three replicas of its shard move. None of the nodes that its replica
 // knows has one any more. The replica assumes that it is a voter, and campaigns.
 func TestAbsentVoterWhoseShardMovedAway(t *testing.T) {
-	c := newCluster(t, 62, 6)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 62, 6)
 	c.mustAgree(5)
 	away := c.node(c.waitLeader(5).id%3 + 1)
 	away.sync()
@@ -281,10 +261,7 @@ func TestAbsentVoterWhoseShardMovedAway(t *testing.T) {
 
 // A replica without a leader inquires at growing intervals, and one with a leader never.
 func TestInquiriesBecomeRare(t *testing.T) {
-	c := newCluster(t, 63, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 63, 3)
 	c.runFor(time.Minute)
 	for _, n := range c.nodes {
 		if got := n.host.Stats().RemovalInquiries; got != 0 {
@@ -372,10 +349,7 @@ func TestReaddSameNodeDelayedMessages(t *testing.T) {
 		if got := l.group(5).Term(); got != term {
 			t.Errorf("a message of a removed replica moved the term from %d to %d", term, got)
 		}
-		for _, n := range c.nodes {
-			n.crash()
-		}
-		c.start()
+		c.crashAndStart()
 		again()
 		c.mustAgree(5)
 		c.mustRead(5, "after", "all")
@@ -393,12 +367,7 @@ func TestReaddSameNodeDelayedMessages(t *testing.T) {
 // A message to a higher replica ID is evidence enough. The leader's notice is lost, and the node
 // gets another replica while it still has the old one.
 func TestHigherReplicaReplacesLower(t *testing.T) {
-	c := newCluster(t, 80, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 80)
 	// Neither notices nor the entry of its removal reach the old replica.
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return e.isRaft() && (to != from.id || e.to != old) }
 	c.changeUntilApplied(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
@@ -418,12 +387,7 @@ func TestHigherReplicaReplacesLower(t *testing.T) {
 // tombstone must leave room for it. Only notices arrive at the node, so no message to the higher
 // ID is ahead of them.
 func TestTombstoneLeavesRoomForTheNextReplica(t *testing.T) {
-	c := newCluster(t, 86, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 86)
 	c.mustAgree(5)
 	c.isolate(from.id)
 	c.changeUntilApplied(5, shard.Change{Kind: shard.RemoveLearner, Replica: old})
@@ -460,12 +424,7 @@ func TestReplicaAppliesItsOwnRemoval(t *testing.T) {
 	}
 
 	// The removed replica applies the entry too, before its proposer does.
-	c = newCluster(t, 82, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	from := c.node(c.waitLeader(5).id%3 + 1)
-	old := c.replaceVoter(5, from.id, 4)
+	c, from, old := newDemotedCluster(t, 82)
 	l := c.waitLeader(5)
 	g := from.group(5)
 	index, _ := l.group(5).log.LastIndex()
@@ -556,9 +515,7 @@ func TestRemovalWaitsForIngest(t *testing.T) {
 			return func() { reserved-- }, nil
 		}
 	}
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	far := c.node(c.waitLeader(5).id%3 + 1)
 	c.leaveBehind(5, far, 10<<10)
 	c.heal()
@@ -577,10 +534,7 @@ func TestRemovalWaitsForIngest(t *testing.T) {
 
 // A replica that has stopped because of corruption can be removed too.
 func TestStoppedReplicaIsRemoved(t *testing.T) {
-	c := newCluster(t, 85, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 85, 3)
 	c.mustAgree(5)
 	n := c.node(c.waitLeader(5).id%3 + 1)
 	g := n.group(5)
@@ -600,9 +554,7 @@ func TestStoppedReplicaIsRemoved(t *testing.T) {
 func TestCrashDuringRemoval(t *testing.T) {
 	whole, nothing := 0, 0
 	for seed := range uint64(24) {
-		c := newCluster(t, 100+seed, 4)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
+		c := newStartedCluster(t, 100+seed, 4)
 		for i := range 5 {
 			c.put(5, fmt.Sprintf("k%d=%d", i, i))
 		}
@@ -681,12 +633,7 @@ func TestMessageToAnEarlierReplicaIsAnswered(t *testing.T) {
 func TestRemovedReplicaSendsNothing(t *testing.T) {
 	caught := 0
 	for seed := range uint64(10) {
-		c := newCluster(t, 130+seed, 3)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
-		c.put(5, "k=v")
-		c.mustAgree(5)
-		l := c.waitLeader(5)
+		c, l := newAgreedCluster(t, 130+seed, 3)
 		n := c.node(l.id%3 + 1)
 		g := n.group(5)
 		last, _ := g.log.LastIndex()

@@ -50,9 +50,7 @@ func (n *testNode) setAside() uint64 {
 func TestCrashWhileTheStoreIsSetAside(t *testing.T) {
 	inStore, inCopy := 0, 0
 	for seed := range uint64(16) {
-		c := newCluster(t, 300+seed, 3)
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
+		c := newStartedCluster(t, 300+seed, 3)
 		c.put(5, "old=1")
 		c.mustAgree(5)
 		l := c.waitLeader(5)
@@ -96,9 +94,7 @@ func TestCrashWhileTheStoreIsSetAside(t *testing.T) {
 // told so. The node's store is set aside, and the replica is gone for good. A replica that
 // missed the notice learns of it by itself.
 func TestShardIsGivenUp(t *testing.T) {
-	c := newCluster(t, 330, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 330, 3)
 	c.put(5, "old=1")
 	c.mustAgree(5)
 	l := c.waitLeader(5)

@@ -43,10 +43,7 @@ func silentPromise(t testing.TB, seed uint64) error {
 // leaderForgetsRemoval removes a replica that hears nothing of it, while its shard sleeps. The leader has forgotten
 // the replica then, and its node supports the leader's.
 func leaderForgetsRemoval(t testing.TB, seed uint64) error {
-	c := newCluster(t, 110+seed, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 110+seed, 4)
 	c.addLearner(5, 4)
 	c.mustAgree(5)
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != 4 || e.support.incarnation != 0 }
@@ -83,9 +80,7 @@ func sleepingLeaderDies(t testing.TB, seed uint64) error {
 func unsupportedLeader(t testing.TB) error {
 	c := newCluster(t, 93, 3)
 	c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.support.incarnation == 0 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	c.mustAgree(5)
 	l := c.waitLeader(5)
 	c.runFor(3 * time.Second)

@@ -19,13 +19,7 @@ func (n *testNode) snapshotNow(id shard.ID, to shard.ReplicaID, term uint64) (m 
 	n.c.t.Helper()
 	view := n.engine.NewSnapshot()
 	defer view.Close()
-	state, ok, err := view.State(id)
-	if err != nil || !ok {
-		n.c.t.Fatal(ok, err)
-	}
-	m = raftpb.Message{Type: raftpb.MsgSnap, From: uint64(n.group(id).replica), To: uint64(to), Term: term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-			ConfState: confState(state.Descriptor.Replicas)}}}
+	m = n.snapshotMessage(view, id, to, term)
 	x, err := view.Export(id)
 	if err != nil {
 		n.c.t.Fatal(err)
@@ -66,10 +60,7 @@ func (n *testNode) receive(from shard.NodeID, id shard.ID, m raftpb.Message, chu
 // its own index, and the log behind it the changes since. If the receiver was removed meanwhile,
 // and its node has another replica, the snapshot is refused.
 func TestSnapshotVsConfChange(t *testing.T) {
-	c := newCluster(t, 120, 5)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 120, 5)
 	c.snapshotDelay = time.Second
 	first := c.descriptor(5).NextReplica
 	c.changeUntilApplied(5, shard.Change{Kind: shard.AddLearner, Replica: first, Node: 4})
@@ -96,14 +87,7 @@ func TestSnapshotVsConfChange(t *testing.T) {
 	if g := c.node(5).group(5); g.replica != second+1 {
 		t.Errorf("replica %d on node 5", g.replica)
 	}
-	c.until("no snapshot is left over", func() bool {
-		for _, n := range c.nodes {
-			if n.host.snapshotsOut.Load()+n.host.snapshotsIn.Load() != 0 {
-				return false
-			}
-		}
-		return true
-	})
+	c.untilAll("no snapshot is left over", func(n *testNode) bool { return n.host.snapshotsOut.Load()+n.host.snapshotsIn.Load() == 0 })
 	for _, n := range c.nodes {
 		if m := n.machine(5); m.stopped != nil && !m.removed {
 			t.Errorf("node %d stopped: %v", n.id, m.stopped)
@@ -116,12 +100,7 @@ func TestSnapshotVsConfChange(t *testing.T) {
 // added, or if its message has another configuration than its data. It is refused before raft is
 // offered it.
 func TestSnapshotStaleConfState(t *testing.T) {
-	c := newCluster(t, 121, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 121, 4)
 	term := l.machine(5).leadership.Term
 	next := c.descriptor(5).NextReplica
 	before, chunks := l.snapshotNow(5, next, term) // lists replicas 1 to 3
@@ -166,9 +145,7 @@ func TestSnapshotStaleConfState(t *testing.T) {
 func TestSnapshotTornOrOlderAfterNewer(t *testing.T) {
 	c := newCluster(t, 122, 3)
 	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	c.mustAgree(5)
 	l := c.waitLeader(5)
 	far := c.node(l.id%3 + 1)

@@ -33,22 +33,10 @@ func (n *testNode) mustBeIdle(when string) {
 	}
 }
 
-// behindBy10KiBValues returns a cluster with a node that needs a large snapshot.
-func behindBy10KiBValues(t *testing.T, seed uint64) (c *cluster, far *testNode) {
-	c = newCluster(t, seed, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far = c.node(c.waitLeader(5).id%3 + 1)
-	c.leaveBehind(5, far, 10<<10)
-	return c, far
-}
-
 // A stream that breaks at any chunk leaves nothing behind on either side. raft is told, and the
 // snapshot is sent again.
 func TestSnapshotAbandonedAtAnyPoint(t *testing.T) {
-	c, far := behindBy10KiBValues(t, 130)
+	c, far := newLaggingCluster(t, 130, 10<<10)
 	broke, at := errors.New("the stream broke"), 0
 	failures := 0
 	c.breakStream = func(i int) error {
@@ -69,14 +57,7 @@ func TestSnapshotAbandonedAtAnyPoint(t *testing.T) {
 	if far.machine(5).installs != 1 {
 		t.Errorf("%d installed", far.machine(5).installs)
 	}
-	c.until("the places are free", func() bool {
-		for _, n := range c.nodes {
-			if n.host.snapshotsOut.Load() != 0 || len(n.incomingFiles()) > 0 {
-				return false
-			}
-		}
-		return true
-	})
+	c.untilAll("the places are free", func(n *testNode) bool { return n.host.snapshotsOut.Load() == 0 && len(n.incomingFiles()) == 0 })
 	if s := c.waitLeader(5).host.Stats(); s.SnapshotsFailed < 4 {
 		t.Errorf("stats %+v", s)
 	}
@@ -133,7 +114,7 @@ func TestReceivedSnapshotsAreBounded(t *testing.T) {
 
 // A snapshot that is larger than was announced is refused, because it would evade the bounds.
 func TestSnapshotLargerThanAnnounced(t *testing.T) {
-	c, far := behindBy10KiBValues(t, 132)
+	c, far := newLaggingCluster(t, 132, 10<<10)
 	l := c.waitLeader(5)
 	m, chunks := l.snapshotNow(5, shard.ReplicaID(far.id), l.machine(5).leadership.Term)
 	sink, err := far.host.ReceiveSnapshot(l.id, appendMessage(nil, 5, nil, &m, 0, messageBytes(5, nil, &m, 0)), false)
@@ -150,7 +131,7 @@ func TestSnapshotLargerThanAnnounced(t *testing.T) {
 // If the disk is full while a snapshot is received, the snapshot is refused, and the replica and
 // the process go on. Large snapshots are refused for a while.
 func TestDiskFullWhileReceiving(t *testing.T) {
-	c, far := behindBy10KiBValues(t, 133)
+	c, far := newLaggingCluster(t, 133, 10<<10)
 	full, writes := true, 0
 	far.stop()
 	far.wrap = func(fs vfs.FS) vfs.FS {
@@ -186,7 +167,7 @@ func TestDiskFullWhileReceiving(t *testing.T) {
 // A snapshot is not sent if its leader does not lead any more when its turn comes, or if its
 // receiver was removed. raft is told.
 func TestSnapshotWhoseTurnComesTooLate(t *testing.T) {
-	c, far := behindBy10KiBValues(t, 134)
+	c, far := newLaggingCluster(t, 134, 10<<10)
 	c.queueDelay = 20 * time.Second
 	sent := c.snapshotsSent
 	c.heal()

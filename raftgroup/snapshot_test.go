@@ -44,6 +44,28 @@ func (c *cluster) leaveBehind(id shard.ID, far *testNode, valueBytes int) {
 	}
 }
 
+// newLaggingCluster returns three nodes with short logs. far is isolated, and needs a snapshot of shard 5.
+func newLaggingCluster(t testing.TB, seed uint64, valueBytes int) (c *cluster, far *testNode) {
+	c = newCluster(t, seed, 3)
+	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
+	c.startAndPut()
+	far = c.node(c.waitLeader(5).id%3 + 1)
+	c.leaveBehind(5, far, valueBytes)
+	return c, far
+}
+
+// snapshotMessage returns the message with which the node announces a view of a shard.
+func (n *testNode) snapshotMessage(view *storage.Snapshot, id shard.ID, to shard.ReplicaID, term uint64) raftpb.Message {
+	n.c.t.Helper()
+	state, ok, err := view.State(id)
+	if err != nil || !ok {
+		n.c.t.Fatal(ok, err)
+	}
+	return raftpb.Message{Type: raftpb.MsgSnap, From: uint64(n.group(id).replica), To: uint64(to), Term: term,
+		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
+			ConfState: confState(state.Descriptor.Replicas)}}}
+}
+
 // outgoing returns a snapshot of shard 5 as a delivery would open it.
 func outgoing(m *raftpb.Message, large bool, view *storage.Snapshot) OutgoingSnapshot {
 	return OutgoingSnapshot{Header: appendMessage(nil, 5, nil, m, 0, messageBytes(5, nil, m, 0)), Large: large, Chunks: &viewChunks{shard: 5, view: view, bytesSent: new(atomic.Uint64)}}
@@ -60,11 +82,9 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 			if kind == "large" {
 				size = 10 << 10
 			}
-			c.bootstrap(5, 1, 2, 3)
-			c.start()
-			c.put(5, "k=v")
+			c.startAndPut()
 			l := c.waitLeader(5)
-			far := c.node(shard.NodeID(uint64(l.id)%3 + 1))
+			far := c.node(l.id%3 + 1)
 			c.leaveBehind(5, far, size)
 			l = c.waitLeader(5)
 			if s := l.group(5).Status(); kind == "small" && s.LogBytes > 5*(8<<10) {
@@ -83,18 +103,8 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 			if far.host.Stats().SnapshotsInstalled == 0 || far.group(5).incomingSnapshot.receiving.Load() || far.host.snapshotsIn.Load() != 0 {
 				t.Error("the receiver's slot is not free")
 			}
-			c.until("the senders' slots are free", func() bool {
-				for _, n := range c.nodes {
-					if n.host.snapshotsOut.Load() != 0 {
-						return false
-					}
-				}
-				return true
-			})
-			for _, n := range c.nodes {
-				n.crash()
-			}
-			c.start()
+			c.untilAll("the senders' slots are free", func(n *testNode) bool { return n.host.snapshotsOut.Load() == 0 })
+			c.crashAndStart()
 			c.mustRead(5, "after", "snapshot")
 			c.mustAgree(5)
 		})
@@ -106,9 +116,7 @@ func TestLaggingFollowerGetsSnapshot(t *testing.T) {
 func TestTruncationWaitsForActiveFollowers(t *testing.T) {
 	c := newCluster(t, 32, 3)
 	c.config = func(cfg *Config) { cfg.LogBytesMax = 16 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	l := c.waitLeader(5)
 	slow := shard.NodeID(uint64(l.id)%3 + 1)
 	c.filter = func(_, to shard.NodeID, e *envelope) bool { return to != slow || e.msg.Type != raftpb.MsgApp }
@@ -160,23 +168,12 @@ func TestFailedSnapshotIsTriedAgain(t *testing.T) {
 // A snapshot that raft does not accept is discarded, and its place is free again. The follower has
 // all entries up to that of the snapshot, and has not applied the last one yet.
 func TestUnacceptedSnapshotIsDiscarded(t *testing.T) {
-	c := newCluster(t, 34, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	c.mustAgree(5)
-	l := c.waitLeader(5)
+	c, l := newAgreedCluster(t, 34, 3)
 	to := c.node(shard.NodeID(uint64(l.id)%3 + 1))
 	c.put(5, "k=w")
 	c.until("the follower has the entry", func() bool { last, _ := to.group(5).log.LastIndex(); return last == l.machine(5).Applied().Index })
 	view := l.engine.NewSnapshot()
-	state, _, err := view.State(5)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m := raftpb.Message{Type: raftpb.MsgSnap, From: uint64(l.id), To: uint64(to.id), Term: l.machine(5).leadership.Term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-			ConfState: confState(state.Descriptor.Replicas)}}}
+	m := l.snapshotMessage(view, 5, shard.ReplicaID(to.id), l.machine(5).leadership.Term)
 	tr := &loopTransport{n: l, incarnation: l.incarnation}
 	if err := tr.stream(to.id, outgoing(&m, false, view)); err != nil {
 		t.Fatal(err)
@@ -191,10 +188,7 @@ func TestUnacceptedSnapshotIsDiscarded(t *testing.T) {
 
 // Snapshots whose data differs from their message are refused before raft is offered them.
 func TestForeignSnapshotsAreRefused(t *testing.T) {
-	c := newCluster(t, 35, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 35, 3)
 	l := c.waitLeader(5)
 	to := shard.NodeID(3)
 	if l.id == to {
@@ -203,13 +197,7 @@ func TestForeignSnapshotsAreRefused(t *testing.T) {
 	tr := &loopTransport{n: l, incarnation: l.incarnation}
 	send := func(change func(*raftpb.Message)) error {
 		view := l.engine.NewSnapshot()
-		state, _, err := view.State(5)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m := raftpb.Message{Type: raftpb.MsgSnap, From: uint64(l.id), To: uint64(to), Term: 99,
-			Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-				ConfState: confState(state.Descriptor.Replicas)}}}
+		m := l.snapshotMessage(view, 5, shard.ReplicaID(to), 99)
 		change(&m)
 		return tr.stream(to, outgoing(&m, false, view))
 	}
@@ -253,10 +241,8 @@ func TestSnapshotsReserveTheirSpan(t *testing.T) {
 				return func() { reserved = false }, nil
 			}
 		}
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
-		c.put(5, "k=v")
-		far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
+		c.startAndPut()
+		far := c.node(c.waitLeader(5).id%3 + 1)
 		c.leaveBehind(5, far, size)
 		c.heal()
 		c.until("it is refused", func() bool { return refusals > 2 })
@@ -283,9 +269,7 @@ func TestCrashDuringInstallation(t *testing.T) {
 	for _, size := range []int{200, 10 << 10} {
 		c := newCluster(t, 36, 3)
 		c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-		c.bootstrap(5, 1, 2, 3)
-		c.start()
-		c.put(5, "k=v")
+		c.startAndPut()
 		far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
 		parked := 0
 		for steps := range 12 {
@@ -315,15 +299,8 @@ func TestCrashDuringInstallation(t *testing.T) {
 // While a large snapshot is being installed the group has no turns and its mailbox stays bounded.
 // Close lets go of everything.
 func TestParkedGroup(t *testing.T) {
-	c := newCluster(t, 37, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c, far := newLaggingCluster(t, 37, 10<<10)
 	l := c.waitLeader(5)
-	far := c.node(shard.NodeID(uint64(l.id)%3 + 1))
-	c.leaveBehind(5, far, 10<<10)
-	l = c.waitLeader(5)
 	c.heal()
 	g := far.group(5)
 	c.until("the group is parked", func() bool { return g.incomingSnapshot.parked() })
@@ -385,26 +362,13 @@ func TestOutgoingSnapshotsAreBounded(t *testing.T) {
 // Term and vote of a snapshot's message are synced before the ingest. What is saved then must not
 // refer to the snapshot yet, because a crash in between leaves the old state.
 func TestCrashBetweenTermAndIngest(t *testing.T) {
-	c := newCluster(t, 39, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c, far := newLaggingCluster(t, 39, 10<<10)
 	l := c.waitLeader(5)
-	far := c.node(shard.NodeID(uint64(l.id)%3 + 1))
-	c.leaveBehind(5, far, 10<<10)
-	l = c.waitLeader(5)
 	before := far.machine(5).Applied()
 
 	view := l.engine.NewSnapshot()
-	state, _, err := view.State(5)
-	if err != nil {
-		t.Fatal(err)
-	}
 	term := l.machine(5).leadership.Term + 5 // not known to the receiver yet
-	m := raftpb.Message{Type: raftpb.MsgSnap, From: uint64(l.id), To: uint64(far.id), Term: term,
-		Snapshot: &raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: state.Applied, Term: state.AppliedTerm,
-			ConfState: confState(state.Descriptor.Replicas)}}}
+	m := l.snapshotMessage(view, 5, shard.ReplicaID(far.id), term)
 	c.heal()
 	tr := &loopTransport{n: l, incarnation: l.incarnation}
 	if err := tr.stream(far.id, outgoing(&m, true, view)); err != nil {
@@ -430,13 +394,7 @@ func TestCrashBetweenTermAndIngest(t *testing.T) {
 // The log is not truncated above a snapshot that is being sent, for a bounded time. So one
 // snapshot is enough.
 func TestSnapshotHoldsBackTruncation(t *testing.T) {
-	c := newCluster(t, 40, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
-	c.leaveBehind(5, far, 500)
+	c, far := newLaggingCluster(t, 40, 500)
 	c.snapshotDelay = 3 * time.Second
 	c.heal()
 	sent := c.snapshotsSent
@@ -495,10 +453,8 @@ func TestSnapshotHoldsBackOnlySoMuch(t *testing.T) {
 	c := newCluster(t, 44, 3)
 	const limit = 2 << 10
 	c.config = func(cfg *Config) { cfg.LogBytesMax = limit }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
+	c.startAndPut()
+	far := c.node(c.waitLeader(5).id%3 + 1)
 	c.leaveBehind(5, far, 500)
 	c.snapshotDelay = time.Minute
 	c.heal()
@@ -530,13 +486,7 @@ func TestSnapshotHoldsBackOnlySoMuch(t *testing.T) {
 // A snapshot that waits to be sent does not hold back truncation, and may wait for any time. What
 // is sent is as new as the moment at which it is sent, so the receiver needs no second snapshot.
 func TestWaitingSnapshotHoldsNothingBack(t *testing.T) {
-	c := newCluster(t, 45, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
-	c.leaveBehind(5, far, 500)
+	c, far := newLaggingCluster(t, 45, 500)
 	c.queueDelay = 3 * snapshotHoldsTicks * 100 * time.Millisecond
 	c.heal()
 	sent := c.snapshotsSent
@@ -579,13 +529,7 @@ func TestWaitingSnapshotHoldsNothingBack(t *testing.T) {
 // While the receiver of a snapshot catches up, the log keeps the entries that it needs next, for
 // a bounded time.
 func TestReceiverHoldsBackTruncation(t *testing.T) {
-	c := newCluster(t, 46, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
-	c.leaveBehind(5, far, 500)
+	c, far := newLaggingCluster(t, 46, 500)
 	c.snapshotDelay = time.Second
 	c.heal()
 	held := c.beingSent(5)
@@ -610,13 +554,7 @@ func TestReceiverHoldsBackTruncation(t *testing.T) {
 
 // A leader's status shows how much of a snapshot was sent while it is being sent.
 func TestStatusShowsSnapshotProgress(t *testing.T) {
-	c := newCluster(t, 46, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	far := c.node(shard.NodeID(uint64(c.waitLeader(5).id)%3 + 1))
-	c.leaveBehind(5, far, 500)
+	c, _ := newLaggingCluster(t, 46, 500)
 	c.snapshotDelay = 3 * time.Second
 	c.heal()
 	out := c.beingSent(5)

@@ -101,9 +101,7 @@ func TestChildThatCannotStart(t *testing.T) {
 		}
 	}
 	c.filter = func(from, to shard.NodeID, e *envelope) bool { return e.shard != 6 || to != 1 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c.startAndPut()
 	c.mustAgree(5)
 	c.split(5, "m", 6)
 	far := c.node(1)

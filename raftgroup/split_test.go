@@ -30,9 +30,7 @@ func (c *cluster) split(id shard.ID, key string, right shard.ID) {
 
 // clusterToSplit returns a cluster of a shard 5 with some data on both sides of key "m".
 func clusterToSplit(t testing.TB, seed uint64, nodes int) *cluster {
-	c := newCluster(t, seed, nodes)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, seed, nodes)
 	for i := range 10 {
 		c.put(5, fmt.Sprintf("a%d=%d", i, i))
 		c.put(5, fmt.Sprintf("z%d=%d", i, i))
@@ -68,8 +66,7 @@ func TestSplit(t *testing.T) {
 		}
 		o := l.propose(5, "z1=lost")
 		c.until("a write beyond the new end", o.done)
-		var wrong *shard.WrongShardError
-		if !errors.As(o.res.Err, &wrong) {
+		if _, ok := errors.AsType[*shard.WrongShardError](o.res.Err); !ok {
 			t.Errorf("a write beyond the new end: %+v", o)
 		}
 		c.mustServe(5, 9)
@@ -124,14 +121,7 @@ func TestSplitCrashBeforeChildHardState(t *testing.T) {
 			c.mustAgree(5)
 			c.filter = func(_, _ shard.NodeID, e *envelope) bool { return e.shard != 9 } // no leader
 			c.split(5, "m", 9)
-			c.until("all have applied the split", func() bool {
-				for _, n := range c.nodes {
-					if n.machine(9) == nil {
-						return false
-					}
-				}
-				return true
-			})
+			c.untilAll("all have applied the split", func(n *testNode) bool { return n.machine(9) != nil })
 			for _, n := range c.nodes {
 				if synced {
 					n.sync()

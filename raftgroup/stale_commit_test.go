@@ -13,10 +13,7 @@ import (
 // before the joint configuration was applied, and without the commit index that came with the
 // entry. It must not win an election among the voters of the configuration before both.
 func TestVoterRestartsTwoConfigurationsBehind(t *testing.T) {
-	c := newCluster(t, 31, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 31, 4)
 	added := c.addLearner(5, 4)
 	c.mustAgree(5)
 	l := c.waitLeader(5)
@@ -28,9 +25,7 @@ func TestVoterRestartsTwoConfigurationsBehind(t *testing.T) {
 	c.filter = func(_, to shard.NodeID, e *envelope) bool {
 		return !(blocked && to == a.id && e.msg.Type == raftpb.MsgApp)
 	}
-	if err := c.change(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(b.id)}); err != nil {
-		t.Fatal(err)
-	}
+	c.mustChange(5, shard.Change{Kind: shard.Promote, Replica: added}, shard.Change{Kind: shard.Demote, Replica: shard.ReplicaID(b.id)})
 	c.isolate(b.id)
 	left := &outcome{}
 	l.group(5).ProposeMembership(term, shard.MembershipChange{Shard: 5, Epoch: l.machine(5).state.Descriptor.Epoch,

@@ -15,10 +15,7 @@ import (
 // and only the demoted voter has heard of it, and has another entry. The two new voters that live
 // are a majority, and must elect one of them.
 func leaderDiesAfterLeave(t testing.TB) error {
-	c := newCluster(t, 47, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 47, 4)
 	added := c.addLearner(5, 4)
 	l := c.waitLeader(5)
 	demoted := c.node(l.id%3 + 1)
@@ -53,10 +50,7 @@ func TestLeaderDiesAfterLeave(t *testing.T) {
 // votes now: it was told by a leader that did not know this either, after a restart. Those who
 // know need its vote, so they must tell it.
 func learnerBlocksElection(t testing.TB) error {
-	c := newCluster(t, 48, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
+	c := newWrittenCluster(t, 48, 4)
 	added := c.addLearner(5, 4)
 	l, learner := c.waitLeader(5), c.node(4)
 	informed, behind := c.node(l.id%3+1), c.node((l.id+1)%3+1)
@@ -133,9 +127,7 @@ func TestOneFailureNeverStrands(t *testing.T) {
 }
 
 func oneFailureAtATime(t testing.TB, seed uint64) error {
-	c := newCluster(t, seed, 4)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, seed, 4)
 	for round := range 40 {
 		// Messages get lost on some ways while voters are replaced and entries written.
 		done := true

@@ -13,8 +13,7 @@ import (
 func restartedVoter(t testing.TB, seed uint64) error {
 	c := newCluster(t, 62+seed, 3)
 	l, candidate, voter := c.startShard()
-	c.cut[[2]shard.NodeID{l.id, candidate.id}] = true
-	c.cut[[2]shard.NodeID{candidate.id, l.id}] = true
+	c.disconnect(l.id, candidate.id)
 	c.until("the candidate is free", func() bool { return candidate.group(5).promise.term == 0 })
 	c.runFor(time.Duration(seed) * 50 * time.Millisecond)
 	voter.crash()

@@ -9,7 +9,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -97,9 +96,7 @@ func TestRepeatedVoteWaitsForTheFirst(t *testing.T) {
 	}
 	ask := func() {
 		m := raftpb.Message{Type: raftpb.MsgVote, From: 1, To: 2, Term: 4, Index: 12, LogTerm: 3}
-		if err := n.host.Receive(1, appendMessage(nil, 7, nil, &m, 0, messageBytes(7, nil, &m, 0))); err != nil {
-			t.Fatal(err)
-		}
+		n.deliver(1, 7, m)
 	}
 	ask()
 	for again, rounds := 0, n.host.Stats().Rounds; votes == 0; {
@@ -139,9 +136,7 @@ func TestUnsyncedTermIsCovered(t *testing.T) {
 	}
 	deliver := func(m raftpb.Message) {
 		m.From, m.To = 1, 2
-		if err := n.host.Receive(1, appendMessage(nil, 5, nil, &m, 0, messageBytes(shard.ID(5), nil, &m, 0))); err != nil {
-			t.Fatal(err)
-		}
+		n.deliver(1, 5, m)
 	}
 	deliver(raftpb.Message{Type: raftpb.MsgHeartbeat, Term: 8})
 	c.runFor(5 * time.Millisecond)

@@ -223,9 +223,7 @@ func TestConcurrentUse(t *testing.T) {
 	defer c.close(t)
 	var all sync.WaitGroup
 	for i := range 8 {
-		all.Add(1)
-		go func() {
-			defer all.Done()
+		all.Go(func() {
 			id := shard.ID(i%4 + 1)
 			for k := range 40 {
 				c.put(id, fmt.Sprintf("k%d=%d", i, k))
@@ -244,7 +242,7 @@ func TestConcurrentUse(t *testing.T) {
 					_ = c.hosts[n].Stats()
 				}
 			}
-		}()
+		})
 	}
 	all.Wait()
 }

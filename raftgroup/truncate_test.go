@@ -22,9 +22,7 @@ func (c *cluster) logLength(id shard.ID, n *testNode) uint64 {
 
 // All replicas soon delete what all of them have, and keep what one of them lacks.
 func TestTruncationOfWhatAllHave(t *testing.T) {
-	c := newCluster(t, 34, 3)
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
+	c := newStartedCluster(t, 34, 3)
 	write := func() {
 		for i := range 3 * storage.RangeDeleteEntries {
 			c.put(5, fmt.Sprintf("k=%d", i))

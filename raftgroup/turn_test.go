@@ -11,14 +11,7 @@ import (
 // RunOnTurn runs its function on a turn, never while a snapshot is being installed. Once the
 // group has stopped it returns the reason.
 func TestRunOnTurn(t *testing.T) {
-	c := newCluster(t, 37, 3)
-	c.config = func(cfg *Config) { cfg.LogBytesMax = 8 << 10 }
-	c.bootstrap(5, 1, 2, 3)
-	c.start()
-	c.put(5, "k=v")
-	l := c.waitLeader(5)
-	far := c.node(shard.NodeID(uint64(l.id)%3 + 1))
-	c.leaveBehind(5, far, 10<<10)
+	c, far := newLaggingCluster(t, 37, 10<<10)
 	c.waitLeader(5)
 	g := far.group(5)
 	c.heal()

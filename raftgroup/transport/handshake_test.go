@@ -26,8 +26,7 @@ func TestHandshakeRoundTrip(t *testing.T) {
 	}
 	r := refuse(CopiedStore, "%s", strings.Repeat("x", refusalTextBytesMax+1))
 	_, err := decodeHandshakeReply(appendRefusal(nil, r))
-	var got *RefusedError
-	if !errors.As(err, &got) || got.Reason != CopiedStore || len(got.Text) != refusalTextBytesMax {
+	if got, ok := errors.AsType[*RefusedError](err); !ok || got.Reason != CopiedStore || len(got.Text) != refusalTextBytesMax {
 		t.Errorf("%v", err)
 	}
 	if chunks, bytes, err := decodeSnapshotEnd(appendSnapshotEnd(nil, 3, 1<<40)); err != nil || chunks != 3 || bytes != 1<<40 {

@@ -254,15 +254,13 @@ func suiteMessages(t *testing.T, f Fixture) {
 			if from == to {
 				continue
 			}
-			senders.Add(1)
-			go func() {
-				defer senders.Done()
+			senders.Go(func() {
 				for i := range count {
 					if !transports[from].Send(to, 4+len(fmt.Sprint(i)), encodeOf(fmt.Sprint(i))) {
 						t.Errorf("%d to %d: message %d was dropped", from, to, i)
 					}
 				}
-			}()
+			})
 		}
 	}
 	senders.Wait()

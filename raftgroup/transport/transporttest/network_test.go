@@ -196,8 +196,7 @@ func TestMemoryIncarnations(t *testing.T) {
 	}
 	for incarnation, want := range map[uint64]transport.Reason{1: transport.StaleIncarnation, 2: transport.CopiedStore} {
 		_, err := network.Join(1, incarnation)
-		var refused *transport.RefusedError
-		if !errors.As(err, &refused) || refused.Reason != want {
+		if refused, ok := errors.AsType[*transport.RefusedError](err); !ok || refused.Reason != want {
 			t.Errorf("incarnation %d: %v", incarnation, err)
 		}
 	}
