@@ -63,9 +63,7 @@ func TestAcceptLossOfTheManifestsEnd(t *testing.T) {
 	raise(t, e, v3)
 	for n := range 3 {
 		if putKey(t, e, n, 10); n < 2 {
-			if err := e.flush(); err != nil {
-				t.Fatal(err)
-			}
+			mustFlush(t, e)
 		}
 	}
 	files := readStoreFiles(t, killed(fs))

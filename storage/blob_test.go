@@ -71,13 +71,6 @@ func allAt(rev shard.Revision) func(int) shard.Revision {
 	return func(int) shard.Revision { return rev }
 }
 
-func mustFlush(t *testing.T, e *Engine) {
-	t.Helper()
-	if err := e.flush(); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func mustCompact(t *testing.T, e *Engine) {
 	t.Helper()
 	if err := e.CompactReplica(t.Context(), testShard, shard.UserSpan()); err != nil {
@@ -88,13 +81,7 @@ func mustCompact(t *testing.T, e *Engine) {
 // removeShadowed removes all versions that are shadowed at a threshold.
 func removeShadowed(t *testing.T, e *Engine, threshold shard.Revision) {
 	t.Helper()
-	v := e.NewView()
-	defer v.Close()
-	g, err := v.Garbage(GarbageOptions{Span: shard.UserSpan(), GCThreshold: threshold, VisitsMax: 1 << 20, DeletesMax: 1 << 20})
-	if err != nil {
-		t.Fatal(err)
-	}
-	commit(t, e, func(b *Batch) { b.DeleteGarbage(&g) })
+	collectGarbage(t, e, GarbageOptions{Span: shard.UserSpan(), GCThreshold: threshold, VisitsMax: 1 << 20, DeletesMax: 1 << 20})
 }
 
 // keepUpUntil does what a node does for its blob files, until a condition holds.

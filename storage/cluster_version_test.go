@@ -124,7 +124,7 @@ func TestLoweredFormatFileIsDamage(t *testing.T) {
 	e := open(t, Config{FS: fs})
 	raise(t, e, v2)
 	closeEngine(t, e)
-	writeFile(t, fs, "store/"+formatFileName, formatFile{storeReady, v1}.text())
+	replace(t, fs, "store/"+formatFileName, []byte(formatFile{storeReady, v1}.text()))
 	if _, err := Open(Config{Dir: "store", FS: fs}); !errors.Is(err, ErrDamaged) {
 		t.Error(err)
 	}

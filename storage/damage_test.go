@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -36,14 +35,7 @@ func readStoreFiles(t testing.TB, fs vfs.FS) storeFiles {
 		if info, _ := fs.Stat("store/" + name); name == "LOCK" || info.IsDir() {
 			continue
 		}
-		f, err := fs.Open("store/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if files[name], err = io.ReadAll(f); err != nil {
-			t.Fatal(err)
-		}
-		f.Close()
+		files[name] = readFile(t, fs, "store/"+name)
 	}
 	return files
 }
@@ -101,9 +93,7 @@ func killedAfterPuts(t *testing.T, v clusterversion.Version, writers, puts, valu
 	// The memtable grows until it holds the puts, so that they are all in one WAL.
 	for size := 256 << 10; size < 2*puts*valueBytes; size *= 2 {
 		commit(t, e, func(b *Batch) { b.PutUnversioned([]byte("\x01filler"), make([]byte, size*2/3)) })
-		if err := e.flush(); err != nil {
-			t.Fatal(err)
-		}
+		mustFlush(t, e)
 	}
 	var all sync.WaitGroup
 	for w := range writers {

@@ -81,16 +81,6 @@ func files(t *testing.T, fs vfs.FS, dir string) map[string]string {
 	return all
 }
 
-func writeFile(t *testing.T, fs vfs.FS, name, text string) {
-	t.Helper()
-	f, err := fs.Create(name, vfs.WriteCategoryUnspecified)
-	if err != nil {
-		t.Fatal(err)
-	}
-	f.Write([]byte(text))
-	f.Close()
-}
-
 func TestOpenRefusesAndChangesNothing(t *testing.T) {
 	kiloraft := func(t *testing.T, fs vfs.FS) {
 		closeEngine(t, open(t, Config{FS: fs}))
@@ -109,19 +99,19 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 		}, ErrForeign},
 		{"some files", func(t *testing.T, fs vfs.FS) {
 			fs.MkdirAll("store", 0o755)
-			writeFile(t, fs, "store/notes.txt", "mine")
+			replace(t, fs, "store/notes.txt", []byte("mine"))
 		}, ErrForeign},
 		{"another marker", func(t *testing.T, fs vfs.FS) {
 			fs.MkdirAll("store", 0o755)
-			writeFile(t, fs, "store/"+formatFileName, "a poem")
+			replace(t, fs, "store/"+formatFileName, []byte("a poem"))
 		}, ErrForeign},
 		{"a newer marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 2003, ready, with a twist\n")
+			replace(t, fs, "store/"+formatFileName, []byte("kiloraft store, format 2003, ready, with a twist\n"))
 		}, ErrNewer},
 		{"an older marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 2, ready\n")
+			replace(t, fs, "store/"+formatFileName, []byte("kiloraft store, format 2, ready\n"))
 		}, ErrOlder},
 		{"a newer Pebble", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
@@ -130,18 +120,18 @@ func TestOpenRefusesAndChangesNothing(t *testing.T) {
 					fs.Remove("store/" + name)
 				}
 			}
-			writeFile(t, fs, "store/marker.format-version.000099.999", "")
+			replace(t, fs, "store/marker.format-version.000099.999", nil)
 		}, ErrNewer},
 		{"a malformed marker", func(t *testing.T, fs vfs.FS) {
 			kiloraft(t, fs)
-			writeFile(t, fs, "store/"+formatFileName, "kiloraft store, format 4, rea")
+			replace(t, fs, "store/"+formatFileName, []byte("kiloraft store, format 4, rea"))
 		}, ErrDamaged},
 		{"a marker without a database", func(t *testing.T, fs vfs.FS) {
 			fs.MkdirAll("store", 0o755)
-			writeFile(t, fs, "store/"+formatFileName, formatFile{storeReady, clusterversion.V1}.text())
+			replace(t, fs, "store/"+formatFileName, []byte(formatFile{storeReady, clusterversion.V1}.text()))
 		}, ErrDamaged},
-		{"a file in its place", func(t *testing.T, fs vfs.FS) { writeFile(t, fs, "store", "") }, ErrUnusable},
-		{"a file in a parent's place", func(t *testing.T, fs vfs.FS) { writeFile(t, fs, "parent", "") }, ErrUnusable},
+		{"a file in its place", func(t *testing.T, fs vfs.FS) { replace(t, fs, "store", nil) }, ErrUnusable},
+		{"a file in a parent's place", func(t *testing.T, fs vfs.FS) { replace(t, fs, "parent", nil) }, ErrUnusable},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			fs := vfs.NewMem()

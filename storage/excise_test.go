@@ -18,9 +18,7 @@ import (
 // installed installs a snapshot of n keys in [d, f) over old.
 func installed(t *testing.T, e *Engine, n int, old shard.Span) {
 	t.Helper()
-	source := open(t, Config{})
-	fill(t, source, userSpan("d", "f"), n, "new", 300)
-	if err := receive(t, e, testShard, 2, export(t, source, testShard)).Install(old); err != nil {
+	if err := receive(t, e, testShard, 2, exportNew(t, userSpan("d", "f"), n)).Install(old); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -296,12 +294,7 @@ func TestExciseDuringAFlush(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-fs.reached
-	source := open(t, Config{})
-	fill(t, source, userSpan("d", "f"), 2000, "new", 300)
-	install := receive(t, e, testShard, 2, export(t, source, testShard))
-	if err := install.Install(userSpan("d", "f")); err != nil {
-		t.Fatal(err)
-	}
+	installed(t, e, 2000, userSpan("d", "f"))
 	close(fs.open)
 	<-flushed
 	if err := e.failure(); err != nil {

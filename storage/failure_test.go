@@ -234,9 +234,7 @@ func TestFatalComesBeforeTheError(t *testing.T) {
 // If the disk fails while a snapshot is received, the snapshot is refused and its files are
 // removed. The engine goes on.
 func TestFailedImportIsNotFatal(t *testing.T) {
-	source := open(t, Config{})
-	fill(t, source, userSpan("d", "f"), 3000, "new", 300)
-	chunks := export(t, source, testShard)
+	chunks := exportNew(t, userSpan("d", "f"), 3000)
 	e, fs, failed := fatalProbe(t, Config{})
 	fs.breakFiles(".sst")
 	i, err := e.NewImport(testShard, 2)
@@ -264,9 +262,7 @@ func TestFailedImportIsNotFatal(t *testing.T) {
 
 // An import stops before the disk is full, so that the log can grow, and leaves no files.
 func TestImportLeavesDiskSpace(t *testing.T) {
-	source := open(t, Config{})
-	fill(t, source, userSpan("d", "f"), 9000, "new", 300)
-	chunks := export(t, source, testShard)
+	chunks := exportNew(t, userSpan("d", "f"), 9000)
 	fs := vfs.NewMem()
 	free := func(n uint64) {
 		fs.TestingSetDiskUsage(vfs.DiskUsage{AvailBytes: n, TotalBytes: 1 << 30, UsedBytes: 1<<30 - n})

@@ -139,9 +139,7 @@ func TestCompactionsLeaveDiskSpace(t *testing.T) {
 	span := userSpan("a", "b")
 	overwrite := func() {
 		fill(t, e, span, 400, "old", 1000)
-		if err := e.db.Flush(); err != nil {
-			t.Fatal(err)
-		}
+		mustFlush(t, e)
 	}
 	overwrite()
 	disk.setFree(compactionReserveMemtables*e.memtableBytes - 1)

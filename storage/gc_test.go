@@ -5,7 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -70,9 +69,7 @@ func TestGarbage(t *testing.T) {
 			}
 		}
 		if flushed {
-			if err := e.db.Flush(); err != nil {
-				t.Fatal(err)
-			}
+			mustFlush(t, e)
 		}
 		g := collectGarbage(t, e, GarbageOptions{Span: shard.UserSpan(), GCThreshold: 10, VisitsMax: 1000, DeletesMax: 1000})
 		if g.Resume != nil || g.Visited != 21 || g.Deletes() != 11 || g.Kept != 10 {
@@ -141,13 +138,7 @@ func TestGarbageOfOneKeyOldestFirst(t *testing.T) {
 // history and the size of the parts. At its end no garbage is left.
 func TestGCChangesNoRead(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{Dir: "store", FS: vfs.NewMem()}
-		cfg.setDefaults()
-		e, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer e.Close()
+		e := open(t, Config{})
 		model := map[string][]modelVersion{}
 		alphabet := rapid.SliceOfN(rapid.SampledFrom([]byte{0x00, 'a', 0xff}), 1, 2)
 		markers := map[shard.Revision]bool{}
@@ -160,19 +151,7 @@ func TestGCChangesNoRead(t *testing.T) {
 				markers[rev] = true
 				continue
 			}
-			mv := modelVersion{rev: rev, tombstone: rapid.IntRange(0, 3).Draw(t, "delete") == 0}
-			if !mv.tombstone {
-				mv.value = fmt.Sprint("v", rev)
-			}
-			model[key] = append(model[key], mv)
-			b := e.NewBatch()
-			b.PutVersion([]byte(key), rev, VersionHeader{Tombstone: mv.tombstone}, []byte(mv.value))
-			if err := e.Commit(b); err != nil {
-				t.Fatal(err)
-			}
-			if rapid.IntRange(0, 20).Draw(t, "flush") == 0 {
-				e.db.Flush()
-			}
+			model[key] = append(model[key], putDrawn(t, e, key, rev))
 		}
 		o := GarbageOptions{Span: shard.UserSpan(), GCThreshold: shard.Revision(rapid.Uint64Range(0, uint64(last)).Draw(t, "GC threshold")),
 			VisitsMax: rapid.IntRange(1, 30).Draw(t, "visits"), DeletesMax: rapid.IntRange(1, 6).Draw(t, "deletes")}
@@ -184,11 +163,7 @@ func TestGCChangesNoRead(t *testing.T) {
 			if err != nil || g.Deletes() > o.DeletesMax || parts > 1000 {
 				t.Fatalf("%+v, %v", g, err)
 			}
-			b := e.NewBatch()
-			b.DeleteGarbage(&g)
-			if err := e.Commit(b); err != nil {
-				t.Fatal(err)
-			}
+			commit(t, e, func(b *Batch) { b.DeleteGarbage(&g) })
 			keys += g.Keys
 			v = e.NewView()
 			for at := o.GCThreshold; at <= last; at++ {

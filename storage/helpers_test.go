@@ -15,8 +15,16 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// tester is a testing.TB or a *rapid.T.
+type tester interface {
+	Helper()
+	Cleanup(func())
+	Errorf(format string, args ...any)
+	Fatal(args ...any)
+}
+
 // open opens a store, in memory by default. A failure of the engine fails the test.
-func open(t testing.TB, cfg Config) *Engine {
+func open(t tester, cfg Config) *Engine {
 	t.Helper()
 	if cfg.FS == nil {
 		cfg.FS = vfs.NewMem()
@@ -40,7 +48,7 @@ func open(t testing.TB, cfg Config) *Engine {
 }
 
 // closeEngine closes e before the test's clean-up.
-func closeEngine(t testing.TB, e *Engine) {
+func closeEngine(t tester, e *Engine) {
 	t.Helper()
 	if err := e.Close(); err != nil {
 		t.Fatal(err)
@@ -48,7 +56,7 @@ func closeEngine(t testing.TB, e *Engine) {
 	e.db = nil
 }
 
-func commit(t testing.TB, e *Engine, stage func(b *Batch)) {
+func commit(t tester, e *Engine, stage func(b *Batch)) {
 	t.Helper()
 	b := e.NewBatch()
 	stage(b)
@@ -66,6 +74,28 @@ func commitSync(t testing.TB, e *Engine, stage func(b *Batch)) {
 		t.Fatal(err)
 	}
 	<-done
+}
+
+func mustFlush(t testing.TB, e *Engine) {
+	t.Helper()
+	if err := e.flush(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// readFile returns the content of a file.
+func readFile(t testing.TB, fs vfs.FS, path string) []byte {
+	t.Helper()
+	f, err := fs.Open(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	content, err := io.ReadAll(f)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
 }
 
 func userKey(text string) []byte { return shard.UserKey([]byte(text)) }

@@ -65,9 +65,7 @@ func TestOnlyTheNewestValueCountsForALease(t *testing.T) {
 		if got := sweepLeases(t, e); got != stale {
 			t.Errorf("%d entries were removed, want %d", got, stale)
 		}
-		if err := e.db.Flush(); err != nil {
-			t.Fatal(err)
-		}
+		mustFlush(t, e)
 	}
 }
 

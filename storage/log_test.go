@@ -29,7 +29,7 @@ func entries(term, first, last uint64, size int) []raftpb.Entry {
 	return all
 }
 
-func openLog(t testing.TB, e *Engine, id shard.ID, replica shard.ReplicaID) *Log {
+func openLog(t tester, e *Engine, id shard.ID, replica shard.ReplicaID) *Log {
 	t.Helper()
 	l, err := e.OpenLog(id, replica)
 	if err != nil {
@@ -39,7 +39,7 @@ func openLog(t testing.TB, e *Engine, id shard.ID, replica shard.ReplicaID) *Log
 }
 
 // newLog returns the log of a new shard's first replica.
-func newLog(t testing.TB, e *Engine, id shard.ID) *Log {
+func newLog(t tester, e *Engine, id shard.ID) *Log {
 	t.Helper()
 	commit(t, e, func(b *Batch) { b.PutInitialReplica(1, testState(id, shard.UserSpan())) })
 	return openLog(t, e, id, 1)
@@ -292,26 +292,10 @@ func TestLogDetectsMissingEntries(t *testing.T) {
 // evictions and restarts.
 func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{Dir: "store", FS: vfs.NewMem()}
-		cfg.setDefaults()
-		e, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { e.Close() }()
+		cfg := Config{FS: vfs.NewMem()}
+		e := open(t, cfg)
 		e.entryCache.budget = rapid.SampledFrom([]int64{0, 500, 1 << 20}).Draw(t, "cache")
-		put := func(stage func(b *Batch)) {
-			b := e.NewBatch()
-			stage(b)
-			if err := e.Commit(b); err != nil {
-				t.Fatal(err)
-			}
-		}
-		put(func(b *Batch) { b.PutInitialReplica(1, testState(3, shard.UserSpan())) })
-		l, err := e.OpenLog(3, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := newLog(t, e, 3)
 		model := raft.NewMemoryStorage()
 		model.ApplySnapshot(raftpb.Snapshot{Metadata: raftpb.SnapshotMetadata{Index: 10, Term: 1}})
 		term := uint64(1)
@@ -350,7 +334,7 @@ func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 				term++
 				from := rapid.Uint64Range(first, last+1).Draw(t, "from")
 				add := entries(term, from, from+rapid.Uint64Range(0, 5).Draw(t, "n"), 20)
-				put(func(b *Batch) {
+				commit(t, e, func(b *Batch) {
 					l.Append(b, add)
 					if err := model.Append(add); err != nil {
 						t.Fatal(err)
@@ -360,7 +344,7 @@ func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 			case 1:
 				if first <= last {
 					index := rapid.Uint64Range(first, last).Draw(t, "truncate")
-					put(func(b *Batch) {
+					commit(t, e, func(b *Batch) {
 						if err := l.Truncate(b, index); err != nil {
 							t.Fatal(err)
 						}
@@ -373,20 +357,14 @@ func TestLogIsLikeRaftsMemoryStorage(t *testing.T) {
 					}
 				}
 			case 2: // restart
-				if err := e.Close(); err != nil {
-					t.Fatal(err)
-				}
+				closeEngine(t, e)
 				budget := e.entryCache.budget
-				if e, err = Open(cfg); err != nil {
-					t.Fatal(err)
-				}
+				e = open(t, cfg)
 				e.entryCache.budget = budget
-				if l, err = e.OpenLog(3, 1); err != nil {
-					t.Fatal(err)
-				}
+				l = openLog(t, e, 3, 1)
 			default:
 				add := entries(term, last+1, last+1+rapid.Uint64Range(0, 8).Draw(t, "n"), rapid.IntRange(0, 60).Draw(t, "size"))
-				put(func(b *Batch) {
+				commit(t, e, func(b *Batch) {
 					l.Append(b, add)
 					if err := model.Append(add); err != nil {
 						t.Fatal(err)

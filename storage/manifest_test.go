@@ -37,9 +37,7 @@ func storeWithEdits(t testing.TB) (fs *vfs.MemFS, manifest string, content []byt
 		commit(t, e, func(b *Batch) {
 			b.PutVersion(userKey(fmt.Sprintf("k%d", i)), shard.Revision(i+1), VersionHeader{}, make([]byte, 100))
 		})
-		if err := e.db.Flush(); err != nil {
-			t.Fatal(err)
-		}
+		mustFlush(t, e)
 	}
 	size()
 	closeEngine(t, e)

@@ -27,10 +27,7 @@ func populated(t *testing.T, e *Engine) {
 		}
 	})
 	for _, id := range []shard.ID{5, 6} {
-		l, err := e.OpenLog(id, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := openLog(t, e, id, 1)
 		commitSync(t, e, func(b *Batch) {
 			l.Append(b, []raftpb.Entry{{Index: 11, Term: 2, Data: []byte("x")}, {Index: 12, Term: 2}})
 			l.SetHardState(b, raftpb.HardState{Term: 2, Vote: 1, Commit: 11})
@@ -55,10 +52,7 @@ func intact(t *testing.T, e *Engine) {
 	if _, found, err := e.Tombstone(5); found || err != nil {
 		t.Errorf("tombstone %v, %v", found, err)
 	}
-	l, err := e.OpenLog(5, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := openLog(t, e, 5, 1)
 	if hs, _ := l.InitialState(); hs.Term != 2 || hs.Vote != 1 {
 		t.Errorf("hard state %+v", hs)
 	}
@@ -88,10 +82,7 @@ func gone(t *testing.T, e *Engine, next shard.ReplicaID) {
 		t.Error(err)
 	}
 	// The next replica begins with nothing.
-	l, err := e.OpenLog(5, next)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l := openLog(t, e, 5, next)
 	hs, _ := l.InitialState()
 	if last, _ := l.LastIndex(); last != 0 || hs.Term != 0 || hs.Vote != 0 || hs.Commit != 0 {
 		t.Errorf("the next replica finds a log up to %d and %+v", last, hs)

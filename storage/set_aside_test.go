@@ -102,9 +102,7 @@ func TestSetAsideWhileTheWALGrows(t *testing.T) {
 		for n := range 100 {
 			putKey(t, e, n, 1000)
 		}
-		if err := e.flush(); err != nil {
-			t.Fatal(err)
-		}
+		mustFlush(t, e)
 	}
 	putKey(t, e, 100, 10)
 	fs.grow = func() {

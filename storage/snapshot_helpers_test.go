@@ -22,6 +22,14 @@ func export(t testing.TB, e *Engine, id shard.ID) [][]byte {
 	return drain(t, x)
 }
 
+// exportNew returns the chunks of a snapshot with n keys of the generation "new".
+func exportNew(t testing.TB, span shard.Span, n int) [][]byte {
+	t.Helper()
+	source := open(t, Config{})
+	fill(t, source, span, n, "new", 300)
+	return export(t, source, testShard)
+}
+
 func drain(t testing.TB, x *Export) [][]byte {
 	t.Helper()
 	var chunks [][]byte

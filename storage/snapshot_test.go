@@ -59,9 +59,7 @@ func TestExportSeesOneMoment(t *testing.T) {
 	}
 	chunks := [][]byte{bytes.Clone(first)}
 	putVersion(t, e, "a000001", 9999, "new")
-	source := open(t, Config{})
-	fill(t, source, userSpan("a", "b"), 10, "new", 300)
-	if err := receive(t, e, testShard, 2, export(t, source, testShard)).Install(userSpan("a", "b")); err != nil {
+	if err := receive(t, e, testShard, 2, exportNew(t, userSpan("a", "b"), 10)).Install(userSpan("a", "b")); err != nil {
 		t.Fatal(err)
 	}
 	chunks = append(chunks, drain(t, x)...)
@@ -269,9 +267,7 @@ func TestManyTransactionsInASnapshot(t *testing.T) {
 
 // Modified streams are refused.
 func TestImportRefuses(t *testing.T) {
-	source := open(t, Config{})
-	fill(t, source, userSpan("d", "f"), 3000, "new", 300)
-	chunks := export(t, source, testShard)
+	chunks := exportNew(t, userSpan("d", "f"), 3000)
 	if len(chunks) < 5 {
 		t.Fatalf("only %d chunks", len(chunks))
 	}

@@ -24,10 +24,7 @@ func TestChildReplica(t *testing.T) {
 		if err != nil || len(records) != 1 || records[0] != (ReplicaRecord{Shard: 9, Replica: 4, Initialized: true}) {
 			t.Errorf("%+v, %v", records, err)
 		}
-		l, err := e.OpenLog(9, 4)
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := openLog(t, e, 9, 4)
 		hs, _ := l.InitialState()
 		last, _ := l.LastIndex()
 		term, _ := l.Term(last)

@@ -22,9 +22,7 @@ func findStore(t *testing.T) *View {
 	put("a", 12, 2, "second")
 	put("b", 12, 2, "")
 	put("b\x00", 14, 3, "x")
-	if err := e.db.Flush(); err != nil {
-		t.Fatal(err)
-	}
+	mustFlush(t, e)
 	put("a", 16, 2, "again")
 	put("c", 16, 2, "again")
 	put("b", 18, 4, "y")

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -34,9 +33,7 @@ func TestGet(t *testing.T) {
 		system := []byte{shard.SystemKeyspace, 'k'}
 		commit(t, e, func(b *Batch) { b.PutUnversioned(system, []byte("unversioned")) })
 		if flushed {
-			if err := e.db.Flush(); err != nil {
-				t.Fatal(err)
-			}
+			mustFlush(t, e)
 		}
 		v := e.NewView()
 		for _, test := range []struct {
@@ -130,13 +127,7 @@ type modelVersion struct {
 // random, and data is in files and in memory.
 func TestScanIsLikeAModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg := Config{Dir: "store", FS: vfs.NewMem()}
-		cfg.setDefaults()
-		e, err := Open(cfg)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer e.Close()
+		e := open(t, Config{})
 		model := map[string][]modelVersion{}
 		alphabet := rapid.SliceOfN(rapid.SampledFrom([]byte{0x00, 'a', 0xff}), 1, 3)
 		var rev shard.Revision
@@ -147,19 +138,7 @@ func TestScanIsLikeAModel(t *testing.T) {
 				putMarker(t, e, key, rev, model[key])
 				continue
 			}
-			mv := modelVersion{rev: rev, tombstone: rapid.IntRange(0, 3).Draw(t, "delete") == 0}
-			if !mv.tombstone {
-				mv.value = fmt.Sprint("v", rev)
-			}
-			model[key] = append(model[key], mv)
-			b := e.NewBatch()
-			b.PutVersion([]byte(key), rev, VersionHeader{Tombstone: mv.tombstone}, []byte(mv.value))
-			if err := e.Commit(b); err != nil {
-				t.Fatal(err)
-			}
-			if rapid.IntRange(0, 20).Draw(t, "flush") == 0 {
-				e.db.Flush()
-			}
+			model[key] = append(model[key], putDrawn(t, e, key, rev))
 		}
 		v := e.NewView()
 		defer v.Close()
@@ -222,17 +201,28 @@ func scanAll(t *rapid.T, v *View, o ScanOptions) []string {
 	}
 }
 
+// putDrawn writes a value or a tombstone at rev, and sometimes flushes.
+func putDrawn(t *rapid.T, e *Engine, key string, rev shard.Revision) modelVersion {
+	mv := modelVersion{rev: rev, tombstone: rapid.IntRange(0, 3).Draw(t, "delete") == 0}
+	if !mv.tombstone {
+		mv.value = fmt.Sprint("v", rev)
+	}
+	commit(t, e, func(b *Batch) {
+		b.PutVersion([]byte(key), rev, VersionHeader{Tombstone: mv.tombstone}, []byte(mv.value))
+	})
+	if rapid.IntRange(0, 20).Draw(t, "flush") == 0 {
+		e.db.Flush()
+	}
+	return mv
+}
+
 // putMarker writes a marker at rev that refers to the key's value in the model.
 func putMarker(t *rapid.T, e *Engine, key string, rev shard.Revision, versions []modelVersion) {
 	h := VersionHeader{Op: opID(uint64(rev)), Marker: true, Tombstone: true}
 	if now := modelGet(versions, rev); now != nil {
 		h.Tombstone, h.ValueRevision = false, now.rev
 	}
-	b := e.NewBatch()
-	b.PutVersion([]byte(key), rev, h, nil)
-	if err := e.Commit(b); err != nil {
-		t.Fatal(err)
-	}
+	commit(t, e, func(b *Batch) { b.PutVersion([]byte(key), rev, h, nil) })
 }
 
 func modelGet(versions []modelVersion, at shard.Revision) *modelVersion {

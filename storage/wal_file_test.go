@@ -3,7 +3,6 @@ package storage
 import (
 	"bytes"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -38,18 +37,6 @@ func (f *reservingFile) WriteAt(p []byte, offset int64) (int, error) {
 
 // A new WAL file is written ahead, but not beyond its reserved blocks. A reused one has been written.
 func TestWALIsWrittenAhead(t *testing.T) {
-	content := func(fs vfs.FS, name string) []byte {
-		f, err := fs.Open(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer f.Close()
-		b, err := io.ReadAll(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return b
-	}
 	write := func(f vfs.File, text string) {
 		if n, err := f.Write([]byte(text)); n != len(text) || err != nil {
 			t.Fatal(n, err)
@@ -62,19 +49,19 @@ func TestWALIsWrittenAhead(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(f, "not reserved")
-	if got := content(fs, "1.log"); string(got) != "not reserved" {
+	if got := readFile(t, fs, "1.log"); string(got) != "not reserved" {
 		t.Errorf("%d bytes without reserved blocks", len(got))
 	}
 	if err := f.Preallocate(0, walAheadBytes+100); err != nil {
 		t.Fatal(err)
 	}
 	write(f, ", reserved")
-	if got := content(fs, "1.log"); len(got) != len("not reserved, reserved")+walAheadBytes || !bytes.HasPrefix(got, []byte("not reserved, reserved\x00")) {
+	if got := readFile(t, fs, "1.log"); len(got) != len("not reserved, reserved")+walAheadBytes || !bytes.HasPrefix(got, []byte("not reserved, reserved\x00")) {
 		t.Errorf("%d bytes after the first write", len(got))
 	}
 	write(f, string(bytes.Repeat([]byte{1}, walAheadBytes)))
 	write(f, "x")
-	if got := content(fs, "1.log"); len(got) != walAheadBytes+100 || got[walAheadBytes+22] != 'x' || got[walAheadBytes+23] != 0 {
+	if got := readFile(t, fs, "1.log"); len(got) != walAheadBytes+100 || got[walAheadBytes+22] != 'x' || got[walAheadBytes+23] != 0 {
 		t.Errorf("%d bytes at the end of the reserved blocks", len(got))
 	}
 	if err := f.Close(); err != nil {
@@ -88,7 +75,7 @@ func TestWALIsWrittenAhead(t *testing.T) {
 		t.Fatal(err)
 	}
 	write(f, "again")
-	if got := content(fs, "2.log"); len(got) != walAheadBytes+100 || got[5] == 0 {
+	if got := readFile(t, fs, "2.log"); len(got) != walAheadBytes+100 || got[5] == 0 {
 		t.Errorf("a reused file has %d bytes, %q", len(got), got[:10])
 	}
 	f.Close()
@@ -100,7 +87,7 @@ func TestWALIsWrittenAhead(t *testing.T) {
 	_ = f.Preallocate(0, walAheadBytes)
 	write(f, "goes on")
 	write(f, " without zeros")
-	if got := content(fs, "3.log"); string(got) != "goes on without zeros" {
+	if got := readFile(t, fs, "3.log"); string(got) != "goes on without zeros" {
 		t.Errorf("%q", got[:min(len(got), 50)])
 	}
 	f.Close()
@@ -132,13 +119,7 @@ func TestWALWithLargeSyncsIsWrittenOnce(t *testing.T) {
 func TestWALWithZerosAtItsEnd(t *testing.T) {
 	dir, copied := t.TempDir(), t.TempDir()
 	e := open(t, Config{Dir: dir, FS: vfs.Default})
-	b := e.NewBatch()
-	b.PutVersion(userKey("k"), 1, VersionHeader{}, []byte("v"))
-	done := make(chan struct{})
-	if err := e.CommitSync(b, 0, func() { close(done) }); err != nil {
-		t.Fatal(err)
-	}
-	<-done
+	commitSync(t, e, func(b *Batch) { b.PutVersion(userKey("k"), 1, VersionHeader{}, []byte("v")) })
 	if err := os.CopyFS(filepath.Join(copied, "store"), os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
