@@ -91,8 +91,7 @@ func TestDeniedAtFirstContact(t *testing.T) {
 	} {
 		o.Endpoints, o.DialTimeout, o.Logger = []string{address}, time.Hour, slog.New(slog.DiscardHandler)
 		_, err := client.Open(t.Context(), o)
-		var denied *shard.DeniedError
-		if !errors.As(err, &denied) {
+		if _, ok := errors.AsType[*shard.DeniedError](err); !ok {
 			t.Errorf("%s: %v", what, err)
 		}
 	}

@@ -35,6 +35,15 @@ func openDirect(t testing.TB, cluster *routertest.Cluster) *client.Client {
 	return c
 }
 
+// openCluster returns three simulated nodes, and a client of them that is closed when the test ends.
+func openCluster(t testing.TB, shards int) (*routertest.Cluster, *client.Client) {
+	t.Helper()
+	cluster := routertest.NewCluster(1, 3, shards)
+	c := openDirect(t, cluster)
+	t.Cleanup(func() { c.Close() })
+	return cluster, c
+}
+
 func TestSuiteInOneProcess(t *testing.T) {
 	for _, shards := range []int{1, 13} {
 		t.Run(fmt.Sprint(shards, " shards"), func(t *testing.T) {
@@ -85,8 +94,7 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 	}
 	o := client.Options{Endpoints: []string{"nowhere:1", "nobody:2"}, DialTimeout: 30 * time.Millisecond, Logger: quiet(), Dialer: &routertest.Direct{Cluster: routertest.NewCluster(1, 3, 1)}}
 	_, err := client.Open(context.Background(), o)
-	var unreachable *client.UnreachableError
-	if !errors.As(err, &unreachable) || !errors.Is(err, context.DeadlineExceeded) || err.Error() != "no endpoint answered (context deadline exceeded): nowhere:1: connection refused; nobody:2: connection refused" {
+	if _, ok := errors.AsType[*client.UnreachableError](err); !ok || !errors.Is(err, context.DeadlineExceeded) || err.Error() != "no endpoint answered (context deadline exceeded): nowhere:1: connection refused; nobody:2: connection refused" {
 		t.Errorf("no node there: %v", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -99,9 +107,7 @@ func TestOpenSaysWhatIsWrong(t *testing.T) {
 
 // A call waits for a leader until its context ends.
 func TestAContextEndsAWaitingCall(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 1)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 1)
 	cluster.Change(func() { cluster.Shards()[1].Leader = 0 })
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
@@ -128,13 +134,7 @@ func TestARequestIsTimedOut(t *testing.T) {
 	}
 	defer c.Close()
 	ctx := context.Background()
-	var pairs []client.KeyValue
-	for i := range 20 {
-		pairs = append(pairs, client.KeyValue{Key: fmt.Appendf(nil, "%02d", i)})
-	}
-	if _, errs := c.MultiPut(ctx, pairs); errs != nil {
-		t.Fatal(errs)
-	}
+	putKeys(t, c, 20, func(i int) string { return fmt.Sprintf("%02d", i) })
 	rows := 0
 	for _, err = range c.Scan(ctx, client.ScanOptions{PageRows: 1}) {
 		if rows++; err == nil && rows < 15 {
@@ -199,9 +199,7 @@ func TestCloseOfAClientFromRouter(t *testing.T) {
 
 // A put or get costs a handful of allocations, including those of the simulated cluster.
 func TestCallsAllocateLittle(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 4)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 4)
 	key, value, ctx := []byte("key"), make([]byte, 256), context.Background()
 	answers := cluster.Commands()
 	// The minimum of several runs, because a garbage collection empties the pools.

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -25,9 +24,7 @@ func putKeys(t *testing.T, c *client.Client, n int, key func(i int) string) {
 
 // A delete-range that fails returns how far it got, and can be repeated.
 func TestADeleteRangeThatIsInterrupted(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 4)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 4)
 	ctx := context.Background()
 	putKeys(t, c, 4000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/1000*64), i) })
 	for _, test := range []struct {
@@ -56,9 +53,7 @@ func TestADeleteRangeThatIsInterrupted(t *testing.T) {
 // If too much was written and removed in a piece since its scan, the range is scanned again,
 // unless an earlier attempt may have taken effect.
 func TestADeleteRangeThatHasBecomeTooWide(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 1)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 1)
 	ctx := context.Background()
 	putKeys(t, c, 2500, func(i int) string { return fmt.Sprintf("%05d", i) })
 	answers := []error{nil, shard.ErrRangeTooWide, shard.ErrRangeTooWide}
@@ -81,8 +76,7 @@ func TestADeleteRangeThatHasBecomeTooWide(t *testing.T) {
 
 // Up to 1,000 keys are removed at one revision, in however many shards they are.
 func TestASmallDeleteRangeIsAtomic(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 4))
-	defer c.Close()
+	_, c := openCluster(t, 4)
 	ctx := context.Background()
 	putKeys(t, c, 1000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/250*64), i) })
 	res, err := c.DeleteRange(ctx, nil, nil)
@@ -102,9 +96,7 @@ func TestASmallDeleteRangeIsAtomic(t *testing.T) {
 
 // A piece whose answer is lost is sent again with the same bounds.
 func TestADeleteRangeWhoseAnswersAreLost(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 4)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 4)
 	ctx := context.Background()
 	putKeys(t, c, 3000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/1000*64), i) })
 	// The first attempt of each piece is executed, and its answer is lost.

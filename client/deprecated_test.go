@@ -6,14 +6,11 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestOperationsStoredByEitherRelease(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 1)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 1)
 	var sent shard.Revision
 	cluster.Change(func() {
 		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {

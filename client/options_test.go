@@ -27,9 +27,7 @@ func answerKindWith(cluster *routertest.Cluster, kind shard.Kind, err func(n int
 }
 
 func TestWithRetriesIsForOneCall(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 1)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 1)
 	ctx := context.Background()
 	attempts := 0
 	answerKindWith(cluster, shard.KindPut, func(n int) error { attempts = n; return shard.ErrUndetermined })

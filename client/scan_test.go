@@ -13,16 +13,13 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Pages are prefetched from several shards at once, within bounds. A scan that the caller stops,
 // or whose context ends, leaves nothing behind.
 func TestPagesArePrefetched(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 16)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 16)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	var pairs []client.KeyValue
@@ -147,9 +144,7 @@ func TestScanAsksNoMoreThanItNeeds(t *testing.T) {
 		t.Run(x.name, func(t *testing.T) {
 			// Each scan has a cluster of its own: requests that the scan before it no longer needed may
 			// still arrive.
-			cluster := routertest.NewCluster(1, 3, shards)
-			c := openDirect(t, cluster)
-			defer c.Close()
+			cluster, c := openCluster(t, shards)
 			if _, errs := c.MultiPut(ctx, pairs); errs != nil {
 				t.Fatal(errs)
 			}
@@ -187,9 +182,7 @@ func TestScanAsksNoMoreThanItNeeds(t *testing.T) {
 // Calls for the newest revision that wait together share a question, and none uses one that was sent
 // before it.
 func TestRevisionsShareQuestions(t *testing.T) {
-	cluster := routertest.NewCluster(1, 3, 16)
-	c := openDirect(t, cluster)
-	defer c.Close()
+	cluster, c := openCluster(t, 16)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	questions := 0

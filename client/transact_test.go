@@ -43,8 +43,7 @@ func keysOf(t interface{ Error(...any) }, rows iter.Seq2[client.KeyValue, error]
 }
 
 func TestTransactionsLoseNoIncrement(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 4))
-	defer c.Close()
+	_, c := openCluster(t, 4)
 	ctx := context.Background()
 	counters := [][]byte{[]byte("a"), []byte("\xf0")} // in different shards
 	const callers, each = 8, 10
@@ -168,8 +167,7 @@ func TestConflictsOfTransactions(t *testing.T) {
 
 // Two doctors are on call, and each may leave if the other one stays.
 func TestTransactionsPreventWriteSkew(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 4))
-	defer c.Close()
+	_, c := openCluster(t, 4)
 	ctx := context.Background()
 	doctors := client.ScanOptions{Start: []byte("doctor/"), End: []byte("doctor0")}
 	fill(t, c, "doctor/a", "doctor/b")
@@ -195,8 +193,7 @@ func TestTransactionsPreventWriteSkew(t *testing.T) {
 
 // Reads see the writes of the transaction, as if they had been made before it.
 func TestTransactionsSeeTheirWrites(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 1))
-	defer c.Close()
+	_, c := openCluster(t, 1)
 	ctx := context.Background()
 	key := rapid.StringMatching("[a-h]")
 	rapid.Check(t, func(t *rapid.T) {
@@ -354,8 +351,7 @@ func TestTransactionsThatFail(t *testing.T) {
 		"a context that has ended": {func(_ *client.Tx, cancel func()) error { cancel(); return nil }, context.Canceled},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := openDirect(t, routertest.NewCluster(1, 3, 1))
-			defer c.Close()
+			_, c := openCluster(t, 1)
 			ctx, cancel := context.WithCancel(context.Background())
 			defer cancel()
 			calls := 0
@@ -379,8 +375,7 @@ func TestTransactionsThatFail(t *testing.T) {
 
 // Keys in a scanned range, and what a transaction reads without writing, do not count against the limit.
 func TestTransactionsThatReadMuch(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 1))
-	defer c.Close()
+	_, c := openCluster(t, 1)
 	for _, writes := range []bool{false, true} {
 		revision, err := c.Transact(context.Background(), func(tx *client.Tx) error {
 			for i := range 2 * shard.BatchOpsMax {
@@ -401,8 +396,7 @@ func TestTransactionsThatReadMuch(t *testing.T) {
 }
 
 func TestTransactionsThatPanic(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 1))
-	defer c.Close()
+	_, c := openCluster(t, 1)
 	var used *client.Tx
 	func() {
 		defer func() {
@@ -425,8 +419,7 @@ func TestTransactionsThatPanic(t *testing.T) {
 }
 
 func TestTransactionsThatAreUsedAfterTheirEnd(t *testing.T) {
-	c := openDirect(t, routertest.NewCluster(1, 3, 1))
-	defer c.Close()
+	_, c := openCluster(t, 1)
 	fill(t, c, "a", "b")
 	var used *client.Tx
 	var next func() (client.KeyValue, error, bool)

@@ -14,8 +14,7 @@ import (
 // The router knows the child of a split, and the directory has only the old descriptor of the
 // parent. The request is sent there, and the answer contains the new one.
 func TestAStaleDirectoryIsWorkedAround(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.cluster.Split(shard.UserKey([]byte("m")))
 	answered := false
 	w.cluster.Change(func() {
@@ -42,8 +41,7 @@ func TestAStaleDirectoryIsWorkedAround(t *testing.T) {
 // The router knows both sides of a split that a recovery has undone. It takes the recovered shard from
 // the directory, although that has the lower version.
 func TestARecoveryUndoesASplit(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	before := w.cluster.Shards()[1].Descriptor
 	w.cluster.Split(shard.UserKey([]byte("m")))
 	w.do(put("z", "v"), 0).ok()

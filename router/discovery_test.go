@@ -177,8 +177,7 @@ func TestTheMetaShardIsFoundAgain(t *testing.T) {
 }
 
 func TestAFrameThatDoesNotDecodeEndsTheStream(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-	w.warm()
+	w := newWarmHarness(t, 1, noRetries)
 	for _, frame := range [][]byte{{1}, {4, 0xff}, {4, 1, 0, 0xff}, slices.Repeat([]byte{0xff}, 100)} {
 		w.net.Malformed = frame
 		p := w.do(put("a", "v"), 0)
@@ -190,8 +189,7 @@ func TestAFrameThatDoesNotDecodeEndsTheStream(t *testing.T) {
 }
 
 func TestUnknownResponseIsIgnored(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.net.Malformed = shard.AppendResponse(shard.BeginResponses(nil, 0), &shard.Response{ID: 1 << 40, Result: shard.Result{Revision: 1}})
 	p := w.do(put("a", "v"), 50*time.Millisecond)
 	p.fails([]error{shard.ErrUndetermined})

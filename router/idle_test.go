@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
-	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -13,8 +12,7 @@ import (
 // repeated, because the server handshake contains the newest revision: the start revision is not
 // below the GC threshold.
 func TestAWriteAfterALongIdleTimeCanBeRepeated(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	newest := w.writeElsewhere()
 	w.net.Break(w.leaderOf("a")) // meanwhile
 	w.env.Advance(time.Hour)
@@ -29,8 +27,7 @@ func TestAWriteAfterALongIdleTimeCanBeRepeated(t *testing.T) {
 
 // The same on an open connection: nodes send the newest revision on idle streams.
 func TestAWriteAfterALongIdleTimeOnAnOpenStream(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	newest := w.writeElsewhere()
 	w.env.Advance(time.Hour)
 	opened := w.net.StreamsOpened

@@ -97,8 +97,7 @@ func TestAnIdleClientIsQuiet(t *testing.T) {
 // A node that stops says so. What was sent there is answered there, and the rest goes elsewhere: a
 // write that must not be sent twice does not lose its answer.
 func TestANodeThatLeavesAnswersWhatWasSent(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-	w.warm()
+	w := newWarmHarness(t, 1, noRetries)
 	leader := w.leaderOf("a")
 	var all []*pending
 	for i := range 50 {
@@ -134,8 +133,7 @@ func TestANodeThatLeavesAnswersWhatWasSent(t *testing.T) {
 
 // A node that was elected is back, however long it was away: the router connects at once.
 func TestAnElectedNodeIsConnectedAtOnce(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	s := w.shardOf("a")
 	old, _ := s.Descriptor.Replica(s.Leader)
 	next := s.Descriptor.Replicas[0]

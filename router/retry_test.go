@@ -63,8 +63,7 @@ func TestLostAnswerIsRetried(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			before := w.writesApplied()
 			seen := w.recordAttempts(nil)
 			address := w.leaderOf("a")
@@ -109,8 +108,7 @@ func TestTheOutcomeIsThatOfTheFirstAttempt(t *testing.T) {
 		"delete-range": {Kind: shard.KindDeleteRange, Start: key("a"), End: key("c"), Limit: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			w.do(put("a", "old"), 0).ok()
 			w.do(put("b", "old"), 0).ok()
 			before := w.writesApplied()
@@ -146,8 +144,7 @@ func TestTheOutcomeIsThatOfTheFirstAttempt(t *testing.T) {
 
 // An unmarked attempt that is delayed until a marked one was answered has no effect.
 func TestDelayedFirstAttemptHasNoEffect(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	before := w.writesApplied()
 	w.recordAttempts(nil)
 	address := w.leaderOf("a")
@@ -193,8 +190,7 @@ func TestNoOperationBeforeTheServerHandshake(t *testing.T) {
 func TestARetryAfterALeaderChange(t *testing.T) {
 	for _, tookEffect := range []bool{true, false} {
 		t.Run(fmt.Sprint("the old leader's attempt took effect: ", tookEffect), func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			before := w.writesApplied()
 			seen := w.recordAttempts(nil)
 			old := w.leaderOf("a")
@@ -227,8 +223,7 @@ func TestARetryAfterALeaderChange(t *testing.T) {
 func TestServersThatDoNotKnowTheOutcome(t *testing.T) {
 	for _, cause := range []error{shard.ErrUndetermined, shard.ErrStopped, &shard.InternalError{Reason: "test"}} {
 		t.Run(cause.Error(), func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			before := w.writesApplied()
 			left := 3
 			seen := w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
@@ -261,8 +256,7 @@ func TestARefusalAfterALostAnswer(t *testing.T) {
 		{&shard.NotLeaderError{Shard: 2}, false}, {&shard.WrongShardError{Shard: 2}, false},
 	} {
 		t.Run(c.refusal.Error(), func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			answers := []error{shard.ErrUndetermined, c.refusal}
 			seen := w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
 				if len(answers) == 0 {
@@ -288,8 +282,7 @@ func TestARefusalAfterALostAnswer(t *testing.T) {
 // A marked attempt whose answer is lost may still arrive, and find the lease granted again.
 func TestADeadLeaseDecidesAPutUnlessAMarkedAttemptIsLost(t *testing.T) {
 	for _, lost := range []int{1, 2} {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		attempts := 0
 		w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
 			if attempts++; attempts <= lost {
@@ -305,8 +298,7 @@ func TestADeadLeaseDecidesAPutUnlessAMarkedAttemptIsLost(t *testing.T) {
 }
 
 func TestWithoutRetriesALostAnswerIsUndetermined(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	seen := w.recordAttempts(nil)
 	address := w.leaderOf("a")
 	w.net.LosesAnswers[address] = true
@@ -323,8 +315,7 @@ func TestWithoutRetriesALostAnswerIsUndetermined(t *testing.T) {
 
 // Keys of the system keyspace have no versions in which to find an earlier attempt.
 func TestSystemWritesAreNotRepeated(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	span := shard.SystemSpan()
 	cmd := shard.Command{Kind: shard.KindPut, Key: append(append([]byte{}, span.Start...), "set/x"...), Value: []byte("v")}
 	w.do(cmd, 0).ok()
@@ -354,8 +345,7 @@ func TestADeadlineDuringARetry(t *testing.T) {
 		}
 	}
 	t.Run("backing off", func(t *testing.T) {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		first := true
 		w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
 			err := error(shard.ErrBusy)
@@ -369,8 +359,7 @@ func TestADeadlineDuringARetry(t *testing.T) {
 		onTime(t, p)
 	})
 	t.Run("the last answer is lost too", func(t *testing.T) {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		address := w.leaderOf("a")
 		w.net.LosesAnswers[address] = true
 		p := w.do(put("a", "v"), timeout)
@@ -380,8 +369,7 @@ func TestADeadlineDuringARetry(t *testing.T) {
 		onTime(t, p)
 	})
 	t.Run("no node can be reached", func(t *testing.T) {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		p := w.do(put("a", "v"), timeout)
 		w.env.Advance(w.net.Latency / 2)
 		for i := range 3 {
@@ -392,8 +380,7 @@ func TestADeadlineDuringARetry(t *testing.T) {
 		onTime(t, p)
 	})
 	t.Run("closed", func(t *testing.T) {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		w.recordAttempts(func(shard.NodeID, *shard.Command) (shard.Response, bool) {
 			return shard.Response{Err: shard.ErrUndetermined}, true
 		})
@@ -406,8 +393,7 @@ func TestADeadlineDuringARetry(t *testing.T) {
 
 // An operation that the caller chose takes effect once, whichever clients send it.
 func TestOperationRepeatedByAnotherClient(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	before := w.writesApplied()
 	seen := w.recordAttempts(nil)
 	start := w.do(shard.Command{Kind: shard.KindAllocate, Limit: 1}, 0).ok().Revision
@@ -442,8 +428,7 @@ func TestOperationRepeatedByAnotherClient(t *testing.T) {
 	n := len(*seen)
 	p := other.doWith(put("a", "v"), router.Options{Operation: op})
 	p.fails([]error{shard.ErrUndetermined})
-	var lost *shard.OutcomeLostError
-	if !errors.As(p.err, &lost) || len(*seen) != n+1 || p.took > 10*w.net.Latency {
+	if _, ok := errors.AsType[*shard.OutcomeLostError](p.err); !ok || len(*seen) != n+1 || p.took > 10*w.net.Latency {
 		t.Errorf("%v after %v and %d attempts", p.err, p.took, len(*seen)-n)
 	}
 	r.Close()
@@ -482,8 +467,7 @@ func TestADeleteRangeKeepsItsBounds(t *testing.T) {
 		lost bool
 	}{{"no attempt may have taken effect", false}, {"one may", true}} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			for _, k := range []string{"b", "c", "p", "q"} {
 				w.do(put(k, "v"), 0).ok()
 			}
@@ -515,8 +499,7 @@ func TestADeleteRangeKeepsItsBounds(t *testing.T) {
 // before a split, it takes effect once.
 func TestBatchesAndSplits(t *testing.T) {
 	for _, applied := range []bool{false, true} {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		batch := shard.Command{Kind: shard.KindBatch}
 		for _, k := range []string{"a", "z"} {
 			batch.Then = append(batch.Then, shard.BatchOp{Kind: shard.KindPut, Key: shard.UserKey([]byte(k))})
@@ -546,8 +529,7 @@ func TestBatchesAndSplits(t *testing.T) {
 
 // A leader that does not know the outcome still leads.
 func TestUndeterminedAnswerKeepsTheLeader(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	leader := w.shardOf("a").Leader
 	first := true
 	seen := w.recordAttempts(func(_ shard.NodeID, c *shard.Command) (shard.Response, bool) {
@@ -570,8 +552,7 @@ func TestUndeterminedAnswerKeepsTheLeader(t *testing.T) {
 // A process sends a swap and ends. A second process repeats the operation, and its condition does
 // not hold. When the first attempt arrives the condition would hold, but the outcome is decided.
 func TestDelayedSwapOfAnEndedProcess(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.do(put("a", "zero"), 0).ok()
 	start := w.do(shard.Command{Kind: shard.KindAllocate, Limit: 1}, 0).ok().Revision
 	op := router.Operation{ID: shard.OpID{Session: 99, Sequence: 7}, StartRevision: start}
@@ -601,8 +582,7 @@ func TestDelayedSwapOfAnEndedProcess(t *testing.T) {
 
 // Any replica may serve a read at a revision. If the replica lags the leader serves it.
 func TestReadsAtARevisionGoToAnyReplica(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	r := w.do(put("a", "v"), 0).ok().Revision
 	w.do(put("a", "w"), 0).ok()
 	served := map[shard.NodeID]int{}

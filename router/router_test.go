@@ -39,6 +39,14 @@ func newHarness(t *testing.T, cluster *routertest.Cluster, change ...func(*route
 	return w
 }
 
+// newWarmHarness returns a harness of three nodes whose router knows all routes.
+func newWarmHarness(t *testing.T, shards int, change ...func(*router.Config)) *harness {
+	t.Helper()
+	w := newHarness(t, routertest.NewCluster(1, 3, shards), change...)
+	w.warm()
+	return w
+}
+
 // end closes the router: everything that it holds must go.
 func (w *harness) end() {
 	w.router.Close()
@@ -223,8 +231,7 @@ func TestManyCallersAtStartNeedFewLookups(t *testing.T) {
 }
 
 func TestALeaderHintIsFollowedAtOnce(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 2))
-	w.warm()
+	w := newWarmHarness(t, 2)
 	before := w.router.Stats()
 	w.cluster.Change(func() { w.shardOf("a").Lead(2) })
 	p := w.do(put("a", "v"), 0)
@@ -238,8 +245,7 @@ func TestALeaderHintIsFollowedAtOnce(t *testing.T) {
 }
 
 func TestWithoutAHintTheNextReplicaIsTried(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 2))
-	w.warm()
+	w := newWarmHarness(t, 2)
 	w.cluster.Change(func() { w.cluster.NoHints = true; w.shardOf("a").Leader = 3 })
 	p := w.do(get("a"), 0)
 	p.ok()
@@ -252,8 +258,7 @@ func TestWithoutAHintTheNextReplicaIsTried(t *testing.T) {
 }
 
 func TestAnElectionIsWaitedFor(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 2))
-	w.warm()
+	w := newWarmHarness(t, 2)
 	w.cluster.Change(func() { w.shardOf("a").Leader = 0 })
 	p := w.do(put("a", "v"), 0)
 	w.env.Advance(3 * time.Second)
@@ -268,8 +273,7 @@ func TestAnElectionIsWaitedFor(t *testing.T) {
 }
 
 func TestNewRouteEndsBackoff(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 2))
-	w.warm()
+	w := newWarmHarness(t, 2)
 	w.cluster.Change(func() { w.shardOf("a").Leader = 0 })
 	p := w.do(put("a", "v"), 0)
 	w.env.Advance(3 * time.Second) // by now it backs off for half a second each time
@@ -283,8 +287,7 @@ func TestNewRouteEndsBackoff(t *testing.T) {
 }
 
 func TestASplitIsLearntFromTheAnswer(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	before := w.router.Stats()
 	w.cluster.Split(shard.UserKey([]byte("m")))
 	for _, key := range []string{"z", "a", "m", "l"} {
@@ -304,8 +307,7 @@ func TestASplitIsLearntFromTheAnswer(t *testing.T) {
 // and its term.
 func TestARoutingMissCostsOneRoundTrip(t *testing.T) {
 	for leader := range shard.ReplicaID(3) {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		w.do(put("z", "v"), 0).ok()
 		w.cluster.Split(shard.UserKey([]byte("m")))
 		w.cluster.Change(func() {
@@ -327,8 +329,7 @@ func TestARoutingMissCostsOneRoundTrip(t *testing.T) {
 }
 
 func TestWithoutDescriptorsTheDirectoryIsAsked(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.cluster.Change(func() { w.cluster.NoHints = true })
 	w.cluster.Split(shard.UserKey([]byte("m")))
 	p := w.do(put("z", "v"), 0)
@@ -397,8 +398,7 @@ func TestAttemptsWithoutEffectAreRepeated(t *testing.T) {
 		{&shard.WrongShardError{Shard: 2}, 1, 0, 5 * time.Millisecond},
 	} {
 		t.Run(fmt.Sprint(c.err, " ", c.count), func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1))
-			w.warm()
+			w := newWarmHarness(t, 1)
 			w.answerWith(c.count, c.err)
 			p := w.do(put("a", "v"), 0)
 			p.ok()
@@ -418,8 +418,7 @@ func TestAttemptsWithoutEffectAreRepeated(t *testing.T) {
 // sent again, and no error speaks of a write.
 func TestBatchOfGetsIsNeverUndetermined(t *testing.T) {
 	gets := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindGet, Key: shard.UserKey([]byte("a"))}}}
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-	w.warm()
+	w := newWarmHarness(t, 1, noRetries)
 	w.answerWith(20, shard.ErrUndetermined)
 	if res := w.do(gets, 0).ok(); res.Revision == 0 {
 		t.Error("it has no revision at which it can be repeated")
@@ -437,8 +436,7 @@ func TestBatchOfGetsIsNeverUndetermined(t *testing.T) {
 func TestErrorsThatLeaveTheOutcomeOpen(t *testing.T) {
 	for _, err := range []error{shard.ErrUndetermined, shard.ErrStopped, &shard.InternalError{Reason: "test"}} {
 		t.Run(err.Error(), func(t *testing.T) {
-			w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-			w.warm()
+			w := newWarmHarness(t, 1, noRetries)
 			w.answerWith(1, err)
 			p := w.do(put("a", "v"), 0).wait()
 			if p.err == nil || !strings.HasPrefix(p.err.Error(), err.Error()) {
@@ -468,8 +466,7 @@ func TestErrorsThatLeaveTheOutcomeOpen(t *testing.T) {
 }
 
 func TestLostAnswerWithoutRetries(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-	w.warm()
+	w := newWarmHarness(t, 1, noRetries)
 	address := w.leaderOf("a")
 	w.net.LosesAnswers[address] = true
 	write, read := w.do(put("a", "lost"), 0), w.do(get("a"), 0)
@@ -489,8 +486,7 @@ func TestLostAnswerWithoutRetries(t *testing.T) {
 }
 
 func TestQueuedRequestsSurviveABrokenStream(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), noRetries)
-	w.warm()
+	w := newWarmHarness(t, 1, noRetries)
 	address := w.leaderOf("a")
 	// The first frame is on its way, so the second write waits for the next.
 	sent := w.do(put("a", "1"), 0)
@@ -506,8 +502,7 @@ func TestQueuedRequestsSurviveABrokenStream(t *testing.T) {
 }
 
 func TestADeadLeaderIsSkipped(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	address := w.leaderOf("a")
 	w.net.Down[address] = true
 	w.net.Break(address)
@@ -546,8 +541,7 @@ func TestConnectionWithoutHandshakeIsGivenUp(t *testing.T) {
 // A node may stop answering while its connection stays open. The health check finds out long
 // before the connection breaks.
 func TestSilentConnectionIsGivenUp(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	before := w.writesApplied()
 	w.net.Silent[w.leaderOf("a")] = true
 	write, read := w.do(put("a", "v"), 0), w.do(get("a"), 0)
@@ -567,8 +561,7 @@ func TestSilentConnectionIsGivenUp(t *testing.T) {
 // is checked all the same, and later operations go elsewhere.
 func TestShortTimeoutsDetectASilentNode(t *testing.T) {
 	for _, timeout := range []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 999 * time.Millisecond} {
-		w := newHarness(t, routertest.NewCluster(1, 3, 1))
-		w.warm()
+		w := newWarmHarness(t, 1)
 		w.net.Silent[w.leaderOf("a")] = true
 		w.cluster.Change(func() { w.shardOf("a").Lead(w.shardOf("a").Leader%3 + 1) })
 		var p *pending
@@ -585,8 +578,7 @@ func TestShortTimeoutsDetectASilentNode(t *testing.T) {
 // A connection on which bytes arrive is kept, although no frame is complete and the health check
 // gets no answer.
 func TestSlowConnectionIsKept(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	address, opened, infos := w.leaderOf("a"), w.net.StreamsOpened, w.net.InfoRequests
 	w.net.Silent[address], w.net.Slow[address] = true, true
 	w.do(get("a"), 20*time.Second).wait()
@@ -621,8 +613,7 @@ func TestHealthCheckAnsweredByAnotherNode(t *testing.T) {
 // A node that answers health checks is kept, however long it cannot answer operations. One to
 // which nothing is sent is not checked.
 func TestNodeThatAnswersHealthChecksIsKept(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	opened, infos := w.net.StreamsOpened, w.net.InfoRequests
 	w.env.Advance(time.Minute)
 	if w.net.InfoRequests != infos {
@@ -640,8 +631,7 @@ func TestNodeThatAnswersHealthChecksIsKept(t *testing.T) {
 }
 
 func TestDeadlines(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	undetermined, late := []error{shard.ErrUndetermined, context.DeadlineExceeded}, []error{context.DeadlineExceeded}
 	const timeout = 100 * time.Millisecond
 
@@ -696,8 +686,7 @@ func TestDeadlineBeforeFirstContact(t *testing.T) {
 }
 
 func TestCancel(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	// Before anything was sent.
 	p := w.do(put("a", "v"), 0)
 	p.cancel()
@@ -720,8 +709,7 @@ func TestCancel(t *testing.T) {
 }
 
 func TestASlowOperationHoldsUpNoOther(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.cluster.Change(func() {
 		w.cluster.Answer = func(_ shard.NodeID, q *shard.Request, c *shard.Command) (shard.Response, bool) {
 			if string(c.Key) == "\x02slow" {
@@ -748,8 +736,7 @@ func TestASlowOperationHoldsUpNoOther(t *testing.T) {
 }
 
 func TestOutstandingRequestsAreBounded(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1), func(c *router.Config) { c.QueueOpsMax, c.QueueBytesMax = 10, 8<<10 })
-	w.warm()
+	w := newWarmHarness(t, 1, func(c *router.Config) { c.QueueOpsMax, c.QueueBytesMax = 10, 8<<10 })
 	w.cluster.Change(func() { w.shardOf("a").Leader = 0 })
 	var ps []*pending
 	for range 10 {
@@ -765,8 +752,7 @@ func TestOutstandingRequestsAreBounded(t *testing.T) {
 }
 
 func TestFramesAreBounded(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	var most, count, requests int
 	w.net.OnFrame = func(_ string, frame []byte) {
 		n := 0
@@ -811,8 +797,7 @@ func TestCommandsAreChecked(t *testing.T) {
 }
 
 func TestCloseEndsAllRequests(t *testing.T) {
-	w := newHarness(t, routertest.NewCluster(1, 3, 1))
-	w.warm()
+	w := newWarmHarness(t, 1)
 	w.net.LosesAnswers[w.leaderOf("a")] = true
 	sent, read := w.do(put("a", "v"), 0), w.do(get("a"), 0)
 	w.env.Advance(time.Millisecond)

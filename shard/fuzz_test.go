@@ -239,8 +239,7 @@ func FuzzParseUserKey(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		key, err := ParseUserKey(s)
 		if err != nil {
-			var invalid *InvalidError
-			if !errors.As(err, &invalid) {
+			if _, ok := errors.AsType[*InvalidError](err); !ok {
 				t.Fatalf("%q: %v is not an InvalidError", s, err)
 			}
 			return

@@ -67,8 +67,7 @@ func TestMembershipChangeApply(t *testing.T) {
 				t.Error("Apply has changed its argument")
 			}
 			if c.want == "" {
-				var invalid *InvalidError
-				if !errors.As(err, &invalid) {
+				if _, ok := errors.AsType[*InvalidError](err); !ok {
 					t.Fatalf("not refused: %v, %v", next.Replicas, err)
 				}
 				return
@@ -98,8 +97,7 @@ func TestMembershipChangeFitsOneEpochOnly(t *testing.T) {
 		{Shard: 5, Epoch: Epoch{d.Epoch.Version, d.Epoch.ConfVersion - 1}, Changes: change},
 	} {
 		_, err := m.Apply(&d)
-		var wrong *WrongShardError
-		if !errors.As(err, &wrong) || len(wrong.Descriptors) != 1 || wrong.Descriptors[0].Epoch != d.Epoch {
+		if wrong, ok := errors.AsType[*WrongShardError](err); !ok || len(wrong.Descriptors) != 1 || wrong.Descriptors[0].Epoch != d.Epoch {
 			t.Errorf("%+v: %v", m, err)
 		}
 	}

@@ -84,6 +84,26 @@ func newCluster(t testing.TB, nodes, users int) *cluster {
 	return w
 }
 
+// startCluster returns a cluster whose driver has up-replicated it until ready holds.
+func startCluster(t testing.TB, nodes, users int, ready func(*cluster) bool) (*cluster, *Driver) {
+	t.Helper()
+	w := newCluster(t, nodes, users)
+	d := w.newDriver()
+	d.Start(1)
+	w.until(10*time.Second, "up-replicated", func() bool { return ready(w) })
+	return w, d
+}
+
+// newTunedCluster returns a steady cluster whose driver had a tuning from its start.
+func newTunedCluster(t testing.TB, nodes, users int, tuning Tuning) (*cluster, *Driver) {
+	t.Helper()
+	w := newCluster(t, nodes, users)
+	d := withTuning(w.newDriver(), tuning)
+	d.Start(1)
+	w.until(10*time.Second, "up-replicated", w.steady)
+	return w, d
+}
+
 // setShards replaces all shards by new ones, which node 1 leads.
 func (w *cluster) setShards(ds []shard.Descriptor) {
 	w.shards = nil

@@ -39,9 +39,7 @@ func TestUpReplicatesAThousandShards(t *testing.T) {
 }
 
 func TestAtRestOnlyPolls(t *testing.T) {
-	w := newCluster(t, 3, 100)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, _ := startCluster(t, 3, 100, (*cluster).upReplicated)
 	w.env.Advance(5 * time.Second)
 	polls, changes, transfers := w.polls, w.changes, w.transfers
 	w.env.Advance(60 * time.Second)
@@ -206,9 +204,7 @@ func TestTermsOfStartAndStop(t *testing.T) {
 }
 
 func TestAShortSilenceMovesNothing(t *testing.T) {
-	w := newCluster(t, 3, 60)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, _ := startCluster(t, 3, 60, (*cluster).upReplicated)
 	w.env.Advance(3 * time.Second)
 	transfers, changes := w.transfers, w.changes
 	w.silent[3] = true
@@ -221,9 +217,7 @@ func TestAShortSilenceMovesNothing(t *testing.T) {
 }
 
 func TestARestartedNodeLeadsAgain(t *testing.T) {
-	w := newCluster(t, 3, 60)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, _ := startCluster(t, 3, 60, (*cluster).upReplicated)
 	w.kill(3)
 	w.env.Advance(20 * time.Second)
 	if counts := w.leaders(); counts[2] != 0 || counts[0]-counts[1] > 2 || counts[1]-counts[0] > 2 {
@@ -267,10 +261,7 @@ func TestANodeDiesDuringUpReplication(t *testing.T) {
 // If a shard changed after a poll began, the poll's report of it is ignored: the answer to the
 // change is newer.
 func TestAnOldReportIsIgnored(t *testing.T) {
-	w := newCluster(t, 3, 3)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, d := startCluster(t, 3, 3, (*cluster).upReplicated)
 	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	before := e.Leader
@@ -297,10 +288,7 @@ func TestAnOldReportIsIgnored(t *testing.T) {
 
 // If two replicas report to lead, the one in the newer term does, in whatever order they report.
 func TestTheLeaderOfTheNewestTermCounts(t *testing.T) {
-	w := newCluster(t, 3, 3)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, d := startCluster(t, 3, 3, (*cluster).upReplicated)
 	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	says := func(node shard.NodeID, term uint64) Report {
@@ -352,10 +340,7 @@ func TestALeadersReportCorrectsTheDescriptor(t *testing.T) {
 }
 
 func TestARefusalCarriesTheCurrentDescriptor(t *testing.T) {
-	w := newCluster(t, 3, 1)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, d := startCluster(t, 3, 1, (*cluster).upReplicated)
 	w.env.Advance(3 * time.Second)
 	e := d.shards.byID[2]
 	newer := e.Descriptor.Clone()
@@ -372,10 +357,7 @@ func TestARefusalCarriesTheCurrentDescriptor(t *testing.T) {
 }
 
 func TestMissingShardsAndNodesAreForgotten(t *testing.T) {
-	w := newCluster(t, 3, 10)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, d := startCluster(t, 3, 10, (*cluster).upReplicated)
 	w.nodes[4] = true // it answers, and never registers
 	w.env.Advance(2 * time.Second)
 	if len(d.nodes.byID) != 4 {

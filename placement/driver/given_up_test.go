@@ -22,10 +22,7 @@ func TestShardsThatARecoveryHasGivenUp(t *testing.T) {
 		{name: "the directory knows the split", splitKnown: true, childKnown: true, leader: 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newCluster(t, 3, 2)
-			d := w.newDriver()
-			d.Start(1)
-			w.until(10*time.Second, "up-replicated", w.upReplicated)
+			w, _ := startCluster(t, 3, 2, (*cluster).upReplicated)
 			s := w.shards[1]
 			split := shard.Split{Shard: s.d.ID, Epoch: s.d.Epoch, Key: shard.UserKey([]byte("0")), Child: 4}
 			parent, child, err := split.Apply(&s.d)

@@ -223,9 +223,7 @@ func TestACancelledOperationLeavesNothingBehind(t *testing.T) {
 }
 
 func TestACancelledOperationDoesNotGoOn(t *testing.T) {
-	w := newCluster(t, 4, 2)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, _ := startCluster(t, 4, 2, (*cluster).steady)
 	w.env.Advance(2 * time.Second)
 	s := w.shards[2]
 	target := w.nodeWithout(s.d.ID)
@@ -261,10 +259,7 @@ func TestNothingIsDecidedBeforeTheRecordsWereRead(t *testing.T) {
 }
 
 func TestADeadNodesReplicasAreRebuiltElsewhere(t *testing.T) {
-	w := newCluster(t, 4, 40)
-	d := withTuning(w.newDriver(), Tuning{DeadAfter: 20 * time.Second})
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := newTunedCluster(t, 4, 40, Tuning{DeadAfter: 20 * time.Second})
 	w.env.Advance(5 * time.Second)
 	w.kill(2)
 	changes := w.changes
@@ -319,10 +314,7 @@ func TestADeadNodeWithoutARecordIsReplaced(t *testing.T) {
 }
 
 func TestADeadNodesReplicasStayWithoutAnotherNode(t *testing.T) {
-	w := newCluster(t, 3, 6)
-	d := withTuning(w.newDriver(), Tuning{DeadAfter: 10 * time.Second})
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := newTunedCluster(t, 3, 6, Tuning{DeadAfter: 10 * time.Second})
 	w.kill(3)
 	changes := w.changes
 	w.env.Advance(time.Minute)
@@ -344,10 +336,7 @@ func TestADeadNodesReplicasStayWithoutAnotherNode(t *testing.T) {
 // After a driver was suspended, or has started, no node is dead at once: silence counts only
 // while the driver polls.
 func TestSilenceCountsOnlyWhilePolling(t *testing.T) {
-	w := newCluster(t, 4, 6)
-	d := withTuning(w.newDriver(), Tuning{DeadAfter: 30 * time.Second})
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := newTunedCluster(t, 4, 6, Tuning{DeadAfter: 30 * time.Second})
 	w.env.Advance(2 * time.Second)
 	d.nodes.silenceAt -= time.Hour // as if no poll had ended for so long
 	w.silent[2], w.silent[3], w.silent[4] = true, true, true
@@ -375,9 +364,7 @@ func TestSilenceCountsOnlyWhilePolling(t *testing.T) {
 }
 
 func TestADrainingNodeLeadsNothingAndKeepsItsReplicas(t *testing.T) {
-	w := newCluster(t, 3, 30)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, _ := startCluster(t, 3, 30, (*cluster).upReplicated)
 	w.env.Advance(2 * time.Second)
 	w.setNodeState(2, shard.Draining)
 	w.until(10*time.Second, "no leader on the node", func() bool { return w.leaders()[1] == 0 })
@@ -396,10 +383,7 @@ func TestADrainingNodeLeadsNothingAndKeepsItsReplicas(t *testing.T) {
 // leader since the last poll, from an operator or by an election.
 func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
 	for offset := time.Duration(0); offset < fullPollIntervalMin; offset += fullPollIntervalMin / 10 {
-		w := newCluster(t, 3, 1)
-		d := w.newDriver()
-		d.Start(1)
-		w.until(10*time.Second, "up-replicated", w.steady)
+		w, d := startCluster(t, 3, 1, (*cluster).steady)
 		w.env.Advance(2*time.Second + offset)
 		i := slices.Index(w.leaders(), 0)
 		node := shard.NodeID(i + 1)
@@ -418,10 +402,7 @@ func TestANodeIsNotDrainedByAnOldPoll(t *testing.T) {
 }
 
 func TestANodeIsNotDrainedWhileALeaderMovesToIt(t *testing.T) {
-	w := newCluster(t, 3, 1)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := startCluster(t, 3, 1, (*cluster).steady)
 	w.env.Advance(2 * time.Second)
 	i := slices.Index(w.leaders(), 0)
 	node := shard.NodeID(i + 1)
@@ -435,10 +416,7 @@ func TestANodeIsNotDrainedWhileALeaderMovesToIt(t *testing.T) {
 // A node that stops has handed its leaders over. It answers the polls until it is gone, and gets no
 // leaders back.
 func TestAStoppingNodeGetsNoLeaders(t *testing.T) {
-	w := newCluster(t, 3, 30)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.upReplicated)
+	w, d := startCluster(t, 3, 30, (*cluster).upReplicated)
 	w.env.Advance(2 * time.Second)
 	d.NodeStops(2)
 	for _, s := range w.shards {
@@ -469,10 +447,7 @@ func TestANodeGetsLeadersWhenItHasIndexedItsKeys(t *testing.T) {
 
 // A drain that cannot go on says what it waits for.
 func TestADrainSaysWhatItWaitsFor(t *testing.T) {
-	w := newCluster(t, 3, 6)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := startCluster(t, 3, 6, (*cluster).steady)
 	w.silent[1], w.silent[3] = true, true
 	w.env.Advance(10 * time.Second)
 	w.setNodeState(2, shard.Draining)
@@ -484,10 +459,7 @@ func TestADrainSaysWhatItWaitsFor(t *testing.T) {
 
 func TestADecommissionedNodeIsEmptiedAndRemoved(t *testing.T) {
 	for _, alive := range []bool{true, false} {
-		w := newCluster(t, 4, 30)
-		d := w.newDriver()
-		d.Start(1)
-		w.until(10*time.Second, "up-replicated", w.steady)
+		w, _ := startCluster(t, 4, 30, (*cluster).steady)
 		w.env.Advance(2 * time.Second)
 		if !alive {
 			w.kill(2)
@@ -515,9 +487,7 @@ func TestADecommissionedNodeIsEmptiedAndRemoved(t *testing.T) {
 // A decommissioned node is not removed while it reports a replica, or while the directory lists
 // one.
 func TestANodeIsRemovedOnlyWhenItIsEmpty(t *testing.T) {
-	w := newCluster(t, 4, 3)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, _ := startCluster(t, 4, 3, (*cluster).steady)
 	lost := shard.Descriptor{ID: 77, Span: shard.Span{Start: shard.UserKey([]byte("z")), End: shard.UserSpan().End}, Epoch: shard.Epoch{Version: 1, ConfVersion: 1},
 		Replicas: []shard.Replica{{ID: 1, Node: 2, Role: shard.Voter}}, NextReplica: 2}
 	key := router.DirectoryKey(lost.Span.Start)
@@ -540,9 +510,7 @@ func TestANodeIsRemovedOnlyWhenItIsEmpty(t *testing.T) {
 // A decommissioned node is not removed while the directory has no shard for some keys. A child
 // that no leader has recorded yet may have a replica there.
 func TestANodeIsNotRemovedWhileTheDirectoryHasAGap(t *testing.T) {
-	w := newCluster(t, 4, 3)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, _ := startCluster(t, 4, 3, (*cluster).steady)
 	parent := w.shards[len(w.shards)-1].d
 	split := shard.Split{Shard: parent.ID, Epoch: parent.Epoch, Key: append(slices.Clone(parent.Span.Start), 0xff, 0xff), Child: 99}
 	parentAfter, child, err := split.Apply(&parent)
@@ -600,10 +568,7 @@ func TestDirectoryGap(t *testing.T) {
 }
 
 func TestANewNodeGetsItsShareOfReplicas(t *testing.T) {
-	w := newCluster(t, 3, 40)
-	d := withTuning(w.newDriver(), Tuning{Rebalance: true})
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, _ := newTunedCluster(t, 3, 40, Tuning{Rebalance: true})
 	w.env.Advance(5 * time.Second)
 	changes := w.changes
 	w.env.Advance(10 * time.Second)
@@ -627,10 +592,7 @@ func TestANewNodeGetsItsShareOfReplicas(t *testing.T) {
 }
 
 func TestPausedPlacementOnlyDoesWhatIsAskedFor(t *testing.T) {
-	w := newCluster(t, 4, 8)
-	d := w.newDriver()
-	d.Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, d := startCluster(t, 4, 8, (*cluster).steady)
 	w.env.Advance(2 * time.Second)
 	withTuning(d, Tuning{Paused: true, Rebalance: true, DeadAfter: 5 * time.Second})
 	w.kill(4)
@@ -680,9 +642,7 @@ func TestOperationsThatEndedFirstArePruned(t *testing.T) {
 }
 
 func TestImpossibleOperationsFail(t *testing.T) {
-	w := newCluster(t, 4, 2)
-	w.newDriver().Start(1)
-	w.until(10*time.Second, "up-replicated", w.steady)
+	w, _ := startCluster(t, 4, 2, (*cluster).steady)
 	w.setNodeState(4, shard.Draining)
 	w.env.Advance(2 * time.Second)
 	for _, c := range []struct {

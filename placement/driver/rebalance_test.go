@@ -75,10 +75,7 @@ func TestAChildHasHalfOfItsParentsLoad(t *testing.T) {
 // another driver takes over in the middle.
 func TestAScatterReachesItsTargets(t *testing.T) {
 	for restart := range 6 {
-		w := newCluster(t, 4, 6)
-		d := w.newDriver()
-		d.Start(1)
-		w.until(10*time.Second, "up-replicated", w.upReplicated)
+		w, d := startCluster(t, 4, 6, (*cluster).upReplicated)
 		w.join(5)
 		w.join(6)
 		want := []shard.NodeID{6, 5, w.shards[3].d.Replicas[0].Node}

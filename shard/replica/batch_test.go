@@ -22,8 +22,7 @@ func deleteRange(start, end string, limit uint64) shard.Command {
 
 // The results of a batch and of a delete-range reach the caller whole.
 func TestBatchAndDeleteRange(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	c := batchOf("\x02k", "\x02l")
 	c.Compares = []shard.Compare{{Kind: shard.CompareAbsent, Key: []byte("\x02k")}}
 	c.Else = []shard.BatchOp{{Kind: shard.KindGet, Key: []byte("\x02k")}, {Kind: shard.KindGet, Key: []byte("\x02c")}}
@@ -53,8 +52,7 @@ func TestBatchAndDeleteRange(t *testing.T) {
 
 // A write that begins in a shard and does not lie in it is refused before it is proposed.
 func TestWritesThatSpanShards(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	_, og := h.addShard(8, "\x02m", "\x02q")
 	again := func(c shard.Command) shard.Command { c.Retry = true; return c }
 	share := func(c shard.Command) shard.Command {
@@ -105,8 +103,7 @@ func TestWritesThatSpanShards(t *testing.T) {
 // A delete-range is a few bytes, and a thousand tombstones when it is applied.
 func TestDeleteRangesTakeTheBudgetOfTheirTombstones(t *testing.T) {
 	const pieces = 5
-	h := newTestStore(t, func(cfg *Config) { cfg.WriteBytesMax = pieces * (shard.DeleteRangeMax*tombstoneBytes + 100) })
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, func(cfg *Config) { cfg.WriteBytesMax = pieces * (shard.DeleteRangeMax*tombstoneBytes + 100) })
 	var sent []*answer
 	for range pieces {
 		sent = append(sent, h.send(target(7), deleteRange("\x02b", "\x02m", shard.DeleteRangeMax)))

@@ -39,8 +39,7 @@ func TestUpperBoundIsAdvancedWhateverWaitsForIt(t *testing.T) {
 
 // The values that batches have read stay in memory until the reply, and are bounded.
 func TestResultsOfBatchesAreBounded(t *testing.T) {
-	h := newTestStore(t, func(cfg *Config) { cfg.WriteBytesMax = 16 << 20 })
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, func(cfg *Config) { cfg.WriteBytesMax = 16 << 20 })
 	w := h.send(target(7), shard.Command{Kind: shard.KindPut, Key: []byte("\x02k"), Value: bytes.Repeat([]byte("x"), 1<<20)})
 	g.apply(t)
 	if p := w.response(t); p.Err != nil {
@@ -73,8 +72,7 @@ func TestResultsOfBatchesAreBounded(t *testing.T) {
 
 // A delete-range takes from the budget at least the bytes of its tombstones in the storage batch.
 func TestDeleteRangeOfLongKeysIsBounded(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	long := bytes.Repeat([]byte("x"), 8000)
 	for i := range shard.DeleteRangeMax {
 		h.send(target(7), shard.Command{Kind: shard.KindPut, Key: append([]byte("\x02c"), fmt.Sprintf("%04d%s", i, long)...)})

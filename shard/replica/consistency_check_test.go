@@ -2,7 +2,6 @@ package replica
 
 import (
 	"errors"
-	"io"
 	"strings"
 	"testing"
 	"time"
@@ -15,8 +14,7 @@ func nothing(raftgroup.Result, error) {}
 
 // A check on demand ends with both digests compared.
 func TestCheckOnDemand(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	h.do(g, put("\x02c", "1"))
 	var index uint64
 	calls := 0
@@ -68,8 +66,7 @@ func TestCheckOnDemand(t *testing.T) {
 
 // Checks begin by themselves at the interval, and never without one.
 func TestPeriodicChecks(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t, withRetention(time.Second))
 	h.do(g, put("\x02c", "1"))
 	h.runFor(20*time.Second, g)
 	if n := h.store.Stats().Digests; n != 0 {
@@ -92,8 +89,7 @@ func TestPeriodicChecks(t *testing.T) {
 // follower begins no check.
 func TestDigestsAreBounded(t *testing.T) {
 	const digestsMax = 8
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	for i := range digestsMax + 2 {
 		h.store.CheckConsistency(7, func(_ uint64, err error) {
 			if err != nil {
@@ -130,8 +126,7 @@ func TestDigestsAreBounded(t *testing.T) {
 
 // A replica that passed the check by a snapshot is not compared, which is not a difference.
 func TestCheckPassedBySnapshot(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, &shard.Command{Kind: shard.KindCompareDigest, DigestIndex: 3, DigestApplied: 3, Value: []byte("digest")}, nothing)
 	g.apply(t)
 	h.env.Drain()
@@ -142,35 +137,16 @@ func TestCheckPassedBySnapshot(t *testing.T) {
 
 // If a snapshot replaces the content while its digest is computed, the replica is not compared.
 func TestCheckOfReplacedContent(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	h.do(g, put("\x02c", "1"))
 	h.store.CheckConsistency(7, func(uint64, error) {})
 	g.apply(t)
 	if c := r.LastCheck(); c.State != CheckComputing {
 		t.Fatalf("%+v", c)
 	}
-	s := h.engine.NewSnapshot()
-	x, err := s.Export(7)
-	if err != nil {
-		t.Fatal(err)
-	}
-	i, err := h.engine.NewImport(7, r.replicaID)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for {
-		chunk, err := x.Next()
-		if err == io.EOF {
-			break
-		}
-		if err := errors.Join(err, i.Add(chunk)); err != nil {
-			t.Fatal(err)
-		}
-	}
+	received, state := h.receive(h, 7)
 	g.machine.InstallBegin()
-	state, err := i.Finish()
-	if err := errors.Join(err, i.Install(state.Descriptor.Span), i.Close(), x.Close(), s.Close()); err != nil {
+	if err := errors.Join(received.Install(state.Descriptor.Span), received.Close()); err != nil {
 		t.Fatal(err)
 	}
 	g.machine.InstallEnd(&state)
@@ -200,8 +176,7 @@ func TestCheckOfTheSystemKeyspace(t *testing.T) {
 // A replica that lags applies a check and then a split in one batch. If the child has no replica
 // here, its data is removed in that batch. That is not a difference.
 func TestCheckAndSplitInOneBatch(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	h.do(g, put("\x02c", "1"))
 	h.do(g, put("\x02k", "2"))
 	h.store.CheckConsistency(7, func(_ uint64, err error) {

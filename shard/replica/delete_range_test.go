@@ -25,8 +25,7 @@ func (h *testStore) putOldKeys(n int, removed bool) {
 
 // Deleted keys make a range too wide only while a follower may have to pass them one by one.
 func TestRangesOverManyDeletedKeys(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.putOldKeys(shard.DeleteRangeVersionsMax+1, true)
 	h.revisions.next = 5
 	start, end := []byte("\x02b"), []byte("\x02m")
@@ -59,8 +58,7 @@ func TestRangesOverManyDeletedKeys(t *testing.T) {
 // group's turn.
 func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
 	const keys = shard.DeleteRangeVersionsMax
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.putOldKeys(keys, false)
 	h.revisions.next = 5
 	h.do(g, put("\x02b", "before"))
@@ -117,8 +115,7 @@ func TestDeleteRangeOverManyKeysIsNotProposed(t *testing.T) {
 // A first attempt is bounded by the keys of its range, a later one by all
 // versions since its start revision.
 func TestDeleteRangeWidthBound(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.revisions.next = 5
 	h.putOldKeys(shard.DeleteRangeVersionsMax-1, false) // the second attempt also counts the tombstone of the first
 	try := func(c shard.Command) error {
@@ -169,8 +166,7 @@ func TestDeleteRangeWidthBound(t *testing.T) {
 
 // If the range cannot be read, the delete-range is not proposed.
 func TestDeleteRangeWhoseStoreCannotBeRead(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.store.openView = func() view { return brokenView{} }
 	a := h.send(target(7), deleteRange("\x02b", "\x02m", 9))
 	h.env.Drain()
@@ -183,8 +179,7 @@ func TestDeleteRangeWhoseStoreCannotBeRead(t *testing.T) {
 // If the term ends while the width is checked, the delete-range fails at once, instead of waiting
 // for what an earlier leadership has in the log.
 func TestTermEndsWhileDeleteRangeIsChecked(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	logged := h.send(target(7), put("\x02k", "in the log"))
 	a := h.send(target(7), deleteRange("\x02b", "\x02m", 9))
 	g.follow()
@@ -198,8 +193,7 @@ func TestTermEndsWhileDeleteRangeIsChecked(t *testing.T) {
 
 // A newer stream cancels a delete-range whose width is being checked, like any write that waits.
 func TestStreamIsSupersededWhileDeleteRangeIsChecked(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	a := h.stream(1).send(t, target(7), deleteRange("\x02b", "\x02m", 9))
 	h.stream(2)
 	h.env.Drain()

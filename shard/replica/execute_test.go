@@ -11,8 +11,7 @@ import (
 )
 
 func TestWriteThenRead(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	if p := h.write(g, "\x02k", "one"); p.Err != nil || p.Result.Revision != 1 {
 		t.Fatalf("%+v", p)
 	}
@@ -45,8 +44,7 @@ func TestWriteThenRead(t *testing.T) {
 
 // The command enters the log as the client encoded it, and is not copied.
 func TestCommandIsProposedUnchanged(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	c := put("\x02k", "v")
 	c.Retry, c.StartRevision = true, 77
 	q := request(target(7), c)
@@ -61,8 +59,7 @@ func TestCommandIsProposedUnchanged(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.addShard(8, "\x02m", "\x02q")
 	follower, fg := h.addShard(9, "\x02q", "\x02s")
 	fg.machine.LeaderChanged(raftgroup.Leadership{Term: 6, Leader: 3, Node: 33})

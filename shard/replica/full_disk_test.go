@@ -9,8 +9,7 @@ import (
 
 // A shard with a replica on a full disk refuses what stores a value, and nothing else.
 func TestFullDiskRefusesValues(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	_, system := h.addShard(1, "\x01", "\x02")
 	h.write(g, "\x02k", "before")
 	batch := func(op shard.BatchOp) shard.Command {

@@ -1,7 +1,9 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"sync"
 	"testing"
@@ -286,6 +288,13 @@ func newTestStore(t testing.TB, adjust ...func(*Config)) *testStore {
 	return h
 }
 
+// newTestShard returns a store that leads shard 7 over the user keys [b, m).
+func newTestShard(t testing.TB, adjust ...func(*Config)) (*testStore, *Replica, *fakeGroup) {
+	h := newTestStore(t, adjust...)
+	r, g := h.addShard(7, "\x02b", "\x02m")
+	return h, r, g
+}
+
 const term = 5
 
 // addShard adds a replica with ID 1 of a shard over [start, end), that leads in term.
@@ -310,6 +319,30 @@ func (h *testStore) addReplica(id shard.ID, s *storage.ReplicaState) (*Replica, 
 	g.machine = stateMachine{r}
 	h.store.replicas.put(r)
 	return r, g
+}
+
+// receive imports a snapshot of source's shard for replica 1, and does not install it yet.
+func (h *testStore) receive(source *testStore, id shard.ID) (*storage.Import, storage.ReplicaState) {
+	h.t.Helper()
+	snapshot := source.engine.NewSnapshot()
+	export, err := snapshot.Export(id)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	received, err := h.engine.NewImport(id, 1)
+	if err != nil {
+		h.t.Fatal(err)
+	}
+	for chunk, err := export.Next(); err != io.EOF; chunk, err = export.Next() {
+		if err := errors.Join(err, received.Add(chunk)); err != nil {
+			h.t.Fatal(err)
+		}
+	}
+	state, err := received.Finish()
+	if err := errors.Join(err, export.Close(), snapshot.Close()); err != nil {
+		h.t.Fatal(err)
+	}
+	return received, state
 }
 
 // answer is a copy of a request's response, whose slices are valid only during the reply.

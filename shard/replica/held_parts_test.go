@@ -1,6 +1,8 @@
 package replica
 
 import (
+	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,13 +17,11 @@ func (s localShards) Locate(keys []shard.KeyRange, _ time.Duration, done func([]
 	var spans []shard.Span
 	for _, r := range s.h.store.Replicas() {
 		span := r.descriptor.Load().Span
-		for _, k := range keys {
-			if span.Contains(k.Start) {
-				spans = append(spans, span)
-				break
-			}
+		if slices.ContainsFunc(keys, func(k shard.KeyRange) bool { return k.Overlaps(shard.KeyRange(span)) }) {
+			spans = append(spans, span)
 		}
 	}
+	slices.SortFunc(spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
 	done(spans, nil)
 }
 

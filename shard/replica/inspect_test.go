@@ -10,8 +10,7 @@ import (
 )
 
 func TestInspectKey(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.write(g, "\x02k", "one")
 	h.write(g, "\x02k", "three")
 	h.do(g, del("\x02k"))

@@ -92,8 +92,7 @@ func (h *testStore) do(g *fakeGroup, c shard.Command) {
 // Followers remove garbage as leaders do. What is read at or above the GC threshold does not
 // change.
 func TestGCRemovesShadowedVersions(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t, withRetention(time.Second))
 	for _, c := range []shard.Command{put("\x02c", "1"), put("\x02d", "2"), put("\x02c", "3"), del("\x02d"), put("\x02e", "5"), del("\x02c"), put("\x02c", "7")} {
 		h.do(g, c)
 	}
@@ -132,8 +131,7 @@ func TestGCRemovesShadowedVersions(t *testing.T) {
 // before. If the tombstone were removed, the old value would be read.
 func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 	for _, ended := range []bool{true, false} {
-		h := newTestStore(t, withRetention(time.Second))
-		r, g := h.addShard(7, "\x02b", "\x02m")
+		h, r, g := newTestShard(t, withRetention(time.Second))
 		h.do(g, put("\x02k", "old"))
 		h.do(g, del("\x02k"))
 		h.do(g, put("\x02l", "other"))
@@ -179,8 +177,7 @@ func TestSnapshotIsInstalledDuringGC(t *testing.T) {
 
 // A snapshot may bring back garbage, also to a shard that is not written any more.
 func TestGCAfterASnapshot(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t, withRetention(time.Second))
 	for range 3 {
 		h.write(g, "\x02k", "value")
 	}
@@ -200,8 +197,7 @@ func TestGCAfterASnapshot(t *testing.T) {
 
 // A change of the descriptor costs a run one part, and not the whole run.
 func TestGCAcrossADescriptorChange(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, withRetention(time.Second))
 	for i := range 30 {
 		h.do(g, put(fmt.Sprint("\x02b key ", i%10), "value"))
 	}
@@ -226,8 +222,7 @@ func TestGCAcrossADescriptorChange(t *testing.T) {
 // A new leader advances the GC threshold by its own samples, also of the time when it followed,
 // and in its own term. The old leader proposes no more.
 func TestGCThresholdAfterALeaderChange(t *testing.T) {
-	h := newTestStore(t, withRetention(10*time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t, withRetention(10*time.Second))
 	h.write(g, "\x02k", "1")
 	h.write(g, "\x02k", "2")
 	h.runFor(5*time.Second, g)
@@ -289,8 +284,7 @@ func TestNoGCThreshold(t *testing.T) {
 }
 
 func TestLoadFollowsRequests(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	if l := r.Load(); l.Reads != 0 || l.Writes != 0 || l.HotKeys != nil {
 		t.Errorf("at first %+v", l)
 	}
@@ -343,8 +337,7 @@ func TestLoadFollowsRequests(t *testing.T) {
 
 // A client that does not read holds the GC threshold back. It gains no time by subscribing again.
 func TestWatchesHoldTheGCThresholdForAMinute(t *testing.T) {
-	h := newTestStore(t, withRetention(10*time.Second))
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t, withRetention(10*time.Second))
 	for range 5 {
 		h.write(g, "\x02k", "v")
 	}

@@ -45,8 +45,7 @@ func TestPlantedBugsOfReadsAtARevision(t *testing.T) {
 	} {
 		for _, bug := range []planted.Bug{"", c.bug} {
 			planted.Choose(bug)
-			h := newTestStore(t)
-			_, g := h.addShard(7, "\x02b", "\x02m")
+			h, _, g := newTestShard(t)
 			h.send(target(7), put("\x02c", "value"))
 			h.revisions.next = c.allocated
 			a := h.send(target(7), at(10, scan("\x02b", "\x02m")))

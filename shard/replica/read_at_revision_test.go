@@ -37,8 +37,7 @@ func rows(p shard.Response) string {
 }
 
 func TestReadsAtARevision(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	for i := range 5 {
 		h.write(g, "\x02k", fmt.Sprint(i+1))
 	}
@@ -71,8 +70,7 @@ func TestReadsAtARevision(t *testing.T) {
 
 // A revision that was never allocated is refused, and the shard's last revision stays.
 func TestReadAtAFutureRevision(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	h.write(g, "\x02k", "value")
 	for _, c := range []shard.Command{get("\x02k"), scan("\x02b", "\x02m")} {
 		for _, rev := range []shard.Revision{2, shard.MaxRevision} {
@@ -94,8 +92,7 @@ func TestReadAtAFutureRevision(t *testing.T) {
 // A read at R waits for the writes of its leader that may have a revision up to R, and for no others.
 // Only then it is confirmed.
 func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	wantReads := func(when string, n int) {
 		t.Helper()
 		h.env.Drain()
@@ -153,8 +150,7 @@ func TestReadAtRevisionAwaitsEarlierWrites(t *testing.T) {
 // The outcome of a leader's own writes says nothing about those of its successor. So a read that
 // waits for them ends with the term.
 func TestReadAtRevisionWhileTheLeaderChanges(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.write(g, "\x02c", "of the old term")
 	lost := h.send(target(7), put("\x02d", "in flight")) // revision 2, not in the log yet
 	h.revisions.next = 10
@@ -188,8 +184,7 @@ func TestReadAtRevisionWhileTheLeaderChanges(t *testing.T) {
 
 // Any replica serves the revisions that it has, and redirects reads of later ones.
 func TestReadAtAnyReplica(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	for i := range 3 {
 		h.write(g, "\x02k", fmt.Sprint(i+1))
 	}
@@ -236,8 +231,7 @@ func TestReadAtAnyReplica(t *testing.T) {
 // A scan of the latest state is read at the last revision from before its view was opened, so
 // that later pages can be read at it.
 func TestScanOfTheLatestStateHasARevision(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	if got := rows(h.read(g, scan("\x02b", "\x02m"))); got != "at 0:" {
 		t.Errorf("of an empty shard: %s", got)
 	}
@@ -276,8 +270,7 @@ func TestScanOfTheLatestStateHasARevision(t *testing.T) {
 // If the GC threshold passes a read's revision before its view is opened, the view may lack
 // versions.
 func TestGCThresholdOvertakesARead(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	for i := range 5 {
 		h.write(g, "\x02k", fmt.Sprint(i+1))
 	}
@@ -330,8 +323,7 @@ func (g *fakeGroup) setGCThreshold(t testing.TB, setGCThreshold shard.Revision) 
 // A read is confirmed only after it is known that its revision was allocated, by a replica that still
 // leads.
 func TestReadAtRevisionLosesItsLeader(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.revisions.holdChecks, h.revisions.highest = true, 10
 	a := h.send(target(7), at(10, get("\x02k")))
 	if len(g.reads) != 0 {

@@ -60,8 +60,7 @@ func TestReadIsRetriedAcrossADescriptorChange(t *testing.T) {
 // readAcrossDescriptorChange reads a key that is written, and whose shard's descriptor changes,
 // right after the first view was opened.
 func readAcrossDescriptorChange(t *testing.T, c shard.Command) (p shard.Response, views int) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.write(g, "\x02k", "old")
 	h.onOpenView(func(n int) {
 		views = n
@@ -81,8 +80,7 @@ func readAcrossDescriptorChange(t *testing.T, c shard.Command) (p shard.Response
 // Reads wait while the descriptor changes or a snapshot is installed, and are answered
 // afterwards.
 func TestReadsWaitForTheSeqlock(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	h.write(g, "\x02k", "old")
 	send := func(c shard.Command) *answer {
 		a := h.send(target(7), c)
@@ -148,8 +146,7 @@ func TestReadsWaitForTheSeqlock(t *testing.T) {
 // A read that was confirmed just before the replica stopped must not read the data, which may be
 // removed.
 func TestReadAfterTheReplicaStopped(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	a := h.send(target(7), get("\x02k"))
 	g.confirm(nil)
 	g.machine.Stopped(shard.ErrStopped)
@@ -161,8 +158,7 @@ func TestReadAfterTheReplicaStopped(t *testing.T) {
 }
 
 func TestUnconfirmedReadsAreRefused(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	a, b := h.send(target(7), get("\x02k")), h.send(target(7), scan("\x02b", "\x02m"))
 	g.confirm(&shard.NotLeaderError{Shard: 7, Leader: shard.LeaderHint{Replica: 2, Node: 22, Term: 9}})
 	for _, a := range []*answer{a, b} {
@@ -217,8 +213,7 @@ func TestGetsShareViews(t *testing.T) {
 }
 
 func TestPages(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	for _, k := range []string{"b", "c", "d", "e", "f"} {
 		h.write(g, "\x02"+k, "value")
 	}
@@ -305,8 +300,7 @@ func TestPages(t *testing.T) {
 }
 
 func TestReadsAreBounded(t *testing.T) {
-	h := newTestStore(t, func(c *Config) { c.ReadsMax = 2 })
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, func(c *Config) { c.ReadsMax = 2 })
 	a, b := h.send(target(7), get("\x02k")), h.send(target(7), get("\x02k"))
 	if p := h.send(target(7), get("\x02k")).response(t); !errors.Is(p.Err, shard.ErrBusy) {
 		t.Errorf("%+v", p)
@@ -323,8 +317,7 @@ func TestReadsAreBounded(t *testing.T) {
 
 // A disk that cannot be read becomes an InternalError.
 func TestReadErrors(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.store.openView = func() view { return brokenView{} }
 	for _, c := range []shard.Command{get("\x02k"), scan("\x02b", "\x02m")} {
 		var internal *shard.InternalError

@@ -31,8 +31,7 @@ func (g *fakeGroup) remove(t testing.TB) {
 func TestReadsDuringARemoval(t *testing.T) {
 	for _, kind := range []shard.Command{get("\x02k"), scan("\x02b", "\x02m")} {
 		for _, when := range []string{"before the view", "with the view open", "while waiting"} {
-			h := newTestStore(t)
-			_, g := h.addShard(7, "\x02b", "\x02m")
+			h, _, g := newTestShard(t)
 			h.write(g, "\x02k", "v")
 			if when == "with the view open" {
 				h.onOpenView(func(n int) {
@@ -65,8 +64,7 @@ func TestReadsDuringARemoval(t *testing.T) {
 // A removed replica is not found any more, and its span is free. A later replica of the same
 // shard is not confused with it.
 func TestRemovedReplicaIsForgotten(t *testing.T) {
-	h := newTestStore(t)
-	old, g := h.addShard(7, "\x02b", "\x02m")
+	h, old, g := newTestShard(t)
 	h.write(g, "\x02k", "v")
 	neighbour := &storage.ReplicaState{Descriptor: shard.Descriptor{ID: 8, Span: shard.Span{Start: []byte("\x02b"), End: []byte("\x02c")}}}
 	if _, err := h.store.ReserveSpan(neighbour); !errors.Is(err, shard.ErrBusy) {
@@ -107,8 +105,7 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 
 // A GC run ends with its replica, and other replicas are collected.
 func TestGCDuringARemoval(t *testing.T) {
-	h := newTestStore(t, withRetention(time.Second))
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, withRetention(time.Second))
 	for range 200 {
 		h.write(g, "\x02k", "v")
 	}

@@ -34,8 +34,7 @@ func (h *testStore) splitAt(r *Replica, g *fakeGroup, lost int, keys ...string) 
 
 // One request splits a shard at several keys, all in one entry.
 func TestSplitAtSeveralKeys(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	before := *r.descriptor.Load()
 	after, err := h.splitAt(r, g, -1, "\x02c", "\x02d", "\x02g")
 	if err != nil || len(after) != 4 {
@@ -60,8 +59,7 @@ func TestSplitAtSeveralKeys(t *testing.T) {
 // If one of the splits does not get into the log, the later ones are refused. The shard is whole, and can
 // be split again.
 func TestSplitIsRefusedAfterALostOne(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	if after, err := h.splitAt(r, g, 1, "\x02c", "\x02d", "\x02g"); !errors.Is(err, shard.ErrDropped) {
 		t.Fatal(after, err)
 	}

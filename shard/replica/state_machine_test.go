@@ -10,8 +10,7 @@ import (
 )
 
 func TestDescriptorChanged(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	h, r, g := newTestShard(t)
 	if got := stateMachine(stateMachine{r}).Descriptor().Replicas; len(got) != 1 || got[0].ID != 1 {
 		t.Errorf("members %v", got)
 	}
@@ -78,8 +77,7 @@ func TestUninitializedReplica(t *testing.T) {
 }
 
 func TestChangeMembership(t *testing.T) {
-	h := newTestStore(t)
-	r, g := h.addShard(7, "\x02b", "\x02m")
+	_, r, g := newTestShard(t)
 	s, _ := r.State()
 	add := shard.MembershipChange{Shard: 7, Epoch: s.Descriptor.Epoch, Changes: []shard.Change{{Kind: shard.AddLearner, Replica: 2, Node: 2}}}
 	var outcomes []error

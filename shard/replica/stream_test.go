@@ -155,8 +155,7 @@ func TestSupersededWriteIsNotReallocated(t *testing.T) {
 
 // Streams of a session must have increasing numbers; sessions are independent.
 func TestStreamNumbers(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	h.revisions.held = true
 	open := func(session shard.Session, number uint64) error {
 		st, err := h.store.OpenStream(session, number, false)
@@ -203,8 +202,7 @@ func TestStreamNumbers(t *testing.T) {
 
 // The node's own retry would take a client's write with its operation's ID for its first attempt.
 func TestClientsCannotWriteUnderANodesSession(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	const nodeSession, otherSession = 70, 71
 	open := func(session shard.Session, number uint64, trusted bool) *Stream {
 		st, err := h.store.OpenStream(session, number, trusted)
@@ -242,8 +240,7 @@ func TestClientsCannotWriteUnderANodesSession(t *testing.T) {
 // While streams are opened, writes arrive on older ones and are proposed. No unmarked attempt may
 // follow a marked one into the log.
 func TestStreamsAreSupersededUnderLoad(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	stop, turns := make(chan struct{}), sync.WaitGroup{}
 	seen := map[uint64]bool{} // operations of which a marked attempt is in the log
 	turns.Go(func() {
@@ -341,8 +338,7 @@ func TestNewestRevisionIncludesAppliedOnes(t *testing.T) {
 // superseded streams do not.
 func TestIdleStreamsLearnTheNewestRevision(t *testing.T) {
 	const retention = 10 * time.Second
-	h := newTestStore(t, withRetention(retention))
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t, withRetention(retention))
 	heard := map[uint64][]shard.Revision{}
 	open := func(number uint64) *Stream {
 		st := h.stream(number)

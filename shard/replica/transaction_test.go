@@ -3,7 +3,6 @@ package replica
 import (
 	"bytes"
 	"errors"
-	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -33,20 +32,12 @@ func newTransactionTest(t testing.TB, adjust ...func(*Config)) *transactionTest 
 }
 
 // Locate implements Shards.
-func (h *transactionTest) Locate(keys []shard.KeyRange, _ time.Duration, done func([]shard.Span, error)) {
+func (h *transactionTest) Locate(keys []shard.KeyRange, timeout time.Duration, done func([]shard.Span, error)) {
 	if h.outdated != nil {
 		done(h.outdated, nil)
 		return
 	}
-	var spans []shard.Span
-	for _, r := range h.store.Replicas() {
-		span := r.descriptor.Load().Span
-		if slices.ContainsFunc(keys, func(k shard.KeyRange) bool { return k.Overlaps(shard.KeyRange(span)) }) {
-			spans = append(spans, span)
-		}
-	}
-	slices.SortFunc(spans, func(a, b shard.Span) int { return bytes.Compare(a.Start, b.Start) })
-	done(spans, nil)
+	localShards{h.testStore}.Locate(keys, timeout, done)
 }
 
 // Do implements Shards. It tries again until the shard has a leader, and the leader an answer.
@@ -330,34 +321,10 @@ func TestAnchorSplitsBeforeDecide(t *testing.T) {
 func TestSnapshotCarriesParts(t *testing.T) {
 	h := newTransactionTest(t)
 	h.leavePart(h.groups[1], 50, "c", "g")
-	snapshot := h.engine.NewSnapshot()
-	defer snapshot.Close()
-	export, err := snapshot.Export(8)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer export.Close()
-
 	other := newTestStore(t)
 	_, g := other.addReplica(8, nil)
-	received, err := other.engine.NewImport(8, 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	received, state := other.receive(h.testStore, 8)
 	defer received.Close()
-	for {
-		chunk, err := export.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err := errors.Join(err, received.Add(chunk)); err != nil {
-			t.Fatal(err)
-		}
-	}
-	state, err := received.Finish()
-	if err != nil {
-		t.Fatal(err)
-	}
 	g.machine.InstallBegin()
 	if err := received.Install(shard.Span{}); err != nil {
 		t.Fatal(err)

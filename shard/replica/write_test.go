@@ -85,8 +85,7 @@ func TestRevisionOfAnEarlierTermIsNotUsed(t *testing.T) {
 // Writes that wait for the outcome of earlier ones fail as soon as the leader changes: that
 // outcome may be unknown for long.
 func TestWaitingWritesFailWhenTheLeaderChanges(t *testing.T) {
-	h := newTestStore(t)
-	_, g := h.addShard(7, "\x02b", "\x02m")
+	h, _, g := newTestShard(t)
 	logged := h.send(target(7), put("\x02k", "1"))
 	waits := h.send(target(7), put("\x02k", "2"))
 	waits.pending(t)
@@ -219,8 +218,7 @@ func TestWritesAreAnsweredOnce(t *testing.T) {
 		}, "not leader 7: replica 0 on node 0 () in term 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := newTestStore(t)
-			_, g := h.addShard(7, "\x02b", "\x02m")
+			h, _, g := newTestShard(t)
 			a := c.do(h, g)
 			if got := describe(a.response(t).Err); got != c.want {
 				t.Errorf("%s, want %s", got, c.want)

@@ -376,8 +376,7 @@ func TestOracleRefuses(t *testing.T) {
 	m.group.elect(m)
 	r = allocateFrom(g, 1)
 	m.runAll()
-	var internal *shard.InternalError
-	if !errors.As(r.err, &internal) {
+	if _, ok := errors.AsType[*shard.InternalError](r.err); !ok {
 		t.Errorf("after the last revision: %+v", r)
 	}
 }
