@@ -8,13 +8,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,9 +30,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/internal/porttest"
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -52,16 +47,10 @@ func startSecureServer(t *testing.T) *secureServer {
 	t.Helper()
 	n := &secureServer{t: t, dir: filepath.Join(t.TempDir(), "certs")}
 	r := certs.Request{Dir: n.dir}
-	must := func(_ certs.Created, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(certs.CreateCA(r))
-	must(certs.CreateNode(r, []string{"127.0.0.1"}))
-	must(certs.CreateClient(r, "client", false))
-	must(certs.CreateClient(r, "admin", true))
+	succeed(certs.CreateCA(r))
+	succeed(certs.CreateNode(r, []string{"127.0.0.1"}))
+	succeed(certs.CreateClient(r, "client", false))
+	succeed(certs.CreateClient(r, "admin", true))
 	served := make(chan *grpc.Server, 1)
 	startServerWith(t, 1, func(c *Config) {
 		c.Insecure, c.CertsDir, c.HTTP = false, n.dir, porttest.Reserve(t)
@@ -115,12 +104,7 @@ func (n *secureServer) credentialsWithoutRole() credentials.TransportCredentials
 
 func (n *secureServer) connect(role certs.Role) *grpc.ClientConn {
 	n.t.Helper()
-	conn, err := grpc.NewClient("passthrough:///"+n.address, append(api.DialOptions(), grpc.WithTransportCredentials(n.credentials(role)))...)
-	if err != nil {
-		n.t.Fatal(err)
-	}
-	n.t.Cleanup(func() { _ = conn.Close() })
-	return conn
+	return dial(n.t, n.address, n.credentials(role), api.DialOptions()...)
 }
 
 // callEmpty calls any method with an empty request.
@@ -250,24 +234,11 @@ func mustPanic(t *testing.T, rpc *grpc.Server, words string) {
 // in the certificate counts.
 func TestOnlyNodesWriteSystemKeys(t *testing.T) {
 	n := startSecureServer(t)
-	env := prod.New()
-	defer env.Close()
 	for role, allowed := range map[certs.Role]bool{certs.Node: true, certs.Admin: false, certs.Client: false} {
-		dialer := router.NewGRPCDialer(n.credentials(role), grpc.WithStreamInterceptor(asNode)) // claims to be a node
-		core := router.New(router.Config{Env: env, Dialer: dialer, Endpoints: []string{n.address}})
-		done := make(chan error, 1)
 		put := shard.Command{Kind: shard.KindCompareAndPut, Key: append([]byte{shard.SystemKeyspace}, "test/"+role...), ExpectAbsent: true, Value: []byte("v")}
-		core.Do(put, 10*time.Second, func(_ shard.Result, err error) { done <- err })
-		select {
-		case err := <-done:
-			if allowed != (err == nil) {
-				t.Errorf("a system key written as role %s: %v", role, err)
-			}
-		case <-time.After(20 * time.Second):
-			t.Errorf("no answer as role %s", role)
+		if _, err := n.do(role, put); allowed != (err == nil) {
+			t.Errorf("a system key written as role %s: %v", role, err)
 		}
-		core.Close()
-		_ = dialer.Close()
 	}
 }
 
@@ -291,17 +262,8 @@ func TestJoinNeedsACertificateForTheAddress(t *testing.T) {
 // else needs a certificate, and that profiles need the role admin.
 func TestHTTPWithCertificates(t *testing.T) {
 	n := startSecureServer(t)
-	text, err := os.ReadFile(filepath.Join(n.dir, "ca.crt"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	block, _ := pem.Decode(text)
-	ca, err := x509.ParseCertificate(block.Bytes)
-	if err != nil {
-		t.Fatal(err)
-	}
 	roots := x509.NewCertPool()
-	roots.AddCert(ca)
+	roots.AppendCertsFromPEM(succeed(os.ReadFile(filepath.Join(n.dir, "ca.crt"))))
 	get := func(url, name string) (int, string, error) {
 		config := &tls.Config{RootCAs: roots}
 		if name != "" {
@@ -311,14 +273,7 @@ func TestHTTPWithCertificates(t *testing.T) {
 			}
 			config.Certificates = []tls.Certificate{pair}
 		}
-		c := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}, Timeout: 20 * time.Second}
-		r, err := c.Get(url)
-		if err != nil {
-			return 0, "", err
-		}
-		defer r.Body.Close()
-		body, err := io.ReadAll(r.Body)
-		return r.StatusCode, string(body), err
+		return getHTTP(url, config)
 	}
 	for _, c := range []struct {
 		path, name string

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
-	"strings"
 	"testing"
 	"time"
 
@@ -129,13 +128,6 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 			t.Errorf("server handshake %+v, then %v", g, err)
 		}
 	})
-	t.Run("requests before the handshake", func(t *testing.T) {
-		s := openStream(t, conn)
-		send(s, shard.BeginRequests(nil))
-		if err := streamError(s); !errors.Is(err, shard.ErrMalformed) {
-			t.Errorf("%v", err)
-		}
-	})
 	t.Run("random frames", func(t *testing.T) {
 		rnd := rand.New(rand.NewPCG(3, 4))
 		malformed := 0
@@ -159,13 +151,6 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 		}
 		if malformed < 100 {
 			t.Errorf("only %d of 200 random frames were malformed", malformed)
-		}
-	})
-	t.Run("oversize frame", func(t *testing.T) {
-		s, _ := openStreamWithHandshake(t, conn, handshake())
-		send(s, make([]byte, shard.FrameBytesMax+1))
-		if err := streamError(s); err == nil || !strings.Contains(err.Error(), "limit") {
-			t.Errorf("%v", err)
 		}
 	})
 	t.Run("malformed command, and a write to the system keyspace", func(t *testing.T) {

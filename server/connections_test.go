@@ -12,11 +12,7 @@ import (
 
 // The connection that has been silent for the longest time makes room for a new one.
 func TestConnectionsAreBounded(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := listenAnywhere(t)
 	all := newConnections(2, slog.New(slog.DiscardHandler))
 	port := &boundedListener{l.(*net.TCPListener), all}
 	connect := func() (client, server net.Conn) {

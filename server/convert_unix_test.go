@@ -42,12 +42,9 @@ func TestNodeIsLiveWhileItConvertsAndCanBeStopped(t *testing.T) {
 	go func() { ended <- Run(ctx, cfg) }()
 	pipe, err := os.OpenFile(options[0], os.O_WRONLY, 0) // waits until the conversion opens it
 	check(err)
-	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	for path, want := range map[string]int{"/livez": http.StatusOK, "/readyz": http.StatusServiceUnavailable} {
-		r, err := client.Get("http://" + cfg.HTTP + path)
-		check(err)
-		if check(r.Body.Close()); r.StatusCode != want {
-			t.Errorf("%s answers %s", path, r.Status)
+		if code, _, err := getHTTP("http://"+cfg.HTTP+path, nil); err != nil || code != want {
+			t.Errorf("%s answers %d, %v", path, code, err)
 		}
 	}
 	stop()

@@ -329,12 +329,7 @@ func TestDeprecatedKVSharesTheBudgetOfEtcdsAPI(t *testing.T) {
 	conn := startServer(t)
 	c := &kvCaller{pb.NewKVClient(conn), t, t.Context()}
 	c.put("k", string(make([]byte, shard.ValueBytesMax)))
-	slow, err := grpc.NewClient(conn.Target(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(8<<20)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer slow.Close()
+	slow := dial(t, addressOf(conn), insecure.NewCredentials(), grpc.WithStaticStreamWindowSize(64<<10), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(8<<20)))
 	var refusal error
 	for calls := 0; refusal == nil; calls++ {
 		if calls > 32 { // half of 256 MiB

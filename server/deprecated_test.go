@@ -21,7 +21,7 @@ import (
 func runWithInitialShards(t *testing.T, c Config, ask func(ctx context.Context, cluster pb.ClusterClient, ready <-chan storage.Identity)) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	ready, ended := make(chan storage.Identity, 1), make(chan struct{})
-	c.Insecure, c.MemoryBytes, c.Logger, c.Ready = true, 32<<20, slog.New(slog.DiscardHandler), func(id storage.Identity) { ready <- id }
+	c.Ready = func(id storage.Identity) { ready <- id }
 	go func() {
 		defer close(ended)
 		defer close(ready)
@@ -30,16 +30,13 @@ func runWithInitialShards(t *testing.T, c Config, ask func(ctx context.Context, 
 		}
 	}()
 	defer func() { cancel(); <-ended }()
-	conn, err := grpc.NewClient(c.Listen, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	conn := dial(t, c.Listen, insecure.NewCredentials(), grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
 	defer conn.Close()
 	ask(ctx, pb.NewClusterClient(conn), ready)
 }
 
 func TestInitialShardsFoundAClusterOnce(t *testing.T) {
-	c := Config{Store: t.TempDir(), Listen: porttest.Reserve(t)}
+	c := testConfig(t)
 	var founded []byte
 	for _, c.InitialShards = range []int{3, 5} {
 		runWithInitialShards(t, c, func(ctx context.Context, cluster pb.ClusterClient, ready <-chan storage.Identity) {
@@ -55,7 +52,8 @@ func TestInitialShardsFoundAClusterOnce(t *testing.T) {
 }
 
 func TestInitialShardsFoundNothingWithJoin(t *testing.T) {
-	c := Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Join: []string{porttest.Reserve(t)}, InitialShards: 3}
+	c := testConfig(t, porttest.Reserve(t))
+	c.InitialShards = 3
 	runWithInitialShards(t, c, func(ctx context.Context, cluster pb.ClusterClient, _ <-chan storage.Identity) {
 		if info, err := cluster.Info(ctx, &pb.InfoRequest{}); err != nil || info.Uninitialized == nil {
 			t.Errorf("%v, %v", info, err)

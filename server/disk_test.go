@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -13,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // awaitStatus asks for the cluster's status until it is as wanted.
@@ -69,17 +67,9 @@ func TestLeadersLeaveADiskThatHangs(t *testing.T) {
 	t.Parallel()
 	disk := &hangingFS{FS: vfs.Default}
 	conn := startServerWith(t, 1, func(c *Config) { c.disk = disk })
-	ctx, cancel := context.WithCancel(t.Context())
-	var others sync.WaitGroup
-	defer others.Wait()
-	defer cancel()
+	ctx := t.Context()
 	for range 2 {
-		cfg := Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Join: []string{addressOf(conn)}, Insecure: true, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)}
-		others.Go(func() {
-			if err := Run(ctx, cfg); err != nil {
-				t.Error(err)
-			}
-		})
+		runServer(t, testConfig(t, addressOf(conn)))
 	}
 	cluster, kv := pb.NewClusterClient(conn), etcdClient(t, addressOf(conn))
 	awaitStatus(t, cluster, "three voters", func(s *pb.StatusResponse) bool { return s.Healthy && s.Nodes == 3 })

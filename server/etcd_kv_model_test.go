@@ -281,17 +281,8 @@ type kvModelCluster struct {
 }
 
 func startKVModelCluster(t *testing.T) kvModelCluster {
-	conn := startServerWith(t, 4, func(*Config) {})
-	native, err := client.Open(t.Context(), client.Options{Endpoints: []string{addressOf(conn)}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer native.Close()
-	lease, err := native.Grant(t.Context(), time.Hour)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return kvModelCluster{etcdpb.NewKVClient(conn), int64(lease.ID)}
+	h := openWithShards(t, 4)
+	return kvModelCluster{etcdpb.NewKVClient(h.conn), int64(succeed(h.Grant(t.Context(), time.Hour)).ID)}
 }
 
 // reset leaves a few keys in the cluster. It returns their model, and a header.

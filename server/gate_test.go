@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"log/slog"
 	"testing"
 	"time"
 
@@ -18,7 +17,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -26,10 +24,9 @@ import (
 )
 
 // openSession opens a stream of operations, and returns the server's verdict on its handshake.
-func (n *secureServer) openSession(role certs.Role, session shard.Session, number uint64) error {
-	conn := n.connect(role)
-	info := succeed(pb.NewClusterClient(conn).Info(n.t.Context(), &pb.InfoRequest{}))
-	stream := succeed(api.OpenOperations(n.t.Context(), conn))
+func openSession(t *testing.T, conn *grpc.ClientConn, session shard.Session, number uint64) error {
+	info := succeed(pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{}))
+	stream := succeed(api.OpenOperations(t.Context(), conn))
 	handshake := shard.ClientHandshake{Cluster: shard.ClusterID(info.ClusterId), Node: shard.NodeID(info.NodeId), Session: session, Stream: number}
 	succeed(0, stream.Send(shard.AppendClientHandshake(nil, handshake), nil))
 	_, err := stream.Receive(shard.FrameBytesMax)
@@ -61,7 +58,7 @@ func TestClientsCannotTakeANodesSession(t *testing.T) {
 		{certs.Node, 2, false}, // its own has
 		{certs.Client, 3, false},
 	} {
-		if err := n.openSession(step.role, 7, step.number); (err == nil) != step.accepted {
+		if err := openSession(t, n.connect(step.role), 7, step.number); (err == nil) != step.accepted {
 			t.Errorf("stream %d as role %s: %v", step.number, step.role, err)
 		}
 	}
@@ -114,18 +111,11 @@ func TestCallsAreRefusedBeforeTheirRequestsAreRead(t *testing.T) {
 	}
 
 	// A node that waits for its cluster has a server of its own.
-	n.address = porttest.Reserve(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error)
-	go func() {
-		ended <- Run(ctx, Config{Store: t.TempDir(), Listen: n.address, CertsDir: n.dir, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)})
-	}()
-	defer func() {
-		cancel()
-		<-ended
-	}()
+	config := testConfig(t)
+	config.Insecure, config.CertsDir, n.address = false, n.dir, config.Listen
+	runServer(t, config)
 	conn := n.connect(certs.Client)
-	succeed(pb.NewClusterClient(conn).Info(ctx, &pb.InfoRequest{}, grpc.WaitForReady(true)))
+	succeed(pb.NewClusterClient(conn).Info(t.Context(), &pb.InfoRequest{}, grpc.WaitForReady(true)))
 	refusesUnread(t, conn, pb.Admin_Init_FullMethodName)
 }
 

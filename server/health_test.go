@@ -2,9 +2,8 @@ package server
 
 import (
 	"context"
-	"errors"
+	"crypto/tls"
 	"io"
-	"log/slog"
 	"net/http"
 	"strings"
 	"testing"
@@ -21,51 +20,39 @@ import (
 // TestANodeThatWaitsIsLiveAndNotReady starts a node that finds no cluster to join. A supervisor
 // must not restart it, and clients must not be sent to it.
 func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
-	listen, web := porttest.Reserve(t), porttest.Reserve(t)
 	silent := listenAnywhere(t).Addr().String() // it accepts connections and never answers
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan error, 1)
-	go func() {
-		ended <- Run(ctx, Config{Store: t.TempDir(), Listen: listen, HTTP: web, Join: []string{silent}, Insecure: true, MemoryBytes: 32 << 20,
-			Logger: slog.New(slog.DiscardHandler)})
-	}()
+	config := testConfig(t, silent)
+	config.HTTP = porttest.Reserve(t)
+	runServer(t, config)
 	deadline := time.Now().Add(20 * time.Second)
 	for {
-		code, body := getHTTP(t, web, "/readyz")
+		code, body, err := getHTTP("http://"+config.HTTP+"/readyz", nil)
 		if code == 503 && strings.Contains(body, "waits for an answer from "+silent) {
 			break
 		}
 		if code == 200 || time.Now().After(deadline) {
-			t.Fatalf("/readyz: %d %q", code, body)
+			t.Fatalf("/readyz: %d %q %v", code, body, err)
 		}
 	}
-	if code, body := getHTTP(t, web, "/livez"); code != 200 {
-		t.Errorf("/livez: %d %q", code, body)
+	if code, body, err := getHTTP("http://"+config.HTTP+"/livez", nil); err != nil || code != 200 {
+		t.Errorf("/livez: %d %q %v", code, body, err)
 	}
-	kv := etcdpb.NewKVClient(etcdClient(t, listen).ActiveConnection())
-	if _, err := kv.Put(ctx, &etcdpb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no cluster yet") {
+	kv := etcdpb.NewKVClient(etcdClient(t, config.Listen).ActiveConnection())
+	if _, err := kv.Put(t.Context(), &etcdpb.PutRequest{Key: []byte("k")}); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "no cluster yet") {
 		t.Errorf("a put of etcd's client: %v", err)
-	}
-	cancel()
-	if err := <-ended; err != nil && !errors.Is(err, context.Canceled) {
-		t.Error(err)
 	}
 }
 
 // getHTTP returns code 0 if the port does not answer.
-func getHTTP(t *testing.T, address, path string) (int, string) {
-	t.Helper()
-	c := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: 20 * time.Second}
-	r, err := c.Get("http://" + address + path)
+func getHTTP(url string, secure *tls.Config) (code int, body string, err error) {
+	c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}, Timeout: 20 * time.Second}
+	r, err := c.Get(url)
 	if err != nil {
-		return 0, err.Error()
+		return 0, "", err
 	}
 	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if err != nil {
-		t.Error(err)
-	}
-	return r.StatusCode, string(body)
+	text, err := io.ReadAll(r.Body)
+	return r.StatusCode, string(text), err
 }
 
 func TestHealthOverGRPC(t *testing.T) {

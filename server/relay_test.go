@@ -29,9 +29,7 @@ func TestRelayedCallsHaveTheCallersRole(t *testing.T) {
 	target := api.RelayTarget{Cluster: succeed(api.ToClusterID(info.ClusterId)), Node: shard.NodeID(info.NodeId)}
 	relayed := func(role certs.Role, address string) *grpc.ClientConn {
 		tunnel := succeed(dialer.OpenTunnel(t.Context(), n.connect(role), target, dialer.TunnelEvents{}))
-		conn := succeed(grpc.NewClient("passthrough:///"+address, tunnel.DialOption(), grpc.WithTransportCredentials(n.credentials(role))))
-		t.Cleanup(func() { _ = conn.Close() })
-		return conn
+		return dial(t, address, n.credentials(role), tunnel.DialOption())
 	}
 	for _, role := range []certs.Role{certs.Client, certs.Admin, certs.Node} {
 		conn := relayed(role, n.address)
@@ -82,9 +80,7 @@ func serveRelay(t *testing.T, stop *stopSignals, slots int) (connect func() *grp
 	go func() { _ = rpc.Serve(port) }()
 	t.Cleanup(rpc.Stop)
 	return func() *grpc.ClientConn {
-		conn := succeed(grpc.NewClient("passthrough:///"+port.Addr().String(), append(dialer.Options(), grpc.WithTransportCredentials(certs.Plaintext()))...))
-		t.Cleanup(func() { _ = conn.Close() })
-		return conn
+		return dial(t, port.Addr().String(), certs.Plaintext(), dialer.Options()...)
 	}
 }
 

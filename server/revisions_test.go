@@ -15,12 +15,6 @@ import (
 func TestRevisionsOfAQuietCluster(t *testing.T) {
 	h, ctx := openWithShards(t, 16), t.Context()
 	admin, a, z := pb.NewAdminClient(h.conn), []byte("a"), []byte("z")
-	check := func(_ any, err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	expect := func(newest, compacted client.Revision) {
 		t.Helper()
 		if got, err := h.Revisions(ctx); err != nil || got.Newest != newest || got.Compacted != compacted {
@@ -42,17 +36,17 @@ func TestRevisionsOfAQuietCluster(t *testing.T) {
 	expect(2, 0)
 	h.commit(client.PutOp(a, a), client.PutOp(z, z))
 	h.commit(client.GetOp(a), client.GetOp(z))
-	check(admin.SplitShard(ctx, &pb.SplitShardRequest{Shard: 2, Keys: [][]byte{{1}}}))
+	succeed(admin.SplitShard(ctx, &pb.SplitShardRequest{Shard: 2, Keys: [][]byte{{1}}}))
 	lease, err := h.Grant(ctx, time.Hour)
-	check(nil, errors.Join(err, h.Revoke(ctx, lease.ID)))
+	succeed(0, errors.Join(err, h.Revoke(ctx, lease.ID)))
 	_, err = h.Put(ctx, a, a, client.WithLease(lease.ID))
 	expectError(err, client.ErrLeaseNotFound)
 	expect(3, 0)
 	lease, err = h.Grant(ctx, time.Hour)
-	check(nil, err)
-	check(h.Put(ctx, a, a, client.WithLease(lease.ID)))
-	check(h.Put(ctx, z, z, client.WithLease(lease.ID)))
-	check(nil, h.Revoke(ctx, lease.ID))
+	succeed(0, err)
+	succeed(h.Put(ctx, a, a, client.WithLease(lease.ID)))
+	succeed(h.Put(ctx, z, z, client.WithLease(lease.ID)))
+	succeed(0, h.Revoke(ctx, lease.ID))
 	expect(6, 0)
 
 	expectError(h.Compact(ctx, 7), client.ErrFutureRevision)
@@ -61,7 +55,7 @@ func TestRevisionsOfAQuietCluster(t *testing.T) {
 	expect(6, 4)
 
 	// The session and its watch outlive an advance.
-	check(admin.AdvanceRevision(ctx, &pb.AdvanceRevisionRequest{Revision: 1e9}))
+	succeed(admin.AdvanceRevision(ctx, &pb.AdvanceRevisionRequest{Revision: 1e9}))
 	if s, err := pb.NewClusterClient(h.conn).Status(ctx, &pb.StatusRequest{}); err != nil || s.Revision != 1e9 || s.GetCompactedRevision() != 1e9 {
 		t.Errorf("%v, %v", s, err)
 	}

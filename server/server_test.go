@@ -5,10 +5,12 @@ import (
 	"errors"
 	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
@@ -25,30 +27,47 @@ func startServer(t *testing.T) *grpc.ClientConn { return startServerWith(t, 1, f
 
 // startServerWith is startServer with a number of shards and a changed configuration.
 func startServerWith(t *testing.T, shards int, change func(*Config)) *grpc.ClientConn {
-	address := porttest.Reserve(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	config := Config{Store: t.TempDir(), Listen: address, Insecure: true, MemoryBytes: 32 << 20,
-		Logger: slog.New(slog.DiscardHandler), Ready: func(storage.Identity) { close(ready) }}
+	ready, config := make(chan struct{}), testConfig(t)
+	config.Ready = func(storage.Identity) { close(ready) }
 	change(&config)
 	createCluster(t, &config, shards)
-	go func() { ended <- Run(ctx, config) }()
+	ended := runServer(t, config)
 	select {
 	case <-ready:
-	case err := <-ended:
-		t.Fatal(err)
+	case <-ended:
+		t.Fatal("the node has ended")
 	}
-	conn, err := grpc.NewClient("passthrough:///"+address, append(api.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
-	if err != nil {
-		t.Fatal(err)
+	return dial(t, config.Listen, insecure.NewCredentials(), api.DialOptions()...)
+}
+
+// testConfig returns the configuration of a small node in plaintext, with an empty store.
+func testConfig(t *testing.T, join ...string) Config {
+	return Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Join: join, Insecure: true, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)}
+}
+
+// runServer runs a node until the end of the test. Only a node that has not become ready may end as canceled.
+func runServer(t *testing.T, c Config) <-chan struct{} {
+	var wasReady atomic.Bool
+	ready, ended := c.Ready, make(chan struct{})
+	c.Ready = func(id storage.Identity) {
+		if wasReady.Store(true); ready != nil {
+			ready(id)
+		}
 	}
-	t.Cleanup(func() {
-		_ = conn.Close()
-		cancel()
-		if err := <-ended; err != nil {
+	go func() {
+		defer close(ended)
+		if err := Run(t.Context(), c); err != nil && (wasReady.Load() || !errors.Is(err, context.Canceled)) {
 			t.Error(err)
 		}
-	})
+	}()
+	t.Cleanup(func() { <-ended })
+	return ended
+}
+
+// dial returns a connection that is closed at the end of the test.
+func dial(t *testing.T, address string, creds credentials.TransportCredentials, options ...grpc.DialOption) *grpc.ClientConn {
+	conn := succeed(grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(creds))...))
+	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 

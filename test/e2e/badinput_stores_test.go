@@ -74,19 +74,12 @@ func createStores(t *testing.T) (logged, flushed string) {
 			t.Fatal(err)
 		}
 	}
-	copyTo := func(name string) string {
-		target := filepath.Join(c.dir, name)
-		if err := os.CopyFS(target, os.DirFS(c.nodes[0].store)); err != nil {
-			t.Fatal(err)
-		}
-		return target
-	}
 	c.nodes[0].kill()
-	logged = copyTo("logged")
+	logged = c.copyStoppedStore(c.nodes[0], "logged")
 	c.nodes[0].start() // replays the WAL and flushes
 	c.waitHealthy()
 	c.nodes[0].signal(syscall.SIGTERM)
-	return logged, copyTo("flushed")
+	return logged, c.copyStoppedStore(c.nodes[0], "flushed")
 }
 
 // outcome is what a node on a damaged store must do.

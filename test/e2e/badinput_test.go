@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -39,7 +37,8 @@ type badInputGroup struct {
 // change.
 func TestBadInput(t *testing.T) {
 	s := startServer(t)
-	counts, total := map[string]int{}, 0
+	var groups []string
+	total := 0
 	for _, g := range []badInputGroup{
 		{"keys", badKeysAndValues()}, {"requests", badRequests()}, {"messages", badMessages()}, {"client-streams", badClientStreams()}, {"peer-streams", badPeerStreams()},
 		{"snapshots", badSnapshots()}, {"connections", badConnections()}, {"commands", badCommands()}, {"start", badStarts()}, {"stores", damagedStores(t)},
@@ -55,16 +54,13 @@ func TestBadInput(t *testing.T) {
 		if content := s.content(); !maps.Equal(content, s.initialContent) {
 			t.Fatalf("%s: the node has the keys %v, and had %v before", g.name, slices.Sorted(maps.Keys(content)), slices.Sorted(maps.Keys(s.initialContent)))
 		}
-		counts[g.name] += len(g.inputs)
+		groups = append(groups, fmt.Sprintf("%s=%d", g.name, len(g.inputs)))
 		total += len(g.inputs)
 	}
 	if total < 100 {
 		t.Errorf("only %d bad inputs", total)
 	}
-	var groups []string
-	for _, name := range slices.Sorted(maps.Keys(counts)) {
-		groups = append(groups, fmt.Sprintf("%s=%d", name, counts[name]))
-	}
+	slices.Sort(groups)
 	if !t.Failed() {
 		fmt.Printf("badinput: cases=%d %s ok\n", total, strings.Join(groups, " "))
 	}
@@ -184,10 +180,7 @@ func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 	c := startCluster(t, 3, 2)
 	original := c.nodes[2]
 	original.kill()
-	copied := filepath.Join(c.dir, "copy")
-	if err := os.CopyFS(copied, os.DirFS(original.store)); err != nil {
-		t.Fatal(err)
-	}
+	copied := c.copyStoppedStore(original, "copy")
 	original.start()
 	c.waitHealthy()
 	start := func(store string) output {

@@ -26,9 +26,9 @@ func TestBadInputOfWatches(t *testing.T) {
 func (c *watchTest) liveHeap() float64 {
 	for range 2 {
 		r, err := http.Get("http://" + c.nodes[0].http + "/debug/pprof/heap?gc=1")
-		c.check(err)
-		c.check(errorOf(io.Copy(io.Discard, r.Body)))
-		c.check(r.Body.Close())
+		c.must(err)
+		c.must(errorOf(io.Copy(io.Discard, r.Body)))
+		c.must(r.Body.Close())
 	}
 	return c.nodes[0].metric("go_memstats_heap_alloc_bytes")
 }
@@ -69,8 +69,8 @@ func manyWatchesOnOneStream(c *watchTest) {
 	for range 2000 { // long keys use up the rest of the stream's budget
 		last = c.watch(client.WatchOptions{Key: make([]byte, client.KeyBytesMax), From: next})
 	}
-	c.check(wantErrorType[*client.InvalidError](errorOf(last.Next()), "too many"))
-	c.check(c.cl.Close())
+	c.must(wantErrorType[*client.InvalidError](errorOf(last.Next()), "too many"))
+	c.must(c.cl.Close())
 	c.awaitTotal("watches", 0)
 	c.checkHeap(before, 8<<20)
 }
@@ -92,19 +92,19 @@ func moreEventsThanAStreamHolds(c *watchTest) {
 func (s *server) watchWithoutReading(c *watchTest) {
 	const watches = 1000
 	target, err := s.shard2Leader()
-	c.check(err)
+	c.must(err)
 	ctx, cancel := context.WithCancel(c.ctx)
 	defer cancel()
 	r, err := api.OpenOperations(ctx, s.conn)
-	c.check(err)
-	c.check(r.Send(shard.AppendClientHandshake(nil, s.handshake()), nil))
+	c.must(err)
+	c.must(r.Send(shard.AppendClientHandshake(nil, s.handshake()), nil))
 	before, frame := c.liveHeap(), shard.BeginRequests(nil)
 	command := shard.AppendCommand(nil, &shard.Command{Kind: shard.KindWatch, Start: shard.UserKey([]byte("u")), End: shard.UserKey([]byte("v")),
 		Revision: c.put("now", "").revision, Bytes: shard.WatchCreditMax})
 	for id := range uint64(watches) {
 		frame = shard.AppendRequest(frame, &shard.Request{ID: id + 1, Target: target, Command: command})
 	}
-	c.check(r.Send(frame, nil))
+	c.must(r.Send(frame, nil))
 	c.awaitTotal("watches", watches)
 	other := c.watch(client.WatchOptions{})
 	for range 40 {

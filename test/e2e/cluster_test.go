@@ -25,19 +25,24 @@ type cluster struct {
 	adminAuth []string
 }
 
-// startCluster starts a plaintext cluster and waits until it is healthy.
-func startCluster(t *testing.T, nodes, shards int) *cluster {
-	t.Helper()
+// newCluster returns a cluster without nodes, which is stopped at the end of the test.
+func newCluster(t *testing.T) *cluster {
 	c := &cluster{t: t, dir: t.TempDir()}
-	c.startNodes(nodes, shards, func(int) []string { return []string{"--insecure"} })
-	c.waitHealthy()
+	t.Cleanup(c.stop)
 	return c
 }
 
-// startNodes adds and starts nodes. flags returns more flags for a node, by its number.
+// startCluster starts a plaintext cluster whose nodes have more flags.
+func startCluster(t *testing.T, nodes, shards int, flags ...string) *cluster {
+	t.Helper()
+	c := newCluster(t)
+	c.startNodes(nodes, shards, func(int) []string { return append(flags, "--insecure") })
+	return c
+}
+
+// startNodes starts nodes and waits until their cluster is healthy. flags returns more flags for a node, by its number.
 func (c *cluster) startNodes(count, shards int, flags func(node int) []string) {
 	c.t.Helper()
-	c.t.Cleanup(c.stop)
 	ports := freePorts(c.t, 2*count)
 	for i := range count {
 		c.addNode(ports[2*i:], flags(i+1)...).start()
@@ -46,6 +51,7 @@ func (c *cluster) startNodes(count, shards int, flags func(node int) []string) {
 	if o := run(c.t, "", append(args, c.adminAuth...)...); o.code != 0 {
 		c.t.Fatalf("kiloraft init: exit code %d: %s", o.code, o.stderr)
 	}
+	c.waitHealthy()
 }
 
 // addNode adds a node that is not started. The cluster is created on the first node, and the others
@@ -150,14 +156,21 @@ type replicaJSON struct {
 }
 
 // nodes returns the nodes of the shard's replicas.
-func (s *shardJSON) nodes() (nodes []uint64) {
+func (s shardJSON) nodes() (nodes []uint64) {
 	for _, r := range s.Replicas {
 		nodes = append(nodes, r.Node)
 	}
 	return nodes
 }
 
-func (s *shardJSON) hasReplicaOn(node uint64) bool { return slices.Contains(s.nodes(), node) }
+func (s shardJSON) hasReplicaOn(node uint64) bool { return slices.Contains(s.nodes(), node) }
+
+// hasVoters reports whether the shard has a number of voters, and no other replica.
+func (s shardJSON) hasVoters(count int) bool {
+	return len(s.Replicas) == count && !slices.ContainsFunc(s.Replicas, func(r replicaJSON) bool { return r.Role != "voter" })
+}
+
+func (s shardJSON) lacksThreeVoters() bool { return !s.hasVoters(3) }
 
 func (c *cluster) shardList() (all []shardJSON) {
 	c.t.Helper()

@@ -92,11 +92,7 @@ func TestConsistencyCheck(t *testing.T) {
 	if c.mustRun(&s, "status"); s.Healthy {
 		t.Error("the status is healthy")
 	}
-	different := 0.0
-	for _, p := range c.nodes {
-		different += p.metric("kiloraft_replicas_different")
-	}
-	if different == 0 {
+	if c.total("replicas_different") == 0 {
 		t.Error("kiloraft_replicas_different is 0 on all nodes")
 	}
 

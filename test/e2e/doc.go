@@ -5,7 +5,7 @@
 //
 //	c := startCluster(t, 3, 8)                  // three nodes, eight user shards, healthy
 //	c.mustRun(nil, "kv", "put", "k", "v")       // a kiloraft command
-//	w := startWorkload(t, c.endpoints(), 4)     // clients that must not see an error
+//	w := c.startWorkload(4)                     // clients that must not see an error
 //	c.nodes[2].kill()                           // SIGKILL; start() starts the node again
 //	c.waitFor(time.Minute, "…", func() bool {}) // polls a condition
 //	w.finish(t)

@@ -3,6 +3,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -48,11 +49,7 @@ func (w *writers) write(i int) {
 func (w *writers) finish() []string {
 	w.stop.Store(true)
 	w.wg.Wait()
-	var all []string
-	for _, keys := range w.acknowledged {
-		all = append(all, keys...)
-	}
-	return all
+	return slices.Concat(w.acknowledged...)
 }
 
 // TestAcknowledgedWritesSurviveKills runs writers while it kills one node, restarts it, does
@@ -82,9 +79,7 @@ func TestAcknowledgedWritesSurviveKills(t *testing.T) {
 // mustHaveWrites checks that keys have the values that writers give them.
 func mustHaveWrites(t *testing.T, c *client.Client, keys []string) {
 	t.Helper()
-	const batch = 1000
-	for start := 0; start < len(keys); start += batch {
-		part := keys[start:min(start+batch, len(keys))]
+	for part := range slices.Chunk(keys, 1000) {
 		query := make([][]byte, len(part))
 		for i, k := range part {
 			query[i] = []byte(k)

@@ -187,9 +187,7 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 func TestGreedyEtcdClient(t *testing.T) {
 	t.Parallel()
 	const objects, objectBytes, streams = 10_000, 4 << 10, 1000
-	c := &cluster{t: t, dir: t.TempDir()}
-	c.startNodes(1, 2, func(int) []string { return []string{"--insecure", "--memory", "64MiB"} })
-	c.waitHealthy()
+	c := startCluster(t, 1, 2, "--memory", "64MiB")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	node, other := c.nodes[0], etcdClientOf(t, nil, c.nodes...)

@@ -11,8 +11,7 @@ import (
 // while the shards are split. The cluster gets all of them, once, with three replicas each.
 func TestInitialShardsSurviveCrashes(t *testing.T) {
 	const shards = 1000
-	c := &cluster{t: t, dir: t.TempDir()}
-	t.Cleanup(c.stop)
+	c := newCluster(t)
 	ports := freePorts(t, 6)
 	for i := range 3 {
 		c.addNode(ports[2*i:], "--insecure").start()

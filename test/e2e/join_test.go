@@ -34,11 +34,8 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 		})
 	}
 	t.Run("the store belongs to another cluster", func(t *testing.T) {
-		foreign := filepath.Join(c.dir, "foreign")
 		other.nodes[0].kill()
-		if err := os.CopyFS(foreign, os.DirFS(other.nodes[0].store)); err != nil {
-			t.Fatal(err)
-		}
+		foreign := c.copyStoppedStore(other.nodes[0], "foreign")
 		other.nodes[0].start()
 		self := freePorts(t, 1)[0]
 		o := run(t, "", "start", "--insecure", "--http", "", "--store", foreign, "--listen", self, "--join", self+","+c.nodes[0].address)
@@ -70,8 +67,7 @@ func TestInitCreatesOneCluster(t *testing.T) {
 // included, as a StatefulSet does. They create one cluster. Then the first node loses its disk, and
 // the same command line joins it to that cluster.
 func TestOneCommandLineForAllNodes(t *testing.T) {
-	c := &cluster{t: t, dir: t.TempDir()}
-	t.Cleanup(c.stop)
+	c := newCluster(t)
 	ports := freePorts(t, 6)
 	join := strings.Join([]string{ports[0], ports[2], ports[4]}, ",")
 	for i := range 3 {

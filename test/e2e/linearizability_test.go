@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,11 +33,7 @@ var register = porcupine.Model{
 			k := op.Input.(registerInput).key
 			byKey[k] = append(byKey[k], op)
 		}
-		var out [][]porcupine.Operation
-		for _, h := range byKey {
-			out = append(out, h)
-		}
-		return out
+		return slices.Collect(maps.Values(byKey))
 	},
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -47,10 +45,9 @@ var register = porcupine.Model{
 	},
 }
 
-// historyRecorder runs concurrent clients on a few keys and records the history.
+// historyRecorder runs concurrent clients and records the history.
 type historyRecorder struct {
 	client *client.Client
-	keys   int
 	start  time.Time
 	stop   atomic.Bool
 	wg     sync.WaitGroup
@@ -63,7 +60,7 @@ type historyRecorder struct {
 func (r *historyRecorder) run(id int) {
 	rnd := rand.New(rand.NewPCG(uint64(id), 1))
 	for n := 0; !r.stop.Load(); n++ {
-		in := registerInput{key: fmt.Sprintf("%c/register", 'a'+rnd.IntN(r.keys))}
+		in := registerInput{key: fmt.Sprintf("%c/register", 'a'+rnd.IntN(26))}
 		if rnd.IntN(2) == 0 {
 			in.write = true
 			if rnd.IntN(10) > 0 {
@@ -80,17 +77,19 @@ func (r *historyRecorder) record(id int, in registerInput) {
 	op := porcupine.Operation{ClientId: id, Input: in, Call: int64(time.Since(r.start))}
 	err := r.perform(ctx, in, &op)
 	op.Return = int64(time.Since(r.start))
+	if err == nil || in.write { // a failed read adds no information
+		r.add(op, err != nil)
+	}
+}
+
+func (r *historyRecorder) add(op porcupine.Operation, undetermined bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case err == nil:
-	case in.write:
+	if undetermined {
 		// The write may take effect at any later time, or never. An operation that returns
 		// after all others allows both.
 		op.Return = math.MaxInt64
 		r.undetermined++
-	default:
-		return // a failed read adds no information
 	}
 	r.history = append(r.history, op)
 }
@@ -135,7 +134,7 @@ func (c *cluster) killAndTransfer(rounds int) {
 // checks the history of every key.
 func TestHistoryIsLinearizable(t *testing.T) {
 	c := startCluster(t, 3, 8)
-	r := &historyRecorder{client: c.client(), keys: 26, start: time.Now()}
+	r := &historyRecorder{client: c.client(), start: time.Now()}
 	for id := range 12 {
 		r.wg.Go(func() { r.run(id) })
 	}

@@ -3,7 +3,6 @@ package e2e
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -11,7 +10,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
-	"go.uber.org/zap"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
@@ -45,11 +43,7 @@ func lockKinds(etcd *clientv3.Client) []lockFunc {
 func TestLocksOfAllKindsExcludeEachOtherWhileANodeDies(t *testing.T) {
 	c := startCluster(t, 3, 1)
 	native := c.client()
-	etcd, err := clientv3.New(clientv3.Config{Endpoints: strings.Split(c.endpoints(), ","), Logger: zap.NewNop()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer etcd.Close()
+	etcd := etcdClientOf(t, nil, c.nodes...)
 	var all sync.WaitGroup
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(t.Context())

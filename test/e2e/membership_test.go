@@ -2,7 +2,9 @@ package e2e
 
 import (
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -16,46 +18,28 @@ import (
 func (c *cluster) balanced(nodes int) bool {
 	replicas := map[uint64]int{}
 	for _, s := range c.shardList() {
-		if len(s.Replicas) != placement.VotersWanted(shard.ID(s.ID), nodes) {
+		if !s.hasVoters(placement.VotersWanted(shard.ID(s.ID), nodes)) {
 			return false
 		}
 		for _, r := range s.Replicas {
-			if r.Role != "voter" {
-				return false
-			}
 			replicas[r.Node]++
 		}
 	}
-	least, most := 1<<30, 0
-	for _, n := range replicas {
-		least, most = min(least, n), max(most, n)
-	}
-	return len(replicas) == nodes && most-least <= 2
+	counts := slices.Collect(maps.Values(replicas))
+	return len(counts) == nodes && slices.Max(counts)-slices.Min(counts) <= 2
 }
 
 // onlyVoters reports whether every shard has a leader and all replicas are voters, so that no
 // membership change is under way.
 func (c *cluster) onlyVoters() bool {
-	for _, s := range c.shardList() {
-		for _, r := range s.Replicas {
-			if r.Role != "voter" || s.Leader == 0 {
-				return false
-			}
-		}
-	}
-	return true
+	return !slices.ContainsFunc(c.shardList(), func(s shardJSON) bool { return s.Leader == 0 || !s.hasVoters(len(s.Replicas)) })
 }
 
 // waitReplaced waits until every shard has three replicas and none on a node.
 func (c *cluster) waitReplaced(node uint64) {
 	c.t.Helper()
 	c.waitFor(60*time.Second, fmt.Sprintf("the replicas of node %d are replaced", node), func() bool {
-		for _, s := range c.shardList() {
-			if s.hasReplicaOn(node) || len(s.Replicas) != 3 {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(c.shardList(), func(s shardJSON) bool { return s.hasReplicaOn(node) || len(s.Replicas) != 3 })
 	})
 }
 
@@ -64,7 +48,7 @@ func (c *cluster) waitReplaced(node uint64) {
 // and no operation fails.
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
 	c := startCluster(t, 1, 8)
-	w := startWorkload(t, c.endpoints(), 6)
+	w := c.startWorkload(6)
 	started := time.Now()
 	logStep := func(step string) {
 		t.Logf("%5.1f s: %s, %d operations", time.Since(started).Seconds(), step, w.ops.Load())
@@ -140,7 +124,7 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 func TestWipedNodeIsReplaced(t *testing.T) {
 	c := startCluster(t, 3, 8)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
-	w := startWorkload(t, c.endpoints(), 4)
+	w := c.startWorkload(4)
 	wiped := c.nodes[2]
 	old := c.nodeID(wiped)
 	wiped.kill()

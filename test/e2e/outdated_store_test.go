@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,11 +21,18 @@ func (c *cluster) must(err error) {
 // copyStore copies the store of a node that runs, as a snapshot of its disk would.
 func (c *cluster) copyStore(p *process, name string) string {
 	c.t.Helper()
-	image := filepath.Join(c.dir, name)
 	c.must(p.last.Load().Signal(syscall.SIGSTOP))
 	time.Sleep(100 * time.Millisecond) // system calls that are under way end
-	c.must(os.CopyFS(image, os.DirFS(p.store)))
+	image := c.copyStoppedStore(p, name)
 	c.must(p.last.Load().Signal(syscall.SIGCONT))
+	return image
+}
+
+// copyStoppedStore copies a store that does not change meanwhile into the cluster's folder.
+func (c *cluster) copyStoppedStore(p *process, name string) string {
+	c.t.Helper()
+	image := filepath.Join(c.dir, name)
+	c.must(os.CopyFS(image, os.DirFS(p.store)))
 	return image
 }
 
@@ -39,12 +47,7 @@ func (c *cluster) awaitDoctor(texts ...string) {
 	c.t.Helper()
 	c.waitFor(30*time.Second, fmt.Sprintf("doctor says %q", texts), func() bool {
 		said := c.run("doctor", "-o", "json").stdout
-		for _, text := range texts {
-			if !strings.Contains(said, text) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) })
 	})
 }
 

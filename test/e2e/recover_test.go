@@ -154,12 +154,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	c.waitFor(time.Minute, "every shard has three voters", func() bool {
 		var shards []shardJSON
 		c.mustRun(&shards, "shard", "list", "--timeout", "30s")
-		for _, s := range shards {
-			if len(s.Replicas) != 3 || slices.ContainsFunc(s.Replicas, func(r replicaJSON) bool { return r.Role != "voter" }) {
-				return false
-			}
-		}
-		return len(shards) == 5
+		return len(shards) == 5 && !slices.ContainsFunc(shards, shardJSON.lacksThreeVoters)
 	})
 	c.mustHaveKeys(keys)
 	survivor.kill()
@@ -196,7 +191,7 @@ func TestRecoveryUndoesSplit(t *testing.T) {
 	c.waitFor(time.Minute, "the child is gone, and the other shards have three voters", func() bool {
 		shards := c.shardList()
 		return len(shards) == 2 && !slices.ContainsFunc(shards, func(s shardJSON) bool {
-			return s.ID == splits[0].NewShard || len(s.Replicas) != 3 || slices.ContainsFunc(s.Replicas, func(r replicaJSON) bool { return r.Role != "voter" })
+			return s.ID == splits[0].NewShard || s.lacksThreeVoters()
 		})
 	})
 	for _, p := range c.nodes {

@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,16 +61,7 @@ var groupModel = porcupine.Model{
 }
 
 // groupClients runs concurrent transactions and records their history.
-type groupClients struct {
-	client *client.Client
-	start  time.Time
-	stop   atomic.Bool
-	wg     sync.WaitGroup
-
-	mu           sync.Mutex
-	history      []porcupine.Operation
-	undetermined int
-}
+type groupClients struct{ historyRecorder }
 
 func (g *groupClients) run(id int) {
 	rnd := rand.New(rand.NewPCG(uint64(id), 2))
@@ -102,13 +90,7 @@ func (g *groupClients) record(id, group int, order []int, count int, value strin
 		return
 	}
 	op.Output = groupOutput{reads, undetermined}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if undetermined {
-		op.Return = math.MaxInt64
-		g.undetermined++
-	}
-	g.history = append(g.history, op)
+	g.add(op, undetermined)
 }
 
 // appendToLists reads all keys, and appends to the values that are to be written.
@@ -156,7 +138,7 @@ func (g *groupClients) readAndReplace(ctx context.Context, in groupInput, order 
 // TestTransactionsAreStrictlySerializable runs transactions over several shards during kills and leader transfers.
 func TestTransactionsAreStrictlySerializable(t *testing.T) {
 	c := startCluster(t, 3, 8)
-	g := &groupClients{client: c.client(), start: time.Now()}
+	g := &groupClients{historyRecorder{client: c.client(), start: time.Now()}}
 	for id := range 12 {
 		g.wg.Go(func() { g.run(id) })
 	}

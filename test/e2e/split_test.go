@@ -19,7 +19,7 @@ type splitJSON struct {
 // also after all nodes were killed.
 func TestSplitsUnderLoad(t *testing.T) {
 	c := startCluster(t, 3, 1)
-	w := startWorkload(t, c.endpoints(), 6)
+	w := c.startWorkload(6)
 	before := c.shardList()
 	var planned []splitJSON
 	c.mustRun(&planned, "shard", "split", "--at", "m", "--at", "c", "--dry-run")
@@ -75,7 +75,7 @@ func TestSplitsUnderLoad(t *testing.T) {
 	c.signalAll(syscall.SIGKILL)
 	c.startAll()
 	c.waitHealthy()
-	again := continueWorkload(t, c.endpoints(), 1, w.acked)
+	again := c.continueWorkload(1, w.acked)
 	time.Sleep(time.Second)
 	again.finish(t)
 }

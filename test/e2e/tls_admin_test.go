@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -129,12 +128,7 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	// The cancelled operation may have left a learner. Placement removes it after the pause.
 	c.mustRunAsAdmin("placement", "resume")
 	c.waitFor(time.Minute, "every shard has three voters and no other replica", func() bool {
-		for _, s := range c.shardList() {
-			if len(s.Replicas) != 3 || slices.ContainsFunc(s.Replicas, func(r replicaJSON) bool { return r.Role != "voter" }) {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(c.shardList(), shardJSON.lacksThreeVoters)
 	})
 	c.mustRunAsAdmin("settings", "set", "snapshot.rate", "1GiB")
 
@@ -182,8 +176,7 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	if err := stalled.SetReadDeadline(time.Now().Add(30 * time.Second)); err != nil {
 		t.Fatal(err)
 	}
-	var timeout net.Error
-	if _, err := io.Copy(io.Discard, stalled); errors.As(err, &timeout) && timeout.Timeout() {
+	if _, err := io.Copy(io.Discard, stalled); isTimeout(err) {
 		t.Error("a connection with a stalled handshake is still open")
 	}
 }

@@ -34,7 +34,7 @@ type secureCluster struct {
 
 func startSecureCluster(t *testing.T, nodes, shards int) *secureCluster {
 	t.Helper()
-	c := &secureCluster{cluster: &cluster{t: t, dir: t.TempDir()}}
+	c := &secureCluster{cluster: newCluster(t)}
 	c.caDir, c.clientCerts = filepath.Join(c.dir, "ca"), filepath.Join(c.dir, "clients")
 	c.auth, c.adminAuth = c.certFlags("app"), c.certFlags("ops")
 	createCerts(t, "create-ca", "--certs-dir", c.caDir)
@@ -44,7 +44,6 @@ func startSecureCluster(t *testing.T, nodes, shards int) *secureCluster {
 		createCerts(t, "create-node", "127.0.0.1", "--certs-dir", c.nodeCerts(node), "--ca-dir", c.caDir)
 		return []string{"--certs-dir", c.nodeCerts(node)}
 	})
-	c.waitHealthy()
 	return c
 }
 

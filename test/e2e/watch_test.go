@@ -51,15 +51,8 @@ func TestWatch(t *testing.T) {
 	c.runWatchTest("WatchBehindCompaction", watchBehindCompaction)
 }
 
-func (c *watchTest) check(err error) {
-	c.t.Helper()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-}
-
 // total returns the sum of a metric over all nodes.
-func (c *watchTest) total(name string) (sum float64) {
+func (c *cluster) total(name string) (sum float64) {
 	for _, p := range c.nodes {
 		sum += p.metric("kiloraft_" + name)
 	}
@@ -74,7 +67,7 @@ func (c *watchTest) awaitTotal(name string, want float64) {
 func (c *watchTest) watch(o client.WatchOptions) *client.Watcher {
 	c.t.Helper()
 	w, err := c.cl.Watch(c.ctx, o)
-	c.check(err)
+	c.must(err)
 	return w
 }
 
@@ -87,7 +80,7 @@ type change struct {
 func (c *watchTest) put(key, value string) change {
 	c.t.Helper()
 	r, err := c.cl.Put(c.ctx, []byte(key), []byte(value))
-	c.check(err)
+	c.must(err)
 	return change{r, key}
 }
 
@@ -111,7 +104,7 @@ func readChanges(w *client.Watcher, lastKey string) (got []change, err error) {
 func (c *watchTest) expect(w *client.Watcher, want ...change) {
 	c.t.Helper()
 	got, err := readChanges(w, want[len(want)-1].key)
-	c.check(err)
+	c.must(err)
 	c.compare(got, want)
 }
 
@@ -161,7 +154,7 @@ func (c *watchTest) watchThrough(steps ...func()) {
 	want := append(slices.Concat(written[:]...), c.put("end", ""))
 	slices.SortStableFunc(want, func(a, b change) int { return cmp.Compare(a.revision, b.revision) })
 	got, err := read()
-	c.check(err)
+	c.must(err)
 	c.compare(got, want)
 	c.expect(stalled, want...)
 	c.expect(c.watch(client.WatchOptions{From: live.From()}), want...)
@@ -249,7 +242,7 @@ func watchBehindCompaction(c *watchTest) {
 func watchCommands(c *watchTest) {
 	first, second, other := c.put("k", "1").revision, c.put("k", "2\n").revision, c.put("k\xff", "\xff").revision
 	deleted, err := c.cl.Delete(c.ctx, []byte("k"))
-	c.check(err)
+	c.must(err)
 	for args, want := range map[string]string{
 		"--key k --prev --from 1": fmt.Sprintf("%d\tput\tk\t1\n%d\tput\tk\t2\\x0a\t1\n%d\tdel\tk\t\t2\\x0a\n", first, second, deleted),
 		"a k --from 1":            "",
@@ -266,9 +259,9 @@ func watchCommands(c *watchTest) {
 	// A watch outlasts --timeout, prints each event at once, and takes Ctrl-C for a success.
 	cmd := exec.CommandContext(c.ctx, binaryPath, "watch", "--key", "live", "--timeout", "2s", "--endpoints", c.endpoints())
 	out, err := cmd.StdoutPipe()
-	c.check(err)
+	c.must(err)
 	c.awaitTotal("watches", 0)
-	c.check(cmd.Start())
+	c.must(cmd.Start())
 	c.awaitTotal("watches", 1)
 	timeout := time.After(2200 * time.Millisecond)
 	c.waitFor(time.Minute, "top shows the watch", func() bool { return strings.Contains(c.run("top").stdout, "\nwatches: 1 ") })
@@ -284,5 +277,5 @@ func watchCommands(c *watchTest) {
 	if line, err := bufio.NewReader(out).ReadString('\n'); line != want {
 		c.t.Errorf("%q, %v; want %q", line, err, want)
 	}
-	c.check(errors.Join(cmd.Process.Signal(os.Interrupt), cmd.Wait()))
+	c.must(errors.Join(cmd.Process.Signal(os.Interrupt), cmd.Wait()))
 }

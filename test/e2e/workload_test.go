@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -29,30 +28,23 @@ type workload struct {
 // operationTimeout is how long a user would wait before they report a failure.
 const operationTimeout = 10 * time.Second
 
-// startWorkload runs concurrent workers on one client. The endpoints may be some of the nodes:
-// the client finds the others by itself.
-func startWorkload(t *testing.T, endpoints string, workers int) *workload {
-	t.Helper()
-	return continueWorkload(t, endpoints, workers, map[string]string{})
+// startWorkload runs concurrent workers on one client. It knows the present nodes, and finds later
+// ones by itself.
+func (c *cluster) startWorkload(workers int) *workload {
+	c.t.Helper()
+	return c.continueWorkload(workers, map[string]string{})
 }
 
 // continueWorkload is startWorkload after another workload, which has ended with acked.
-func continueWorkload(t *testing.T, endpoints string, workers int, acked map[string]string) *workload {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-	defer cancel()
-	c, err := client.Open(ctx, client.Options{Endpoints: strings.Split(endpoints, ",")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	w := &workload{client: c, acked: acked}
+func (c *cluster) continueWorkload(workers int, acked map[string]string) *workload {
+	c.t.Helper()
+	w := &workload{client: c.client(), acked: acked}
 	for id := range workers {
 		w.wg.Go(func() { w.run(id) })
 	}
-	t.Cleanup(func() {
+	c.t.Cleanup(func() {
 		w.stop.Store(true)
 		w.wg.Wait()
-		_ = c.Close()
 	})
 	return w
 }
