@@ -170,8 +170,7 @@ func TestClientStreamRefusesInvalidFrames(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		var invalid *shard.InvalidError
-		if !errors.Is(answers[1], shard.ErrMalformed) || !errors.As(answers[2], &invalid) {
+		if !errors.Is(answers[1], shard.ErrMalformed) || !errors.As(answers[2], new(*shard.InvalidError)) {
 			t.Errorf("%v", answers)
 		}
 	})

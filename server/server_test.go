@@ -93,10 +93,9 @@ func createCluster(t *testing.T, c *Config, shards int) {
 // expectError checks the code and the cause of an error. A nil cause stands for an InvalidError.
 func expectError(t *testing.T, what string, err error, code codes.Code, cause error) {
 	t.Helper()
-	var invalid *shard.InvalidError
 	ok := errors.Is(api.Error(err), cause)
 	if cause == nil {
-		ok = errors.As(api.Error(err), &invalid)
+		ok = errors.As(api.Error(err), new(*shard.InvalidError))
 	}
 	if status.Code(err) != code || !ok {
 		t.Errorf("%s: %v, want code %v for %v", what, err, code, cause)

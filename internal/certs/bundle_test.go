@@ -113,7 +113,7 @@ func TestRoles(t *testing.T) {
 
 func TestOpenClientChooses(t *testing.T) {
 	dir := makeCerts(t)
-	log := newTestLog().logger()
+	log := new(testLog).logger()
 	_, err := OpenClient(dir, "", log)
 	wantError(t, err, "alice, root", "name one")
 	for name, role := range map[string]Role{"alice": Client, "root": Admin} {

@@ -13,7 +13,7 @@ import (
 
 // makeCerts makes a folder with an authority and three certificates: of a node at 127.0.0.1 and
 // localhost, of the client alice, and of the admin root.
-func makeCerts(t *testing.T) string {
+func makeCerts(t testing.TB) string {
 	t.Helper()
 	r := Request{Dir: filepath.Join(t.TempDir(), "certs")}
 	_, err := CreateCA(r)
@@ -27,7 +27,7 @@ func makeCerts(t *testing.T) string {
 	return r.Dir
 }
 
-func ok(t *testing.T, err error) {
+func ok(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
@@ -64,20 +64,12 @@ func wantError(t *testing.T, err error, words ...string) {
 // testLog is a log whose messages a test can wait for.
 type testLog struct {
 	mu   sync.Mutex
-	more sync.Cond
 	text strings.Builder
-}
-
-func newTestLog() *testLog {
-	n := &testLog{}
-	n.more.L = &n.mu
-	return n
 }
 
 func (n *testLog) Write(p []byte) (int, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.more.Broadcast()
 	return n.text.Write(p)
 }
 
@@ -92,22 +84,13 @@ func (n *testLog) count(words string) int {
 // waitFor waits until the log has the words.
 func (n *testLog) waitFor(t *testing.T, words string) {
 	t.Helper()
-	late := false
-	timer := time.AfterFunc(20*time.Second, func() {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		late = true
-		n.more.Broadcast()
-	})
-	defer timer.Stop()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for !strings.Contains(n.text.String(), words) {
-		if late {
+	for deadline := time.Now().Add(20 * time.Second); n.count(words) == 0; time.Sleep(time.Millisecond) {
+		if time.Now().After(deadline) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
 			t.Errorf("the log lacks %q:\n%s", words, n.text.String())
 			return
 		}
-		n.more.Wait()
 	}
 }
 

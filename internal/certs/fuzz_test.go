@@ -15,22 +15,9 @@ import (
 // FuzzFiles: any content of the files is refused with the name of a file, or is a valid
 // certificate of a node.
 func FuzzFiles(f *testing.F) {
-	r := Request{Dir: filepath.Join(f.TempDir(), "certs")}
-	var err error
-	if _, err = CreateCA(r); err == nil {
-		_, err = CreateNode(r, []string{"127.0.0.1"})
-	}
-	if err == nil {
-		_, err = CreateClient(r, "alice", false)
-	}
-	if err != nil {
-		f.Fatal(err)
-	}
-	files := map[string][]byte{}
+	valid, files := makeCerts(f), map[string][]byte{}
 	for _, name := range []string{"ca.crt", "node.crt", "node.key", "client.alice.crt", "client.alice.key"} {
-		if files[name], err = os.ReadFile(filepath.Join(r.Dir, name)); err != nil {
-			f.Fatal(err)
-		}
+		files[name] = must(os.ReadFile(filepath.Join(valid, name)))
 	}
 	f.Add(files["ca.crt"], files["node.crt"], files["node.key"])
 	f.Add(files["ca.crt"], files["client.alice.crt"], files["client.alice.key"])

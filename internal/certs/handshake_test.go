@@ -67,7 +67,7 @@ func serveOn(t *testing.T, l net.Listener, log *testLog) *testServer {
 // serve starts a testServer with the node's certificates in dir.
 func serve(t *testing.T, dir string) *testServer {
 	t.Helper()
-	log := newTestLog()
+	log := new(testLog)
 	s, err := OpenNode(dir, "", log.logger())
 	ok(t, err)
 	return serveOn(t, s.ListenGRPC(listenLoopback(t), nil, log.logger()), log)
@@ -106,7 +106,7 @@ func testContext(t *testing.T) context.Context {
 
 func clientCredentialsOf(t *testing.T, dir, name string) credentials.TransportCredentials {
 	t.Helper()
-	s, err := OpenClient(dir, name, newTestLog().logger())
+	s, err := OpenClient(dir, name, new(testLog).logger())
 	ok(t, err)
 	return s.ClientCredentials()
 }
@@ -125,14 +125,13 @@ func openUnchecked(t *testing.T, dir, name string) *Source {
 	for _, c := range trusted {
 		b.roots.AddCert(c)
 	}
-	s := &Source{log: newTestLog().logger(), current: b, now: func() time.Time { return time.Time{} }}
+	s := &Source{log: new(testLog).logger(), current: b, now: func() time.Time { return time.Time{} }}
 	return s
 }
 
 func wantDenied(t *testing.T, err error, words ...string) {
 	t.Helper()
-	var denied *shard.DeniedError
-	if !errors.As(err, &denied) {
+	if !errors.As(err, new(*shard.DeniedError)) {
 		t.Errorf("the error is %T, want a DeniedError", err)
 	}
 	wantError(t, err, words...)
@@ -197,7 +196,7 @@ func TestClientRefusesNodes(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			forge(t, dir, "odd", c.role, []string{"localhost"}, c.change)
-			log := newTestLog()
+			log := new(testLog)
 			s := serveOn(t, openUnchecked(t, dir, "odd").ListenGRPC(listenLoopback(t), nil, log.logger()), log)
 			_, err := dial(t, alice, s.address, "localhost")
 			wantDenied(t, err, c.says)
@@ -315,7 +314,7 @@ func TestProtocols(t *testing.T) {
 		}, Plaintext(), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			log := newTestLog()
+			log := new(testLog)
 			l := listenLoopback(t)
 			s := serveOn(t, c.listen(l, Protocols{"kiloraft-test/2": func(conn net.Conn) {
 				go func() {
@@ -359,7 +358,7 @@ func dialProtocol(t *testing.T, creds credentials.TransportCredentials, address,
 
 // A caller that speaks TLS on a plaintext port gets an error, which is also logged.
 func TestTLSOnAPlaintextPort(t *testing.T) {
-	log := newTestLog()
+	log := new(testLog)
 	l := ListenPlaintext(listenLoopback(t), nil, log.logger())
 	defer l.Close()
 	raw, err := net.Dial("tcp", l.Addr().String())
@@ -393,7 +392,7 @@ func handshakerOf(s *Source) handshaker {
 }
 
 func TestHandshakeThatNeverEnds(t *testing.T) {
-	dir, log := makeCerts(t), newTestLog()
+	dir, log := makeCerts(t), new(testLog)
 	s, err := OpenNode(dir, "", log.logger())
 	ok(t, err)
 	v := serveOn(t, listen(listenLoopback(t), handshakerOf(s), nil, log.logger(), 50*time.Millisecond, 10), log)
@@ -408,7 +407,7 @@ func TestHandshakeThatNeverEnds(t *testing.T) {
 // If there are too many handshakes the oldest one is closed, and clients with a certificate can
 // still connect.
 func TestHandshakesAreBounded(t *testing.T) {
-	dir, log := makeCerts(t), newTestLog()
+	dir, log := makeCerts(t), new(testLog)
 	s, err := OpenNode(dir, "", log.logger())
 	ok(t, err)
 	l := listen(listenLoopback(t), handshakerOf(s), nil, log.logger(), time.Hour, 2)
@@ -434,7 +433,7 @@ func TestHandshakesAreBounded(t *testing.T) {
 
 // Refusals are logged at a bounded rate.
 func TestRefusalsAreBounded(t *testing.T) {
-	log := newTestLog()
+	log := new(testLog)
 	r := &Refusals{Log: log.logger()}
 	for range 3 * refusalsLogged {
 		r.Record(&net.TCPAddr{}, "odd")

@@ -15,7 +15,7 @@ func (c *fakeClock) now() time.Time { return c.t }
 // openWithFakeClock opens a node's source with a fakeClock.
 func openWithFakeClock(t *testing.T, dir string) (*Source, *fakeClock, *testLog) {
 	t.Helper()
-	clock, log := &fakeClock{time.Now()}, newTestLog()
+	clock, log := &fakeClock{time.Now()}, new(testLog)
 	s, err := open(dir, nodeName, "127.0.0.1", log.logger(), clock.now)
 	ok(t, err)
 	return s, clock, log
@@ -100,7 +100,7 @@ func TestExpirySoonIsLogged(t *testing.T) {
 	r := Request{Dir: dir, Overwrite: true, ValidFor: 40 * day}
 	_, err := CreateNode(r, []string{"127.0.0.1"})
 	ok(t, err)
-	log := newTestLog()
+	log := new(testLog)
 	_, err = open(dir, nodeName, "", log.logger(), time.Now)
 	ok(t, err)
 	if log.count("expires soon") != 0 {

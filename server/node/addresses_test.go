@@ -17,10 +17,7 @@ import (
 // Decommissioned nodes are removed from both. A node that finds its own record among them stops.
 func TestDecommissionedNodesAreForgotten(t *testing.T) {
 	engine, _ := openTestStore(t)
-	book, err := OpenAddressBook(engine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	book := openBook(t, engine)
 	if _, err := book.Learn(map[shard.NodeID]storage.NodeAddress{1: {Address: "a:1"}, 2: {Address: "b:1"}, 3: {Address: "c:1"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -36,10 +33,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 	if got := book.All(); !maps.Equal(got, want) {
 		t.Errorf("%v", got)
 	}
-	again, err := OpenAddressBook(engine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := openBook(t, engine)
 	if got := again.All(); !maps.Equal(got, want) {
 		t.Errorf("after a restart: %v", got)
 	}
@@ -52,10 +46,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 // neither reads nor updates that change nothing.
 func TestAddressBookIsReadableDuringAWrite(t *testing.T) {
 	engine, _ := openTestStore(t)
-	book, err := OpenAddressBook(engine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	book := openBook(t, engine)
 	addresses := map[shard.NodeID]storage.NodeAddress{1: {Address: "a:1"}}
 	if changed, err := book.Learn(addresses); err != nil || !changed {
 		t.Fatal(changed, err)
@@ -76,10 +67,7 @@ func TestAddressBookIsReadableDuringAWrite(t *testing.T) {
 // TestTheNewerAddressWins reports addresses of a node in another order than it had them.
 func TestTheNewerAddressWins(t *testing.T) {
 	engine, _ := openTestStore(t)
-	book, err := OpenAddressBook(engine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	book := openBook(t, engine)
 	var told []string
 	book.OnChange(func(all map[shard.NodeID]string) { told = append(told, all[1]) })
 	for _, step := range []struct {
@@ -101,11 +89,17 @@ func TestTheNewerAddressWins(t *testing.T) {
 	if want := []string{"", "old:1", "new:1"}; !slices.Equal(told, want) {
 		t.Errorf("told of %q, want %q", told, want)
 	}
-	again, err := OpenAddressBook(engine)
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := openBook(t, engine)
 	if changed, err := again.Learn(map[shard.NodeID]storage.NodeAddress{1: {Address: "old:1", Incarnation: 3}}); err != nil || changed {
 		t.Errorf("after a restart an old report wins: %t, %v", changed, err)
 	}
+}
+
+func openBook(t *testing.T, e *storage.Engine) *AddressBook {
+	t.Helper()
+	book, err := OpenAddressBook(e)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return book
 }

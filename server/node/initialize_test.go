@@ -7,9 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -92,14 +89,7 @@ func (c introductions) Join(_, _ string, _ uint64, _ time.Duration, done func(Me
 // cluster, and its answer from before that is still on its way. So nothing is founded here. Later
 // requests are answered, too.
 func TestInitIsNotAnsweredByOldNews(t *testing.T) {
-	env := prod.New()
-	e, err := storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: env, MemoryBytes: 32 << 20,
-		Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) }})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer e.Close()
-	defer env.Close()
+	e, env := openEmptyStore(t)
 	asked, got := make(introductions, 1), make(chan storage.Identity, 1)
 	i := NewInitializer(InitializerConfig{Env: env, Engine: e, Peers: asked, Advertise: "a:1", Join: []string{"b:1"},
 		Logger: slog.New(slog.DiscardHandler), Done: func(id storage.Identity, err error) { got <- id }})

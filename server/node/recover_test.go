@@ -61,6 +61,26 @@ func TestIsMajority(t *testing.T) {
 // openTestStore returns the store of node 2. It has replica 2 of the meta shard and of a user
 // shard, which have three replicas each.
 func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
+	e, env := openEmptyStore(t)
+	waitDurable(t, func(done func()) error {
+		return Bootstrap(e, env, "127.0.0.1:1", 1, func(storage.Identity) { done() })
+	})
+	b := e.NewBatch()
+	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
+	b.PutIdentity(storage.Identity{Cluster: shard.ClusterID{1}, Node: 2, Incarnation: 1})
+	for _, id := range []shard.ID{1, 2} {
+		state := stateOf(t, e, id)
+		state.Descriptor.Replicas = newReplicas(shard.Voter, shard.Voter, shard.Voter)
+		state.Descriptor.NextReplica = 4
+		state.LastRevision = shard.Revision(id) * 1000
+		b.PutInitialReplica(2, &state)
+	}
+	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
+	return e, env
+}
+
+// openEmptyStore returns a store in memory, which is closed at the end of the test.
+func openEmptyStore(t *testing.T) (*storage.Engine, *prod.Env) {
 	env := prod.New()
 	e, err := storage.Open(storage.Config{Dir: "store", FS: vfs.NewMem(), Env: env, MemoryBytes: 32 << 20,
 		Logger: slog.New(slog.DiscardHandler), Fatal: func(err error) { t.Error(err) }})
@@ -73,24 +93,16 @@ func openTestStore(t *testing.T) (*storage.Engine, *prod.Env) {
 			t.Error(err)
 		}
 	})
-	waitDurable(t, func(done func()) error {
-		return Bootstrap(e, env, "127.0.0.1:1", 1, func(storage.Identity) { done() })
-	})
-	b := e.NewBatch()
-	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
-	b.PutIdentity(storage.Identity{Cluster: shard.ClusterID{1}, Node: 2, Incarnation: 1})
-	for _, id := range []shard.ID{1, 2} {
-		state, _, err := e.ReplicaState(id)
-		if err != nil {
-			t.Fatal(err)
-		}
-		state.Descriptor.Replicas = newReplicas(shard.Voter, shard.Voter, shard.Voter)
-		state.Descriptor.NextReplica = 4
-		state.LastRevision = shard.Revision(id) * 1000
-		b.PutInitialReplica(2, &state)
-	}
-	waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
 	return e, env
+}
+
+func stateOf(t *testing.T, e *storage.Engine, id shard.ID) storage.ReplicaState {
+	t.Helper()
+	state, _, err := e.ReplicaState(id)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return state
 }
 
 func waitDurable(t *testing.T, commit func(done func()) error) {
@@ -107,8 +119,7 @@ func waitDurable(t *testing.T, commit func(done func()) error) {
 // meta shard allocates no revision and no ID again.
 func TestRecover(t *testing.T) {
 	e, env := openTestStore(t)
-	var invalid *shard.InvalidError
-	if _, err := PlanRecovery(e, env, []shard.NodeID{1, 2}); !errors.As(err, &invalid) {
+	if _, err := PlanRecovery(e, env, []shard.NodeID{1, 2}); !errors.As(err, new(*shard.InvalidError)) {
 		t.Errorf("with the store's own node among the lost ones: %v", err)
 	}
 	plans, err := PlanRecovery(e, env, []shard.NodeID{1})
@@ -136,10 +147,7 @@ func TestRecover(t *testing.T) {
 		t.Errorf("nodes that have seen later starts would refuse %+v, %v", id, err)
 	}
 	for i, p := range again {
-		state, _, err := e.ReplicaState(p.Before.ID)
-		if err != nil {
-			t.Fatal(err)
-		}
+		state := stateOf(t, e, p.Before.ID)
 		d := state.Descriptor
 		if len(d.Replicas) != 1 || d.Replicas[0] != (shard.Replica{ID: p.New, Node: 2, Role: shard.Voter}) || d.NextReplica != p.New+1 ||
 			p.New < 4+shard.RecoveryJump || d.Epoch.ConfVersion < p.Before.Epoch.ConfVersion+shard.RecoveryJump || d.Epoch.Version != p.Before.Epoch.Version {
@@ -191,10 +199,7 @@ func TestSingleNodeThatAcceptsALossUsesNoRevisionAgain(t *testing.T) {
 	if record := accept(); record != revision.InitialRecord() {
 		t.Errorf("one of three replicas has changed its record to %+v", record)
 	}
-	meta, _, err := e.ReplicaState(shard.MetaID)
-	if err != nil {
-		t.Fatal(err)
-	}
+	meta := stateOf(t, e, shard.MetaID)
 	meta.Descriptor.Replicas = meta.Descriptor.Replicas[1:2]
 	b := e.NewBatch()
 	b.PutReplicaState(shard.MetaID, &meta)
@@ -218,13 +223,7 @@ func newPart(counter uint64, key string) *shard.Part {
 // fence, and its parts still wait for the outcome.
 func TestRecoveryKeepsTransactions(t *testing.T) {
 	e, env := openTestStore(t)
-	before, _, err := e.ReplicaState(2)
-	if err != nil {
-		t.Fatal(err)
-	}
-	attempt := func(counter uint64) shard.AttemptID {
-		return shard.AttemptID{Counter: counter, Node: 3, Incarnation: 1}
-	}
+	before := stateOf(t, e, 2)
 	part := newPart(7, "\x02k")
 	decision := &shard.Decision{Attempt: attempt(8), Revision: 1950, Held: true, Parts: [][]byte{[]byte("\x02z")}}
 	before.Parts, before.Decisions, before.Fence = []*shard.Part{part}, []*shard.Decision{decision}, attempt(6)
@@ -362,10 +361,7 @@ func TestRecoveryRefusesAnUnappliedSplit(t *testing.T) {
 // a part.
 func TestApplyLogsEndsParts(t *testing.T) {
 	e, _ := openTestStore(t)
-	parent, _, err := e.ReplicaState(2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	parent := stateOf(t, e, 2)
 	child := parent
 	child.Descriptor = parent.Descriptor.Clone()
 	child.Descriptor.ID, child.Descriptor.Span.Start, parent.Descriptor.Span.End = 3, []byte("\x02m"), []byte("\x02m")

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,6 +84,13 @@ func (f *settingsTest) refreshOnce(t *testing.T, err error, stored ...catalog.Se
 	return f.calls
 }
 
+func expectCalls(t *testing.T, got []string, want ...string) {
+	t.Helper()
+	if !slices.Equal(got, want) {
+		t.Fatalf("%v, want %v", got, want)
+	}
+}
+
 func storedValue(name string, value int64) catalog.SettingValue {
 	s, err := catalog.FindSetting(name)
 	if err != nil {
@@ -108,39 +115,21 @@ func TestEverySettingReachesTheNode(t *testing.T) {
 // until the meta shard answers. Otherwise it could remove versions that a setting keeps.
 func TestNoGarbageCollectionBeforeTheSettingsAreRead(t *testing.T) {
 	f := newSettingsTest()
-	if want := []string{"retention 720h0m0s", "GC rate 0"}; !reflect.DeepEqual(f.calls, want) {
-		t.Fatalf("at the start: %v, want %v", f.calls, want)
-	}
-	if got := f.refreshOnce(t, errors.New("the meta shard does not answer")); got != nil {
-		t.Fatalf("without an answer: %v", got)
-	}
-	if got, want := f.refreshOnce(t, nil, storedValue(catalog.KVRetention, int64(10*time.Minute))), []string{"retention 10m0s"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("after the first answer: %v, want %v", got, want)
-	}
+	expectCalls(t, f.calls, "retention 720h0m0s", "GC rate 0")
+	expectCalls(t, f.refreshOnce(t, errors.New("the meta shard does not answer")))
+	expectCalls(t, f.refreshOnce(t, nil, storedValue(catalog.KVRetention, int64(10*time.Minute))), "retention 10m0s")
 }
 
 func TestChangedSettingsAreApplied(t *testing.T) {
 	f := newSettingsTest()
-	if got, want := f.refreshOnce(t, nil, storedValue(catalog.SnapshotRate, 1<<20)), []string{"snapshot rate 1048576"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
-	if got, want := f.refreshOnce(t, nil, storedValue(catalog.ShardCheckInterval, int64(time.Minute))), []string{"check interval 1m0s"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
-	if got, want := f.refreshOnce(t, nil, storedValue(catalog.SplitLoad, 0), storedValue(catalog.SplitSize, 64<<10)), []string{"split load 0", "split size 65536"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
+	expectCalls(t, f.refreshOnce(t, nil, storedValue(catalog.SnapshotRate, 1<<20)), "snapshot rate 1048576")
+	expectCalls(t, f.refreshOnce(t, nil, storedValue(catalog.ShardCheckInterval, int64(time.Minute))), "check interval 1m0s")
+	expectCalls(t, f.refreshOnce(t, nil, storedValue(catalog.SplitLoad, 0), storedValue(catalog.SplitSize, 64<<10)), "split load 0", "split size 65536")
 	rate, retention := storedValue(catalog.KVDropRate, 50_000), storedValue(catalog.KVRetention, int64(time.Minute))
-	if got, want := f.refreshOnce(t, nil, rate, retention), []string{"GC rate 50000", "retention 1m0s"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
-	if got := f.refreshOnce(t, nil, rate, retention); got != nil {
-		t.Fatalf("unchanged: %v", got)
-	}
+	expectCalls(t, f.refreshOnce(t, nil, rate, retention), "GC rate 50000", "retention 1m0s")
+	expectCalls(t, f.refreshOnce(t, nil, rate, retention))
 	rate.Value = 0
-	if got, want := f.refreshOnce(t, nil, rate, retention), []string{"GC rate 0"}; !reflect.DeepEqual(got, want) {
-		t.Fatalf("%v, want %v", got, want)
-	}
+	expectCalls(t, f.refreshOnce(t, nil, rate, retention), "GC rate 0")
 	if !strings.Contains(f.log.String(), "value=0") {
 		t.Errorf("the change is not in the log:\n%s", f.log.String())
 	}
@@ -155,16 +144,12 @@ func TestInvalidSettingKeepsTheOldValue(t *testing.T) {
 	broken := storedValue(catalog.KVRetention, int64(10*time.Minute)) // the catalog returns the default then
 	broken.Err = errors.New("written by a newer version")
 	for range 3 {
-		if got := f.refreshOnce(t, nil, broken); got != nil {
-			t.Fatalf("%v", got)
-		}
+		expectCalls(t, f.refreshOnce(t, nil, broken))
 	}
 	if n := strings.Count(f.log.String(), "newer version"); n != 1 {
 		t.Errorf("the log has the error %d times:\n%s", n, f.log.String())
 	}
-	if got := f.refreshOnce(t, nil, retention); got != nil {
-		t.Fatalf("as before: %v", got)
-	}
+	expectCalls(t, f.refreshOnce(t, nil, retention))
 }
 
 // TestPlacementFollowsItsSettings checks that placement has zero values, with which no node counts

@@ -63,7 +63,6 @@ func (wl *workload) openAccounts(ctx context.Context, c *cluster) error {
 
 // transferMoney moves money between random accounts.
 func (w *worker) transferMoney(transfer func(ctx context.Context, keys [][]byte) error) {
-	var full *client.DiskFullError
 	for !w.stopped.Load() {
 		ctx, cancel := context.WithTimeout(context.Background(), opTimeout)
 		switch err := transfer(ctx, w.chooseAccounts()); {
@@ -73,7 +72,7 @@ func (w *worker) transferMoney(transfer func(ctx context.Context, keys [][]byte)
 			w.bank.conflicts.Add(1)
 		case errors.Is(err, shard.ErrUndetermined):
 			w.bank.undetermined.Add(1)
-		case !errors.Is(err, context.DeadlineExceeded) && !errors.As(err, &full):
+		case !errors.Is(err, context.DeadlineExceeded) && !errors.As(err, new(*client.DiskFullError)):
 			w.failures.fail("a transfer ended with an error that no caller may get: %v", err)
 		}
 		cancel()

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -78,7 +79,6 @@ func (c *cluster) makeCerts() error {
 	if _, err := certs.CreateCA(r); err != nil {
 		return err
 	}
-	hosts := map[string]bool{}
 	var list []string
 	for _, n := range c.nodes {
 		for _, address := range []string{n.listen, n.advertise} {
@@ -86,8 +86,7 @@ func (c *cluster) makeCerts() error {
 			if err != nil {
 				return err
 			}
-			if !hosts[host] {
-				hosts[host] = true
+			if !slices.Contains(list, host) {
 				list = append(list, host)
 			}
 		}

@@ -189,6 +189,11 @@ func (nem *nemesis) reserve(rnd *rand.Rand, count int) ([]*node, error) {
 	return reserved, nil
 }
 
+// reserveAll reserves every node that no other fault has reserved.
+func (nem *nemesis) reserveAll() []*node {
+	return slices.DeleteFunc(slices.Clone(nem.nodes), func(n *node) bool { return !n.tryReserve() })
+}
+
 func (n *node) tryReserve() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()

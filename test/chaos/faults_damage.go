@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
@@ -47,25 +46,13 @@ func flipBit(b []byte, at int) []byte {
 // without a write that it has acknowledged is found out by the others and ends by itself, which fails the run.
 func damageLog(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	// Earlier cluster versions do not protect the last syncs.
-	if nem.upgrading || !nem.diskLoss.TryLock() {
+	if nem.upgrading {
 		return "", nil, errBusy
 	}
-	victims, err := nem.reserve(rnd, 1)
-	if err != nil {
-		nem.diskLoss.Unlock()
-		return "", nil, err
-	}
-	n := victims[0]
-	nem.stop(n, syscall.SIGKILL)
-	what, err := damageStore(n.store, rnd)
-	if err != nil {
-		return "", nil, err
-	}
-	return fmt.Sprintf("node %d gets SIGKILL, and %s", n.number, what), func() error {
-		defer nem.diskLoss.Unlock()
-		defer release(victims)
-		return nem.startOrReplace(n)
-	}, nil
+	return nem.harmStore(rnd, nem.startOrReplace, func(n *node) (string, error) {
+		what, err := damageStore(n.store, rnd)
+		return fmt.Sprintf("node %d gets SIGKILL, and %s", n.number, what), err
+	})
 }
 
 // damageStore damages a log of a store, half of the time near its end.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 )
@@ -164,13 +165,8 @@ func dropPackets(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		func() error { return forEach(links, nem.netns.removeBlackhole) }, forEach(links, nem.netns.blackhole)
 }
 
-func without(all []int, one int) (rest []int) {
-	for _, n := range all {
-		if n != one {
-			rest = append(rest, n)
-		}
-	}
-	return rest
+func without(all []int, one int) []int {
+	return slices.DeleteFunc(slices.Clone(all), func(n int) bool { return n == one })
 }
 
 // group returns the names of nodes and clients for the log.

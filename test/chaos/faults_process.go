@@ -43,12 +43,7 @@ func kill(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 
 // killAll kills every node that no other fault has reserved.
 func killAll(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	var victims []*node
-	for _, n := range nem.nodes {
-		if n.tryReserve() {
-			victims = append(victims, n)
-		}
-	}
+	victims := nem.reserveAll()
 	var killing sync.WaitGroup
 	for _, n := range victims {
 		killing.Go(func() { nem.stop(n, syscall.SIGKILL) })
@@ -87,12 +82,7 @@ func fillDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 
 // fillAllDisks fills the disks of all nodes that no other fault has reserved.
 func fillAllDisks(nem *nemesis, _ *rand.Rand) (string, func() error, error) {
-	var victims []*node
-	for _, n := range nem.nodes {
-		if n.tryReserve() {
-			victims = append(victims, n)
-		}
-	}
+	victims := nem.reserveAll()
 	if len(victims) == 0 {
 		return "", nil, errBusy
 	}
@@ -153,9 +143,16 @@ func fill(name string) error {
 const rejoinTimeout = 60 * time.Second
 
 // loseDisk kills a node and deletes its store. The node joins as a new member, and its former
-// identity is decommissioned. No other disk is lost until everything is rebuilt, because a shard
-// could lose a majority of its replicas.
+// identity is decommissioned.
 func loseDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
+	return nem.harmStore(rnd, nem.rejoin, func(n *node) (string, error) {
+		return fmt.Sprintf("node %d gets SIGKILL, loses its store and joins as a new one", n.number), empty(n.store)
+	})
+}
+
+// harmStore kills a node and calls harm. No other store is harmed until heal has rebuilt everything,
+// because a shard could lose a majority of its replicas.
+func (nem *nemesis) harmStore(rnd *rand.Rand, heal func(*node) error, harm func(*node) (what string, err error)) (string, func() error, error) {
 	if !nem.diskLoss.TryLock() {
 		return "", nil, errBusy
 	}
@@ -164,16 +161,13 @@ func loseDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		nem.diskLoss.Unlock()
 		return "", nil, err
 	}
-	n := victims[0]
-	nem.stop(n, syscall.SIGKILL)
-	if err := empty(n.store); err != nil {
-		return "", nil, err
-	}
-	return fmt.Sprintf("node %d gets SIGKILL, loses its store and joins as a new one", n.number), func() error {
+	nem.stop(victims[0], syscall.SIGKILL)
+	what, err := harm(victims[0])
+	return what, func() error {
 		defer nem.diskLoss.Unlock()
 		defer release(victims)
-		return nem.rejoin(n)
-	}, nil
+		return heal(victims[0])
+	}, err
 }
 
 // empty removes everything in a folder.

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"text/tabwriter"
 	"time"
 )
@@ -58,13 +59,9 @@ func (r *report) table() {
 
 // kinds returns all kinds of faults, in the order of the tables.
 func kinds() (names []string) {
-	seen := map[string]bool{}
-	for _, table := range [][]fault{processFaults, networkFaults, operatorActions} {
-		for _, f := range table {
-			if !seen[f.kind] {
-				seen[f.kind] = true
-				names = append(names, f.kind)
-			}
+	for _, f := range slices.Concat(processFaults, networkFaults, operatorActions) {
+		if !slices.Contains(names, f.kind) {
+			names = append(names, f.kind)
 		}
 	}
 	return names

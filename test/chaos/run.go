@@ -1,11 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"log/slog"
 	"math/rand/v2"
 	"os"
 	"sync"
@@ -89,8 +88,6 @@ func newLog(started time.Time) func(string, ...any) {
 		fmt.Printf("%6.1f s  %s\n", time.Since(started).Seconds(), fmt.Sprintf(format, args...))
 	}
 }
-
-func discardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
 // runCluster starts the cluster and the workload, injects faults, heals them, and checks
 // everything. It returns an error if the run could not continue. Failed checks are recorded in
@@ -205,10 +202,5 @@ func inParallel(n int, worker func(int) func(int) error) error {
 		})
 	}
 	all.Wait()
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(errs...)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
@@ -73,7 +74,7 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 	}
 	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, started: started}
 	for range clientLibraries {
-		opened, err := client.Open(ctx, client.Options{Endpoints: c.endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: discardLogger()})
+		opened, err := client.Open(ctx, client.Options{Endpoints: c.endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			wl.close()
 			return nil, err

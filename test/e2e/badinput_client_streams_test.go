@@ -186,8 +186,7 @@ func badClientStreams() (cases []badInput) {
 // wantRequestError returns an error unless err is an InvalidError, ErrMalformed or
 // ErrFutureRevision.
 func wantRequestError(err error) error {
-	var invalid *shard.InvalidError
-	if errors.As(err, &invalid) || errors.Is(err, shard.ErrMalformed) || errors.Is(err, shard.ErrFutureRevision) {
+	if errors.As(err, new(*shard.InvalidError)) || errors.Is(err, shard.ErrMalformed) || errors.Is(err, shard.ErrFutureRevision) {
 		return nil
 	}
 	return fmt.Errorf("%v", err)

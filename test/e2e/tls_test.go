@@ -106,8 +106,7 @@ func TestMutualTLS(t *testing.T) {
 			t.Errorf("got %q, %v", kv.Value, err)
 		}
 		_, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.endpoints(), ",")})
-		var denied *shard.DeniedError
-		if !errors.As(err, &denied) {
+		if !errors.As(err, new(*shard.DeniedError)) {
 			t.Errorf("without a certificate: %v", err)
 		}
 	})

@@ -59,18 +59,17 @@ func churn(ctx context.Context, cluster *testCluster, r *report) error {
 
 	cluster.logf("peak: %s/s; load of %s/s without events for %v", count(f.Peak), count(f.Rate), cluster.Scale.Quiet)
 	c.Duration = cluster.Scale.Quiet
-	var watchErr error
-	quiet, err := cluster.withLoad(ctx, c, func(ctx context.Context) { watchErr = cluster.measureQuietGaps(ctx, f.Gaps["quiet"]) })
-	if err == nil {
-		err = watchErr
-	}
+	quiet, err := cluster.withLoad(ctx, c, func(ctx context.Context) error { return cluster.measureQuietGaps(ctx, f.Gaps["quiet"]) })
 	if err != nil {
 		return err
 	}
 
 	cluster.logf("load of %s/s with %d splits and %d moves for %v", count(f.Rate), cluster.Scale.Splits, cluster.Scale.Moves, cluster.Scale.Busy)
 	c.Duration = cluster.Scale.Busy
-	busy, err := cluster.withLoad(ctx, c, func(ctx context.Context) { f.Events = cluster.runEvents(ctx) })
+	busy, err := cluster.withLoad(ctx, c, func(ctx context.Context) error {
+		f.Events = cluster.runEvents(ctx)
+		return nil
+	})
 	if err != nil {
 		return err
 	}

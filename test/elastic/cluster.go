@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -166,27 +167,26 @@ func (cluster *testCluster) measurePeak(ctx context.Context) (float64, error) {
 
 // withLoad runs a load, and calls do when the warmup of the load is over. It returns when both have
 // ended.
-func (cluster *testCluster) withLoad(ctx context.Context, c bench.Config, do func(context.Context)) (*bench.Report, error) {
+func (cluster *testCluster) withLoad(ctx context.Context, c bench.Config, do func(context.Context) error) (*bench.Report, error) {
 	c.Clients = rateClients
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		if bench.Sleep(ctx, c.Warmup) {
-			do(ctx)
+	var during errgroup.Group
+	during.Go(func() error {
+		if !bench.Sleep(ctx, c.Warmup) {
+			return nil
 		}
-	}()
+		return do(ctx)
+	})
 	r, err := bench.Run(ctx, cluster.gapClient, c)
-	<-done
-	return r, err
+	return r, cmp.Or(err, during.Wait())
 }
 
 // withLoadUntil is withLoad, but the load also ends when do returns. The context of do ends with
 // the load.
-func (cluster *testCluster) withLoadUntil(ctx context.Context, c bench.Config, do func(context.Context)) (*bench.Report, error) {
+func (cluster *testCluster) withLoadUntil(ctx context.Context, c bench.Config, do func(context.Context) error) (*bench.Report, error) {
 	ctx, stop := context.WithTimeout(ctx, c.Warmup+c.Duration)
 	defer stop()
-	return cluster.withLoad(ctx, c, func(ctx context.Context) {
-		do(ctx)
-		stop()
+	return cluster.withLoad(ctx, c, func(ctx context.Context) error {
+		defer stop()
+		return do(ctx)
 	})
 }

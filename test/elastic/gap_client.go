@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -55,12 +56,7 @@ func (w *gapClient) end(g *gapWatch) time.Duration {
 	if !g.ended {
 		g.ended = true
 		g.answered(time.Now())
-		for i, o := range w.watches {
-			if o == g {
-				w.watches = append(w.watches[:i], w.watches[i+1:]...)
-				break
-			}
-		}
+		w.watches = slices.DeleteFunc(w.watches, func(o *gapWatch) bool { return o == g })
 	}
 	return g.longest
 }

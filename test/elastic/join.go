@@ -64,11 +64,7 @@ func join(ctx context.Context, cluster *testCluster, r *report) error {
 	}
 	defer n.stop()
 	c.Rate, c.Duration = joinRate, cluster.Scale.Join
-	var watchErr error
-	load, err := cluster.withLoadUntil(ctx, c, func(ctx context.Context) { watchErr = f.awaitShare(ctx, cluster, n, existing) })
-	if err == nil {
-		err = watchErr
-	}
+	load, err := cluster.withLoadUntil(ctx, c, func(ctx context.Context) error { return f.awaitShare(ctx, cluster, n, existing) })
 	if err != nil {
 		return err
 	}

@@ -83,11 +83,10 @@ func spread(ctx context.Context, cluster *testCluster, r *report) error {
 	c.Rate, c.Duration = f.Rate, cluster.Scale.Spread
 	cluster.logf("peak: %s/s; load of %s/s until every node serves its part, at most %v", count(f.Peak), count(f.Rate), cluster.Scale.Spread)
 	nodes := 0
-	var watchErr error
-	load, err := cluster.withLoadUntil(ctx, c, func(ctx context.Context) { nodes, watchErr = f.sampleUntilSpread(ctx, cluster) })
-	if err == nil {
-		err = watchErr
-	}
+	load, err := cluster.withLoadUntil(ctx, c, func(ctx context.Context) (err error) {
+		nodes, err = f.sampleUntilSpread(ctx, cluster)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -63,11 +63,10 @@ func (n *Node) replaceBinary(binary clusterversion.Version) bool {
 // stop is node.Config.Stop. Only a node that is older than the cluster may be refused, or one on an image.
 func (n *Node) stop(reason error) {
 	var tooOld *clusterversion.TooOldError
-	var oldStore *clusterversion.OldStoreError
 	switch {
 	case errors.As(reason, &tooOld) && n.binary == clusterversion.V1:
 		// The real binary of version 1 does not read the record, and goes on.
-	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, &oldStore) || errors.Is(reason, node.ErrOutdatedStore)):
+	case errors.As(reason, &tooOld), n.fromImage && (errors.As(reason, new(*clusterversion.OldStoreError)) || errors.Is(reason, node.ErrOutdatedStore)):
 		n.endRefused(reason)
 	default:
 		n.fail("the cluster refuses the store", reason)

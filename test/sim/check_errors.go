@@ -13,12 +13,9 @@ import (
 // operation itself is at fault.
 func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	checker := w.cluster.checker
-	var gaveUp *client.GaveUpError
 	var lost *shard.OutcomeLostError
-	var internal *shard.InternalError
-	var full *shard.DiskFullError
 	switch {
-	case err == nil, errors.As(err, &gaveUp):
+	case err == nil, errors.As(err, new(*client.GaveUpError)):
 	case errors.Is(err, shard.ErrSpansShards), errors.As(err, &lost) && lost.BySplit():
 		// Shards never merge: a span that one shard covers now was never covered by two.
 		if covers := w.cluster.descriptorOf(c.RoutingKey()); c.Within(covers.Span) {
@@ -31,12 +28,12 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	case errors.Is(err, shard.ErrLeaseNotFound):
 		then, otherwise := c.PutLeases()
 		checker.check(checker.writes.leases.notFound(append(then, otherwise...)...))
-	case errors.As(err, &full):
+	case errors.As(err, new(*shard.DiskFullError)):
 		w.RefusedFull++
 		if w.cluster.net.injected[FillDisks] == 0 || !c.StoresValue() {
 			checker.Fail("an operation was refused because of a full disk: %+v", *c)
 		}
-	case checker.hadCorruption && errors.As(err, &internal):
+	case checker.hadCorruption && errors.As(err, new(*shard.InternalError)):
 		// The corrupt replica may be the only one that the client reaches.
 	default:
 		checker.Fail("an error reaches a caller: %w, of %+v", err, *c)

@@ -24,11 +24,7 @@ const (
 // classify returns the outcome for the error of a client's operation. Every error that is not a
 // known refusal counts as undetermined, which claims the least.
 func classify(err error) Outcome {
-	var invalid *shard.InvalidError
-	var notLeader *shard.NotLeaderError
-	var wrongShard *shard.WrongShardError
 	var gaveUp *client.GaveUpError
-	var full *shard.DiskFullError
 	switch {
 	case err == nil:
 		return done
@@ -37,7 +33,7 @@ func classify(err error) Outcome {
 	case errors.Is(err, shard.ErrBusy), errors.Is(err, shard.ErrDropped), errors.Is(err, shard.ErrUnavailable),
 		errors.Is(err, shard.ErrNoRevision), errors.Is(err, shard.ErrSpansShards), errors.Is(err, shard.ErrRangeTooWide),
 		errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision), errors.Is(err, shard.ErrLeaseNotFound),
-		errors.As(err, &invalid), errors.As(err, &full), errors.As(err, &notLeader), errors.As(err, &wrongShard),
+		errors.As(err, new(*shard.InvalidError)), errors.As(err, new(*shard.DiskFullError)), errors.As(err, new(*shard.NotLeaderError)), errors.As(err, new(*shard.WrongShardError)),
 		errors.As(err, &gaveUp) && !gaveUp.Undetermined:
 		return refused
 	}

@@ -141,9 +141,8 @@ func (n *Nemesis) splitKeys(key []byte, span shard.Span) [][]byte {
 func (s *splitter) checkAnswer(request *shard.SplitRequest, after []shard.Descriptor, err error) {
 	n := s.nemesis
 	n.event("split of shard %d at %q, with children from %d on: %v", request.Shard, request.Keys, request.Child, err)
-	var invalid *shard.InvalidError
 	switch {
-	case errors.As(err, &invalid):
+	case errors.As(err, new(*shard.InvalidError)):
 		n.cluster.checker.Fail("a split was refused as invalid: %+v: %v", *request, err)
 	case err != nil:
 	case len(after) != 1+len(request.Keys) || after[0].ID != request.Shard:

@@ -146,8 +146,7 @@ func (n *Node) initIdentity() {
 	n.initializer = node.NewInitializer(node.InitializerConfig{Env: n.env, Engine: n.engine, Peers: (*peerCalls)(n), Advertise: n.Address, Join: join,
 		Logger: c.logger(n.Name), Done: func(id storage.Identity, err error) {
 			n.initializer = nil
-			var denied *shard.DeniedError
-			if errors.As(err, &denied) && n.binary < c.checker.versions.minimum {
+			if errors.As(err, new(*shard.DeniedError)) && n.binary < c.checker.versions.minimum {
 				n.endRefused(err)
 				return
 			}

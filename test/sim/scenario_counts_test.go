@@ -19,12 +19,5 @@ func countsUnderLoad(s *Scenario) {
 		}
 	})
 	s.Every(700*time.Millisecond, func() { s.run.nemesis.splitShard() })
-	s.Every(away+away/2, func() {
-		node := s.otherNode()
-		for _, o := range c.nodes {
-			if o != node {
-				s.Partition(o.Name, node.Name, away)
-			}
-		}
-	})
+	s.Every(away+away/2, func() { s.isolate(s.otherNode(), away) })
 }

@@ -476,11 +476,7 @@ func readsDuringInstall(s *Scenario) {
 	var again func()
 	again = func() {
 		node := s.otherNode()
-		for _, o := range c.nodes {
-			if o != node {
-				s.Partition(o.Name, node.Name, away)
-			}
-		}
+		s.isolate(node, away)
 		s.After(away, func() { node.env.Slow("raft/0", 60*time.Millisecond) })
 		s.After(away+1500*time.Millisecond, func() {
 			node.env.Slow("raft/0", 0)
@@ -593,6 +589,15 @@ func lateSplits(s *Scenario) {
 func splitsDuringGC(s *Scenario) {
 	n := s.run.nemesis
 	s.Every(700*time.Millisecond, func() { (&splitter{nemesis: n, key: n.randomSplitKey()}).schedule() })
+}
+
+// isolate blocks the links between a node and all others for d.
+func (s *Scenario) isolate(n *Node, d time.Duration) {
+	for _, o := range s.run.cluster.nodes {
+		if o != n {
+			s.Partition(o.Name, n.Name, d)
+		}
+	}
 }
 
 // maybeTransferLeader transfers the leadership of a shard to a node, with a small probability.

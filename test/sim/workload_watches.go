@@ -92,9 +92,8 @@ func (x *watcher) answered(events []shard.Event, closed shard.Revision, err erro
 func (x *watcher) checkEnd(err error) {
 	ck := x.client.workload.cluster.checker
 	var compacted *shard.CompactedError
-	var internal *shard.InternalError
 	switch {
-	case err == context.Canceled, ck.hadCorruption && errors.As(err, &internal):
+	case err == context.Canceled, ck.hadCorruption && errors.As(err, new(*shard.InternalError)):
 	case errors.Is(err, shard.ErrFutureRevision):
 		ck.Fail("an allocated revision was refused as a future one: %v", x)
 	case !errors.As(err, &compacted):

@@ -127,8 +127,7 @@ var status = regexp.MustCompile(`execs: (\d+) \(.*new interesting: (\d+)`)
 func (t *target) fuzz(d time.Duration) (r result, err error) {
 	cmd := exec.Command("go", "test", "-run", "^$", "-fuzz", "^"+t.name+"$", "-fuzztime", d.String(), t.pkg)
 	r.output, err = cmd.CombinedOutput()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) {
+	if err != nil && !errors.As(err, new(*exec.ExitError)) {
 		return r, err
 	}
 	r.failed = err != nil

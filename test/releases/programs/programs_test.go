@@ -13,19 +13,20 @@ import (
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
+const source = "./testdata/f564b88"
+
+// The paths of today's programs. TestMain builds them.
+var newNode, newProgram string
+
+func TestMain(m *testing.M) {
+	releasetest.Main(m, func(dir string) { newNode, newProgram = filepath.Join(dir, "kiloraft"), filepath.Join(dir, "f564b88") }, source)
+}
+
 func TestProgramOfF564b88(t *testing.T) {
-	const source = "./testdata/f564b88"
-	oldNode, err := history.Binary(history.ReleaseF564b88)
-	if err != nil {
-		t.Fatal(err)
-	}
-	oldProgram, err := history.Program(history.ReleaseF564b88, source)
-	if err != nil {
-		t.Fatal(err)
-	}
-	newNode, newProgram := build(t, "../../../cmd/kiloraft"), build(t, source)
+	oldNode, oldProgram := releasetest.Binary(t, history.ReleaseF564b88), releasetest.Program(t, history.ReleaseF564b88, source)
 	references := map[string][]string{"kv": runOn(t, oldNode, oldProgram, "kv"), "client": runOn(t, oldNode, oldProgram, "client")}
 	for _, test := range []struct{ name, part, program string }{
 		{"the service KV, without compiling again", "kv", oldProgram},
@@ -44,14 +45,6 @@ func TestProgramOfF564b88(t *testing.T) {
 			}
 		})
 	}
-}
-
-func build(t *testing.T, pkg string) string {
-	path := filepath.Join(t.TempDir(), filepath.Base(pkg))
-	if out, err := exec.Command("go", "build", "-trimpath", "-o", path, pkg).CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", pkg, err, out)
-	}
-	return path
 }
 
 // runOn starts a node as f564b88's manual did, and returns the lines that a part of the program prints.

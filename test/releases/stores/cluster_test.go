@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // cluster is nodes with the IDs from 1 on.
@@ -27,12 +28,12 @@ type cluster struct {
 
 // found founds a cluster of three nodes with the binary of a release.
 func found(t *testing.T, release string) *cluster {
-	c := &cluster{t: t, binary: binaryOf(t, release)}
+	c := &cluster{t: t, binary: releasetest.Binary(t, release)}
 	if release == history.ReleaseF564b88 {
 		c.addNode("--initial-shards", "2")
 	} else {
 		c.addNode()
-		eventually(t, func() error { return c.try(nil, "init", "--shards", "2", "--endpoints", c.addresses[0]) })
+		releasetest.Eventually(t, func() error { return c.try(nil, "init", "--shards", "2", "--endpoints", c.addresses[0]) })
 	}
 	c.awaitLive(1)
 	// The test must not depend on how full this machine's disk is.
@@ -109,7 +110,7 @@ func (c *cluster) run(result any, args ...string) {
 
 func (c *cluster) awaitLive(nodes int) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		var status struct {
 			Live int `json:"nodes_live"`
 		}

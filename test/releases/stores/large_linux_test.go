@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 var mebibytes = flag.Int("mebibytes", 2, "size of the tables of each store in TestLargeStore")
@@ -31,7 +32,7 @@ func TestLargeStore(t *testing.T) {
 	} {
 		t.Run(shape.name, func(t *testing.T) {
 			store := filepath.Join(t.TempDir(), "store")
-			out, err := subprocess.Command(t.Context(), programOf(t, history.ReleaseF564b88, "large"), store, strconv.Itoa(*mebibytes), shape.valueBytes, shape.versionsPerKey).CombinedOutput()
+			out, err := subprocess.Command(t.Context(), releasetest.Program(t, history.ReleaseF564b88, "testdata/large"), store, strconv.Itoa(*mebibytes), shape.valueBytes, shape.versionsPerKey).CombinedOutput()
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 const writers = 12
@@ -96,7 +97,7 @@ func (o *operation) applyTo(rows map[string]row, revision shard.Revision) {
 func (m *model) compare(c *cluster, at shard.Revision) {
 	t := c.t
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
 	kv, err := client.Open(ctx, client.Options{Endpoints: c.addresses})
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
@@ -30,7 +31,7 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 
 func TestOpensClusterWithANodeBehind(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
-		writer, c, m := programOf(t, release, "writer"), found(t, release), &model{}
+		writer, c, m := releasetest.Program(t, release, "testdata/writer"), found(t, release), &model{}
 		c.run(nil, "settings", "set", "kv.retention", "30d")
 		var revisions []shard.Revision
 		for _, then := range []func(){
@@ -103,14 +104,14 @@ func expectLease(c *cluster, id string, keys []string) {
 // expectWaysBack expects that 6e50a5b runs on the converted stores, and f564b88 on the kept ones.
 func expectWaysBack(c *cluster, m *model) {
 	c.stop(syscall.SIGTERM)
-	c.start(binaryOf(c.t, history.Release6e50a5b))
+	c.start(releasetest.Binary(c.t, history.Release6e50a5b))
 	m.compare(c, 0)
 	c.stop(syscall.SIGTERM)
 
 	for i := range c.stores {
 		c.stores[i] = filepath.Join(c.stores[i], format1.KeptDir)
 	}
-	c.start(binaryOf(c.t, history.ReleaseF564b88))
+	c.start(releasetest.Binary(c.t, history.ReleaseF564b88))
 	c.run(nil, "debug", "check", "--all")
 	// Today's client does not speak with f564b88, so the keys are read after a second conversion.
 	c.stop(syscall.SIGKILL)
@@ -122,7 +123,7 @@ func expectWaysBack(c *cluster, m *model) {
 // and garbage. Splits and a move to a new node are under way.
 func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
-		writer, c, m := programOf(t, release, "writer"), found(t, release), &model{}
+		writer, c, m := releasetest.Program(t, release, "testdata/writer"), found(t, release), &model{}
 		c.run(nil, "settings", "set", "kv.retention", "1s")
 		c.run(nil, "shard", "split", "--at", "w06/")
 		load, stopLoad := context.WithCancel(t.Context())
@@ -130,7 +131,7 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 		ended := m.write(load, c, writer, 1<<30)
 		awaitAcks := func(more int64) {
 			target := m.acks.Load() + more
-			eventually(t, func() error {
+			releasetest.Eventually(t, func() error {
 				select {
 				case err := <-ended:
 					t.Fatal(err)
@@ -168,7 +169,7 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 // expectEqualReplicas waits for a check in which all replicas take part. The interrupted changes go on, and a replica
 // that gets a snapshot meanwhile is not compared. A difference fails at once.
 func expectEqualReplicas(c *cluster) {
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		err := c.try(nil, "debug", "check", "--all")
 		if err != nil && strings.Contains(err.Error(), "have replicas that differ") {
 			c.t.Fatal(err)
@@ -180,7 +181,7 @@ func expectEqualReplicas(c *cluster) {
 func TestStoreOfARunningNodeIsNotConverted(t *testing.T) {
 	t.Parallel()
 	store, address := filepath.Join(t.TempDir(), "store"), porttest.Reserve(t)
-	c := &cluster{t: t, binary: binaryOf(t, history.ReleaseF564b88), addresses: []string{address}}
+	c := &cluster{t: t, binary: releasetest.Binary(t, history.ReleaseF564b88), addresses: []string{address}}
 	old := startNode(t, c.binary, store, address)
 	c.awaitLive(1)
 	startNode(t, today, store, porttest.Reserve(t)).expectRefusal("stop all nodes of the cluster first")

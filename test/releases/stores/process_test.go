@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // process is a running `kiloraft start`.
@@ -24,7 +25,7 @@ func startNode(t *testing.T, binary, store, address string, args ...string) *pro
 
 func (p *process) awaitLog(text string) {
 	p.t.Helper()
-	if _, err := p.AwaitLog(patience, text); err != nil || !p.Running() {
+	if _, err := p.AwaitLog(releasetest.Patience, text); err != nil || !p.Running() {
 		p.t.Fatalf("want a running node that has logged %q: %v", text, err)
 	}
 }
@@ -35,7 +36,7 @@ func (p *process) signal(s syscall.Signal) { _ = p.Signal(s) }
 // wait returns the exit code.
 func (p *process) wait() int {
 	p.t.Helper()
-	if !p.EndsWithin(patience) {
+	if !p.EndsWithin(releasetest.Patience) {
 		p.t.Fatal("the node does not end")
 	}
 	return p.State().ExitCode()

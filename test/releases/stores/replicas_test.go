@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 var seeds = flag.Int("seeds", 4, "logs that TestConvertedReplicasStayEqual makes up")
@@ -28,7 +29,7 @@ func writeReplicas(t *testing.T, seed int, applied ...string) string {
 	t.Helper()
 	dir := t.TempDir()
 	args := append([]string{dir, strconv.Itoa(seed), strconv.Itoa(logEntries)}, applied...)
-	if out, err := subprocess.Command(t.Context(), programOf(t, history.ReleaseF564b88, "replicas"), args...).CombinedOutput(); err != nil {
+	if out, err := subprocess.Command(t.Context(), releasetest.Program(t, history.ReleaseF564b88, "testdata/replicas"), args...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
 	return dir

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // cluster is nodes on loopback addresses. Its methods use today's command line.
@@ -62,7 +63,7 @@ func (c *cluster) through(nodes ...*node) *cluster { return &cluster{t: c.t, nod
 func (c *cluster) run(args ...string) output { return c.runWith(today, args...) }
 
 func (c *cluster) runWith(binary string, args ...string) output {
-	return run(c.t, binary, append([]string{"--endpoints", c.endpoints(), "--timeout", patience.String()}, args...)...)
+	return run(c.t, binary, append([]string{"--endpoints", c.endpoints(), "--timeout", releasetest.Patience.String()}, args...)...)
 }
 
 // mustRun runs a command that must succeed, and decodes its JSON document into v unless that is nil.
@@ -92,7 +93,7 @@ func (o output) decode(v any) (err error) {
 // client returns today's client.
 func (c *cluster) client() *client.Client {
 	c.t.Helper()
-	opened, err := client.Open(c.t.Context(), client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: patience, Timeout: patience})
+	opened, err := client.Open(c.t.Context(), client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: releasetest.Patience, Timeout: releasetest.Patience})
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -103,7 +104,7 @@ func (c *cluster) client() *client.Client {
 // awaitHealthy waits until all nodes are live, and every shard has its voters.
 func (c *cluster) awaitHealthy() {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		var s struct {
 			Healthy bool
 			Live    int `json:"nodes_live"`
@@ -120,7 +121,7 @@ func (c *cluster) awaitHealthy() {
 // incomplete while its replicas or its leader move. A difference fails the test at once.
 func (c *cluster) compareReplicas() {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		var checks []struct{ Verdict string }
 		o := c.run("debug", "check", "--all", "-o", "json")
 		err := o.decode(&checks)
@@ -144,7 +145,7 @@ type upgradeStatus struct {
 // awaitVersion waits until the upgrade is in a phase, and all nodes report a version as their minimum and as active.
 func (c *cluster) awaitVersion(phase string, version clusterversion.Version) {
 	c.t.Helper()
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		var s upgradeStatus
 		if err := c.run("upgrade", "status", "-o", "json").decode(&s); err != nil {
 			return err

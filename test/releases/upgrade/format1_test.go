@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/releases/history"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // noDeadline is a timeout that no test lives to see. So a caller that has returned was told, and has not given up.
@@ -26,9 +27,9 @@ func bothVersions(next string) []string {
 // startFormat1Cluster returns a cluster of one node of f564b88, which founds it at its start.
 func startFormat1Cluster(t *testing.T) *cluster {
 	t.Helper()
-	binary := binaryOf(t, history.ReleaseF564b88)
+	binary := releasetest.Binary(t, history.ReleaseF564b88)
 	c := &cluster{t: t, nodes: []*node{newNode(t).start(binary)}}
-	eventually(t, func() error { return c.runWith(binary, "kv", "put", "key", "value").decode(nil) })
+	releasetest.Eventually(t, func() error { return c.runWith(binary, "kv", "put", "key", "value").decode(nil) })
 	return c
 }
 
@@ -36,7 +37,7 @@ var keyCommands = [][]string{{"kv", "put", "key", "other"}, {"kv", "get", "key"}
 
 func TestTodayRefusesFormat1(t *testing.T) {
 	t.Parallel()
-	binary, program := binaryOf(t, history.ReleaseF564b88), programOf(t, history.ReleaseF564b88, "testdata/format1client")
+	binary, program := releasetest.Binary(t, history.ReleaseF564b88), releasetest.Program(t, history.ReleaseF564b88, "testdata/format1client")
 	c := found(t, today, "--shards", "4")
 	told := bothVersions("build the program with the current package client, or use the current command line")
 	for _, call := range []string{"put", "get", "scan"} {
@@ -57,7 +58,7 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	t.Parallel()
 	c := startFormat1Cluster(t)
 	told := bothVersions("start them with the new binary, which converts their stores")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
 	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: noDeadline}); err == nil {
 		_ = opened.Close()
@@ -70,7 +71,7 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	}
 	newNode(t, "--join", c.endpoints()).start(today).wait().expectRefusal(t, told...)
 
-	binary := binaryOf(t, history.ReleaseF564b88)
+	binary := releasetest.Binary(t, history.ReleaseF564b88)
 	var nodes []struct{ ID uint64 }
 	if c.mustRunWith(binary, &nodes, "node", "list"); len(nodes) != 1 {
 		t.Errorf("the cluster has the nodes %v", nodes)
@@ -81,11 +82,11 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 // TestFormat1NodeAmongConverted converts all nodes of a cluster but one, as an operator does who has missed it.
 func TestFormat1NodeAmongConverted(t *testing.T) {
 	t.Parallel()
-	binary, c := binaryOf(t, history.ReleaseF564b88), startFormat1Cluster(t)
+	binary, c := releasetest.Binary(t, history.ReleaseF564b88), startFormat1Cluster(t)
 	for range 2 {
 		c.nodes = append(c.nodes, newNode(t, "--join", c.nodes[0].address).start(binary))
 	}
-	eventually(t, func() error {
+	releasetest.Eventually(t, func() error {
 		type replica struct{ Role string }
 		var shards []struct{ Replicas []replica }
 		err := c.runWith(binary, "shard", "list", "-o", "json").decode(&shards)
@@ -96,7 +97,7 @@ func TestFormat1NodeAmongConverted(t *testing.T) {
 		}
 		return err
 	})
-	eventually(t, func() error { return c.runWith(binary, "debug", "check", "--all").decode(nil) }) // all have applied that
+	releasetest.Eventually(t, func() error { return c.runWith(binary, "debug", "check", "--all").decode(nil) }) // all have applied that
 	for _, n := range c.nodes {
 		n.stop()
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // TestHalfDoneUpgrade checks what status, doctor and `upgrade finalize` say on the way through an upgrade, and that
@@ -66,8 +67,8 @@ func (c *cluster) expectAdvice(severity string, phrases ...string) {
 		return lacks(strings.Join(strings.Fields(c.run(args...).stdout), " "), phrases...) // lines may be folded
 	}
 	// A node that has just started may not have heard from all others.
-	eventually(c.t, func() error { return errors.Join(says("status"), says("upgrade", "status")) })
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error { return errors.Join(says("status"), says("upgrade", "status")) })
+	releasetest.Eventually(c.t, func() error {
 		type finding struct{ Severity, What, Todo string }
 		var doctor struct{ Findings []finding }
 		o := c.run("doctor", "-o", "json")

@@ -9,6 +9,7 @@ import (
 	"os"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // load is a running command load.
@@ -44,7 +45,7 @@ type loadConfig struct {
 // threeClients returns the client of an earlier version, today's and etcd's.
 func threeClients(c *cluster, old earlier, workers int, rate float64) []loadConfig {
 	return []loadConfig{
-		{name: "old", program: programOf(c.t, old.Commit, "load"), workers: workers, rate: rate},
+		{name: "old", program: releasetest.Program(c.t, old.Commit, "load"), workers: workers, rate: rate},
 		{name: "new", program: todaysLoad, workers: workers, rate: rate},
 		{name: "etcd", program: todaysLoad, etcd: true, workers: workers, rate: rate},
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // node is a store with its addresses, on which any binary can be started.
@@ -47,7 +48,7 @@ func (n *node) restart(binary string) {
 
 func (n *node) awaitReady() {
 	n.t.Helper()
-	eventually(n.t, func() error {
+	releasetest.Eventually(n.t, func() error {
 		if !n.Running() {
 			n.t.Fatalf("the node at %s has ended", n.address)
 		}
@@ -56,7 +57,7 @@ func (n *node) awaitReady() {
 	})
 }
 
-var httpClient = &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+var httpClient = &http.Client{Timeout: releasetest.Patience, Transport: &http.Transport{DisableKeepAlives: true}}
 
 // get returns an error unless the status is 200.
 func (n *node) get(path string) (string, error) {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // operator splits shards and moves replicas while nodes restart. Its commands may fail when their node stops.
@@ -91,7 +93,7 @@ func (o *operator) move() {
 // progress returns when a split and a move have succeeded since it last returned. It ends a stage.
 func (o *operator) progress() {
 	o.cluster.t.Helper()
-	eventually(o.cluster.t, func() error {
+	releasetest.Eventually(o.cluster.t, func() error {
 		if o.splits.Load() == o.splitsBefore.Load() || o.moves.Load() == o.movesBefore.Load() {
 			return errors.New("no split or no move succeeds")
 		}

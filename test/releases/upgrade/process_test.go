@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // output is what a command has printed, and its exit code.
@@ -20,7 +21,7 @@ type output struct {
 
 // run runs a command to its end. It is safe for concurrent use.
 func run(t *testing.T, path string, args ...string) output {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*releasetest.Patience)
 	defer cancel()
 	cmd := subprocess.Command(ctx, path, args...)
 	var stdout, stderr bytes.Buffer
@@ -55,7 +56,7 @@ func startProcess(t *testing.T, cmd *exec.Cmd) *process {
 // awaitLog waits until one line of the log has all phrases.
 func (p *process) awaitLog(phrases ...string) {
 	p.t.Helper()
-	line, err := p.AwaitLog(patience, phrases...)
+	line, err := p.AwaitLog(releasetest.Patience, phrases...)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -65,8 +66,8 @@ func (p *process) awaitLog(phrases ...string) {
 // wait waits for the end of the process.
 func (p *process) wait() output {
 	p.t.Helper()
-	if !p.EndsWithin(patience) {
-		p.t.Fatalf("the process still runs after %v", patience)
+	if !p.EndsWithin(releasetest.Patience) {
+		p.t.Fatalf("the process still runs after %v", releasetest.Patience)
 	}
 	return output{stderr: p.Log(), code: p.State().ExitCode()}
 }

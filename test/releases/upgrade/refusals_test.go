@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 func TestStoreOfNewerRelease(t *testing.T) {
@@ -78,7 +79,7 @@ func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
 		return
 	}
 	image.start(old.binary).awaitLog(tooOld(old)...)
-	eventually(t, func() error {
+	releasetest.Eventually(t, func() error {
 		return lacks(others.run("status", "-o", "json").stdout, append(tooOld(old), "node 3 is refused")...)
 	})
 	others.mustRun(nil, "kv", "put", "other key", "beside the image")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // TestOldLogsReplay lets an old cluster record its logs, and applies them with the old state machine and with
@@ -25,7 +26,7 @@ func TestOldLogsReplay(t *testing.T) {
 			}
 			return strings.Split(o.stdout, "\n")
 		}
-		want, got := replay(programOf(t, old.Commit, "replay")), replay(todaysReplay)
+		want, got := replay(releasetest.Program(t, old.Commit, "replay")), replay(todaysReplay)
 		for i := range min(len(want), len(got)) {
 			if got[i] != want[i] {
 				t.Fatalf("today's state machine:\n%s\nthat of %s:\n%s", got[i], old.Commit, want[i])
@@ -71,7 +72,7 @@ func recordLogs(t *testing.T, old earlier) (base, recorded *node) {
 	base.stop()
 	c = c.through(c.nodes[:2]...)
 
-	cfg := loadConfig{name: "old", program: programOf(t, old.Commit, "load"), workers: 4, rate: lightRate}
+	cfg := loadConfig{name: "old", program: releasetest.Program(t, old.Commit, "load"), workers: 4, rate: lightRate}
 	clients := c.startLoads(cfg)
 	clients.progress() // within one shard
 	c.splitFor(cfg)
@@ -152,7 +153,7 @@ func second[T any](_ T, err error) error { return err }
 // Only that puts a fence into a log. The client repeats what was in flight.
 func abandonParts(c *cluster, kv *client.Client, old earlier) {
 	const writers, batches = 32, 4
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		var writing sync.WaitGroup
 		written := make(chan struct{}, writers*batches)
 		for w := range writers {
@@ -198,7 +199,7 @@ func changeMembersAndCheck(c *cluster) {
 	id := fmt.Sprint(splits[0].New)
 	c.mustRun(nil, "shard", "remove-replica", id, "--from", "3")
 	for range 2 { // a follower may apply late; the second check makes both nodes apply all of the first
-		eventually(c.t, func() error { return c.run("debug", "check", id).decode(nil) })
+		releasetest.Eventually(c.t, func() error { return c.run("debug", "check", id).decode(nil) })
 	}
 }
 
@@ -210,12 +211,11 @@ func advanceGCThreshold(c *cluster, kv *client.Client) {
 		c.t.Fatal(err)
 	}
 	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
-	eventually(c.t, func() error {
+	releasetest.Eventually(c.t, func() error {
 		if _, err := kv.Put(ctx, key, nil); err != nil {
 			c.t.Fatal(err)
 		}
-		var lost *client.OutcomeLostError
-		if _, err := kv.Delete(ctx, key, client.WithOperation(op)); !errors.As(err, &lost) {
+		if _, err := kv.Delete(ctx, key, client.WithOperation(op)); !errors.As(err, new(*client.OutcomeLostError)) {
 			return fmt.Errorf("a retry from before the retention gets %v", err)
 		}
 		return nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 var (
@@ -100,7 +101,7 @@ func measureRates(t *testing.T, old earlier, configs []loadConfig) (rates []floa
 // cluster.
 func expectOldClientsConnect(c *cluster, old earlier) {
 	c.t.Helper()
-	late := loadConfig{name: "late", program: programOf(c.t, old.Commit, "load"), workers: 2, rate: lightRate}
+	late := loadConfig{name: "late", program: releasetest.Program(c.t, old.Commit, "load"), workers: 2, rate: lightRate}
 	c.mustRunWith(old.binary, nil, "shard", "split", "--at", late.splitKey(50))
 	clients := c.startLoads(late)
 	clients.progress()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // The founder has the only replicas, so the nodes that join get their snapshots from its binary.
@@ -31,7 +32,7 @@ func testSnapshots(c *cluster, receiver string, old earlier) {
 	// A small snapshot is installed as a batch, a large one as a table.
 	c.mustRun(nil, "shard", "split", "--at", "small")
 	const shards = 3 // with the meta shard
-	lease, err := kv.Grant(ctx, 10*patience)
+	lease, err := kv.Grant(ctx, 10*releasetest.Patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,7 +59,7 @@ func testSnapshots(c *cluster, receiver string, old earlier) {
 	c.awaitHealthy()
 	c.awaitVersion("mixed", old.Version)
 	c.compareReplicas()
-	eventually(t, func() error {
+	releasetest.Eventually(t, func() error {
 		if sent := founder.counter("snapshots_sent_total"); sent < shards {
 			return fmt.Errorf("the founder has sent %d snapshots of %d shards", sent, shards)
 		}
