@@ -49,9 +49,7 @@ func (n *Node) storeMinimum() clusterversion.Version {
 // replaceBinary stops the node, and gives it another binary for its next start. It returns false, and changes
 // no binary, if that one would refuse the store.
 func (n *Node) replaceBinary(binary clusterversion.Version) bool {
-	if n.Up() {
-		n.Crash(true, 50*time.Millisecond)
-	}
+	n.crashIfUp(true, 50*time.Millisecond)
 	if binary < n.storeMinimum() {
 		return false
 	}
@@ -139,10 +137,7 @@ func (n *Nemesis) whyNotFinalized() string {
 	if want.Active < want.Minimum && !waitsForGood {
 		return fmt.Sprintf("cluster version %d is not active", want.Minimum)
 	}
-	for _, node := range n.cluster.nodes {
-		if !node.Serving() {
-			continue
-		}
+	for node := range n.cluster.servingNodes {
 		if has := node.node.ClusterVersions(); has.Minimum != want.Minimum || has.Active != want.Active {
 			return fmt.Sprintf("%s has the cluster versions %+v, and the record %+v", node.Name, has, want)
 		}

@@ -20,36 +20,22 @@ func TestContentVerdicts(t *testing.T) {
 	m.writeMarker("b", 4)
 	m.writeMarker("none", 4)
 	marker := version{revision: 1, found: true, marker: 4}
-	for _, c := range []struct {
+	if why := m.differs("none", []version{{marker: 4}}, 0, 8); why != "" || m.get("none", 8) != (version{}) || m.get("b", 8) != one {
+		t.Errorf("%s; %v, %v", why, m.get("none", 8), m.get("b", 8))
+	}
+	for key, cases := range map[string][]struct {
 		name        string
 		held        []version
 		gcThreshold shard.Revision
 		want        string
-	}{
+	}{"b": {
 		{"a marker", []version{one, marker}, 0, ""},
 		{"the version that it refers to was removed", []version{marker}, 4, "\"1\" of revision 1 is missing"},
 		{"it is missing", []version{one}, 3, "the marker at revision 4"},
 		{"it was removed", []version{one}, 4, ""},
 		{"another one", []version{one, {revision: 1, found: true, marker: 5}}, 0, "never written"},
 		{"one of something else", []version{one, {revision: 2, found: true, marker: 4}}, 0, "never written"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			var err error
-			if why := m.differs("b", c.held, c.gcThreshold, 8); why != "" {
-				err = errors.New(why)
-			}
-			verdict(t, err, c.want)
-		})
-	}
-	if why := m.differs("none", []version{{marker: 4}}, 0, 8); why != "" || m.get("none", 8) != (version{}) || m.get("b", 8) != one {
-		t.Errorf("%s; %v, %v", why, m.get("none", 8), m.get("b", 8))
-	}
-	for _, c := range []struct {
-		name        string
-		held        []version
-		gcThreshold shard.Revision
-		want        string
-	}{
+	}, "a": {
 		{"everything", []version{one, gone, two, three}, 0, ""},
 		{"nothing was removed below the GC threshold", []version{one, gone, two, three}, 6, ""},
 		{"everything was removed below the GC threshold", []version{two, three}, 6, ""},
@@ -65,13 +51,15 @@ func TestContentVerdicts(t *testing.T) {
 		{"one that was not applied yet", []version{one, gone, two, three, later}, 0, "never written"},
 		{"another version number", []version{two, {revision: 7, found: true, value: "3", meta: two.meta}}, 6, "it records"},
 		{"another value", []version{{revision: 1, found: true, value: "x"}, gone, two, three}, 4, "never written"},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			var err error
-			if why := m.differs("a", c.held, c.gcThreshold, 8); why != "" {
-				err = errors.New(why)
-			}
-			verdict(t, err, c.want)
-		})
+	}} {
+		for _, c := range cases {
+			t.Run(c.name, func(t *testing.T) {
+				var err error
+				if why := m.differs(key, c.held, c.gcThreshold, 8); why != "" {
+					err = errors.New(why)
+				}
+				verdict(t, err, c.want)
+			})
+		}
 	}
 }

@@ -1,8 +1,6 @@
 package sim
 
-import (
-	"time"
-)
+import "time"
 
 // digestCheckInterval is the mean time between two digest checks. Operators run the same check on
 // a live cluster.
@@ -13,10 +11,7 @@ const digestCheckInterval = 250 * time.Millisecond
 func (c *Cluster) runDigestChecks() {
 	c.loop.After(c.loop.between(digestCheckInterval/10, 2*digestCheckInterval), "check", func() {
 		d := c.randomShard()
-		for _, n := range c.nodes {
-			if !n.Serving() {
-				continue
-			}
+		for n := range c.servingNodes {
 			if r, here := n.store().Replica(d.ID); here && r.Leadership().Leading {
 				n.store().CheckConsistency(d.ID, func(uint64, error) {})
 			}
@@ -28,10 +23,7 @@ func (c *Cluster) runDigestChecks() {
 
 // checkDigests fails the run if a replica reports that it differs from its leader.
 func (c *Cluster) checkDigests() {
-	for _, n := range c.nodes {
-		if !n.Serving() {
-			continue
-		}
+	for n := range c.servingNodes {
 		for _, r := range n.store().Replicas() {
 			if r.Differs() {
 				s, _ := r.State()
@@ -44,10 +36,8 @@ func (c *Cluster) checkDigests() {
 // replicasCompared returns how many comparisons with a leader found a replica equal, over all
 // running nodes.
 func (c *Cluster) replicasCompared() (n uint64) {
-	for _, node := range c.nodes {
-		if node.Serving() {
-			n += node.store().Stats().ChecksSame
-		}
+	for node := range c.servingNodes {
+		n += node.store().Stats().ChecksSame
 	}
 	return n
 }

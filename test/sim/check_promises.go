@@ -143,10 +143,7 @@ func (ck *Checker) checkLogTerms(node string, id shard.ID, log *storage.Log, own
 // it would serve reads that miss the writes of the new one. A node that stands still counts, too. It may
 // answer reads as soon as it goes on.
 func (ck *Checker) checkLeases(id shard.ID, term uint64) {
-	for _, n := range ck.cluster.nodes {
-		if !n.Serving() {
-			continue
-		}
+	for n := range ck.cluster.servingNodes {
 		if r, here := n.store().Replica(id); here {
 			if s := r.Group().Status(); s.Lease && s.Term < term {
 				ck.Fail("shard %d has a leader in term %d, and %s has a lease in term %d", id, term, n.Name, s.Term)

@@ -108,10 +108,7 @@ func formatEvent(e *shard.Event) string {
 
 // whySubscribed names a node that keeps something for watches, or returns "".
 func (c *Cluster) whySubscribed() string {
-	for _, n := range c.nodes {
-		if !n.Serving() {
-			continue
-		}
+	for n := range c.servingNodes {
 		if s := n.store().WatchStats(); s.Subscriptions != 0 || s.Behind != 0 || s.RingBytes != 0 {
 			return fmt.Sprintf("all watches have ended, and %s still has %+v", n.Name, s)
 		}

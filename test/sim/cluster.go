@@ -150,6 +150,15 @@ func (c *Cluster) nodeName(id shard.NodeID) string {
 	return ""
 }
 
+// servingNodes yields the nodes that serve when their turn comes.
+func (c *Cluster) servingNodes(yield func(*Node) bool) {
+	for _, n := range c.nodes {
+		if n.Serving() && !yield(n) {
+			return
+		}
+	}
+}
+
 // Start starts all nodes.
 func (c *Cluster) Start() {
 	for _, n := range c.nodes {
@@ -160,9 +169,7 @@ func (c *Cluster) Start() {
 // Close stops all nodes and releases what they hold.
 func (c *Cluster) Close() {
 	for _, n := range c.nodes {
-		if n.Up() {
-			n.Crash(false, 0)
-		}
+		n.crashIfUp(false, 0)
 	}
 }
 
@@ -250,12 +257,7 @@ func (c *Cluster) whyShardNotConverged(id shard.ID) string {
 			return fmt.Sprintf("is applied to %d on %s and to %d elsewhere", s.Applied, n.Name, first.Applied)
 		}
 	}
-	voters := 0
-	for _, r := range first.Descriptor.Replicas {
-		if r.Role == shard.Voter {
-			voters++
-		}
-	}
+	voters := countVoters(first.Descriptor.Replicas)
 	// Placement removes a learner once the node that it replaced is back. It keeps voters that
 	// were added by hand, and a voter that was promoted to replace a leader on a draining node,
 	// even if the drain was undone.
@@ -273,6 +275,15 @@ func (c *Cluster) whyShardNotConverged(id shard.ID) string {
 		return fmt.Sprintf("has %d leaders, %d replicas, %d voters of %v", leaders, replicas, voters, first.Descriptor.Replicas)
 	}
 	return ""
+}
+
+func countVoters(replicas []shard.Replica) (voters int) {
+	for _, r := range replicas {
+		if r.Role == shard.Voter {
+			voters++
+		}
+	}
+	return voters
 }
 
 // logger returns a logger that writes into the trace.

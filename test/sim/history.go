@@ -108,23 +108,20 @@ type History struct {
 
 // Begin records the call of an operation.
 func (h *History) Begin(o *Op) *Op {
-	h.clock++
-	o.Call = h.clock
+	o.Call = h.tick()
 	h.ops = append(h.ops, o)
 	return o
 }
 
 // End records the return of an operation.
 func (h *History) End(o *Op, outcome Outcome) {
-	h.clock++
-	o.Return = h.clock
+	o.Return = h.tick()
 	o.Outcome = outcome
 }
 
 // AddRead records a read at a revision that has returned.
 func (h *History) AddRead(s *RevisionRead) {
-	h.clock++
-	s.Return = h.clock
+	s.Return = h.tick()
 	h.revisionReads = append(h.revisionReads, s)
 }
 

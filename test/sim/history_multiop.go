@@ -50,8 +50,7 @@ func formatBatchOps(ops []shard.BatchOp) (s string) {
 
 // BeginMultiOp records the call of a batch or a delete-range.
 func (h *History) BeginMultiOp(c *MultiOp) *MultiOp {
-	h.clock++
-	c.Call = h.clock
+	c.Call = h.tick()
 	c.Name = multiOpName(&c.Command)
 	h.multiOps = append(h.multiOps, c)
 	return c
@@ -59,8 +58,7 @@ func (h *History) BeginMultiOp(c *MultiOp) *MultiOp {
 
 // EndMultiOp records its return.
 func (h *History) EndMultiOp(c *MultiOp, outcome Outcome) {
-	h.clock++
-	c.Return = h.clock
+	c.Return = h.tick()
 	c.Outcome = outcome
 }
 

@@ -389,10 +389,7 @@ func (n *Nemesis) transferLeader() bool {
 // transferLeaderOf asks the leader of a shard to transfer leadership to a random replica.
 func (n *Nemesis) transferLeaderOf(id shard.ID) bool {
 	l := n.cluster.loop
-	for _, node := range n.cluster.nodes {
-		if !node.Serving() {
-			continue
-		}
+	for node := range n.cluster.servingNodes {
 		r, here := node.store().Replica(id)
 		if !here || !r.Leadership().Leading {
 			continue

@@ -30,14 +30,8 @@ func (n *Nemesis) canLoseDisk(node *Node) bool {
 // may be about to be promoted, and a shard with two voters cannot lose either. With
 // more voters, placement ensures that a voter may be lost right after its promotion.
 func hasOnlyLearner(d *shard.Descriptor, node shard.NodeID) bool {
-	voters := 0
-	for _, r := range d.Replicas {
-		if r.Role == shard.Voter {
-			voters++
-		}
-	}
 	r, there := d.ReplicaOn(node)
-	return voters == 1 && there && r.Role == shard.Learner
+	return countVoters(d.Replicas) == 1 && there && r.Role == shard.Learner
 }
 
 // majorityWithout reports whether a majority of the voters is left without some nodes. half is
@@ -81,9 +75,7 @@ func (n *Nemesis) corruptDisk() bool {
 	if !n.canLoseDisk(node) {
 		return false
 	}
-	if node.Up() {
-		node.Crash(false, 50*time.Millisecond)
-	}
+	node.crashIfUp(false, 50*time.Millisecond)
 	file, undo, err := node.disk.flipBit(l)
 	if err != nil {
 		node.fail("flipping a bit", err)
@@ -112,9 +104,7 @@ func (n *Nemesis) repairCorruptDisk() {
 		n.loseDiskOf(node)
 	} else {
 		n.event("the bit of %s flips back", node.Name)
-		if node.Up() {
-			node.Crash(false, 50*time.Millisecond)
-		}
+		node.crashIfUp(false, 50*time.Millisecond)
 		if err := n.undoCorruption(); err != nil {
 			node.fail("flipping a bit back", err)
 		}
@@ -181,9 +171,7 @@ func (n *Nemesis) leaveNodeDown() {
 		}
 		n.injected[LeaveNodeDown]++
 		n.event("%s stays down", node.Name)
-		if node.Up() {
-			node.Crash(false, 50*time.Millisecond)
-		}
+		node.crashIfUp(false, 50*time.Millisecond)
 		node.staysDown = true
 		return
 	}

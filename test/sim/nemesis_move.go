@@ -86,10 +86,7 @@ func (m *mover) next(d *shard.Descriptor) (changes []shard.Change, done bool) {
 // the state of its replica. It returns nil if none does.
 func (c *Cluster) leaderOf(id shard.ID) (best *Node, state storage.ReplicaState) {
 	var l raftgroup.Leadership
-	for _, n := range c.nodes {
-		if !n.Serving() {
-			continue
-		}
+	for n := range c.servingNodes {
 		if r, here := n.store().Replica(id); here && r.Leadership().Leading && r.Leadership().Term > l.Term {
 			best, l = n, r.Leadership()
 			state, _ = r.State()
@@ -135,11 +132,5 @@ func (n *Nemesis) moveReplica() bool {
 
 // hasEnoughVoters reports whether a shard has all its voters.
 func hasEnoughVoters(d *shard.Descriptor) bool {
-	voters := 0
-	for _, r := range d.Replicas {
-		if r.Role == shard.Voter {
-			voters++
-		}
-	}
-	return voters >= replicationFactor
+	return countVoters(d.Replicas) >= replicationFactor
 }

@@ -83,9 +83,7 @@ func (n *Nemesis) endOutdated() {
 	if n.outdated = nil; old == nil {
 		return
 	}
-	if old.Up() {
-		old.Crash(false, 0)
-	}
+	old.crashIfUp(false, 0)
 	if old.refusal == nil {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -64,15 +65,7 @@ func (n *Node) Serving() bool { return n.node != nil }
 
 // seesLeaderlessShard reports whether the node has a replica that knows no leader.
 func (n *Node) seesLeaderlessShard() bool {
-	if !n.Serving() {
-		return false
-	}
-	for _, r := range n.store().Replicas() {
-		if r.Leadership().Leader == 0 {
-			return true
-		}
-	}
-	return false
+	return n.Serving() && slices.ContainsFunc(n.store().Replicas(), func(r *replica.Replica) bool { return r.Leadership().Leader == 0 })
 }
 
 func (n *Node) store() *replica.Store { return n.node.Store() }
@@ -306,9 +299,7 @@ const firstPort = 7400
 
 // loseDisk replaces the disk, and forgets the node's identity with it.
 func (n *Node) loseDisk() {
-	if n.Up() {
-		n.Crash(false, 50*time.Millisecond)
-	}
+	n.crashIfUp(false, 50*time.Millisecond)
 	n.disk, n.ID, n.incarnation, n.lostDisk = NewDisk(), 0, 0, true
 }
 
@@ -353,6 +344,12 @@ func (n *Node) Crash(keepUnsynced bool, resetDelayMax time.Duration) {
 		n.disk.KeepUnsynced()
 	}
 	n.env, n.engine, n.peers, n.node, n.initializer = nil, nil, nil, nil, nil
+}
+
+func (n *Node) crashIfUp(keepUnsynced bool, resetDelayMax time.Duration) {
+	if n.Up() {
+		n.Crash(keepUnsynced, resetDelayMax)
+	}
 }
 
 // closeEngine closes the engine of a crashed incarnation, which ends Pebble's goroutines. What it

@@ -115,10 +115,7 @@ func (rc *RawClient) putValueAt(n *Node, key []byte, value string, answered func
 // believedLeaders returns the nodes that believe that they lead the shard of a key. They may know
 // different shards, if one of them has not applied a split.
 func (rc *RawClient) believedLeaders(key []byte) (leaders []*Node) {
-	for _, n := range rc.workload.cluster.nodes {
-		if !n.Serving() {
-			continue
-		}
+	for n := range rc.workload.cluster.servingNodes {
 		if r := n.replicaOf(key); r != nil && r.Leadership().Leading {
 			leaders = append(leaders, n)
 		}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"runtime/debug"
@@ -46,12 +47,6 @@ type Config struct {
 
 	TraceTo    io.Writer    // receives every line of the trace; may be nil
 	OnTimeline func(string) // receives the timeline of a run that passed; may be nil
-}
-
-func (c *Config) defaults() {
-	if c.UserShards == 0 {
-		c.UserShards = 3
-	}
 }
 
 const (
@@ -119,7 +114,7 @@ func (f *Failure) Unwrap() error { return f.Err }
 // Run runs one simulation on the calling goroutine. It returns a *Failure if an invariant was
 // violated.
 func Run(cfg Config) (Report, error) {
-	cfg.defaults()
+	cfg.UserShards = cmp.Or(cfg.UserShards, 3)
 	if cfg.PinRandom != nil {
 		cfg.PinRandom(cfg.Seed)
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 	"testing"
 	"time"
 
@@ -39,12 +40,7 @@ type stopper struct {
 
 // allLed reports whether every node serves and knows the leaders of its shards.
 func (s *stopper) allLed() bool {
-	for _, n := range s.run.cluster.nodes {
-		if !n.Serving() || n.seesLeaderlessShard() {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(s.run.cluster.nodes, func(n *Node) bool { return !n.Serving() || n.seesLeaderlessShard() })
 }
 
 func (s *stopper) elections(except *Node) (total uint64) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -101,12 +102,7 @@ func cpuTime() time.Duration {
 
 // contains reports whether a text contains one of several parts, separated by bars.
 func contains(text, parts string) bool {
-	for part := range strings.SplitSeq(parts, "|") {
-		if strings.Contains(text, part) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(strings.Split(parts, "|"), func(part string) bool { return strings.Contains(text, part) })
 }
 
 func (r *result) verdict() string {

@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,12 +120,7 @@ func (w *Workload) Stop() { w.stopped = true }
 
 // Idle reports whether all operations of living clients have returned.
 func (w *Workload) Idle() bool {
-	for _, k := range w.clients {
-		if k.running > 0 {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(w.clients, func(k *workloadClient) bool { return k.running > 0 })
 }
 
 // Close ends the clients.
@@ -375,12 +371,8 @@ func (wc *workloadClient) do(cmd shard.Command, options router.Options, cancelAt
 }
 
 func (wc *workloadClient) traceOp(o *Op, err error) {
-	value := o.Value
-	if i := strings.IndexByte(value, '|'); i >= 0 {
-		value = value[:i]
-	}
 	kind := o.Kind.Name()
-	wc.workload.cluster.trace.Detail(wc.workload.cluster.loop.now, wc.env.name, "%s %s %q revision %d, called at %v: %v", kind, shard.FormatKey([]byte(o.Key)), value, o.Revision, o.Time, err)
+	wc.workload.cluster.trace.Detail(wc.workload.cluster.loop.now, wc.env.name, "%s %s %q revision %d, called at %v: %v", kind, shard.FormatKey([]byte(o.Key)), trimPadding(o.Value), o.Revision, o.Time, err)
 }
 
 // ReadAll reads every key through the first client, with retries, and then calls then.

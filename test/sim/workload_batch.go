@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -42,11 +43,7 @@ func (m *observations) recordRevision(r shard.Revision) {
 
 // newestRevision returns the largest recent revision.
 func (m *observations) newestRevision() shard.Revision {
-	newest := shard.Revision(0)
-	for _, r := range m.recent {
-		newest = max(newest, r)
-	}
-	return newest
+	return slices.Max(m.recent[:])
 }
 
 // randomCompare returns a compare with the last known state of a key.

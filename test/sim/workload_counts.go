@@ -28,14 +28,5 @@ func (wc *workloadClient) countAtRevision(rev shard.Revision, anyReplica bool, t
 	if first < last && random.IntN(2) == 0 {
 		cmd.End = keys[last]
 	}
-	var next func(shard.Result, error)
-	next = func(res shard.Result, err error) {
-		if err != nil || res.Resume == nil {
-			then()
-			return
-		}
-		cmd.Start = res.Resume
-		wc.scanAtRevision(cmd, timeout, next)
-	}
-	wc.scanAtRevision(cmd, timeout, next)
+	wc.scanAllPages(cmd, timeout, then)
 }

@@ -104,16 +104,19 @@ func (wc *workloadClient) scanAllAtRevision(anyReplica bool, timeout time.Durati
 			return
 		}
 		cmd := shard.Command{Kind: shard.KindScan, Start: shard.UserSpan().Start, End: shard.UserSpan().End, Revision: rev, AnyReplica: anyReplica}
-		var next func(shard.Result, error)
-		next = func(res shard.Result, err error) {
-			if err != nil || res.Resume == nil {
-				then()
-				return
-			}
-			cmd.Start = res.Resume
-			wc.scanAtRevision(cmd, timeout, next)
+		wc.scanAllPages(cmd, timeout, then)
+	})
+}
+
+// scanAllPages reads one page after the other at a revision, until the last one or an error.
+func (wc *workloadClient) scanAllPages(cmd shard.Command, timeout time.Duration, then func()) {
+	wc.scanAtRevision(cmd, timeout, func(res shard.Result, err error) {
+		if err != nil || res.Resume == nil {
+			then()
+			return
 		}
-		wc.scanAtRevision(cmd, timeout, next)
+		cmd.Start = res.Resume
+		wc.scanAllPages(cmd, timeout, then)
 	})
 }
 
