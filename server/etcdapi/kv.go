@@ -20,9 +20,14 @@ type kvService struct {
 	pb.UnimplementedKVServer
 	counts countCache
 	// Counts have a pacer of their own, so that a first page does not wait behind large lists.
-	largePages, largeCounts *admission.Pacer
+	largePages, largeCounts pacer
 	largeSpans              largeSpans
 	turns                   txnTurns
+}
+
+// pacer is an admission.Pacer.
+type pacer interface {
+	Reserve(context.Context) (release func(), err error)
 }
 
 func newKVService(s *Server) *kvService {

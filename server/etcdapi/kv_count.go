@@ -36,11 +36,12 @@ func newCountCache() countCache {
 	return c
 }
 
-// A count is large, and so is paced, if its span lies in many shards or had many keys at its last count. The shards walk up to a
-// few thousand keys at the bounds of a span. Small counts are part of most ranges with a limit, and must not wait for each other.
+// A count is paced if its span lies in many shards. So is a request for nothing but a count, if its span had many keys the last
+// time: the shards walk a few thousand keys at the bounds of such a span. What a limit cuts off is counted without that wait, because
+// queues and pages ask for it all the time.
 const (
 	largeCountShards = 16
-	largeCountKeys   = 1000
+	largeCountKeys   = 4096
 	largeSpansMax    = 512
 )
 
@@ -55,23 +56,26 @@ func newLargeSpans() largeSpans {
 	return largeSpans{maphash.MakeSeed(), hashes}
 }
 
-func (l largeSpans) hash(start, end []byte) uint64 {
-	return maphash.Comparable(l.seed, [2]uint64{maphash.Bytes(l.seed, start), maphash.Bytes(l.seed, end)})
+func (l largeSpans) hash(keys keySpan) uint64 {
+	return maphash.Comparable(l.seed, [2]uint64{maphash.Bytes(l.seed, keys.start), maphash.Bytes(l.seed, keys.end)})
 }
 
-func (l largeSpans) contains(start, end []byte) bool { return l.hashes.Contains(l.hash(start, end)) }
-
-// record notes the result of a count.
-func (l largeSpans) record(start, end []byte, keys int64) {
-	if keys >= largeCountKeys {
-		l.hashes.Add(l.hash(start, end), struct{}{})
+// countOnly is count for a request that asks for nothing else. A span whose count has failed is not large any more, so the retries
+// for a shard without a majority do not fill the pacer.
+func (v *kvView) countOnly(ctx context.Context, keys keySpan) (int64, error) {
+	spans := v.s.largeSpans
+	hash := spans.hash(keys)
+	count, err := v.count(ctx, keys, spans.hashes.Contains(hash))
+	if count >= largeCountKeys {
+		spans.hashes.Add(hash, struct{}{})
 	} else {
-		l.hashes.Remove(l.hash(start, end))
+		spans.hashes.Remove(hash)
 	}
+	return count, err
 }
 
 // count returns how many keys of a span have a value.
-func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
+func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, error) {
 	if keys.kind == noKeys {
 		return 0, nil
 	}
@@ -81,18 +85,14 @@ func (v *kvView) count(ctx context.Context, keys keySpan) (int64, error) {
 	}
 	defer done()
 	start, end := keys.bounds()
-	if spans := v.s.cfg.SpansShards; v.s.largeSpans.contains(start, end) || spans != nil && spans(start, end, largeCountShards) {
+	if spans := v.s.cfg.SpansShards; large || spans != nil && spans(start, end, largeCountShards) {
 		paced, err := v.s.largeCounts.Reserve(ctx)
 		if err != nil {
 			return 0, err
 		}
 		defer paced()
 	}
-	count, err := v.s.client.Count(ctx, start, end, v.at)
-	if err == nil {
-		v.s.largeSpans.record(start, end, count)
-	}
-	return count, err
+	return v.s.client.Count(ctx, start, end, v.at)
 }
 
 // countRest is count for what follows a page of a list. The page begins at start and has a number of rows.
@@ -100,10 +100,10 @@ func (v *kvView) countRest(ctx context.Context, start []byte, rows int64, rest k
 	id := listID{v.at, string(rest.end)}
 	if earlier, ok := v.s.counts.Get(id); ok && bytes.Compare(earlier.start, start) <= 0 {
 		var between int64
-		between, err = v.count(ctx, spanBetween(earlier.start, start))
+		between, err = v.count(ctx, spanBetween(earlier.start, start), false)
 		keys = earlier.keys - between - rows
 	} else {
-		keys, err = v.count(ctx, rest)
+		keys, err = v.count(ctx, rest, false)
 	}
 	if err == nil && keys > 0 {
 		v.s.counts.Add(id, listRest{rest.start, keys})

@@ -37,7 +37,7 @@ func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, row
 func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit pageVisitor) (count int64, more bool, err error) {
 	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: r.SortOrder == pb.RangeRequest_DESCEND, keysOnly: r.KeysOnly}
 	if r.CountOnly {
-		count, err = v.count(ctx, o.keys)
+		count, err = v.countOnly(ctx, o.keys)
 		return count, false, err
 	}
 	rest, err := v.scan(ctx, o, func(rows []client.KeyValue, last bool) error {
@@ -48,7 +48,7 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 	switch {
 	case err != nil || rest.kind == noKeys:
 	case o.reverse:
-		left, err = v.count(ctx, rest)
+		left, err = v.count(ctx, rest, false)
 	default:
 		left, err = v.countRest(ctx, o.keys.start, count, rest)
 	}

@@ -14,8 +14,10 @@ const (
 	cpusPerPacerSlot = 4
 	// pacerSlotTime is how long a read keeps its slot. One that waits for a shard without a majority must not stop the others.
 	pacerSlotTime = 100 * time.Millisecond
-	// restFactorMax bounds the rest after a read, as a multiple of the time that it took.
-	restFactorMax = 3
+	// restFactor is the rest after a read, as a multiple of the time that it took. It is large because the read also takes CPU on the
+	// shard's leader and in the client, and because every node has slots of its own.
+	restFactor = 9
+	restMax    = 300 * time.Millisecond
 )
 
 // Pacer keeps bulk reads from taking the CPUs that writes need. Ten lists of everything would otherwise fill the run queues, and
@@ -63,9 +65,8 @@ func (p *Pacer) Reserve(ctx context.Context) (release func(), err error) {
 
 // rest returns how long a slot stays unused after a read.
 func (p *Pacer) rest(took time.Duration) time.Duration {
-	if newest := uint64(p.newest()); p.seen.Swap(newest) == newest {
+	if newest := uint64(p.newest()); p.seen.Swap(newest) == newest || p.waiting.Load() < int64(2*cap(p.slots)) {
 		return 0
 	}
-	factor := min(p.waiting.Load()/int64(2*cap(p.slots)), restFactorMax)
-	return min(time.Duration(factor)*took, pacerSlotTime)
+	return min(restFactor*took, restMax)
 }

@@ -29,7 +29,7 @@ func TestPacerRestsOnlyForWritesUnderManyReads(t *testing.T) {
 		{"one list", 1, true, 100, 100},
 		{"two lists", 2, true, 100, 100},
 		{"ten lists, no writes", 10, false, 100, 100},
-		{"ten lists", 10, true, 25, 30},
+		{"ten lists", 10, true, 10, 12},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

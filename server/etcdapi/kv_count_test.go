@@ -1,0 +1,46 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+type notingPacer struct{ used bool }
+
+func (p *notingPacer) Reserve(context.Context) (func(), error) {
+	return func() { p.used = true }, nil
+}
+
+func TestOnlyRepeatedLargeCountsArePaced(t *testing.T) {
+	cluster := routertest.NewCluster(1, 1, 1)
+	for i := range largeCountKeys + 1 {
+		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(fmt.Appendf(nil, "k%04d", i))})
+	}
+	c, err := client.Open(t.Context(), client.Options{Endpoints: []string{cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: cluster}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	s := newKVService(&Server{client: c})
+	expect := func(start, end string, countOnly, paced bool) {
+		t.Helper()
+		p, r := &notingPacer{}, &pb.RangeRequest{Key: []byte(start), RangeEnd: []byte(end), CountOnly: countOnly, Limit: 1}
+		s.largeCounts = p
+		count, _, err := (&kvView{s: s}).readInKeyOrder(t.Context(), r, func([]client.KeyValue, bool) error { return nil })
+		if err != nil || count < 100 || p.used != paced {
+			t.Errorf("%v: %d keys, paced %v: %v", r, count, p.used, err)
+		}
+	}
+	for _, repeated := range []bool{false, true} {
+		expect("k", "l", true, repeated)
+		expect("k", "l", false, false)
+		expect("k00", "k01", true, false)
+	}
+}
