@@ -37,8 +37,8 @@ type Node struct {
 	// Slow is how long most other nodes have found the node slow; 0: it is not. It leads only
 	// what no other node can lead.
 	Slow time.Duration
-	// Indexing is set while the node reads millions of keys for its index of counts, as after a start. A count would wait for
-	// that, so the node gets no leaders to balance load. It keeps those that it has.
+	// Indexing is set while the node reads many keys for its index of counts: after a start, a snapshot, or the split of a large
+	// shard. A count would wait for that, so the node gets no leaders to balance load. None leaves because of it.
 	Indexing bool
 	State    shard.NodeState
 	// Locality is where the node is; "" if that is not known.

@@ -129,12 +129,13 @@ func checkUpgrade(s *clusterState) (found []Finding) {
 func checkBalance(s *clusterState) (found []Finding) {
 	const minDifference = 8
 	for _, kind := range []struct {
-		name  string
-		count func(*pb.NodeInfo) uint64
-	}{{"replicas", (*pb.NodeInfo).GetShards}, {"leaders", (*pb.NodeInfo).GetLeaders}} {
+		name    string
+		leaders bool
+		count   func(*pb.NodeInfo) uint64
+	}{{"replicas", false, (*pb.NodeInfo).GetShards}, {"leaders", true, (*pb.NodeInfo).GetLeaders}} {
 		var least, most *pb.NodeInfo
 		for _, n := range s.now.GetNodeInfos() {
-			if !n.GetLive() || n.GetState() != shard.Serving.String() || kind.name == "leaders" && n.GetSlowSeconds() > 0 {
+			if !n.GetLive() || n.GetState() != shard.Serving.String() || kind.leaders && n.GetSlowSeconds() > 0 {
 				continue
 			}
 			if least == nil || kind.count(n) < kind.count(least) {
@@ -153,7 +154,7 @@ func checkBalance(s *clusterState) (found []Finding) {
 		switch {
 		case s.paused():
 			f.Doing, f.Todo = "nothing, because placement is paused", "`kiloraft placement resume`"
-		case kind.name == "replicas" && s.setting(catalog.PlacementRebalance) == "false": // it does not apply to leaders
+		case !kind.leaders && s.setting(catalog.PlacementRebalance) == "false": // it does not apply to leaders
 			f.Doing, f.Todo = "nothing, because the setting placement.rebalance is false", "`kiloraft settings set placement.rebalance true`"
 		}
 		found = append(found, f)

@@ -38,7 +38,7 @@ type NodeSearch struct {
 type Request struct {
 	Lost   []shard.NodeID // the nodes that are lost for good
 	Shards []shard.ID     // empty: all that have lost their majority
-	Force  bool           // recover Shards even if a majority may be left, or a lost node runs
+	Force  bool           // recover Shards even if a majority may be left or a lost node runs, and do not ask the cluster for later splits
 }
 
 // Plan is what a recovery would do.

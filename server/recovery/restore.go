@@ -61,6 +61,7 @@ func NewRestore(source Copy, info *pb.InfoResponse) (*Restore, error) {
 // Run compares all keys of the copy, and writes the newer ones unless dryRun is set. Each key has keyTimeout. A restore
 // that has failed is safe to repeat.
 func (r *Restore) Run(ctx context.Context, c Client, keyTimeout time.Duration, dryRun bool) error {
+	r.Compared, r.Newer = 0, nil
 	for start := []byte(nil); ; {
 		rows, resume, err := r.source.UserKeys(start)
 		if err == nil {

@@ -37,13 +37,13 @@ package replica
 //	    v
 //	write.finish                        also from every other state, with an error or the result of the read
 //
-// Writes to the system keyspace, and those that begin or end a part, take no revision. They go straight to writeProposed.
+// Writes to the system keyspace, and those that begin or end a part, take no revision. They skip writeWaiting and writeAllocating.
 
 // writeState says where a write is. Only the step that holds the write changes it, before it passes the write on.
 type writeState uint8
 
 const (
-	writeArrived    writeState = iota // is being checked: the width of its ranges, perhaps its leases
+	writeArrived    writeState = iota // is being checked: the width of its ranges, perhaps its leases; a resolve waits here for company
 	writePreparing                    // waits for the other shards of its transaction
 	writeBlocked                      // waits for the end of a transaction's part
 	writeWaiting                      // waits for the next batch, or is in one that has not asked for revisions yet
@@ -55,7 +55,8 @@ const (
 	writeStates
 )
 
-// batchStage says what is being done for the batch of a revisionAllocator. A batch takes all stages, in this order.
+// batchStage says what is being done for the batch of a revisionAllocator. A batch takes the stages in this order. It ends
+// at stageAllocate if no write is left, or if the allocation fails.
 type batchStage uint8
 
 const (

@@ -281,7 +281,7 @@ func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequ
 	over := op.State != catalog.OperationRunning.String()
 	switch {
 	case over && op.Kind == kindDrain:
-		err = shard.InputDoneDrain.Invalidf("%d is done; undoing it lets node %d lead again", q.Id, op.Node)
+		err = shard.InputDoneDrain.Invalidf("of node %d is done, and can only be undone", op.Node)
 	case over:
 		err = invalidf("operation", "%d is %s already", q.Id, op.State)
 	case op.Node != 0:
