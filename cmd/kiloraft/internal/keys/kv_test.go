@@ -289,7 +289,7 @@ func TestKeysAndValuesAreExactBytes(t *testing.T) {
 }
 
 // --timeout is for each answer of the cluster, and not for all of them together.
-func TestSlowReadersAreNotTimedOut(t *testing.T) {
+func TestTimeoutIsForEachAnswer(t *testing.T) {
 	keys := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
 	var commands sync.WaitGroup
 	for line, want := range map[string]string{
@@ -301,11 +301,11 @@ func TestSlowReadersAreNotTimedOut(t *testing.T) {
 		c.Put(keys...)
 		c.Intercept(func(cmd *shard.Command) error {
 			cmd.Limit = 1
-			time.Sleep(50 * time.Millisecond)
+			time.Sleep(200 * time.Millisecond)
 			return nil
 		})
 		commands.Go(func() {
-			if r := c.Run(t, strings.Fields(line+" --timeout 1s")...); r.Code != cli.ExitDone || r.Stdout != want {
+			if r := c.Run(t, strings.Fields(line+" --timeout 5s")...); r.Code != cli.ExitDone || r.Stdout != want {
 				t.Errorf("%s: %+v, want %q", line, r, want)
 			}
 		})
