@@ -75,7 +75,8 @@
 // store from before a recovery removed replicas (set_aside.go).
 //
 // From cluster version 3 on the file SYNCED says how far the logs were synced (synced_lengths.go). Folders
-// "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go).
+// "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go). Open refuses
+// a store that has the file CONDEMNED (condemn.go).
 //
 // # Deleted keys
 //
