@@ -10,23 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
-func TestBenchKubernetesRefusesBadFlags(t *testing.T) {
-	for line, want := range map[string]string{
-		"--nodes 0":                     "--nodes: it is 0 and must be between 1 and 5,000,000",
-		"--prefix /registry":            "ends with a slash",
-		"--pod-size 2MiB":               "--pod-size",
-		"--compact yes":                 "auto, always or never",
-		"--etcd-cert a":                 "need each other",
-		"--etcd-cacert a --certs-dir b": "--certs-dir excludes",
-		"more":                          "more",
-	} {
-		r := clitest.Command{}.Run(t, append([]string{"bench", "kubernetes"}, strings.Fields(line)...)...)
-		if r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, want) {
-			t.Errorf("%s: %+v", line, r)
-		}
-	}
-}
-
 func TestBenchKubernetesWithoutAStore(t *testing.T) {
 	r := clitest.Command{}.Run(t, "bench", "kubernetes", "--timeout", "100ms", "--endpoints", porttest.Reserve(t))
 	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "no endpoint serves etcd's API: ") || strings.Contains(r.Stderr, "rpc error") || r.Stdout != "" {

@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
@@ -18,7 +17,7 @@ import (
 )
 
 func TestBench(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) { return clitest.HealthyStatus(), nil }})
+	address := clitest.Serve(t, &clitest.Cluster{Status: clitest.HealthyStatus()})
 	line := []string{"bench", "get", "--load", "--clients", "2", "--keys", "100", "--duration", "1s", "--warmup", "0s", "--endpoints", address}
 	c := clitest.Command{Store: clitest.NewStore()}
 	var got map[string]any
@@ -42,9 +41,7 @@ func TestBench(t *testing.T) {
 	if !strings.Contains(r.Stderr, "loading all keys first; 100 keys") {
 		t.Errorf("stderr: %q", r.Stderr)
 	}
-	if r := c.Run(t, line...); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "\nlatency   p50 ") || !strings.Contains(r.Stdout, "\nmachine   ") {
-		t.Errorf("bench: %+v", r)
-	}
+	c.Run(t, line...).Succeeds(t, "\nlatency   p50 ", "\nmachine   ")
 }
 
 func TestBenchFailsOnAnyError(t *testing.T) {
@@ -61,9 +58,7 @@ func TestBenchFailsOnAnyError(t *testing.T) {
 		t.Errorf("report: %v", got)
 	}
 	c.Fail(nil)
-	if r := c.Run(t, "bench", "get", "--keys", "10", "--duration", "1s", "--warmup", "0s", "--endpoints", porttest.Reserve(t)); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "found no value") {
-		t.Errorf("misses without --load: %+v", r)
-	}
+	c.Run(t, "bench", "get", "--keys", "10", "--duration", "1s", "--warmup", "0s", "--endpoints", porttest.Reserve(t)).Succeeds(t, "found no value")
 }
 
 func TestBenchInterrupted(t *testing.T) {

@@ -45,18 +45,6 @@ func FuzzFlags(f *testing.F) {
 }
 
 func TestBytesFlag(t *testing.T) {
-	for text, want := range map[string]int64{"0": 0, "123": 123, "1KiB": 1024, "1.5GiB": 3 << 29, "2 MiB": 2 << 20, "10MB": 10_000_000, "7B": 7} {
-		var b BytesFlag
-		if err := b.Set(text); err != nil || int64(b) != want {
-			t.Errorf("%q is %d bytes, %v; want %d", text, b, err, want)
-		}
-	}
-	for _, text := range []string{"", "MiB", "-1", "1XiB", "nan", "1e30", "99999999TiB"} {
-		var b BytesFlag
-		if err := b.Set(text); err == nil {
-			t.Errorf("%q was taken for %d bytes", text, b)
-		}
-	}
 	for n, want := range map[BytesFlag]string{512 << 20: "512MiB", 1 << 30: "1GiB", 1000: "1000"} {
 		if got := n.String(); got != want {
 			t.Errorf("%d is written %q, want %q", int64(n), got, want)

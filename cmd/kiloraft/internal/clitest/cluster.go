@@ -6,19 +6,27 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 )
 
-// Cluster serves the services Cluster and Admin with its functions. A call panics if its function is nil.
+// Cluster serves the services Cluster and Admin with its functions. Without a function, the status and the lists
+// come from the fields above them, and any other call panics.
 type Cluster struct {
-	Node           uint64 // in the answer to Info
+	Node     uint64 // in the answer to Info
+	Status   *kiloraftpb.StatusResponse
+	Nodes    []*kiloraftpb.NodeInfo
+	Shards   []*kiloraftpb.ShardInfo // a request selects them by ID only
+	Settings []*kiloraftpb.Setting
+
 	OnInit         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
 	OnStatus       func() (*kiloraftpb.StatusResponse, error)
 	OnListNodes    func() (*kiloraftpb.ListNodesResponse, error)
@@ -44,24 +52,32 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 	case *kiloraftpb.InfoRequest:
 		return &kiloraftpb.InfoResponse{ClusterId: bytes.Repeat([]byte{1}, 16), NodeId: f.Node}, nil
 	case *kiloraftpb.StatusRequest:
-		r, err := f.OnStatus()
-		if q.Shards && err == nil {
-			var list *kiloraftpb.ListShardsResponse
-			list, err = f.OnListShards(&kiloraftpb.ListShardsRequest{})
-			r.ShardInfos = list.GetShards()
+		if f.OnStatus != nil {
+			return f.OnStatus()
 		}
-		return r, err
+		r := proto.CloneOf(f.Status)
+		if q.Shards {
+			r.ShardInfos = f.Shards
+		}
+		return r, nil
 	case *kiloraftpb.ListSettingsRequest:
-		if f.OnSettings == nil { // commands that move something ask whether it will stay
-			return &kiloraftpb.ListSettingsResponse{}, nil
+		if f.OnSettings != nil {
+			return f.OnSettings()
 		}
-		return f.OnSettings()
+		return &kiloraftpb.ListSettingsResponse{Settings: f.Settings}, nil
 	case *kiloraftpb.ListNodesRequest:
-		return f.OnListNodes()
+		if f.OnListNodes != nil {
+			return f.OnListNodes()
+		}
+		return &kiloraftpb.ListNodesResponse{Nodes: f.Nodes}, nil
 	case *kiloraftpb.InitRequest:
 		return f.OnInit(q)
 	case *kiloraftpb.ListShardsRequest:
-		return f.OnListShards(q)
+		if f.OnListShards != nil {
+			return f.OnListShards(q)
+		}
+		other := func(s *kiloraftpb.ShardInfo) bool { return q.Id != 0 && q.Id != s.Descriptor_.Id }
+		return &kiloraftpb.ListShardsResponse{Shards: slices.DeleteFunc(slices.Clone(f.Shards), other)}, nil
 	case *kiloraftpb.TransferLeaderRequest:
 		return f.OnTransfer(q)
 	case *kiloraftpb.SetSettingRequest:

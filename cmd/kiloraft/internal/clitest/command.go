@@ -3,7 +3,6 @@ package clitest
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"strings"
 	"testing"
@@ -16,12 +15,6 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/router/routertest"
 )
-
-// Result is the outcome of a command.
-type Result struct {
-	Code           int
-	Stdout, Stderr string
-}
 
 // Build is the build that the commands of a test report.
 var Build = cli.Build{Version: "1.2.3", Commit: "a1b2c3d"}
@@ -84,20 +77,5 @@ func (c Command) RunContext(t *testing.T, ctx context.Context, args ...string) R
 			t.Error("the client was not closed")
 		}
 	}
-	return Result{code, stdout.String(), stderr.String()}
-}
-
-// ReadJSON reads the output of a successful command, which must be one JSON document.
-func ReadJSON(t *testing.T, r Result, v any) {
-	t.Helper()
-	if r.Code != cli.ExitDone {
-		t.Fatalf("exit %d: %s", r.Code, r.Stderr)
-	}
-	d := json.NewDecoder(strings.NewReader(r.Stdout))
-	if err := d.Decode(v); err != nil {
-		t.Fatalf("%v in %q", err, r.Stdout)
-	}
-	if d.More() {
-		t.Fatalf("more than one document in %q", r.Stdout)
-	}
+	return Result{code, stdout.String(), stderr.String(), args}
 }

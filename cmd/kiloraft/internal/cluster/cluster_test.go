@@ -14,37 +14,21 @@ import (
 )
 
 func TestStatus(t *testing.T) {
-	f := &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) { return clitest.HealthyStatus(), nil }}
-	address := clitest.Serve(t, f)
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "status", "-o", "json", "--endpoints", address), &got)
-	for field, want := range map[string]any{"healthy": true, "nodes": 2.0, "nodes_live": 2.0, "shards": 9.0, "under_replicated": 0.0, "leaderless": 0.0,
-		"revision": 18204551.0, "compacted_revision": 17000000.0, "cluster": "30313233-3435-3637-3839-616263646566"} {
-		if got[field] != want {
-			t.Errorf("%s is %v, want %v", field, got[field], want)
-		}
-	}
-	if problems, ok := got["problems"].([]any); !ok || len(problems) != 0 {
-		t.Errorf("problems are %v, want an empty list", got["problems"])
-	}
+	address := clitest.Serve(t, &clitest.Cluster{Status: clitest.HealthyStatus()})
+	clitest.Command{}.Run(t, "status", "-o", "json", "--endpoints", address).HasJSON(t, `{"healthy": true, "nodes": 2, "nodes_live": 2, "shards": 9, "under_replicated": 0, "leaderless": 0,
+		"revision": 18204551, "compacted_revision": 17000000, "cluster": "30313233-3435-3637-3839-616263646566", "problems": []}`)
 	r := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": address}}.Run(t, "status")
-	for _, want := range []string{"healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)",
-		"NODE  ADDRESS         LIVE  STATE                    SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                  9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    not answering for 1m 5s  –"} {
-		if !strings.Contains(r.Stdout, want) {
-			t.Errorf("no %q in\n%s", want, r.Stdout)
-		}
-	}
+	r.Succeeds(t, "healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)",
+		"NODE  ADDRESS         LIVE  STATE                    SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                  9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    not answering for 1m 5s  –")
 	if strings.Contains(r.Stdout, "\x1b") {
 		t.Error("colours where there is no terminal")
 	}
 }
 
 func TestStatusDegraded(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) {
-		s := clitest.HealthyStatus()
-		s.Healthy, s.NodesLive, s.UnderReplicated, s.Problems = false, 1, 9, []string{"node 2 is not answering since 2m 10s"}
-		return s, nil
-	}})
+	s := clitest.HealthyStatus()
+	s.Healthy, s.NodesLive, s.UnderReplicated, s.Problems = false, 1, 9, []string{"node 2 is not answering since 2m 10s"}
+	address := clitest.Serve(t, &clitest.Cluster{Status: s})
 	r := clitest.Command{}.Run(t, "status", "--endpoints", address)
 	if r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "degraded  1 of 2 nodes live, all 9 shards serve, 9 with too few caught-up voters\n          node 2 is not answering") {
 		t.Errorf("status: %+v", r)
@@ -67,19 +51,16 @@ func TestStatusWait(t *testing.T) {
 	}}
 	// The first endpoint does not answer.
 	endpoints := porttest.Reserve(t) + "," + clitest.Serve(t, f)
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "status", "--wait", "-o", "json", "--endpoints", endpoints), &got)
-	if asked.Load() != 4 || got["healthy"] != true {
-		t.Errorf("returned after %d requests with %v", asked.Load(), got)
+	clitest.Command{}.Run(t, "status", "--wait", "-o", "json", "--endpoints", endpoints).HasJSON(t, `{"healthy": true}`)
+	if asked.Load() != 4 {
+		t.Errorf("returned after %d requests", asked.Load())
 	}
 }
 
 func TestStatusWaitGivesUp(t *testing.T) {
-	never := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) {
-		s := clitest.HealthyStatus()
-		s.Healthy, s.Leaderless = false, 4
-		return s, nil
-	}})
+	s := clitest.HealthyStatus()
+	s.Healthy, s.Leaderless = false, 4
+	never := clitest.Serve(t, &clitest.Cluster{Status: s})
 	r := clitest.Command{}.Run(t, "status", "--wait", "--timeout", "300ms", "--endpoints", never)
 	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "timed out after 300ms (--timeout): 2 of 2 nodes are live, 4 of 9 shards have no leader") || !strings.HasPrefix(r.Stdout, "outage    2 of 2 nodes live, 4 of 9 shards cannot serve\n") {
 		t.Errorf("a cluster that stays degraded: %+v", r)
@@ -89,46 +70,30 @@ func TestStatusWaitGivesUp(t *testing.T) {
 	}
 	dead := porttest.Reserve(t)
 	r = clitest.Command{}.Run(t, "status", "--wait", "--timeout", "300ms", "--endpoints", dead)
-	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.Contains(r.Stderr, "timed out after 300ms (--timeout): "+dead+" does not serve: connection refused") {
-		t.Errorf("a cluster that is not there: %+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "timed out after 300ms (--timeout): "+dead+" does not serve: connection refused")
 }
 
 func TestEndpointsAreTriedInTurn(t *testing.T) {
 	dead, refusing := porttest.Reserve(t), clitest.Serve(t, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
 		return nil, shard.ErrUnavailable
 	}})
-	answering := clitest.Serve(t, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
-		return &kiloraftpb.ListNodesResponse{Nodes: clitest.HealthyStatus().NodeInfos}, nil
-	}})
-	var nodes []map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "node", "list", "-o", "json", "--endpoints", dead+","+refusing+","+answering), &nodes)
-	if len(nodes) != 2 || nodes[0]["id"] != 1.0 || nodes[0]["address"] != "127.0.0.1:7400" || nodes[0]["live"] != true || nodes[0]["shards"] != 9.0 ||
-		nodes[0]["leaders"] != 5.0 || nodes[0]["bytes"] != 1073741824.0 || nodes[1]["live"] != false {
-		t.Errorf("node list: %v", nodes)
-	}
+	answering := clitest.Serve(t, &clitest.Cluster{Nodes: clitest.HealthyStatus().NodeInfos})
+	clitest.Command{}.Run(t, "node", "list", "-o", "json", "--endpoints", dead+","+refusing+","+answering).HasJSON(t, `[
+		{"id": 1, "address": "127.0.0.1:7400", "live": true, "shards": 9, "leaders": 5, "bytes": 1073741824},
+		{"live": false}]`)
 	r := clitest.Command{}.Run(t, "node", "list", "--endpoints", dead+","+refusing)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "kiloraft: node list: no endpoint serves: "+dead+": connection refused; "+refusing+": unavailable") {
-		t.Errorf("without an endpoint that answers: %+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "kiloraft: node list: no endpoint serves: "+dead+": connection refused; "+refusing+": unavailable")
 }
 
 func TestNodeShow(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
-		nodes := clitest.HealthyStatus().NodeInfos
-		nodes[1].Outlook = "its 9 replicas will be replaced in 2m50s"
-		return &kiloraftpb.ListNodesResponse{Nodes: nodes}, nil
-	}})
+	nodes := clitest.HealthyStatus().NodeInfos
+	nodes[1].Outlook = "its 9 replicas will be replaced in 2m50s"
+	address := clitest.Serve(t, &clitest.Cluster{Nodes: nodes})
 	if r := (clitest.Command{}).Run(t, "node", "show", "2", "--endpoints", address); r.Code != cli.ExitDone || strings.Contains(r.Stdout, "\n1 ") || !strings.Contains(r.Stdout, "\noutlook   its 9 replicas") || strings.Contains(r.Stdout, "disk") {
 		t.Errorf("%+v", r)
 	}
-	var got map[string]any
-	if clitest.ReadJSON(t, clitest.Command{}.Run(t, "node", "show", "1", "-o", "json", "--endpoints", address), &got); got["id"] != 1.0 {
-		t.Errorf("%v", got)
-	}
-	if r := (clitest.Command{}).Run(t, "node", "show", "7", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "there is no node 7") {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "node", "show", "1", "-o", "json", "--endpoints", address).HasJSON(t, `{"id": 1}`)
+	clitest.Command{}.Run(t, "node", "show", "7", "--endpoints", address).Fails(t, cli.ExitFailed, "there is no node 7")
 }
 
 // An endpoint that serves without the meta shard says more than others that do not answer.
@@ -137,9 +102,7 @@ func TestNoMajority(t *testing.T) {
 		return nil, &shard.NotLeaderError{Shard: shard.MetaID}
 	}})
 	r := clitest.Command{}.Run(t, "settings", "list", "--endpoints", porttest.Reserve(t)+","+address+","+porttest.Reserve(t))
-	if r.Code != cli.ExitFailed || r.Stderr != "kiloraft: settings list: the meta shard has no known leader: a majority of its replicas must be up; see `kiloraft doctor`\n" {
-		t.Errorf("%+v", r)
-	}
+	r.Is(t, cli.ExitFailed, "", "kiloraft: settings list: the meta shard has no known leader: a majority of its replicas must be up; see `kiloraft doctor`\n")
 }
 
 func TestErrorsAreAnswers(t *testing.T) {
@@ -148,10 +111,8 @@ func TestErrorsAreAnswers(t *testing.T) {
 	if r.Code != cli.ExitFailed || strings.Contains(r.Stderr, "code =") || !strings.Contains(r.Stderr, "a bug") {
 		t.Errorf("an internal error: %+v", r)
 	}
-	empty := clitest.Serve(t, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) { return &kiloraftpb.ListNodesResponse{}, nil }})
-	if r := (clitest.Command{}).Run(t, "node", "list", "-o", "json", "--endpoints", empty); r.Stdout != "[]\n" {
-		t.Errorf("an empty list: %+v", r)
-	}
+	empty := clitest.Serve(t, &clitest.Cluster{})
+	clitest.Command{}.Run(t, "node", "list", "-o", "json", "--endpoints", empty).Prints(t, "[]\n")
 }
 
 func fakeShards() []*kiloraftpb.ShardInfo {
@@ -193,78 +154,38 @@ func serveShards(t *testing.T) string {
 
 func TestShardList(t *testing.T) {
 	address := serveShards(t)
-	var list []map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "list", "-o", "json", "--endpoints", address), &list)
-	if len(list) != 3 || list[0]["keyspace"] != "system" || list[0]["start"] != "" || list[0]["end"] != "" {
-		t.Fatalf("shard list: %v", list)
-	}
-	second := list[1]
-	for field, want := range map[string]any{"id": 2.0, "start": "", "end": `m\x00`, "leader": 2.0, "keys": 1500.0, "bytes": 2097152.0, "keyspace": "user"} {
-		if second[field] != want {
-			t.Errorf("%s is %v, want %v", field, second[field], want)
-		}
-	}
-	if epoch := second["epoch"].(map[string]any); epoch["version"] != 2.0 || epoch["conf_version"] != 5.0 {
-		t.Errorf("epoch: %v", epoch)
-	}
-	replicas := second["replicas"].([]any)
-	if last := replicas[1].(map[string]any); len(replicas) != 2 || last["node"] != 3.0 || last["replica"] != 4.0 || last["role"] != "learner" {
-		t.Errorf("replicas: %v", replicas)
-	}
-	if none, ok := list[2]["replicas"].([]any); !ok || len(none) != 0 {
-		t.Errorf("no replicas are %v, want an empty list", list[2]["replicas"])
-	}
+	clitest.Command{}.Run(t, "shard", "list", "-o", "json", "--endpoints", address).HasJSON(t, `[
+		{"keyspace": "system", "start": "", "end": ""},
+		{"id": 2, "start": "", "end": "m\\x00", "leader": 2, "keys": 1500, "bytes": 2097152, "keyspace": "user",
+			"epoch": {"version": 2, "conf_version": 5}, "replicas": [{}, {"node": 3, "replica": 4, "role": "learner"}]},
+		{"replicas": []}]`)
 	r := clitest.Command{}.Run(t, "shard", "list", "--endpoints", address)
 	want := `SHARD  START     END       EPOCH  LEADER  NODES         KEYS   DATA
 1      (system)  (system)  1.3    1       1             –      0 B
 2      –         m\x00     2.5    2       2, 3 learner  1,500  2.0 MiB
 3      m\x00     –         2.1    none                  0      0 B
 `
-	if r.Stdout != want {
-		t.Errorf("shard list:\n%s\nwant\n%s", r.Stdout, want)
-	}
+	r.Prints(t, want)
 }
 
 func TestShardShow(t *testing.T) {
 	address := serveShards(t)
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "show", "2", "-o", "json", "--endpoints", address), &got)
-	details := got["replica_details"].([]any)
-	if got["id"] != 2.0 || len(details) != 2 || details[0].(map[string]any)["applied_index"] != 89.0 || details[1].(map[string]any)["stopped"] != "checksum" {
-		t.Errorf("shard show: %v", got)
-	}
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "show", "--key", `zebra\x00`, "-o", "json", "--endpoints", address), &got)
-	if got["id"] != 3.0 {
-		t.Errorf("shard show --key: %v", got)
-	}
-	if r := (clitest.Command{}).Run(t, "shard", "show", "2", "--endpoints", address); !strings.Contains(r.Stdout, "leader\n") || !strings.Contains(r.Stdout, "stopped: checksum") {
-		t.Errorf("shard show: %+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "shard", "show", "9", "--endpoints", address); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: shard show: there is no shard 9\n" {
-		t.Errorf("shard show 9: %+v", r)
-	}
+	clitest.Command{}.Run(t, "shard", "show", "2", "-o", "json", "--endpoints", address).HasJSON(t, `{"id": 2, "replica_details": [{"applied_index": 89}, {"stopped": "checksum"}]}`)
+	clitest.Command{}.Run(t, "shard", "show", "--key", `zebra\x00`, "-o", "json", "--endpoints", address).HasJSON(t, `{"id": 3}`)
+	clitest.Command{}.Run(t, "shard", "show", "2", "--endpoints", address).Succeeds(t, "leader\n", "stopped: checksum")
+	clitest.Command{}.Run(t, "shard", "show", "9", "--endpoints", address).Is(t, cli.ExitFailed, "", "kiloraft: shard show: there is no shard 9\n")
 }
 
 func TestTransferLeader(t *testing.T) {
 	address := serveShards(t)
-	if r := (clitest.Command{}).Run(t, "shard", "transfer-leader", "2", "--to", "3", "--endpoints", address); r.Stdout != "node 3 leads shard 2 in term 12\n" {
-		t.Errorf("transfer: %+v", r)
-	}
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "transfer-leader", "--key", "apple", "--to", "1", "-o", "json", "--endpoints", address), &got)
-	if got["id"] != 2.0 || got["leader"] != 1.0 || got["term"] != 12.0 {
-		t.Errorf("transfer --key: %v", got)
-	}
+	clitest.Command{}.Run(t, "shard", "transfer-leader", "2", "--to", "3", "--endpoints", address).Prints(t, "node 3 leads shard 2 in term 12\n")
+	clitest.Command{}.Run(t, "shard", "transfer-leader", "--key", "apple", "--to", "1", "-o", "json", "--endpoints", address).HasJSON(t, `{"id": 2, "leader": 1, "term": 12}`)
 	r := clitest.Command{}.Run(t, "shard", "transfer-leader", "2", "--to", "77", "--endpoints", address)
-	if r.Code != cli.ExitFailed || r.Stderr != "kiloraft: shard transfer-leader: shard 2: node 77 has no voter of this shard\n" {
-		t.Errorf("transfer to an unknown node: %+v", r)
-	}
+	r.Is(t, cli.ExitFailed, "", "kiloraft: shard transfer-leader: shard 2: node 77 has no voter of this shard\n")
 }
 
 func TestStatusWaitsForNodesThatAreJoining(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) {
-		return &kiloraftpb.StatusResponse{Nodes: 1, NodesLive: 1, Shards: 2, Joining: []string{"b:7400", "c:7400"}}, nil
-	}})
+	address := clitest.Serve(t, &clitest.Cluster{Status: &kiloraftpb.StatusResponse{Nodes: 1, NodesLive: 1, Shards: 2, Joining: []string{"b:7400", "c:7400"}}})
 	r := clitest.Command{}.Run(t, "status", "--wait", "--timeout", "1s", "--endpoints", address)
 	if r.Code != cli.ExitFailed || !strings.HasPrefix(r.Stdout, "degraded  1 of 1 nodes live, 2 still joining") || !strings.Contains(r.Stderr, "not joined yet: b:7400, c:7400") {
 		t.Errorf("%+v", r)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
@@ -14,7 +13,7 @@ import (
 
 // A load balancer accepts a connection, and closes it if the node that it has chosen is down.
 func TestBalancerWithANodeThatIsDown(t *testing.T) {
-	node := clitest.Serve(t, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) { return &kiloraftpb.ListNodesResponse{}, nil }})
+	node := clitest.Serve(t, &clitest.Cluster{})
 	balancer, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -36,17 +35,13 @@ func TestBalancerWithANodeThatIsDown(t *testing.T) {
 			_ = front.Close()
 		}
 	}()
-	if r := (clitest.Command{}).Run(t, "node", "list", "--endpoints", balancer.Addr().String()); r.Code != cli.ExitDone {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "node", "list", "--endpoints", balancer.Addr().String()).Succeeds(t)
 }
 
 func TestEndpointsAsPeopleTypeThem(t *testing.T) {
-	one := clitest.Serve(t, &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) { return clitest.HealthyStatus(), nil }})
+	one := clitest.Serve(t, &clitest.Cluster{Status: clitest.HealthyStatus()})
 	for _, text := range []string{"http://" + one, "HTTP://" + one + "/", one + ",", one + "\r", one + " " + one, `"` + one + `"`, porttest.Reserve(t) + ", " + one + " ", strings.Replace(one, "127.0.0.1", "LOCALHOST", 1)} {
-		if r := (clitest.Command{}).Run(t, "status", "--endpoints", text); r.Code != cli.ExitDone {
-			t.Errorf("--endpoints %q: %+v", text, r)
-		}
+		clitest.Command{}.Run(t, "status", "--endpoints", text).Succeeds(t)
 		env := map[string]string{"KILORAFT_ENDPOINTS": text, "KILORAFT_TIMEOUT": "1 min\r", "KILORAFT_OUTPUT": "JSON\r", "KILORAFT_CERTS_DIR": "\r", "KILORAFT_CLIENT": " "}
 		if r := (clitest.Command{Env: env}).Run(t, "status"); r.Code != cli.ExitDone || !strings.HasPrefix(r.Stdout, "{") {
 			t.Errorf("KILORAFT_ENDPOINTS=%q: %+v", text, r)

@@ -16,14 +16,11 @@ func TestDoctor(t *testing.T) {
 	status := &kiloraftpb.StatusResponse{Nodes: 3, NodesLive: 3, Shards: 2, NodeInfos: []*kiloraftpb.NodeInfo{second}}
 	meta := &kiloraftpb.ShardInfo{LeaderNode: 2, Descriptor_: &kiloraftpb.Descriptor{Id: 1}}
 	f := &clitest.Cluster{
-		OnStatus: func() (*kiloraftpb.StatusResponse, error) { return status, nil },
-		OnListShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-			return &kiloraftpb.ListShardsResponse{Shards: []*kiloraftpb.ShardInfo{meta}}, nil
-		},
+		Status: status,
+		Shards: []*kiloraftpb.ShardInfo{meta},
 		OnOperations: func(*kiloraftpb.ListOperationsRequest) (*kiloraftpb.ListOperationsResponse, error) {
 			return &kiloraftpb.ListOperationsResponse{}, nil
 		},
-		OnSettings: func() (*kiloraftpb.ListSettingsResponse, error) { return &kiloraftpb.ListSettingsResponse{}, nil },
 		OnExplain: func(*kiloraftpb.ExplainPlacementRequest) (*kiloraftpb.ExplainPlacementResponse, error) {
 			return &kiloraftpb.ExplainPlacementResponse{Running: true}, nil
 		},
@@ -58,7 +55,5 @@ func TestDoctor(t *testing.T) {
 	if got.Healthy == nil || *got.Healthy || len(got.Findings) != 3 || got.Findings[0].About != "node 2" || got.Findings[0].Todo == "" {
 		t.Errorf("%+v", got)
 	}
-	if r := (clitest.Command{}).Run(t, "doctor", "--timeout", "300ms", "--endpoints", porttest.Reserve(t)); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "does not serve") {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "doctor", "--timeout", "300ms", "--endpoints", porttest.Reserve(t)).Fails(t, cli.ExitFailed, "does not serve")
 }

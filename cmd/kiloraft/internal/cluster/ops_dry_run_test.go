@@ -27,10 +27,7 @@ func serveForecasts(t *testing.T) string {
 			{Kind: "add-replica", Shard: 5, TargetNode: 4, Bytes: 1 << 20}, {Kind: "remove-replica", Shard: 6, SourceNode: 3},
 		}, Waits: []string{"shard 9: waits until node 2 answers"}}, nil
 	}
-	f := &clitest.Cluster{}
-	f.OnListShards = func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-		return &kiloraftpb.ListShardsResponse{Shards: fakeShards()[1:2]}, nil
-	}
+	f := &clitest.Cluster{Shards: fakeShards()[1:2]}
 	operation := func(forecast *kiloraftpb.Forecast, err error) (*kiloraftpb.OperationResponse, error) {
 		return &kiloraftpb.OperationResponse{Forecast: forecast}, err
 	}
@@ -63,33 +60,14 @@ it would copy about 4.0 MiB in all
 	for _, line := range []string{"shard move 2 --from 3 --to 4", "shard move --key a --from 3 --to 4", "shard add-replica 2 --to 4", "shard remove-replica --key a --from 3",
 		"shard transfer-leader --key a --to 4", "node drain 4", "node drain 4 --undo", "node decommission 4"} {
 		r := clitest.Command{}.Run(t, append(strings.Fields(line), "--dry-run", "--endpoints", address)...)
-		if r.Code != cli.ExitDone || r.Stdout != want || r.Stderr != "" {
-			t.Errorf("%s: %+v", line, r)
-		}
-		var got struct {
-			DryRun  bool `json:"dry_run"`
-			Changes []map[string]any
-			Bytes   uint64
-			Waits   []string
-		}
-		clitest.ReadJSON(t, clitest.Command{}.Run(t, append(strings.Fields(line), "--dry-run", "-o", "json", "--endpoints", address)...), &got)
-		if !got.DryRun || len(got.Changes) != 4 || got.Changes[1]["kind"] != "move" || got.Changes[1]["bytes"] != 3145728.0 || got.Bytes != 4<<20 || len(got.Waits) != 1 {
-			t.Errorf("%s: %+v", line, got)
-		}
+		r.Is(t, cli.ExitDone, want, "")
+		clitest.Command{}.Run(t, append(strings.Fields(line), "--dry-run", "-o", "json", "--endpoints", address)...).HasJSON(t, `{"dry_run": true,
+			"changes": [{}, {"kind": "move", "bytes": 3145728}, {}, {}], "bytes": 4194304, "waits": ["shard 9: waits until node 2 answers"]}`)
 	}
 	// A dry run is refused like the request itself.
-	if r := (clitest.Command{}).Run(t, "shard", "add-replica", "2", "--to", "77", "--dry-run", "--endpoints", address); r.Code != cli.ExitFailed || r.Stdout != "" ||
-		r.Stderr != "kiloraft: shard add-replica: shard 2: --to node 77 does not exist\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "node", "drain", "1", "--dry-run", "--endpoints", address); r.Code != cli.ExitDone || r.Stdout != "dry run: there is nothing to do\n" {
-		t.Errorf("%+v", r)
-	}
-	var got struct{ Changes, Waits []any }
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "node", "drain", "1", "--dry-run", "-o", "json", "--endpoints", address), &got)
-	if got.Changes == nil || got.Waits == nil {
-		t.Errorf("no changes are %v and %v, want empty lists", got.Changes, got.Waits)
-	}
+	clitest.Command{}.Run(t, "shard", "add-replica", "2", "--to", "77", "--dry-run", "--endpoints", address).Is(t, cli.ExitFailed, "", "kiloraft: shard add-replica: shard 2: --to node 77 does not exist\n")
+	clitest.Command{}.Run(t, "node", "drain", "1", "--dry-run", "--endpoints", address).Prints(t, "dry run: there is nothing to do\n")
+	clitest.Command{}.Run(t, "node", "drain", "1", "--dry-run", "-o", "json", "--endpoints", address).HasJSON(t, `{"changes": [], "waits": []}`)
 }
 
 func TestDryRunVariable(t *testing.T) {

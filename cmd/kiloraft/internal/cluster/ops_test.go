@@ -25,13 +25,7 @@ type fakeOperations struct {
 }
 
 func serveOperations(t *testing.T, end string) (s *fakeOperations, address string) {
-	s = &fakeOperations{Cluster: &clitest.Cluster{}, end: end}
-	s.OnListShards = func(q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-		if q.GetId() > 3 {
-			return &kiloraftpb.ListShardsResponse{}, nil
-		}
-		return &kiloraftpb.ListShardsResponse{Shards: fakeShards()[1:2]}, nil
-	}
+	s = &fakeOperations{Cluster: &clitest.Cluster{Shards: fakeShards()[1:2]}, end: end}
 	s.OnChange = func(q *kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error) {
 		if q.GetTargetNode() == 77 {
 			return nil, shard.InputTargetNode.Invalidf("node 77 does not exist")
@@ -125,21 +119,12 @@ func TestScatterWaitsForItsOperations(t *testing.T) {
 		"shard scatter --dry-run": "scatter shard 2 to nodes 1, 3, 4, leader on node 4: planned\n",
 	} {
 		r := clitest.Command{}.Run(t, append(strings.Fields(line), "--endpoints", address)...)
-		if r.Code != cli.ExitDone || r.Stdout != message {
-			t.Errorf("%s: %+v", line, r)
-		}
+		r.Prints(t, message)
 		if (len(strings.Fields(strings.TrimSuffix(line, " --dry-run"))) == 2) != strings.Contains(r.Stderr, "shard 3 stays where it is: its members are changing\n") {
 			t.Errorf("%s: stderr %q", line, r.Stderr)
 		}
 	}
-	var got struct {
-		DryRun     bool `json:"dry_run"`
-		Operations []operationRecord
-	}
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "scatter", "2", "-o", "json", "--endpoints", address), &got)
-	if ops := got.Operations; got.DryRun || len(ops) != 1 || ops[0].Kind != "scatter" || ops[0].State != "done" || len(ops[0].Nodes) != 3 || ops[0].Nodes[0] != 4 {
-		t.Errorf("%+v", got)
-	}
+	clitest.Command{}.Run(t, "shard", "scatter", "2", "-o", "json", "--endpoints", address).HasJSON(t, `{"dry_run": false, "operations": [{"kind": "scatter", "state": "done", "nodes": [4, 1, 3]}]}`)
 	s, address = serveOperations(t, "failed")
 	s.enableScatter()
 	s.reason = "node 4 is dead"
@@ -160,18 +145,12 @@ func TestCommandsWaitForTheirOperations(t *testing.T) {
 		"node decommission 3":                "node 3 has no replicas left and is no longer part of the cluster\n",
 	} {
 		r := clitest.Command{}.Run(t, append(strings.Fields(line), "--endpoints", address)...)
-		if r.Code != cli.ExitDone || r.Stdout != message {
-			t.Errorf("%s: %+v", line, r)
-		}
+		r.Prints(t, message)
 		if !strings.Contains(line, "undo") && !strings.HasPrefix(r.Stderr, "operation 7: begins\n") {
 			t.Errorf("%s: no progress in %q", line, r.Stderr)
 		}
 	}
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "shard", "move", "2", "--from", "3", "--to", "4", "-o", "json", "--endpoints", address), &got)
-	if got["id"] != 7.0 || got["kind"] != "move" || got["shard"] != 2.0 || got["from_node"] != 3.0 || got["to_node"] != 4.0 || got["state"] != "done" {
-		t.Errorf("%v", got)
-	}
+	clitest.Command{}.Run(t, "shard", "move", "2", "--from", "3", "--to", "4", "-o", "json", "--endpoints", address).HasJSON(t, `{"id": 7, "kind": "move", "shard": 2, "from_node": 3, "to_node": 4, "state": "done"}`)
 }
 
 func TestOperationsThatFail(t *testing.T) {
@@ -190,32 +169,20 @@ func TestOperationsThatFail(t *testing.T) {
 	s.OnOperations = func(*kiloraftpb.ListOperationsRequest) (*kiloraftpb.ListOperationsResponse, error) {
 		return &kiloraftpb.ListOperationsResponse{}, nil
 	}
-	if r := (clitest.Command{}).Run(t, "node", "drain", "3", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "operation 7 has ended: it was cancelled") {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "node", "drain", "3", "--endpoints", address).Fails(t, cli.ExitFailed, "operation 7 has ended: it was cancelled")
 	_, address = serveOperations(t, "")
 	r = clitest.Command{}.Run(t, "node", "drain", "3", "--timeout", "700ms", "--endpoints", address)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "timed out after 700ms (--timeout), but operation 7 continues") || !strings.Contains(r.Stderr, "kiloraft ops cancel 7") {
-		t.Errorf("%+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "timed out after 700ms (--timeout), but operation 7 continues", "kiloraft ops cancel 7")
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
-	if r := (clitest.Command{}).RunContext(t, ctx, "shard", "add-replica", "2", "--to", "4", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "interrupted") {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "shard", "add-replica", "2", "--to", "77", "--endpoints", address); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: shard add-replica: shard 2: --to node 77 does not exist\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "shard", "move", "99", "--from", "1", "--to", "2", "--endpoints", address); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: shard move: there is no shard 99\n" {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.RunContext(t, ctx, "shard", "add-replica", "2", "--to", "4", "--endpoints", address).Fails(t, cli.ExitFailed, "interrupted")
+	clitest.Command{}.Run(t, "shard", "add-replica", "2", "--to", "77", "--endpoints", address).Is(t, cli.ExitFailed, "", "kiloraft: shard add-replica: shard 2: --to node 77 does not exist\n")
+	clitest.Command{}.Run(t, "shard", "move", "99", "--from", "1", "--to", "2", "--endpoints", address).Is(t, cli.ExitFailed, "", "kiloraft: shard move: there is no shard 99\n")
 }
 
 func TestOps(t *testing.T) {
 	s, address := serveOperations(t, "")
-	if r := (clitest.Command{}).Run(t, "ops", "list", "-o", "json", "--endpoints", address); r.Stdout != "[]\n" {
-		t.Errorf("no operations: %+v", r)
-	}
+	clitest.Command{}.Run(t, "ops", "list", "-o", "json", "--endpoints", address).Prints(t, "[]\n")
 	if _, err := s.begin(&kiloraftpb.Operation{Kind: "move", Shard: 2, SourceNode: 3, TargetNode: 4}); err != nil {
 		t.Fatal(err)
 	}
@@ -225,40 +192,19 @@ func TestOps(t *testing.T) {
 	if r := (clitest.Command{}).Run(t, "ops", "list", "--endpoints", address); !strings.HasPrefix(r.Stdout, want) || !strings.HasSuffix(r.Stdout, " ago   –      the learner is being sent a snapshot\n") {
 		t.Errorf("%+v", r)
 	}
-	if r := (clitest.Command{}).Run(t, "ops", "show", "7", "--endpoints", address); r.Stdout != "operation 7: move the replica of shard 2 from node 3 to node 4: running: the learner is being sent a snapshot\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "ops", "show", "8", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "there is no operation 8") {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "ops", "cancel", "7", "--endpoints", address); r.Stdout != "operation 7: drain node 3: cancelled\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "ops", "cancel", "8", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "operation 8 does not exist") {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "ops", "show", "7", "--endpoints", address).Prints(t, "operation 7: move the replica of shard 2 from node 3 to node 4: running: the learner is being sent a snapshot\n")
+	clitest.Command{}.Run(t, "ops", "show", "8", "--endpoints", address).Fails(t, cli.ExitFailed, "there is no operation 8")
+	clitest.Command{}.Run(t, "ops", "cancel", "7", "--endpoints", address).Prints(t, "operation 7: drain node 3: cancelled\n")
+	clitest.Command{}.Run(t, "ops", "cancel", "8", "--endpoints", address).Fails(t, cli.ExitFailed, "operation 8 does not exist")
 }
 
 func TestPlacementCommands(t *testing.T) {
 	_, address := serveOperations(t, "")
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "placement", "pause", "-o", "json", "--endpoints", address), &got)
-	if got["name"] != "placement.paused" || got["value"] != true || got["default"] != false {
-		t.Errorf("%v", got)
-	}
-	if r := (clitest.Command{}).Run(t, "placement", "resume", "--endpoints", address); r.Stdout != "placement is resumed\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "placement", "explain", "--shard", "5", "--endpoints", address); r.Stdout != "shard 5\nnode 0\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "placement", "explain", "--key", "apple", "--endpoints", address); r.Stdout != "shard 2\nnode 0\n" {
-		t.Errorf("%+v", r)
-	}
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "placement", "explain", "--node", "3", "-o", "json", "--endpoints", address), &got)
-	if lines := got["lines"].([]any); got["node"] != 3.0 || len(lines) != 2 || lines[1] != "node 3" {
-		t.Errorf("%v", got)
-	}
+	clitest.Command{}.Run(t, "placement", "pause", "-o", "json", "--endpoints", address).HasJSON(t, `{"name": "placement.paused", "value": true, "default": false}`)
+	clitest.Command{}.Run(t, "placement", "resume", "--endpoints", address).Prints(t, "placement is resumed\n")
+	clitest.Command{}.Run(t, "placement", "explain", "--shard", "5", "--endpoints", address).Prints(t, "shard 5\nnode 0\n")
+	clitest.Command{}.Run(t, "placement", "explain", "--key", "apple", "--endpoints", address).Prints(t, "shard 2\nnode 0\n")
+	clitest.Command{}.Run(t, "placement", "explain", "--node", "3", "-o", "json", "--endpoints", address).HasJSON(t, `{"node": 3, "lines": ["shard 0", "node 3"]}`)
 }
 
 // Nobody waits for an operation of a cluster that is gone.
@@ -273,7 +219,5 @@ func TestWaitingEndsWithoutAnswers(t *testing.T) {
 	}
 	c := clitest.Command{Env: map[string]string{"KILORAFT_TIMEOUT": "1s"}}
 	r := c.Run(t, "node", "drain", "3", "--endpoints", address)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "unavailable") || !strings.Contains(r.Stderr, "but operation 7 continues") {
-		t.Errorf("%+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "unavailable", "but operation 7 continues")
 }

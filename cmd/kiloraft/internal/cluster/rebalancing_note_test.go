@@ -19,12 +19,8 @@ func TestCommandsSayThatPlacementMayUndoThem(t *testing.T) {
 		{&kiloraftpb.Setting{Name: "placement.paused", Value: "true"}, false, false},
 	} {
 		address := clitest.Serve(t, &clitest.Cluster{
-			OnSettings: func() (*kiloraftpb.ListSettingsResponse, error) {
-				return &kiloraftpb.ListSettingsResponse{Settings: []*kiloraftpb.Setting{test.setting}}, nil
-			},
-			OnListShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-				return &kiloraftpb.ListShardsResponse{Shards: fakeShards()[1:2]}, nil
-			},
+			Settings: []*kiloraftpb.Setting{test.setting},
+			Shards:   fakeShards()[1:2],
 			OnTransfer: func(*kiloraftpb.TransferLeaderRequest) (*kiloraftpb.TransferLeaderResponse, error) {
 				return &kiloraftpb.TransferLeaderResponse{LeaderNode: 3}, nil
 			},

@@ -17,9 +17,7 @@ func serveSettings(t *testing.T) string {
 	retention := &kiloraftpb.Setting{Name: "kv.retention", Kind: "duration", Value: "5s", Default: "10m", Min: "1s", Max: "30d", Set: true,
 		Doc: "how long old versions can be read"}
 	return clitest.Serve(t, &clitest.Cluster{
-		OnSettings: func() (*kiloraftpb.ListSettingsResponse, error) {
-			return &kiloraftpb.ListSettingsResponse{Settings: []*kiloraftpb.Setting{dropRate, retention}}, nil
-		},
+		Settings: []*kiloraftpb.Setting{dropRate, retention},
 		OnSetSetting: func(q *kiloraftpb.SetSettingRequest) (*kiloraftpb.SetSettingResponse, error) {
 			switch q.GetName() {
 			case "kv.retention":
@@ -35,42 +33,21 @@ func serveSettings(t *testing.T) string {
 
 func TestSettingsGet(t *testing.T) {
 	address := serveSettings(t)
-	if r := (clitest.Command{}).Run(t, "settings", "get", "kv.retention", "--endpoints", address); r.Code != cli.ExitDone || r.Stdout != "5s\n" {
-		t.Errorf("%+v", r)
-	}
-	if r := (clitest.Command{}).Run(t, "settings", "get", "kv.frob", "--endpoints", address); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, `there is no setting "kv.frob"`) {
-		t.Errorf("%+v", r)
-	}
+	clitest.Command{}.Run(t, "settings", "get", "kv.retention", "--endpoints", address).Prints(t, "5s\n")
+	clitest.Command{}.Run(t, "settings", "get", "kv.frob", "--endpoints", address).Fails(t, cli.ExitUsage, `there is no setting "kv.frob"`)
 }
 
 func TestSettingsList(t *testing.T) {
 	address := serveSettings(t)
-	var list []map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "settings", "list", "-o", "json", "--endpoints", address), &list)
-	if len(list) != 2 {
-		t.Fatalf("%v", list)
-	}
-	for i, want := range []map[string]any{
-		{"name": "kv.drop_rate", "value": 50000.0, "default": 50000.0, "min": 0.0, "max": 1e7, "kind": "integer", "set": false, "description": "old versions that a node drops per second; 0 pauses"},
-		{"name": "kv.retention", "value": "5s", "default": "10m", "min": "1s", "max": "30d", "kind": "duration", "set": true, "description": "how long old versions can be read"},
-	} {
-		for field, value := range want {
-			if list[i][field] != value {
-				t.Errorf("%s of %s is %v, want %v", field, want["name"], list[i][field], value)
-			}
-		}
-		if len(list[i]) != len(want) {
-			t.Errorf("%v", list[i])
-		}
-	}
+	clitest.Command{}.Run(t, "settings", "list", "-o", "json", "--endpoints", address).IsJSON(t, cli.ExitDone,
+		`[{"name":"kv.drop_rate","value":50000,"kind":"integer","default":50000,"min":0,"max":10000000,"set":false,"description":"old versions that a node drops per second; 0 pauses"},`+
+			`{"name":"kv.retention","value":"5s","kind":"duration","default":"10m","min":"1s","max":"30d","set":true,"description":"how long old versions can be read"}]`)
 	r := clitest.Command{}.Run(t, "settings", "list", "--endpoints", address)
 	want := `SETTING       VALUE  DEFAULT  ALLOWED        DESCRIPTION
 kv.drop_rate  50000  50000    0 to 10000000  old versions that a node drops per second; 0 pauses
 kv.retention  5s     10m      1s to 30d      how long old versions can be read
 `
-	if r.Stdout != want {
-		t.Errorf("settings list:\n%s\nwant\n%s", r.Stdout, want)
-	}
+	r.Prints(t, want)
 	for line := range strings.Lines(r.Stdout) {
 		if len(line) > 101 {
 			t.Errorf("a line of %d columns: %s", len(line)-1, line)
@@ -79,24 +56,14 @@ kv.retention  5s     10m      1s to 30d      how long old versions can be read
 }
 
 func TestSettingsListShowsUnreadableSetting(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnSettings: func() (*kiloraftpb.ListSettingsResponse, error) {
-		return &kiloraftpb.ListSettingsResponse{Settings: []*kiloraftpb.Setting{{Name: "kv.retention", Kind: "duration", Value: "10m", Problem: "no known format"}}}, nil
-	}})
-	if r := (clitest.Command{}).Run(t, "settings", "list", "--endpoints", address); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "kv.retention: nodes cannot read it and keep their last value; set it again: no known format\n") {
-		t.Errorf("settings list: %+v", r)
-	}
+	address := clitest.Serve(t, &clitest.Cluster{Settings: []*kiloraftpb.Setting{{Name: "kv.retention", Kind: "duration", Value: "10m", Problem: "no known format"}}})
+	clitest.Command{}.Run(t, "settings", "list", "--endpoints", address).Succeeds(t, "kv.retention: nodes cannot read it and keep their last value; set it again: no known format\n")
 }
 
 func TestSettingsSet(t *testing.T) {
 	address := serveSettings(t)
-	if r := (clitest.Command{}).Run(t, "settings", "set", "kv.drop_rate", "100000", "--endpoints", address); r.Code != cli.ExitDone || r.Stdout != "kv.drop_rate is now 100000; all nodes apply it within seconds\n" {
-		t.Errorf("settings set: %+v", r)
-	}
-	var got map[string]any
-	clitest.ReadJSON(t, clitest.Command{}.Run(t, "settings", "set", "kv.drop_rate", "7", "-o", "json", "--endpoints", address), &got)
-	if got["name"] != "kv.drop_rate" || got["value"] != 7.0 || got["set"] != true {
-		t.Errorf("settings set -o json: %v", got)
-	}
+	clitest.Command{}.Run(t, "settings", "set", "kv.drop_rate", "100000", "--endpoints", address).Prints(t, "kv.drop_rate is now 100000; all nodes apply it within seconds\n")
+	clitest.Command{}.Run(t, "settings", "set", "kv.drop_rate", "7", "-o", "json", "--endpoints", address).HasJSON(t, `{"name": "kv.drop_rate", "value": 7, "set": true}`)
 	r := clitest.Command{}.Run(t, "settings", "set", "kv.retention", "0s", "--endpoints", address)
 	if r.Code != cli.ExitUsage || !strings.HasPrefix(r.Stderr, `kiloraft: settings set: kv.retention cannot be "0s": it is a duration from 1s to 30d`) {
 		t.Errorf("a value out of bounds: %+v", r)
@@ -108,12 +75,8 @@ func TestSettingsSet(t *testing.T) {
 
 // TestSettingThatCanBeTurnedOff checks that the table shows 0 besides the range of allowed values.
 func TestSettingThatCanBeTurnedOff(t *testing.T) {
-	address := clitest.Serve(t, &clitest.Cluster{OnSettings: func() (*kiloraftpb.ListSettingsResponse, error) {
-		return &kiloraftpb.ListSettingsResponse{Settings: []*kiloraftpb.Setting{{Name: "split.size", Kind: "bytes", Value: "0B", Min: "64KiB", Max: "1TiB", ZeroAllowed: true}}}, nil
-	}})
-	if r := (clitest.Command{}).Run(t, "settings", "list", "--endpoints", address); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "0, or 64KiB to 1TiB") {
-		t.Errorf("%+v", r)
-	}
+	address := clitest.Serve(t, &clitest.Cluster{Settings: []*kiloraftpb.Setting{{Name: "split.size", Kind: "bytes", Value: "0B", Min: "64KiB", Max: "1TiB", ZeroAllowed: true}}})
+	clitest.Command{}.Run(t, "settings", "list", "--endpoints", address).Succeeds(t, "0, or 64KiB to 1TiB")
 }
 
 // Nodes of earlier releases read only the canonical form.

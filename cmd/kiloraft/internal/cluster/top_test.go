@@ -28,10 +28,8 @@ func busyShards() []*kiloraftpb.ShardInfo {
 
 func TestTop(t *testing.T) {
 	address := clitest.Serve(t, &clitest.Cluster{
-		OnStatus: func() (*kiloraftpb.StatusResponse, error) { return clitest.HealthyStatus(), nil },
-		OnListShards: func(*kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-			return &kiloraftpb.ListShardsResponse{Shards: busyShards()}, nil
-		},
+		Status: clitest.HealthyStatus(),
+		Shards: busyShards(),
 	})
 	// Without a terminal the load is printed once, without colours.
 	r := clitest.Command{}.Run(t, "top", "--endpoints", address)
@@ -51,9 +49,7 @@ z        3      8,000
 a\xff    2      1,500
 y        3      2.5
 `
-	if r.Code != cli.ExitDone || r.Stdout != want || r.Stderr != "" {
-		t.Errorf("top:\n%s%s\nwant\n%s", r.Stdout, r.Stderr, want)
-	}
+	r.Is(t, cli.ExitDone, want, "")
 	for by, first := range map[string]string{"load": "[3 2 1]", "reads": "[3 2 1]", "writes": "[2 3 1]", "bytes": "[2 3 1]", "id": "[1 2 3]"} {
 		var got struct {
 			Nodes  []struct{ ID uint64 }

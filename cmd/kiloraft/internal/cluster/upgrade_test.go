@@ -43,14 +43,7 @@ func TestUpgradeStatus(t *testing.T) {
 		{"222 222 211", upgrade.Finalized, "node 3 is refused by the others: the node's store is at cluster version 1"},
 		{"322 222 222", upgrade.Mixed, "only some nodes support version 3"},
 	} {
-		address := clitest.Serve(t, &clitest.Cluster{
-			OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
-				return &kiloraftpb.ListNodesResponse{Nodes: nodesAt(c.nodes)}, nil
-			},
-			OnStatus: func() (*kiloraftpb.StatusResponse, error) {
-				return &kiloraftpb.StatusResponse{NodeInfos: nodesAt(c.nodes)}, nil
-			},
-		})
+		address := clitest.Serve(t, &clitest.Cluster{Nodes: nodesAt(c.nodes), Status: &kiloraftpb.StatusResponse{NodeInfos: nodesAt(c.nodes)}})
 		var record upgradeRecord
 		clitest.ReadJSON(t, clitest.Command{}.Run(t, "upgrade", "status", "-o", "json", "--endpoints", address), &record)
 		if r := (clitest.Command{}).Run(t, "upgrade", "status", "--endpoints", address); record.Phase != c.phase || len(record.Nodes) != 3 || !strings.Contains(r.Stdout, c.text) {

@@ -22,15 +22,11 @@ func TestCommandsWithCertificates(t *testing.T) {
 	other := filepath.Join(t.TempDir(), "certs")
 	create("create-ca", "--certs-dir", other)
 	create("create-client", "alice", "--certs-dir", other)
-	address := clitest.ServeTLS(t, dir, &clitest.Cluster{OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
-		return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 7}}}, nil
-	}})
+	address := clitest.ServeTLS(t, dir, &clitest.Cluster{Nodes: []*kiloraftpb.NodeInfo{{Id: 7}}})
 	list := func(args ...string) clitest.Result {
 		return clitest.Command{}.Run(t, append([]string{"node", "list", "--endpoints", address}, args...)...)
 	}
-	if r := list("--certs-dir", dir); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "7") {
-		t.Errorf("with the only client: %+v", r)
-	}
+	list("--certs-dir", dir).Succeeds(t, "7")
 	for what, c := range map[string]struct {
 		args    []string
 		code    int
@@ -47,14 +43,8 @@ func TestCommandsWithCertificates(t *testing.T) {
 		}
 	}
 	create("create-client", "bob", "--certs-dir", dir)
-	if r := list("--certs-dir", dir); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, "--client is missing: "+dir+" holds the certificates of several clients, alice, bob; name one") {
-		t.Errorf("with two clients: %+v", r)
-	}
-	if r := list("--certs-dir", dir, "--client", "bob"); r.Code != cli.ExitDone {
-		t.Errorf("with one of two clients: %+v", r)
-	}
+	list("--certs-dir", dir).Fails(t, cli.ExitUsage, "--client is missing: "+dir+" holds the certificates of several clients, alice, bob; name one")
+	list("--certs-dir", dir, "--client", "bob").Succeeds(t)
 	plain := clitest.Serve(t, &clitest.Cluster{})
-	if r := (clitest.Command{}).Run(t, "node", "list", "--endpoints", plain, "--certs-dir", dir, "--client", "bob"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, plain+" does not speak TLS; leave --certs-dir out") {
-		t.Errorf("TLS at a plaintext port: %+v", r)
-	}
+	clitest.Command{}.Run(t, "node", "list", "--endpoints", plain, "--certs-dir", dir, "--client", "bob").Fails(t, cli.ExitFailed, plain+" does not speak TLS; leave --certs-dir out")
 }

@@ -159,6 +159,13 @@ func TestWrongUsage(t *testing.T) {
 		{"bench put --clients 0", "--clients"},
 		{"bench put --distribution normal", "uniform, zipfian or sequential"},
 		{"bench put --keys -4", "--keys"},
+		{"bench kubernetes --nodes 0", "--nodes: it is 0 and must be between 1 and 5,000,000"},
+		{"bench kubernetes --prefix /registry", "ends with a slash"},
+		{"bench kubernetes --pod-size 2MiB", "--pod-size"},
+		{"bench kubernetes --compact yes", "auto, always or never"},
+		{"bench kubernetes --etcd-cert a", "need each other"},
+		{"bench kubernetes --etcd-cacert a --certs-dir b", "--certs-dir excludes"},
+		{"bench kubernetes more", "more"},
 		{"start --insecure", "--store is missing"},
 		{"start --store d", "give --certs-dir, the folder of the node's certificates"},
 		{"start --store d --certs-dir c --insecure", "give --certs-dir or --insecure, not both"},
@@ -180,9 +187,7 @@ func TestWrongUsage(t *testing.T) {
 	} {
 		t.Run(c.line, func(t *testing.T) {
 			r := clitest.Command{}.Run(t, strings.Fields(c.line)...)
-			if r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, c.message) || r.Stdout != "" {
-				t.Errorf("exit %d, stdout %q, stderr %q; want exit 2 and %q", r.Code, r.Stdout, r.Stderr, c.message)
-			}
+			r.Fails(t, cli.ExitUsage, c.message)
 			if !strings.HasPrefix(r.Stderr, "kiloraft: ") || strings.Count(r.Stderr, "\n") != 1 {
 				t.Errorf("stderr is not one line by kiloraft: %q", r.Stderr)
 			}
@@ -217,12 +222,7 @@ func TestHelp(t *testing.T) {
 			}
 		})
 	}
-	r := clitest.Command{}.Run(t, "start", "--help")
-	for _, heading := range []string{"\nStore:\n", "\nAddresses:\n", "\nCluster:\n", "\nSecurity and logs:\n"} {
-		if !strings.Contains(r.Stdout, heading) {
-			t.Errorf("no heading %q in the help of start", heading)
-		}
-	}
+	clitest.Command{}.Run(t, "start", "--help").Succeeds(t, "\nStore:\n", "\nAddresses:\n", "\nCluster:\n", "\nSecurity and logs:\n")
 }
 
 // A variable that was left behind in a shell changes where a command connects to, and how it
@@ -256,9 +256,7 @@ func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore(), Env: map[string]string{"KILORAFT_REVISION": "4", "KILORAFT_PREFIX": "b", "KILORAFT_ALL": "true"}}
 	c.Run(t, "kv", "put", "a", "first")
 	c.Run(t, "kv", "put", "a", "second")
-	if r := c.Run(t, "kv", "get", "a"); r.Stdout != "second" {
-		t.Errorf("get: %+v", r)
-	}
+	c.Run(t, "kv", "get", "a").Prints(t, "second")
 }
 
 // An error about a value names the variable that it came from.
@@ -288,9 +286,7 @@ func TestHTTPSNeedsCertificates(t *testing.T) {
 	for _, line := range []string{"status --endpoints", "import etcd --snapshot f --into", "debug recover --store d --lost 1 --join",
 		"start --insecure --store d --listen", "start --insecure --store d --advertise", "start --insecure --store d --join"} {
 		r := clitest.Command{}.Run(t, append(strings.Fields(line), "https://127.0.0.1:1")...)
-		if r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, "https://127.0.0.1:1 needs TLS: give --certs-dir") {
-			t.Errorf("%s: %+v", line, r)
-		}
+		r.Fails(t, cli.ExitUsage, "https://127.0.0.1:1 needs TLS: give --certs-dir")
 	}
 }
 

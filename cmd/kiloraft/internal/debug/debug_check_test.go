@@ -24,13 +24,8 @@ func serveChecks(t *testing.T, index uint64, beginErr error, checks ...*kiloraft
 		}
 	}
 	address = clitest.Serve(t, &clitest.Cluster{
-		Node: 1,
-		OnListShards: func(q *kiloraftpb.ListShardsRequest) (*kiloraftpb.ListShardsResponse, error) {
-			if q.GetId() != 0 && q.GetId() != 5 {
-				return &kiloraftpb.ListShardsResponse{}, nil
-			}
-			return &kiloraftpb.ListShardsResponse{Shards: []*kiloraftpb.ShardInfo{info}}, nil
-		},
+		Node:   1,
+		Shards: []*kiloraftpb.ShardInfo{info},
 		OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) {
 			return &kiloraftpb.ListNodesResponse{Nodes: []*kiloraftpb.NodeInfo{{Id: 1, Address: address}}}, nil
 		},
@@ -117,8 +112,6 @@ func TestDebugCheck(t *testing.T) {
 		t.Errorf("an unknown shard: %+v", r)
 	}
 	for _, args := range [][]string{{}, {"5", "--all"}, {"0"}, {"five"}} {
-		if r := (clitest.Command{}).Run(t, append([]string{"debug", "check"}, args...)...); r.Code != cli.ExitUsage {
-			t.Errorf("%v: %+v", args, r)
-		}
+		clitest.Command{}.Run(t, append([]string{"debug", "check"}, args...)...).Fails(t, cli.ExitUsage)
 	}
 }

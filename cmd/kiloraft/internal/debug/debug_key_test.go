@@ -33,7 +33,7 @@ func serveDirectory(t *testing.T, addresses ...string) string {
 			}
 			return &kiloraftpb.ListShardsResponse{Shards: []*kiloraftpb.ShardInfo{{Descriptor_: d}}}, nil
 		},
-		OnListNodes: func() (*kiloraftpb.ListNodesResponse, error) { return list, nil },
+		Nodes: list.Nodes,
 	})
 }
 
@@ -74,19 +74,15 @@ func TestDebugKey(t *testing.T) {
 	}
 
 	r := clitest.Command{}.Run(t, "debug", "key", `hello\x00`, "--endpoints", address)
-	for _, want := range []string{
+	r.Succeeds(t,
 		"key hello\\x00 is in shard 2, from – to m, epoch 3.4\n\n",
 		"NODE  REPLICA  STATE     GC THRESHOLD  LAST REVISION  APPLIED  VERSIONS\n1     11       leader    1000          1250           88       2\n2     12       follower  900           1200           80       2\n3     13       follower  900           1100           70       1 or more\n4     14       ",
-		"\ntransactions over several shards that block the key:\nNODE  ATTEMPT   AGE     BLOCKS            DECIDED BY THE SHARD OF\n" +
+		"\ntransactions over several shards that block the key:\nNODE  ATTEMPT   AGE     BLOCKS            DECIDED BY THE SHARD OF\n"+
 			"1     1190.2.1  2m 10s  reads and writes  zoo\n1     1195.3.1  1m 5s   writes            y\n2     1190.2.1  –       reads and writes  zoo\n",
 		"\ntransactions that were decided here, and that other shards may still wait for:\nNODE  ATTEMPT   REVISION  A KEY IN EACH OF THEM\n1     1150.1.1  1200      p, q\n",
 		"\nversions on nodes 1, 2, newest first:\nREVISION  KIND    SIZE     CREATED  VERSION  LEASE             OPERATION\n1200      delete  0 B      –        –        –                 000000000000beef/17\n1100      put     2.0 KiB  900      4        0000000000000abc  000000000000cafe/3\n",
 		"\nversions on node 3, newest first:\nREVISION  KIND  SIZE     CREATED  VERSION  LEASE             OPERATION\n1100      put   2.0 KiB  900      4        0000000000000abc  000000000000cafe/3\n… and older ones\n",
-	} {
-		if !strings.Contains(r.Stdout, want) {
-			t.Errorf("no\n%s\nin\n%s", want, r.Stdout)
-		}
-	}
+	)
 }
 
 func TestDebugKeyWithoutAnswers(t *testing.T) {
@@ -95,7 +91,5 @@ func TestDebugKeyWithoutAnswers(t *testing.T) {
 	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.HasPrefix(r.Stderr, "kiloraft: debug key: no replica of shard 2 answers: node 1: shard 2 does not serve") || !strings.Contains(r.Stderr, "node 2: ") {
 		t.Errorf("debug key: %+v", r)
 	}
-	if r := (clitest.Command{}).Run(t, "debug", "key", "other", "--endpoints", address); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, `no shard is known to hold key "other"`) {
-		t.Errorf("of no shard: %+v", r)
-	}
+	clitest.Command{}.Run(t, "debug", "key", "other", "--endpoints", address).Fails(t, cli.ExitFailed, `no shard is known to hold key "other"`)
 }

@@ -102,8 +102,6 @@ func TestRecoverRefuses(t *testing.T) {
 		{[]string{"--store", filepath.Join(empty, "nowhere"), "--lost", "1"}, cli.ExitFailed, "nowhere"},
 	} {
 		r := clitest.Command{}.Run(t, append([]string{"debug", "recover"}, c.args...)...)
-		if r.Code != c.code || !strings.Contains(r.Stderr, c.message) || r.Stdout != "" {
-			t.Errorf("%v: %+v", c.args, r)
-		}
+		r.Fails(t, c.code, c.message)
 	}
 }

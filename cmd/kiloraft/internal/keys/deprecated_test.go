@@ -38,12 +38,8 @@ func TestIgnoredVariablesGetAWarning(t *testing.T) {
 	c.Run(t, "kv", "put", "a", "first")
 	c.Run(t, "kv", "put", "a", "second")
 	const warning = "kiloraft: warning: KILORAFT_REVISION is set and ignored; give --revision, or unset the variable\n"
-	if r := c.Run(t, "kv", "get", "a"); r.Code != cli.ExitDone || r.Stdout != "second" || r.Stderr != warning {
-		t.Errorf("without the flag: %+v", r)
-	}
-	if r := c.Run(t, "kv", "get", "a", "--revision", "4"); r.Stdout != "first" || r.Stderr != "" {
-		t.Errorf("with the flag: %+v", r)
-	}
+	c.Run(t, "kv", "get", "a").Is(t, cli.ExitDone, "second", warning)
+	c.Run(t, "kv", "get", "a", "--revision", "4").Is(t, cli.ExitDone, "first", "")
 	c.Env["KILORAFT_ENDPOINTS"] = "127.0.0.1:1"
 	if r := c.Run(t, "import", "etcd"); r.Code != cli.ExitUsage || strings.Contains(r.Stderr, "ignored") {
 		t.Errorf("a variable that the command reads for another flag: %+v", r)

@@ -1,8 +1,6 @@
 package keys
 
 import (
-	"bytes"
-	"encoding/json"
 	"strings"
 	"testing"
 
@@ -13,21 +11,13 @@ import (
 
 func TestKVCas(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
-	if r := c.Run(t, "kv", "cas", "k", "one", "--if-absent"); r.Code != cli.ExitDone || r.Stdout != "revision 4\n" {
-		t.Errorf("if absent: %+v", r)
+	c.Run(t, "kv", "cas", "k", "one", "--if-absent").Prints(t, "revision 4\n")
+	c.Run(t, "kv", "cas", "k", "two", "--if-value", "one", "-o", "json").IsJSON(t, cli.ExitDone, `{"key":"k","succeeded":true,"revision":5}`)
+	c.Run(t, "kv", "cas", "k", "", "--if-revision", "5", "-o", "json").HasJSON(t, `{"revision": 6}`)
+	if c.Value("k") != "" {
+		t.Errorf("if revision: %q", c.Value("k"))
 	}
-	var got map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "cas", "k", "two", "--if-value", "one", "-o", "json"), &got)
-	if got["key"] != "k" || got["revision"] != 5.0 || got["succeeded"] != true || len(got) != 3 {
-		t.Errorf("if value: %v", got)
-	}
-	clitest.ReadJSON(t, c.Run(t, "kv", "cas", "k", "", "--if-revision", "5", "-o", "json"), &got)
-	if got["revision"] != 6.0 || c.Value("k") != "" {
-		t.Errorf("if revision: %v, %q", got, c.Value("k"))
-	}
-	if r := c.Run(t, "kv", "cas", "k", "four", "--if-value="); r.Code != cli.ExitDone || r.Stdout != "revision 7\n" {
-		t.Errorf("if the value is empty: %+v", r)
-	}
+	c.Run(t, "kv", "cas", "k", "four", "--if-value=").Prints(t, "revision 7\n")
 	for _, bad := range []struct{ line, message string }{
 		{"kv cas k new --if-absent", `cas "k": --if-absent does not hold: the key has a value written at revision 7; nothing was written`},
 		{"kv cas k new --if-value two", `cas "k": --if-value "two" does not hold: the key has a value written at revision 7`},
@@ -47,11 +37,8 @@ func TestKVCas(t *testing.T) {
 		"kv cas none new --if-revision 5 -ojson": `{"key":"none","succeeded":false,"current":null}`,
 	} {
 		r := c.Run(t, strings.Fields(line)...)
-		var compact bytes.Buffer
-		if err := json.Compact(&compact, []byte(r.Stdout)); err != nil || compact.String() != want {
-			t.Errorf("%s: %q, %v; want %s", line, r.Stdout, err, want)
-		}
-		if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "does not hold") {
+		r.IsJSON(t, cli.ExitFailed, want)
+		if !strings.Contains(r.Stderr, "does not hold") {
 			t.Errorf("%s: %+v", line, r)
 		}
 	}
@@ -59,7 +46,5 @@ func TestKVCas(t *testing.T) {
 		t.Errorf("a failed swap has written: %q, %q", keys, c.Value("k"))
 	}
 	c.Fail(shard.ErrUndetermined)
-	if r := c.Run(t, "kv", "cas", "k", "new", "--if-absent", "-o", "json"); r.Code != cli.ExitFailed || r.Stdout != "" || !strings.Contains(r.Stderr, "may or may not") {
-		t.Errorf("undetermined: %+v", r)
-	}
+	c.Run(t, "kv", "cas", "k", "new", "--if-absent", "-o", "json").Fails(t, cli.ExitFailed, "may or may not")
 }

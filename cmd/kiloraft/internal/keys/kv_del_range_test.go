@@ -16,21 +16,14 @@ import (
 func TestKVDelRange(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put("a", "b", "c", "d", "e")
-	var got map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "del-range", "b", "e", "-o", "json"), &got)
-	if got["start"] != "b" || got["end"] != "e" || got["deleted"] != 3.0 || got["revision"] != 9.0 || len(c.Keys(t)) != 2 {
-		t.Errorf("del-range: %v, %v", got, c.Keys(t))
+	c.Run(t, "kv", "del-range", "b", "e", "-o", "json").HasJSON(t, `{"start": "b", "end": "e", "deleted": 3, "revision": 9}`)
+	if len(c.Keys(t)) != 2 {
+		t.Errorf("del-range leaves %q", c.Keys(t))
 	}
-	if r := c.Run(t, "kv", "del-range", "b", "e"); r.Code != cli.ExitDone || r.Stdout != "deleted nothing: the range has no keys\n" {
-		t.Errorf("of an empty range: %+v", r)
-	}
-	if r := c.Run(t, "kv", "del-range", "e", "--to-end"); r.Stdout != "deleted 1 key, at revision 10\n" {
-		t.Errorf("of one key: %+v", r)
-	}
+	c.Run(t, "kv", "del-range", "b", "e").Prints(t, "deleted nothing: the range has no keys\n")
+	c.Run(t, "kv", "del-range", "e", "--to-end").Prints(t, "deleted 1 key, at revision 10\n")
 	c.Run(t, "kv", "put", "x", "v")
-	if r := c.Run(t, "kv", "del-range", "--all"); r.Stdout != "deleted 2 keys, the last at revision 12\n" || r.Stderr != "" {
-		t.Errorf("of everything: %+v", r)
-	}
+	c.Run(t, "kv", "del-range", "--all").Is(t, cli.ExitDone, "deleted 2 keys, the last at revision 12\n", "")
 }
 
 // An unset variable of a shell is an empty argument. It must not widen the range.
@@ -51,22 +44,16 @@ func TestKVDelRangeRefusesEmptyBounds(t *testing.T) {
 			t.Errorf("%q: %+v, want %q", bad.args, r, bad.message)
 		}
 	}
-	if r := c.Run(t, "kv", "del-range", `\x00`, "z"); r.Stdout != "deleted 1 key, at revision 5\n" {
-		t.Errorf("from the first key on: %+v", r)
-	}
+	c.Run(t, "kv", "del-range", `\x00`, "z").Prints(t, "deleted 1 key, at revision 5\n")
 }
 
 func TestKVPrefix(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put("t", "t/", "t/a", "t0", "\xfe\xff", "\xfe\xff\xff", "\xff", "\xff\xffz")
 	for prefix, want := range map[string]string{"t/": "t/\nt/a\n", "t": "t\nt/\nt/a\nt0\n", `\xfe\xff`: "\\xfe\\xff\n\\xfe\\xff\\xff\n", `\xff`: "\\xff\n\\xff\\xffz\n", "x": ""} {
-		if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", prefix); r.Code != cli.ExitDone || r.Stdout != want {
-			t.Errorf("scan --prefix %s: %+v, want %q", prefix, r, want)
-		}
+		c.Run(t, "kv", "scan", "--keys-only", "--prefix", prefix).Prints(t, want)
 		r := c.Run(t, "kv", "del-range", "--dry-run", "--prefix", prefix)
-		if want := fmt.Sprintf("dry run: would delete %s with the prefix \"%s\"\n", words.Plural(uint64(strings.Count(want, "\n")), "key"), prefix); r.Code != cli.ExitDone || r.Stdout != want {
-			t.Errorf("%+v, want %q", r, want)
-		}
+		r.Prints(t, fmt.Sprintf("dry run: would delete %s with the prefix \"%s\"\n", words.Plural(uint64(strings.Count(want, "\n")), "key"), prefix))
 	}
 	if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", ""); strings.Count(r.Stdout, "\n") != 8 {
 		t.Errorf("scan with an empty prefix: %+v", r)
@@ -74,10 +61,9 @@ func TestKVPrefix(t *testing.T) {
 	if r := c.Run(t, "kv", "del-range", "--prefix", "t/"); r.Stdout != "deleted 2 keys, the last at revision 12\n" || len(c.Keys(t)) != 6 {
 		t.Errorf("del-range: %+v", r)
 	}
-	var forecast map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "del-range", "t", "--to-end", "--dry-run", "-o", "json"), &forecast)
-	if forecast["dry_run"] != true || forecast["keys"] != 6.0 || forecast["start"] != "t" || forecast["end"] != "" || len(c.Keys(t)) != 6 {
-		t.Errorf("a dry run: %v", forecast)
+	c.Run(t, "kv", "del-range", "t", "--to-end", "--dry-run", "-o", "json").HasJSON(t, `{"dry_run": true, "keys": 6, "start": "t", "end": ""}`)
+	if len(c.Keys(t)) != 6 {
+		t.Errorf("a dry run leaves %q", c.Keys(t))
 	}
 }
 

@@ -16,29 +16,14 @@ import (
 
 func TestKV(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
-	if r := c.Run(t, "kv", "put", "hello", "world"); r.Code != cli.ExitDone || r.Stdout != "revision 4\n" || r.Stderr != "" {
-		t.Errorf("put: %+v", r)
-	}
-	var written map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "put", `odd\x00key\\`, "v", "-o", "json"), &written)
-	if written["key"] != `odd\x00key\\` || written["revision"] != 5.0 {
-		t.Errorf("put -o json: %v", written)
-	}
+	c.Run(t, "kv", "put", "hello", "world").Is(t, cli.ExitDone, "revision 4\n", "")
+	c.Run(t, "kv", "put", `odd\x00key\\`, "v", "-o", "json").HasJSON(t, `{"key": "odd\\x00key\\\\", "revision": 5}`)
 	if c.Value("odd\x00key\\") != "v" {
 		t.Errorf("keys: %q", c.Keys(t))
 	}
-	if r := c.Run(t, "kv", "get", "hello"); r.Code != cli.ExitDone || r.Stdout != "world" {
-		t.Errorf("get: %+v", r)
-	}
-	var got map[string]any
-	clitest.ReadJSON(t, c.Run(t, "-o", "json", "kv", "get", "hello"), &got)
-	if got["key"] != "hello" || got["value"] != "world" || got["revision"] != 4.0 || len(got) != 3 {
-		t.Errorf("get -o json: %v", got)
-	}
-	clitest.ReadJSON(t, c.Run(t, "kv", "del", "hello", "-o", "json"), &written)
-	if written["revision"] != 6.0 {
-		t.Errorf("del -o json: %v", written)
-	}
+	c.Run(t, "kv", "get", "hello").Prints(t, "world")
+	c.Run(t, "-o", "json", "kv", "get", "hello").IsJSON(t, cli.ExitDone, `{"key":"hello","value":"world","revision":4}`)
+	c.Run(t, "kv", "del", "hello", "-o", "json").HasJSON(t, `{"revision": 6}`)
 	r := c.Run(t, "kv", "get", "hello", "-o", "json")
 	if r.Code != cli.ExitNotFound || r.Stdout != "" || !strings.HasPrefix(r.Stderr, `kiloraft: get "hello": `) || strings.Count(r.Stderr, "hello") != 1 {
 		t.Errorf("get of a deleted key: %+v", r)
@@ -47,20 +32,10 @@ func TestKV(t *testing.T) {
 
 func TestKVBinaryValue(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore(), Stdin: "a\xff\x00"}
-	if r := c.Run(t, "kv", "put", "k", "--value-file", "-"); r.Code != cli.ExitDone {
-		t.Fatal(r)
-	}
-	if r := c.Run(t, "kv", "get", "k"); r.Stdout != "a\xff\x00" {
-		t.Errorf("get: %+v", r)
-	}
-	var got map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "get", "k", "-o", "json"), &got)
-	if _, hasText := got["value"]; hasText || got["value_base64"] != "Yf8A" {
-		t.Errorf("get -o json: %v", got)
-	}
-	if r := c.Run(t, "kv", "scan"); r.Stdout != "k\ta\\xff\\x00\n" {
-		t.Errorf("scan: %+v", r)
-	}
+	c.Run(t, "kv", "put", "k", "--value-file", "-").Succeeds(t)
+	c.Run(t, "kv", "get", "k").Prints(t, "a\xff\x00")
+	c.Run(t, "kv", "get", "k", "-o", "json").IsJSON(t, cli.ExitDone, `{"key":"k","value_base64":"Yf8A","revision":4}`)
+	c.Run(t, "kv", "scan").Prints(t, "k\ta\\xff\\x00\n")
 }
 
 // A file that goes in comes out the same. People see what is in it.
@@ -75,9 +50,7 @@ func TestKVValueComesOutAsItWentIn(t *testing.T) {
 	} {
 		c := clitest.Command{Store: clitest.NewStore(), Stdin: test.value}
 		c.Run(t, "kv", "put", "k", "--value-file", "-")
-		if r := c.Run(t, "kv", "get", "k"); r.Stdout != test.value {
-			t.Errorf("%q came out as %q", test.value, r.Stdout)
-		}
+		c.Run(t, "kv", "get", "k").Prints(t, test.value)
 		var record keyValueRecord
 		clitest.ReadJSON(t, c.Run(t, "kv", "get", "k", "-o", "json"), &record)
 		out := []byte{}
@@ -90,13 +63,9 @@ func TestKVValueComesOutAsItWentIn(t *testing.T) {
 		if string(out) != test.value {
 			t.Errorf("%q came out in JSON as %+v", test.value, record)
 		}
-		if r := c.Run(t, "kv", "scan"); r.Stdout != "k\t"+test.inScan+"\n" {
-			t.Errorf("%q is listed as %q, want %q", test.value, r.Stdout, test.inScan)
-		}
+		c.Run(t, "kv", "scan").Prints(t, "k\t"+test.inScan+"\n")
 		c.Terminal = true
-		if r := c.Run(t, "kv", "get", "k"); r.Stdout != test.onTerminal {
-			t.Errorf("%q is shown as %q, want %q", test.value, r.Stdout, test.onTerminal)
-		}
+		c.Run(t, "kv", "get", "k").Prints(t, test.onTerminal)
 	}
 }
 
@@ -147,52 +116,27 @@ func TestKVValueFile(t *testing.T) {
 	if r := c.Run(t, "kv", "put", "k", "--value-file", name); r.Code != cli.ExitDone || c.Value("k") != "from a file" {
 		t.Errorf("put: %+v", r)
 	}
-	if r := c.Run(t, "kv", "put", "k", "--value-file", filepath.Join(dir, "none")); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "no such file") {
-		t.Errorf("put of no file: %+v", r)
-	}
-	if r := c.Run(t, "kv", "put", "k", "--value-file", "-"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "4,194,304") {
-		t.Errorf("put of a value that is too long: %+v", r)
-	}
+	c.Run(t, "kv", "put", "k", "--value-file", filepath.Join(dir, "none")).Fails(t, cli.ExitFailed, "no such file")
+	c.Run(t, "kv", "put", "k", "--value-file", "-").Fails(t, cli.ExitFailed, "4,194,304")
 }
 
 func TestKVErrorsNameTheOperation(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
-	if r := c.Run(t, "kv", "put", "user/17", strings.Repeat("v", 5<<20+1)); r.Code != cli.ExitFailed || r.Stderr != `kiloraft: put "user/17": value has 5,242,881 bytes, the limit is 4,194,304`+"\n" {
-		t.Errorf("put: %+v", r)
-	}
+	c.Run(t, "kv", "put", "user/17", strings.Repeat("v", 5<<20+1)).Is(t, cli.ExitFailed, "", `kiloraft: put "user/17": value has 5,242,881 bytes, the limit is 4,194,304`+"\n")
 	c.Fail(&shard.InvalidError{Field: "range", Reason: "is broken"})
-	if r := c.Run(t, "kv", "scan", "-o", "json"); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: scan: range is broken\n" {
-		t.Errorf("scan: %+v", r)
-	}
+	c.Run(t, "kv", "scan", "-o", "json").Is(t, cli.ExitFailed, "", "kiloraft: scan: range is broken\n")
 }
 
 func TestKVScan(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
-	var none []any
-	r := c.Run(t, "kv", "scan", "-o", "json")
-	clitest.ReadJSON(t, r, &none)
-	if none == nil || len(none) != 0 {
-		t.Errorf("an empty scan printed %q", r.Stdout)
-	}
+	c.Run(t, "kv", "scan", "-o", "json").HasJSON(t, `[]`)
 	for _, k := range []string{"a", "b", `c\x01`, "d"} {
 		c.Run(t, "kv", "put", k, "of "+k)
 	}
-	if r := c.Run(t, "kv", "scan"); r.Stdout != "a\tof a\nb\tof b\nc\\x01\tof c\\x01\nd\tof d\n" {
-		t.Errorf("scan: %q", r.Stdout)
-	}
-	var rows []map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "scan", "a", "d", "--reverse", "--limit", "2", "-o", "json"), &rows)
-	if len(rows) != 2 || rows[0]["key"] != `c\x01` || rows[1]["value"] != "of b" || rows[1]["revision"] != 5.0 {
-		t.Errorf("scan -o json: %v", rows)
-	}
-	rows = nil
-	clitest.ReadJSON(t, c.Run(t, "kv", "scan", "d", "--keys-only", "-o", "json"), &rows)
-	if _, hasValue := rows[0]["value"]; hasValue || rows[0]["key"] != "d" {
-		t.Errorf("scan --keys-only: %v", rows)
-	}
-	if r := c.Run(t, "kv", "scan", "c", "--keys-only"); r.Stdout != "c\\x01\nd\n" {
-		t.Errorf("scan --keys-only: %q", r.Stdout)
-	}
+	c.Run(t, "kv", "scan").Prints(t, "a\tof a\nb\tof b\nc\\x01\tof c\\x01\nd\tof d\n")
+	c.Run(t, "kv", "scan", "a", "d", "--reverse", "--limit", "2", "-o", "json").HasJSON(t, `[{"key": "c\\x01"}, {"value": "of b", "revision": 5}]`)
+	c.Run(t, "kv", "scan", "d", "--keys-only", "-o", "json").IsJSON(t, cli.ExitDone, `[{"key":"d","revision":7}]`)
+	c.Run(t, "kv", "scan", "c", "--keys-only").Prints(t, "c\\x01\nd\n")
 }
 
 func TestKVAtARevision(t *testing.T) {
@@ -201,23 +145,11 @@ func TestKVAtARevision(t *testing.T) {
 	c.Run(t, "kv", "put", "a", "second") // 5
 	c.Run(t, "kv", "put", "b", "other")  // 6
 	c.Run(t, "kv", "del", "a")           // 7
-	if r := c.Run(t, "kv", "get", "a", "--revision", "4"); r.Stdout != "first" {
-		t.Errorf("at 4: %+v", r)
-	}
-	var got map[string]any
-	clitest.ReadJSON(t, c.Run(t, "kv", "get", "a", "--revision", "6", "-o", "json"), &got)
-	if got["value"] != "second" || got["revision"] != 5.0 {
-		t.Errorf("at 6: %v", got)
-	}
-	if r := c.Run(t, "kv", "get", "a", "--revision", "7"); r.Code != cli.ExitNotFound || r.Stderr != "kiloraft: get \"a\": not found\n" {
-		t.Errorf("at 7: %+v", r)
-	}
-	if r := c.Run(t, "kv", "scan", "--revision", "5"); r.Stdout != "a\tsecond\n" {
-		t.Errorf("scan at 5: %+v", r)
-	}
-	if r := c.Run(t, "kv", "scan"); r.Stdout != "b\tother\n" {
-		t.Errorf("scan: %+v", r)
-	}
+	c.Run(t, "kv", "get", "a", "--revision", "4").Prints(t, "first")
+	c.Run(t, "kv", "get", "a", "--revision", "6", "-o", "json").HasJSON(t, `{"value": "second", "revision": 5}`)
+	c.Run(t, "kv", "get", "a", "--revision", "7").Is(t, cli.ExitNotFound, "", "kiloraft: get \"a\": not found\n")
+	c.Run(t, "kv", "scan", "--revision", "5").Prints(t, "a\tsecond\n")
+	c.Run(t, "kv", "scan").Prints(t, "b\tother\n")
 }
 
 func TestKVAtAnyReplica(t *testing.T) {
@@ -236,9 +168,7 @@ func TestKVAtAnyReplica(t *testing.T) {
 		}
 	}
 	for _, line := range []string{"kv get a --any-replica", "kv scan --any-replica"} {
-		if r := c.Run(t, strings.Fields(line)...); r.Code != cli.ExitUsage || r.Stdout != "" || !strings.Contains(r.Stderr, "give --revision, too") {
-			t.Errorf("%s: %+v", line, r)
-		}
+		c.Run(t, strings.Fields(line)...).Fails(t, cli.ExitUsage, "give --revision, too")
 	}
 	if r := c.Run(t, "kv", "get", "a", "--revision", "4"); r.Stdout != "first" || anyReplicaReads != 2 {
 		t.Errorf("without the flag: %+v, %d reads at any replica", r, anyReplicaReads)
@@ -250,16 +180,12 @@ func TestKVRevisionErrors(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
 	for _, line := range []string{"kv get a --revision 99", "kv scan --revision 99"} {
 		r := c.Run(t, strings.Fields(line)...)
-		if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.Contains(r.Stderr, ": --revision 99: the revision is in the future") || !strings.Contains(r.Stderr, "kiloraft status") {
-			t.Errorf("%s: %+v", line, r)
-		}
+		r.Fails(t, cli.ExitFailed, ": --revision 99: the revision is in the future", "kiloraft status")
 	}
 	c.Fail(shard.ErrCompacted)
 	for _, line := range []string{"kv get a --revision 7", "kv scan --revision 7"} {
 		r := c.Run(t, strings.Fields(line)...)
-		if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "--revision 7: "+shard.ErrCompacted.Error()) || !strings.Contains(r.Stderr, "kv.retention") {
-			t.Errorf("%s: %+v", line, r)
-		}
+		r.Fails(t, cli.ExitFailed, "--revision 7: "+shard.ErrCompacted.Error(), "kv.retention")
 	}
 	// Without the flag the error does not name it: a scan has lasted too long.
 	if r := c.Run(t, "kv", "scan"); r.Code != cli.ExitFailed || strings.Contains(r.Stderr, "--revision") || !strings.Contains(r.Stderr, "kv.retention") {
@@ -276,15 +202,9 @@ func TestKeysAndValuesAreExactBytes(t *testing.T) {
 	for _, source := range [][]string{{value}, {"--value-file", "-"}, {"--value-file", file + "\r"}} {
 		c := clitest.Command{Store: clitest.NewStore(), Stdin: value}
 		c.Run(t, append([]string{"kv", "put", key}, source...)...)
-		if r := c.Run(t, "kv", "get", key); r.Stdout != value {
-			t.Errorf("%q: %+v", source, r)
-		}
-		if r := c.Run(t, "kv", "get", "K"); r.Code != cli.ExitNotFound {
-			t.Errorf("%q: %+v", source, r)
-		}
-		if r := c.Run(t, "kv", "cas", key, "new", "--if-value", value); r.Code != cli.ExitDone {
-			t.Errorf("%q: %+v", source, r)
-		}
+		c.Run(t, "kv", "get", key).Prints(t, value)
+		c.Run(t, "kv", "get", "K").Fails(t, cli.ExitNotFound)
+		c.Run(t, "kv", "cas", key, "new", "--if-value", value).Succeeds(t)
 	}
 }
 
@@ -305,9 +225,7 @@ func TestTimeoutIsForEachAnswer(t *testing.T) {
 			return nil
 		})
 		commands.Go(func() {
-			if r := c.Run(t, strings.Fields(line+" --timeout 5s")...); r.Code != cli.ExitDone || r.Stdout != want {
-				t.Errorf("%s: %+v, want %q", line, r, want)
-			}
+			c.Run(t, strings.Fields(line+" --timeout 5s")...).Prints(t, want)
 		})
 	}
 	commands.Wait()

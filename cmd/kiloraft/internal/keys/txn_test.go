@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"io"
 	"os"
 	"path/filepath"
@@ -174,35 +173,21 @@ func TestTxn(t *testing.T) {
 		return line[strings.LastIndexByte(line, ' ')+1:]
 	}
 	r := run("then\nput q/1 one\nput \"q/2 b\" \"\\x00\"\nput q/3 three\nget q/1")
-	if want := "\"then\" ran at revision " + revision(r) + "\n  put q/1\n  put \"q/2 b\"\n  put q/3\n  get q/1 = one\n"; r.Code != cli.ExitDone || r.Stdout != want {
-		t.Errorf("puts: %+v, want %q", r, want)
-	}
+	r.Prints(t, "\"then\" ran at revision "+revision(r)+"\n  put q/1\n  put \"q/2 b\"\n  put q/3\n  get q/1 = one\n")
 	first := revision(r)
 	const more = "if\nq/ .. q0 unchanged since REVISION\nthen\ndelete q/1\nscan q/ .. q0 limit 1\ndel-range q/3 ..\nelse\nget q/1\nget q/3\nscan .. keys-only"
 	r = run(strings.Replace(more, "REVISION", first, 1))
-	if want := "\"then\" ran at revision " + revision(r) + "\n  delete q/1\n  scan q/ .. q0: 1 key, and there are more\n    q/2 b\t\\x00\n  del-range q/3 ..: deleted 1 key\n"; r.Code != cli.ExitDone || r.Stdout != want {
-		t.Errorf("unchanged: %+v, want %q", r, want)
-	}
+	r.Prints(t, "\"then\" ran at revision "+revision(r)+"\n  delete q/1\n  scan q/ .. q0: 1 key, and there are more\n    q/2 b\t\\x00\n  del-range q/3 ..: deleted 1 key\n")
 	r = run(strings.Replace(more, "REVISION", first, 1))
-	if want := "\"else\" ran and wrote nothing\n  get q/1 absent\n  get q/3 absent\n  scan ..: 1 key\n    q/2 b\n"; r.Code != cli.ExitDone || r.Stdout != want {
-		t.Errorf("changed: %+v, want %q", r, want)
-	}
+	r.Prints(t, "\"else\" ran and wrote nothing\n  get q/1 absent\n  get q/3 absent\n  scan ..: 1 key\n    q/2 b\n")
 }
 
 // A batch whose conditions do not hold fails only if it has no else.
 func TestTxnWithoutElse(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore(), Stdin: "if\nlock absent\nthen\nput lock me"}
-	if r := c.Run(t, "txn"); r.Code != cli.ExitDone {
-		t.Errorf("the first: %+v", r)
-	}
-	if r := c.Run(t, "txn", "-"); r.Code != cli.ExitFailed || r.Stdout != "" || r.Stderr != "kiloraft: txn: a condition does not hold, and there is no \"else\"; nothing was written\n" {
-		t.Errorf("the second: %+v", r)
-	}
-	r := c.Run(t, "txn", "-o", "json")
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, []byte(r.Stdout)); err != nil || r.Code != cli.ExitFailed || compact.String() != `{"succeeded":false,"revision":0,"results":[]}` {
-		t.Errorf("-o json: %+v, %v", r, err)
-	}
+	c.Run(t, "txn").Succeeds(t)
+	c.Run(t, "txn", "-").Is(t, cli.ExitFailed, "", "kiloraft: txn: a condition does not hold, and there is no \"else\"; nothing was written\n")
+	c.Run(t, "txn", "-o", "json").IsJSON(t, cli.ExitFailed, `{"succeeded":false,"revision":0,"results":[]}`)
 }
 
 func TestTxnJSON(t *testing.T) {
@@ -221,10 +206,7 @@ func TestTxnJSON(t *testing.T) {
 		`{"kind":"get","key":"a","value":"1","revision":R},{"kind":"get","key":"b","value_base64":"/w==","revision":R},{"kind":"get","key":"c","value":null,"revision":null},`+
 		`{"kind":"scan","start":"","end":"b","rows":[{"key":"a","value":"1","revision":R}],"more":false},{"kind":"scan","start":"","end":"","rows":[{"key":"a","revision":R}],"more":true},`+
 		`{"kind":"delete","key":"c"},{"kind":"del-range","start":"d","end":"e","deleted":0}]}`, "R", output.Decimal(uint64(got.Revision)))
-	var compact bytes.Buffer
-	if err := json.Compact(&compact, []byte(r.Stdout)); err != nil || compact.String() != want {
-		t.Errorf("%s, %v; want\n%s", compact.String(), err, want)
-	}
+	r.IsJSON(t, cli.ExitDone, want)
 	// Errors name the file.
 	if err := os.WriteFile(file, []byte("then\nput a"), 0o600); err != nil {
 		t.Fatal(err)
@@ -232,14 +214,10 @@ func TestTxnJSON(t *testing.T) {
 	if r := c.Run(t, "txn", file); r.Code != cli.ExitUsage || !strings.HasPrefix(r.Stderr, "kiloraft: txn: "+file+": line 2: put has 1 argument") {
 		t.Errorf("a bad file: %+v", r)
 	}
-	if r := c.Run(t, "txn", file+".none"); r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, file+".none: no such file") {
-		t.Errorf("no file: %+v", r)
-	}
+	c.Run(t, "txn", file+".none").Fails(t, cli.ExitFailed, file+".none: no such file")
 	// What only the client library checks is an error of the batch.
 	c.Stdin = "then\nput a 1\ndelete a"
-	if r := c.Run(t, "txn"); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: txn: batch writes key \"a\" twice in one list\n" {
-		t.Errorf("a key written twice: %+v", r)
-	}
+	c.Run(t, "txn").Is(t, cli.ExitFailed, "", "kiloraft: txn: batch writes key \"a\" twice in one list\n")
 }
 
 // Ctrl-C ends a command that waits for its input, and nothing is written.

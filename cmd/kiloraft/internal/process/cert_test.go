@@ -44,17 +44,11 @@ func TestCertRecords(t *testing.T) {
 		t.Errorf("made %+v, %+v", node, ca)
 	}
 	r := clitest.Command{}.Run(t, "cert", "create-client", "alice", "--certs-dir", dir)
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "client.alice.key exists already; --overwrite replaces it\n") {
-		t.Errorf("made twice: %+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "client.alice.key exists already; --overwrite replaces it\n")
 	r = clitest.Command{}.Run(t, "cert", "create-client", "alice", "--certs-dir", dir, "--overwrite")
-	if r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "client       alice (role client)\nvalid until  2") || !strings.Contains(r.Stdout, "key          "+alice.Key+" (secret)\n") {
-		t.Errorf("made again: %+v", r)
-	}
+	r.Succeeds(t, "client       alice (role client)\nvalid until  2", "key          "+alice.Key+" (secret)\n")
 	away := filepath.Join(t.TempDir(), "n2")
-	if r := (clitest.Command{}).Run(t, "cert", "create-node", "n2", "--certs-dir", away, "--ca-dir", dir); r.Code != cli.ExitDone || !strings.Contains(r.Stdout, "node         n2\n") {
-		t.Errorf("an authority elsewhere: %+v", r)
-	}
+	clitest.Command{}.Run(t, "cert", "create-node", "n2", "--certs-dir", away, "--ca-dir", dir).Succeeds(t, "node         n2\n")
 	if _, err := os.Stat(filepath.Join(away, "ca.crt")); err != nil {
 		t.Error(err)
 	}

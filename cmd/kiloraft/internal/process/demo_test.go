@@ -65,12 +65,8 @@ func TestDemoExec(t *testing.T) {
 	if len(strings.Split(endpoints, ",")) != 2 || !strings.HasPrefix(endpoints, "127.0.0.1:") || path != self { // which is kiloraft.test
 		t.Errorf("the command saw endpoints %q, and kiloraft was %q", endpoints, path)
 	}
-	if r := c.Run(t, "demo", "--nodes", "1", "--exec", "kill -KILL $$"); r.Code != 128+9 {
-		t.Errorf("a command that was killed: %+v", r)
-	}
-	if r := c.Run(t, "demo", "--nodes", "1", "--exec", "true"); r.Code != cli.ExitDone || r.Stdout != "" || r.Stderr != "" {
-		t.Errorf("a command that is silent: %+v", r)
-	}
+	c.Run(t, "demo", "--nodes", "1", "--exec", "kill -KILL $$").Fails(t, 128+9)
+	c.Run(t, "demo", "--nodes", "1", "--exec", "true").Is(t, cli.ExitDone, "", "")
 }
 
 // The command of a secure demo gets the demo's certificates, not those in the environment.
@@ -79,17 +75,13 @@ func TestSecureDemo(t *testing.T) {
 	t.Setenv("KILORAFT_CERTS_DIR", "of-another-cluster")
 	t.Setenv("KILORAFT_CLIENT", "somebody")
 	r := clitest.Command{}.Run(t, "demo", "--nodes", "2", "--secure", "--exec", `ls "$KILORAFT_CERTS_DIR"; echo "client=$KILORAFT_CLIENT"`)
-	if r.Code != cli.ExitDone || r.Stdout != "ca.crt\nca.key\nclient.demo.crt\nclient.demo.key\nnode.crt\nnode.key\nclient=\n" || r.Stderr != "" {
-		t.Errorf("demo: %+v", r)
-	}
+	r.Is(t, cli.ExitDone, "ca.crt\nca.key\nclient.demo.crt\nclient.demo.key\nnode.crt\nnode.key\nclient=\n", "")
 	r = clitest.Command{}.Run(t, "demo", "--nodes", "1", "--exec", `echo "certs=$KILORAFT_CERTS_DIR"`)
-	if r.Code != cli.ExitDone || r.Stdout != "certs=\n" {
-		t.Errorf("a demo in plaintext: %+v", r)
-	}
+	r.Prints(t, "certs=\n")
 }
 
-// interruptDemo runs a demo of fake nodes, presses Ctrl-C when it has printed a text, and returns its output.
-func interruptDemo(t *testing.T, after string, wantCode int, flags ...string) string {
+// interruptDemo runs a demo of fake nodes, presses Ctrl-C when it has printed a text, and returns its result.
+func interruptDemo(t *testing.T, after string, wantCode int, flags ...string) clitest.Result {
 	t.Helper()
 	useFakeNodes(t, "fine")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -103,26 +95,18 @@ func interruptDemo(t *testing.T, after string, wantCode int, flags ...string) st
 	if code := cc.Run(ctx, Commands(cc, nil), append([]string{"demo"}, flags...)); code != wantCode {
 		t.Errorf("exit %d, want %d: %s", code, wantCode, stderr)
 	}
-	return stdout.String()
+	return clitest.Result{Code: wantCode, Stdout: stdout.String(), Stderr: stderr.String()}
 }
 
 func TestSecureDemoPrintsInstructions(t *testing.T) {
-	text := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone, "--nodes", "1", "--secure")
-	for _, want := range []string{"https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR=" + os.TempDir(), "/certs\n"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("no %q in\n%s", want, text)
-		}
-	}
+	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone, "--nodes", "1", "--secure")
+	r.Succeeds(t, "https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR="+os.TempDir(), "/certs\n")
 }
 
 func TestDemoUntilInterrupted(t *testing.T) {
-	text := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
-	for _, want := range []string{"kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
-		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:"} {
-		if !strings.Contains(text, want) {
-			t.Errorf("no %q in\n%s", want, text)
-		}
-	}
+	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
+	r.Succeeds(t, "kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
+		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:")
 }
 
 // The exit code is the command's own. The shell runs its trap after its child has ended, so the signal must reach the child, too.
@@ -133,9 +117,7 @@ func TestDemoInterruptedWhileACommandRuns(t *testing.T) {
 func TestDemoShowsWhyANodeFailed(t *testing.T) {
 	useFakeNodes(t, "broken")
 	r := clitest.Command{}.Run(t, "demo", "--nodes", "2", "--exec", "true")
-	if r.Code != cli.ExitFailed || !strings.Contains(r.Stderr, "node 2 has exited (exit status 1):\nkiloraft: start: store is broken on purpose\n") {
-		t.Errorf("demo: %+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "node 2 has exited (exit status 1):\nkiloraft: start: store is broken on purpose\n")
 }
 
 func TestLastLines(t *testing.T) {

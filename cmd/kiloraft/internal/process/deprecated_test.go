@@ -3,13 +3,10 @@
 package process
 
 import (
-	"context"
 	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
-	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/server"
 )
 
 func TestInitialShardsFlag(t *testing.T) {
@@ -25,12 +22,9 @@ func TestInitialShardsFlag(t *testing.T) {
 		{flags: "--initial-shards 0", code: cli.ExitUsage, stderr: "must be between 1 and"},
 		{variable: "1000000", code: cli.ExitUsage, stderr: "KILORAFT_INITIAL_SHARDS"},
 	} {
-		shards := 0
-		c := clitest.Command{Env: map[string]string{"KILORAFT_INITIAL_SHARDS": test.variable},
-			Commands: withServer(func(_ context.Context, c server.Config) error { shards = c.InitialShards; return nil })}
-		r := c.Run(t, strings.Fields("start --insecure --store d "+test.flags)...)
-		if r.Code != test.code || shards != test.shards || !strings.Contains(r.Stderr, test.stderr) || test.stderr == "" && r.Stderr != "" {
-			t.Errorf("%+v: %+v with %d shards", test, r, shards)
+		c, r := startConfig(t, map[string]string{"KILORAFT_INITIAL_SHARDS": test.variable}, strings.Fields("--insecure --store d "+test.flags)...)
+		if r.Code != test.code || c.InitialShards != test.shards || !strings.Contains(r.Stderr, test.stderr) || test.stderr == "" && r.Stderr != "" {
+			t.Errorf("%+v: %+v with %d shards", test, r, c.InitialShards)
 		}
 	}
 }

@@ -106,34 +106,24 @@ func TestStoreUnderANameWithCR(t *testing.T) {
 }
 
 func TestStartIsConfiguredByTheEnvironment(t *testing.T) {
-	var got server.Config
-	c := clitest.Command{
-		Env: map[string]string{"KILORAFT_STORE": "here", "KILORAFT_INSECURE": "true", "KILORAFT_MEMORY": "256MiB",
-			"KILORAFT_LISTEN": "127.0.0.1:9000", "KILORAFT_ADVERTISE": "localhost:9000", "KILORAFT_HTTP": "127.0.0.1:9001",
-			"KILORAFT_JOIN": "127.0.0.1:7400,[::1]:7402", "KILORAFT_LOG_LEVEL": "error", "KILORAFT_LOCALITY": "zone=a"},
-		Commands: withServer(func(_ context.Context, c server.Config) error { got = c; return nil }),
-	}
-	if r := c.Run(t, "start", "--listen", "127.0.0.1:9100"); r.Code != cli.ExitDone {
-		t.Fatal(r)
-	}
+	env := map[string]string{"KILORAFT_STORE": "here", "KILORAFT_INSECURE": "true", "KILORAFT_MEMORY": "256MiB",
+		"KILORAFT_LISTEN": "127.0.0.1:9000", "KILORAFT_ADVERTISE": "localhost:9000", "KILORAFT_HTTP": "127.0.0.1:9001",
+		"KILORAFT_JOIN": "127.0.0.1:7400,[::1]:7402", "KILORAFT_LOG_LEVEL": "error", "KILORAFT_LOCALITY": "zone=a"}
+	got, r := startConfig(t, env, "--listen", "127.0.0.1:9100")
+	r.Succeeds(t)
 	want := server.Config{Store: "here", Listen: "127.0.0.1:9100", Advertise: "localhost:9000", HTTP: "127.0.0.1:9001", Insecure: true,
 		MemoryBytes: 256 << 20, Join: []string{"127.0.0.1:7400", "[::1]:7402"}, Version: clitest.Build.String(),
 		Locality: "zone=a"}
-	got.Logger = nil
 	if fmt.Sprintf("%+v", got) != fmt.Sprintf("%+v", want) {
 		t.Errorf("the server was configured as\n%+v, want\n%+v", got, want)
 	}
 
-	c.Env["KILORAFT_MEMORY"] = "much"
-	if r := c.Run(t, "start"); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, "KILORAFT_MEMORY") {
-		t.Errorf("a bad variable: %+v", r)
-	}
+	env["KILORAFT_MEMORY"] = "much"
+	clitest.Command{Env: env}.Run(t, "start").Fails(t, cli.ExitUsage, "KILORAFT_MEMORY")
 }
 
 func TestBlanksInListsDoNotMatter(t *testing.T) {
-	var got server.Config
-	c := clitest.Command{Commands: withServer(func(_ context.Context, c server.Config) error { got = c; return nil })}
-	r := c.Run(t, "start", "--insecure", "--store", "d", "--join", "127.0.0.1:1, 127.0.0.1:2 ,127.0.0.1:3", "--locality", "region=eu, zone=a")
+	got, r := startConfig(t, nil, "--insecure", "--store", "d", "--join", "127.0.0.1:1, 127.0.0.1:2 ,127.0.0.1:3", "--locality", "region=eu, zone=a")
 	if r.Code != cli.ExitDone || !slices.Equal(got.Join, []string{"127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"}) || got.Locality != "region=eu,zone=a" {
 		t.Errorf("%+v: --join is %q, --locality %q", r, got.Join, got.Locality)
 	}
@@ -147,22 +137,16 @@ func TestStartEnds(t *testing.T) {
 		t.Errorf("interrupted: %+v", r)
 	}
 	failed := clitest.Command{Commands: withServer(func(context.Context, server.Config) error { return errors.New("store d belongs to another cluster") })}
-	if r := failed.Run(t, args...); r.Code != cli.ExitFailed || r.Stderr != "kiloraft: start: store d belongs to another cluster\n" {
-		t.Errorf("failed: %+v", r)
-	}
+	failed.Run(t, args...).Is(t, cli.ExitFailed, "", "kiloraft: start: store d belongs to another cluster\n")
 	refused := clitest.Command{Commands: withServer(func(context.Context, server.Config) error {
 		return fmt.Errorf("check: %w", &shard.InvalidError{Field: "--listen", Reason: "is odd"})
 	})}
-	if r := refused.Run(t, args...); r.Code != cli.ExitUsage || !strings.Contains(r.Stderr, "--listen is odd") {
-		t.Errorf("refused: %+v", r)
-	}
+	refused.Run(t, args...).Fails(t, cli.ExitUsage, "--listen is odd")
 }
 
 // TestInitOfANodeThatIsDown: init waits for a node that starts, and says in the end why it got no answer.
 func TestInitOfANodeThatIsDown(t *testing.T) {
 	dead := porttest.Reserve(t)
 	r := clitest.Command{}.Run(t, "init", "--timeout", "1s", "--endpoints", dead)
-	if r.Code != cli.ExitFailed || r.Stdout != "" || !strings.Contains(r.Stderr, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused") {
-		t.Errorf("%+v", r)
-	}
+	r.Fails(t, cli.ExitFailed, "timed out after 1s (--timeout): "+dead+" does not serve: connection refused")
 }
