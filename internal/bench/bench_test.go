@@ -104,6 +104,15 @@ func (s *fakeClient) Scan(_ context.Context, o client.ScanOptions) iter.Seq2[cli
 	}
 }
 
+func mustRun(t *testing.T, ctx context.Context, store Client, c Config) *Report {
+	t.Helper()
+	r, err := Run(ctx, store, c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
 // runUntil runs c until done reports true before an operation. Runs that end at a time would
 // measure nothing on a busy machine.
 func runUntil(t *testing.T, store *fakeClient, c Config, done func() bool) *Report {
@@ -115,11 +124,7 @@ func runUntil(t *testing.T, store *fakeClient, c Config, done func() bool) *Repo
 			cancel()
 		}
 	}
-	r, err := Run(ctx, store, c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return r
+	return mustRun(t, ctx, store, c)
 }
 
 // runOps runs c for n operations, including those of the load.
@@ -283,10 +288,7 @@ func TestOpenLoopCountsFromTheIntendedStart(t *testing.T) {
 	}
 	c := config(Put)
 	c.Clients, c.Rate, c.Duration = 1, 1000, 200*time.Millisecond
-	r, err := Run(context.Background(), store, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := mustRun(t, context.Background(), store, c)
 	// Half of the operations were due during the stall. Half of those waited for half of its length
 	// or longer.
 	if r.Latency.P95 < float64(stall.Milliseconds())/2 {
@@ -338,10 +340,7 @@ func TestInterrupt(t *testing.T) {
 		}
 		return ctx.Err()
 	}
-	r, err := Run(ctx, store, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := mustRun(t, ctx, store, c)
 	if !r.Interrupted || r.Ops == 0 || r.Errors != 0 {
 		t.Errorf("report: %+v", r)
 	}

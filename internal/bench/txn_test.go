@@ -110,10 +110,7 @@ func TestTxns(t *testing.T) {
 			}
 			c := config(Txn)
 			c.Distribution, c.Load = d, true
-			r, err := Run(ctx, store, c)
-			if err != nil {
-				t.Fatal(err)
-			}
+			r := mustRun(t, ctx, store, c)
 			if r.Txns == 0 || r.Ops != r.Txns || r.Errors != 0 || r.NotFound != 0 || *r.AttemptsPerTxn < 1 {
 				t.Errorf("report: %+v", r)
 			}
@@ -161,10 +158,7 @@ func TestAttemptsOfTxns(t *testing.T) {
 			cancel()
 		}
 	}
-	r, err := Run(ctx, store, c)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := mustRun(t, ctx, store, c)
 	var text strings.Builder
 	if err := r.WriteText(&text); err != nil {
 		t.Fatal(err)

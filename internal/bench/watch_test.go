@@ -70,11 +70,8 @@ func TestWatch(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			s := &watchedStore{eventDelay: time.Duration(c.delayMillis) * time.Millisecond, extraCopies: c.extraCopies, watches: map[chan shard.Revision][]byte{}}
-			r, err := Run(t.Context(), s, Config{Workload: Watch, Watchers: c.watchers, WatchKeys: c.keys, Clients: 1, Keys: 10, Distribution: Sequential,
+			r := mustRun(t, t.Context(), s, Config{Workload: Watch, Watchers: c.watchers, WatchKeys: c.keys, Clients: 1, Keys: 10, Distribution: Sequential,
 				Warmup: 100 * time.Millisecond, Duration: time.Second, Timeout: time.Second})
-			if err != nil {
-				t.Fatal(err)
-			}
 			if (r.Errors > 0) != (c.failure != "") || !strings.Contains(strings.Join(r.FirstErrors, ";"), c.failure) {
 				t.Errorf("%s: %d errors: %q", name, r.Errors, r.FirstErrors)
 			}

@@ -311,12 +311,9 @@ func replicaOn(sh *pb.ShardInfo, node uint64) *pb.Replica {
 }
 
 func replicaNodes(sh *pb.ShardInfo) string {
-	text := "nodes"
-	for i, m := range sh.Descriptor_.Replicas {
-		if i > 0 {
-			text += ","
-		}
-		text += fmt.Sprintf(" %d", m.Node)
+	var nodes []uint64
+	for _, m := range sh.Descriptor_.Replicas {
+		nodes = append(nodes, m.Node)
 	}
-	return text
+	return "nodes " + words.List(nodes)
 }

@@ -39,10 +39,7 @@ func (c *benchRun) removes() bool { return c.Writes() && !c.keep && !c.Load }
 func Command(cc *cli.Context) *cobra.Command {
 	c := benchRun{Config: bench.Config{Prefix: benchPrefix}}
 	distribution := string(bench.Uniform)
-	names := make([]string, len(bench.Workloads))
-	for i, w := range bench.Workloads {
-		names[i] = string(w)
-	}
+	names := output.ConvertAll(bench.Workloads, func(w bench.Workload) string { return string(w) })
 	valueSize := cli.BytesFlag(256)
 	cmd := &cobra.Command{
 		Use:   "bench WORKLOAD",

@@ -48,8 +48,7 @@ func (cc *Context) Credentials() (credentials.TransportCredentials, error) {
 		return certs.Plaintext(), nil
 	}
 	source, err := certs.OpenClient(cc.Global.CertsDir, cc.Global.client, cc.Logger("warn"))
-	var several *certs.SeveralClientsError
-	if errors.As(err, &several) {
+	if _, ok := errors.AsType[*certs.SeveralClientsError](err); ok {
 		return nil, Usagef("--client is missing: %v", err)
 	}
 	if err != nil {

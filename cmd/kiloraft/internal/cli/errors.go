@@ -76,8 +76,7 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 		return ExitUsage
 	}
 	name := commandName(cmd)
-	var operation *OperationError
-	if errors.As(err, &operation) {
+	if _, ok := errors.AsType[*OperationError](err); ok {
 		name = cmd.Root().Name()
 	}
 	cc.PrintMessage("%s: %s", name, cc.NameVariables(cc.ErrorText(err)))
@@ -110,8 +109,7 @@ func commandName(cmd *cobra.Command) string {
 // the flag to change after a timeout.
 func (cc *Context) ErrorText(err error) string {
 	text := err.Error()
-	var failure *VerbatimError
-	if errors.As(err, &failure) {
+	if _, ok := errors.AsType[*VerbatimError](err); ok {
 		return text
 	}
 	switch {
@@ -158,12 +156,10 @@ func (e *VerbatimError) Error() string { return e.Text }
 // WithoutOperation removes the name that the client library gives the operation from err: the
 // command adds its own.
 func WithoutOperation(err error) error {
-	var named *client.OpError
-	if errors.As(err, &named) {
+	if named, ok := errors.AsType[*client.OpError](err); ok {
 		return named.Err
 	}
-	var ofLease *client.LeaseError
-	if errors.As(err, &ofLease) {
+	if ofLease, ok := errors.AsType[*client.LeaseError](err); ok {
 		return ofLease.Err
 	}
 	return err

@@ -115,13 +115,8 @@ type ChoiceFlag struct {
 	Choices []string
 }
 
-func (f *ChoiceFlag) String() string {
-	if f.Value == nil {
-		return ""
-	}
-	return *f.Value
-}
-func (f *ChoiceFlag) Type() string { return "string" }
+func (f *ChoiceFlag) String() string { return *f.Value }
+func (f *ChoiceFlag) Type() string   { return "string" }
 func (f *ChoiceFlag) Set(s string) error {
 	if s = strings.ToLower(input.Clean(s)); !slices.Contains(f.Choices, s) {
 		return Usagef("must be %s", words.Join(f.Choices, "or"))

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -43,10 +44,7 @@ func (cc *Context) help(cmd *cobra.Command, _ []string) {
 	if w := output.TerminalWidth(cmd.OutOrStdout()); w > 0 {
 		width = min(width, w)
 	}
-	long := cmd.Long
-	if long == "" {
-		long = cmd.Short + "."
-	}
+	long := cmp.Or(cmd.Long, cmd.Short+".")
 	fmt.Fprintf(&b, "%s\n", output.Wrap(strings.TrimSpace(long), width))
 	if cmd.Example != "" {
 		fmt.Fprintf(&b, "\nExamples:\n%s\n", foldCommands(cmd.Example, width))

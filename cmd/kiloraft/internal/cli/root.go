@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -78,10 +79,7 @@ func (cc *Context) prepare(cmd *cobra.Command, _ []string) error {
 
 // Group returns a command that only has subcommands.
 func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
-	names := make([]string, len(commands))
-	for i, c := range commands {
-		names[i] = c.Name()
-	}
+	names := output.ConvertAll(commands, (*cobra.Command).Name)
 	group := &cobra.Command{Use: use, Short: short, Long: short + ".", Args: refuseUnknownCommand,
 		RunE: func(*cobra.Command, []string) error {
 			return Usagef("a subcommand is missing: %s", words.Join(names, "or"))

@@ -1,9 +1,12 @@
 package cluster
 
 import (
+	"context"
+
 	"github.com/spf13/cobra"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 )
 
 // Commands returns the commands that show and change a cluster, in the order in which help lists them.
@@ -24,5 +27,16 @@ func Commands(cc *cli.Context) []*cobra.Command {
 		cli.Group("settings", "List and change the cluster's settings",
 			settingsListCommand(cc), settingsGetCommand(cc), settingsSetCommand(cc)),
 		cli.Group("upgrade", "Show and finalize an upgrade of the cluster", upgradeStatusCommand(cc), upgradeFinalizeCommand(cc)),
+	}
+}
+
+// withID gives run the ID that is the command's argument. what and list are those of cli.ParseID.
+func withID(what, list string, run func(context.Context, *connection.Conn, uint64) error) func(context.Context, *connection.Conn, []string) error {
+	return func(ctx context.Context, c *connection.Conn, args []string) error {
+		id, err := cli.ParseID(args[0], what, list)
+		if err != nil {
+			return err
+		}
+		return run(ctx, c, id)
 	}
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,10 +54,7 @@ func (n *nodeRecord) stateText() string {
 	if !n.Live && (n.State == "draining" || n.State == "decommissioning") {
 		text = n.State + ", " + text
 	}
-	if text == "" {
-		return "–"
-	}
-	return text
+	return cmp.Or(text, "–")
 }
 
 // writeNodeTable writes nodes in columns. Only a node itself knows its figures: for one that
@@ -101,11 +99,7 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft node show 2
   kiloraft node show 2 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
-		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-			id, err := cli.ParseID(args[0], "a node", "node list")
-			if err != nil {
-				return err
-			}
+		RunE: cc.RunOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 			response, err := c.ListNodes(ctx)
 			if err != nil {
 				return err
@@ -117,7 +111,7 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 				}
 			}
 			return fmt.Errorf("there is no node %d; `kiloraft node list` shows all nodes", id)
-		}),
+		})),
 	}
 }
 
@@ -149,11 +143,7 @@ func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 	}
 	undo := cmd.Flags().Bool("undo", false, "end the draining: let the node have leaders and replicas again")
 	dryRun := cli.AddDryRunFlag(cmd)
-	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-		id, err := cli.ParseID(args[0], "a node", "node list")
-		if err != nil {
-			return err
-		}
+	cmd.RunE = cc.WaitOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DrainNode, &kiloraftpb.DrainNodeRequest{Node: id, Undo: *undo, DryRun: *dryRun})
 		switch {
 		case err != nil:
@@ -173,7 +163,7 @@ func nodeDrainCommand(cc *cli.Context) *cobra.Command {
 			return fmt.Errorf("node %d leads no shard any more, but may still be needed: %w", id, err)
 		}
 		return printOperation(cc, op, fmt.Sprintf("node %d is drained: it leads no shard and can be stopped", id))
-	})
+	}))
 	return cmd
 }
 
@@ -188,16 +178,12 @@ func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.ArgumentNames(1, "ID"),
 	}
 	dryRun := cli.AddDryRunFlag(cmd)
-	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-		id, err := cli.ParseID(args[0], "a node", "node list")
-		if err != nil {
-			return err
-		}
+	cmd.RunE = cc.WaitOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DecommissionNode, &kiloraftpb.DecommissionNodeRequest{Node: id, DryRun: *dryRun})
 		if err != nil {
 			return err
 		}
 		return finishOperation(ctx, cc, c, response, *dryRun, fmt.Sprintf("node %d has no replicas left and is no longer part of the cluster", id))
-	})
+	}))
 	return cmd
 }

@@ -103,17 +103,13 @@ func opsShowCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft ops show 1
   kiloraft ops show 1 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
-		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-			id, err := cli.ParseID(args[0], "an operation", "ops list")
-			if err != nil {
-				return err
-			}
+		RunE: cc.RunOnCluster(withID("an operation", "ops list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 			op, err := operation(ctx, c, id)
 			if err != nil {
 				return err
 			}
 			return printOperation(cc, op, "")
-		}),
+		})),
 	}
 }
 
@@ -128,17 +124,13 @@ func opsCancelCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft ops cancel 1
   kiloraft ops cancel 1 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
-		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
-			id, err := cli.ParseID(args[0], "an operation", "ops list")
-			if err != nil {
-				return err
-			}
+		RunE: cc.RunOnCluster(withID("an operation", "ops list", func(ctx context.Context, c *connection.Conn, id uint64) error {
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.CancelOperation, &kiloraftpb.CancelOperationRequest{Id: id})
 			if err != nil {
 				return err
 			}
 			return printOperation(cc, response.GetOperation(), "")
-		}),
+		})),
 	}
 }
 
@@ -175,20 +167,15 @@ func finishOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, r
 	if dryRun {
 		return printForecast(cc, response.GetForecast())
 	}
-	return waitForOperation(ctx, cc, c, response.GetOperation(), doneText)
-}
-
-// operationPollInterval is the time between two requests for an operation.
-const operationPollInterval = 200 * time.Millisecond
-
-// waitForOperation waits until an operation has ended, and prints doneText.
-func waitForOperation(ctx context.Context, cc *cli.Context, c *connection.Conn, op *kiloraftpb.Operation, doneText string) error {
-	op, err := awaitOperation(ctx, cc, c, op)
+	op, err := awaitOperation(ctx, cc, c, response.GetOperation())
 	if err != nil {
 		return err
 	}
 	return printOperation(cc, op, doneText)
 }
+
+// operationPollInterval is the time between two requests for an operation.
+const operationPollInterval = 200 * time.Millisecond
 
 // awaitOperation waits until an operation is done, and shows its progress on standard error. The
 // operation is recorded in the cluster: it continues if ctx ends, or if the cluster does not answer

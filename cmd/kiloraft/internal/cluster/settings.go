@@ -124,8 +124,7 @@ func settingsSetCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.ArgumentNames(2, "NAME", "VALUE"),
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, args []string) error {
 			response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.SetSetting, newSetSettingRequest(args[0], args[1]))
-			var invalid *shard.InvalidError
-			if errors.As(err, &invalid) {
+			if invalid, ok := errors.AsType[*shard.InvalidError](err); ok {
 				return cli.Usagef("%v", invalid)
 			}
 			if err != nil {

@@ -1,6 +1,7 @@
 package debug
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -278,14 +279,8 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 
 // replicaIDsText lists replicas with their IDs: "4 on node 1, 5 on node 2".
 func replicaIDsText(replicas []cluster.ReplicaRecord) string {
-	var texts []string
-	for _, r := range replicas {
-		texts = append(texts, fmt.Sprintf("%d on node %d", r.Replica, r.Node))
-	}
-	if len(texts) == 0 {
-		return "–"
-	}
-	return strings.Join(texts, ", ")
+	texts := output.ConvertAll(replicas, func(r cluster.ReplicaRecord) string { return fmt.Sprintf("%d on node %d", r.Replica, r.Node) })
+	return cmp.Or(words.List(texts), "–")
 }
 
 // confirmRecovery fails if the plan is refused, or if the user does not want it. destroyed is the user's word that

@@ -42,8 +42,7 @@ func parseTxnJSON(text []byte) (client.BatchRequest, error) {
 	}
 	var whole json.RawMessage
 	if err := json.Unmarshal(text, &whole); err != nil {
-		var syntax *json.SyntaxError
-		if errors.As(err, &syntax) {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 			err = fmt.Errorf("line %d: %w", 1+bytes.Count(text[:syntax.Offset], []byte("\n")), err)
 		}
 		return client.BatchRequest{}, err
@@ -82,18 +81,8 @@ func txnCompareOf(kind string, element json.RawMessage) (c client.Compare, err e
 	var on txnKeyRecord
 	switch kind {
 	case "value":
-		var x struct {
-			txnKeyRecord
-			txnValueInput
-		}
-		if err := unmarshalStrictly(element, &x); err != nil {
-			return c, err
-		}
-		value, err := x.bytes()
-		if err != nil {
-			return c, err
-		}
-		on, c.If = x.txnKeyRecord, client.IfValue(value)
+		key, value, err := txnKeyAndValue(element)
+		return client.Compare{Key: key, If: client.IfValue(value)}, err
 	case "revision":
 		var x struct {
 			txnKeyRecord
@@ -140,18 +129,7 @@ func txnCompareOf(kind string, element json.RawMessage) (c client.Compare, err e
 func txnOperationOf(kind string, element json.RawMessage) (client.BatchOp, error) {
 	switch kind {
 	case "put":
-		var x struct {
-			txnKeyRecord
-			txnValueInput
-		}
-		if err := unmarshalStrictly(element, &x); err != nil {
-			return client.BatchOp{}, err
-		}
-		value, err := x.bytes()
-		if err != nil {
-			return client.BatchOp{}, err
-		}
-		key, err := txnKey(x.Key)
+		key, value, err := txnKeyAndValue(element)
 		return client.PutOp(key, value), err
 	case "get", "delete":
 		var x txnKeyRecord
@@ -191,6 +169,22 @@ func txnOperationOf(kind string, element json.RawMessage) (client.BatchOp, error
 	return client.BatchOp{}, fmt.Errorf("kind is %q and must be put, get, delete, scan or del-range", kind)
 }
 
+// txnKeyAndValue returns the key and the value of an element that has nothing else.
+func txnKeyAndValue(element json.RawMessage) (key, value []byte, err error) {
+	var x struct {
+		txnKeyRecord
+		txnValueInput
+	}
+	if err := unmarshalStrictly(element, &x); err != nil {
+		return nil, nil, err
+	}
+	if value, err = x.bytes(); err != nil {
+		return nil, nil, err
+	}
+	key, err = txnKey(x.Key)
+	return key, value, err
+}
+
 func (x *txnValueInput) bytes() (value []byte, err error) {
 	switch {
 	case x.Value != nil && x.ValueBase64 != nil:
@@ -216,8 +210,7 @@ func unmarshalStrictly(text []byte, record any) error {
 
 // plainJSONError returns an error of valid JSON without Go's words.
 func plainJSONError(err error) error {
-	var wrong *json.UnmarshalTypeError
-	if errors.As(err, &wrong) {
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		want := "a whole number"
 		switch wrong.Type.Kind() {
 		case reflect.String:
