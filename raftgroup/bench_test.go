@@ -3,12 +3,12 @@ package raftgroup
 import (
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,7 +21,7 @@ func BenchmarkReads(b *testing.B) {
 	for id := shard.ID(1); id <= groups; id++ {
 		c.put(id, "k=v")
 	}
-	before, cpu := c.totals(), cpuTime(b)
+	before, cpu := c.totals(), cputest.Used()
 	var next atomic.Int64
 	var all sync.WaitGroup
 	b.ResetTimer()
@@ -41,21 +41,12 @@ func BenchmarkReads(b *testing.B) {
 	b.StopTimer()
 	after := c.totals()
 	ops := float64(b.N)
-	b.ReportMetric(float64(cpuTime(b)-cpu)/float64(time.Microsecond)/ops, "cpu-us/op")
+	b.ReportMetric(float64(cputest.Used()-cpu)/float64(time.Microsecond)/ops, "cpu-us/op")
 	b.ReportMetric(ops/b.Elapsed().Seconds(), "ops/s")
 	b.ReportMetric(float64(after.GroupsInRounds-before.GroupsInRounds)/float64(after.Rounds-before.Rounds), "groups/round")
 	b.ReportMetric(float64(after.Rounds-before.Rounds)/ops, "rounds/op")
 	b.ReportMetric(float64(after.Messages-before.Messages)/ops, "messages/op")
 	b.ReportMetric(ops/float64(max(1, after.ReadIndexes-before.ReadIndexes)), "ops/readindex")
-}
-
-// cpuTime returns the processor time that the process has used.
-func cpuTime(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 func (c *trio) totals() (sum HostStats) {
@@ -77,11 +68,11 @@ func BenchmarkIdle(b *testing.B) {
 	for id := shard.ID(1); id <= 1000; id++ {
 		c.leader(id)
 	}
-	cpu := cpuTime(b)
+	cpu := cputest.Used()
 	b.ResetTimer()
 	for range b.N {
 		time.Sleep(100 * time.Millisecond)
 	}
 	b.StopTimer()
-	b.ReportMetric(float64(cpuTime(b)-cpu)/float64(b.Elapsed())*1000, "cpu-ms/s")
+	b.ReportMetric(float64(cputest.Used()-cpu)/float64(b.Elapsed())*1000, "cpu-ms/s")
 }

@@ -41,12 +41,14 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport"}},
 	"internal/lint":         {},
-	"internal/porttest":     {imports: []string{"internal/child"}},
+	"internal/cputest":      {},
+	"internal/porttest":     {imports: []string{"internal/child"}, importers: []string{"test/releases"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
 	// Programs that start nodes as their children.
-	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/chaos", "test/elastic", "test/compare"}},
-	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare"}},
+	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/chaos", "test/elastic", "test/compare"}},
+	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
 	// Programs and tests that use a cluster of real processes.
+	"test/standin": {imports: []string{"internal/child"}},
 	"test/e2e":     {},
 	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion", "internal/words"}},
 	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard", "internal/words"}},

@@ -2,10 +2,10 @@ package transport
 
 import (
 	"runtime"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/hosttest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -76,24 +76,15 @@ func BenchmarkFrames(b *testing.B) {
 		time.Sleep(time.Millisecond)
 	}
 	b.ReportAllocs()
-	began := processorTime()
+	began := cputest.Used()
 	b.ResetTimer()
 	<-ends
-	b.ReportMetric(float64(processorTime()-began)/float64(b.N), "cpu-ns/op")
+	b.ReportMetric(float64(cputest.Used()-began)/float64(b.N), "cpu-ns/op")
 }
 
 var payloadOfFrame = make([]byte, 300)
 
 func appendPayload(frame []byte) []byte { return append(frame, payloadOfFrame...) }
-
-// processorTime returns the processor time that this process has used.
-func processorTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 // echoReceiver answers each of the first frames.
 type echoReceiver struct {

@@ -7,10 +7,10 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
@@ -26,11 +26,11 @@ func BenchmarkWritePath(b *testing.B) {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
 			p := startWritePath(b, 48)
 			p.run(b, callers, 20_000) // the memtables are not empty, and all buffers have their size
-			before, cpu := p.totals(), cpuTime(b)
+			before, cpu := p.totals(), cputest.Used()
 			b.ResetTimer()
 			p.run(b, callers, b.N)
 			b.StopTimer()
-			after, cpuAfter := p.totals(), cpuTime(b)
+			after, cpuAfter := p.totals(), cputest.Used()
 			entries := float64(after.entries - before.entries)
 			per := func(n, before uint64) float64 { return float64(n-before) / entries }
 			b.ReportMetric(float64(cpuAfter-cpu)/float64(time.Microsecond)/entries, "cpu-us/entry")
@@ -206,13 +206,4 @@ func (p *writePath) totals() (sum writePathTotals) {
 	runtime.ReadMemStats(&m)
 	sum.allocations = m.Mallocs
 	return sum
-}
-
-// cpuTime returns the processor time that the process has used.
-func cpuTime(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

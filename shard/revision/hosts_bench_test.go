@@ -8,7 +8,6 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
@@ -241,15 +241,6 @@ func followers(b *testing.B, nodes []*metaNode) (others []*metaNode) {
 	return others
 }
 
-// processCPU returns the CPU time of all nodes so far.
-func processCPU(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 // BenchmarkAllocationsBetweenHosts measures how fast one leader of the meta shard allocates
 // to the two other nodes. Each has a number of writers that always wait for a revision.
 // Requests and answers are datagrams among the messages of real hosts. An operation is one
@@ -278,7 +269,7 @@ func BenchmarkAllocationsBetweenHosts(b *testing.B) {
 				running.Store(int64(len(others)))
 				over := make(chan struct{})
 				b.ResetTimer()
-				cpu := processCPU(b)
+				cpu := cputest.Used()
 				for _, n := range others {
 					waiting, round := 0, func() {}
 					last := shard.Revision(0)
@@ -308,7 +299,7 @@ func BenchmarkAllocationsBetweenHosts(b *testing.B) {
 				}
 				<-over
 				b.StopTimer()
-				b.ReportMetric(float64((processCPU(b)-cpu).Microseconds())/float64(b.N), "cpu-µs/request")
+				b.ReportMetric(float64((cputest.Used()-cpu).Microseconds())/float64(b.N), "cpu-µs/request")
 				if err := failed.Load(); err != nil {
 					b.Fatal(*err)
 				}

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
 
+	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/etcd/cli"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -31,22 +32,20 @@ type cluster struct {
 type node struct {
 	id      int
 	address string
-	log     *os.File
-	cmd     *exec.Cmd // nil while it is down
+	release func() // frees the address
+	log     string
+	process *subprocess.Process // nil while it is down
 }
 
 // create starts the nodes, and returns when all shards are replicated. Call stop after an error, too.
 func (c *cluster) create(ctx context.Context) error {
 	for id := 1; id <= clusterNodes; id++ {
-		address, err := cli.ReservePort("127.0.0.2")
+		address, release, err := child.HoldPort()
 		if err != nil {
 			return err
 		}
-		log, err := os.Create(fmt.Sprintf("%s.node%d.log", c.logPrefix, id))
-		if err != nil {
-			return err
-		}
-		n := &node{id: id, address: address, log: log}
+		n := &node{id: id, address: address, release: release, log: fmt.Sprintf("%s.node%d.log", c.logPrefix, id)}
+		_ = os.Remove(n.log) // of an earlier run
 		c.nodes = append(c.nodes, n)
 		if err := c.start(n); err != nil {
 			return err
@@ -63,38 +62,34 @@ func (c *cluster) create(ctx context.Context) error {
 	return nil
 }
 
-func (c *cluster) start(n *node) error {
-	cmd := command(context.Background(), c.binary, "start", "--insecure", "--memory=64MiB", "--http=", "--listen", n.address, "--store", filepath.Join(c.dir, fmt.Sprint("store", n.id)))
+func (c *cluster) start(n *node) (err error) {
+	cmd := subprocess.Command(context.Background(), c.binary, "start", "--insecure", "--memory=64MiB", "--http=", "--listen", n.address, "--store", filepath.Join(c.dir, fmt.Sprint("store", n.id)))
 	if n.id > 1 {
 		cmd.Args = append(cmd.Args, "--join", c.nodes[0].address)
 	}
-	cmd.Stdout, cmd.Stderr = n.log, n.log
 	cmd.SysProcAttr.Setpgid = true // keeps Ctrl-C from the node: stop ends it
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	n.cmd = cmd
-	return nil
+	n.process, err = subprocess.Start(cmd, n.log)
+	return err
 }
 
 // kill returns an error if the node has ended by itself.
 func (n *node) kill() error {
-	cmd := n.cmd
-	if cmd == nil {
+	p := n.process
+	if p == nil {
 		return nil
 	}
-	n.cmd = nil
-	_ = cmd.Process.Kill()
-	_ = cmd.Wait() // ProcessState has the result
-	if cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
-		return fmt.Errorf("node %d has ended by itself (%v); see %s", n.id, cmd.ProcessState, n.log.Name())
+	n.process = nil
+	p.Kill()
+	if p.State().Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
+		return fmt.Errorf("node %d has ended by itself (%v); see %s", n.id, p.State(), n.log)
 	}
 	return nil
 }
 
 func (c *cluster) stop() (err error) {
 	for _, n := range c.nodes {
-		err = errors.Join(err, n.kill(), n.log.Close())
+		err = errors.Join(err, n.kill())
+		n.release()
 	}
 	return err
 }

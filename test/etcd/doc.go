@@ -7,6 +7,6 @@
 // its own folder, and needs Linux.
 //
 // This is a module of its own, so that Kiloraft does not depend on etcd's server. The folder kubernetes is another one,
-// because it replaces etcd's server with a stand-in. Both use the main module's versions of shared packages, which are then
-// compiled only once.
+// because it replaces etcd's server with a stand-in. Both require the main module and use its versions of shared packages,
+// which are then compiled only once.
 package main

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"text/tabwriter"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // config holds the flags, and the environment variables that the suites read, too.
@@ -103,16 +105,9 @@ func forgetClusters() {
 	}
 }
 
-// command returns a command that ends with ctx or with this process.
-func command(ctx context.Context, name string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	return cmd
-}
-
 // output runs a command and returns its standard output. An error includes its standard error.
 func output(ctx context.Context, name string, args ...string) ([]byte, error) {
-	cmd := command(ctx, name, args...)
+	cmd := subprocess.Command(ctx, name, args...)
 	text, err := cmd.Output()
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		err = fmt.Errorf("%v: %w: %s", cmd, err, exit.Stderr)

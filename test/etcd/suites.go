@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // suite is a program with tests, and the servers that it gets.
@@ -54,7 +56,7 @@ func goTests(module, pkg string, flags ...string) builder {
 	return func(ctx context.Context, c *config) (*exec.Cmd, error) {
 		binary := filepath.Join(c.bin, filepath.Base(pkg)+".test")
 		_, err := output(ctx, "go", append([]string{"test", "-C", module, "-trimpath", "-vet=off", "-c", "-o", binary, pkg}, flags...)...)
-		return command(ctx, binary, "-test.v", "-test.timeout=30m", "-test.run="+c.only, fmt.Sprint("-test.short=", c.short)), err
+		return subprocess.Command(ctx, binary, "-test.v", "-test.timeout=30m", "-test.run="+c.only, fmt.Sprint("-test.short=", c.short)), err
 	}
 }
 
@@ -93,8 +95,8 @@ func migrationTests(ctx context.Context, c *config) (*exec.Cmd, error) {
 
 func pythonTests(ctx context.Context, _ *config) (*exec.Cmd, error) {
 	for _, python := range []string{"python3", "/usr/bin/python3"} {
-		if command(ctx, python, "-c", "import etcd3").Run() == nil {
-			return command(ctx, python, "-u", "python/client_test.py"), nil
+		if subprocess.Command(ctx, python, "-c", "import etcd3").Run() == nil {
+			return subprocess.Command(ctx, python, "-u", "python/client_test.py"), nil
 		}
 	}
 	return nil, errors.New("python3 lacks the module etcd3; on Debian, run `apt-get install python3-etcd3`")

@@ -10,9 +10,10 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // job is one run of a worker process.
@@ -80,24 +81,14 @@ func runJob(t *testing.T, j *job) (r result, err error) {
 	if j.Timeline {
 		cfg.OnTimeline = func(timeline string) { r.Timeline = timeline }
 	}
-	began := cpuTime()
+	began := cputest.Used()
 	report, err := Run(cfg)
-	r.Report, r.CPUTime = report, cpuTime()-began
+	r.Report, r.CPUTime = report, cputest.Used()-began
 	var f *Failure
 	if errors.As(err, &f) {
 		r.Phase, r.Timeline, err = f.Phase, f.Timeline, f.Err
 	}
 	return r, err
-}
-
-// cpuTime returns the processor time that the process has used. Unlike real time it does not
-// depend on the machine's other load.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // contains reports whether a text contains one of several parts, separated by bars.

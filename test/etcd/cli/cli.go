@@ -3,12 +3,12 @@ package cli
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const timeout = time.Minute
@@ -22,16 +22,12 @@ func Run(ctx context.Context, endpoints string, v any, args ...any) error {
 		words = append(words, fmt.Sprint(a))
 	}
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
-		var stderr strings.Builder
-		cmd := exec.CommandContext(ctx, os.Getenv("KILORAFT"), words...)
-		cmd.Stderr = &stderr
-		switch text, err := cmd.Output(); {
-		case err == nil && v == nil:
-			return nil
-		case err == nil:
-			return json.Unmarshal(text, v)
-		case !strings.Contains(stderr.String(), "is not ready for this") || time.Since(began) > timeout:
-			return fmt.Errorf("%v: %w: %s", cmd, err, &stderr)
+		cmd := subprocess.Command(ctx, os.Getenv("KILORAFT"), words...)
+		switch o := subprocess.Run(cmd); {
+		case o.Code == 0:
+			return o.Decode(v)
+		case !strings.Contains(o.Stderr, "is not ready for this") || time.Since(began) > timeout:
+			return fmt.Errorf("%v: exit code %d: %s", cmd, o.Code, o.Stderr)
 		}
 	}
 }

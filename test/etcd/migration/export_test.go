@@ -52,7 +52,7 @@ func TestMakeMirror(t *testing.T) {
 		eventually(t, "the copy", func() bool { return target.has(before) })
 		source.do(clientv3.OpDelete(before), clientv3.OpPut(after, "v"))
 		eventually(t, "the change", func() bool { return target.has(after) })
-		p.kill()
+		p.Kill()
 		checkSame(t, source.content(false), target.content(false))
 	}
 }

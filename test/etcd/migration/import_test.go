@@ -13,6 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // following returns an import that has caught up.
@@ -100,7 +102,7 @@ func TestALostLeaseFailsTheImport(t *testing.T) {
 func TestImportOutlastsOutageAndCompaction(t *testing.T) {
 	source, target, p := following(t, 4)
 	untouched := target.keys("lock/9")[0].ModRevision
-	source.kill()
+	source.Kill()
 	p.says("trying again")
 	p.signal(syscall.SIGSTOP)
 	source = connect(start(t, "etcd", source.cmd.Args[1:]...), source.address, nil)
@@ -120,14 +122,14 @@ func TestImportOutlastsOutageAndCompaction(t *testing.T) {
 
 func TestNoFinishWithoutTheSource(t *testing.T) {
 	source, _, p := following(t, 1, "--timeout=3s")
-	source.kill()
+	source.Kill()
 	p.signal(os.Interrupt)
 	p.exits(1, "etcd does not answer", "incomplete")
 }
 
 func TestImportAfterACrash(t *testing.T) {
 	source, target, p := following(t, 4)
-	p.kill()
+	p.Kill()
 	source.delete("again")
 	target.put("foreign", "", clientv3.WithLease(target.grant(600)))
 	target.importEtcd("--endpoints", source.address).exits(1, "not empty", "--replace", "no key was changed")
@@ -139,7 +141,7 @@ func TestImportAfterACrash(t *testing.T) {
 
 func TestInterruptedBeforeItHasCaughtUp(t *testing.T) {
 	t.Parallel()
-	silent := must(net.Listen("tcp", freeAddress()))
+	silent := must(net.Listen("tcp", porttest.Reserve(t)))
 	defer silent.Close()
 	p := startKiloraft(t, 1).importEtcd("--endpoints", silent.Addr().String())
 	defer must(silent.Accept()).Close()
@@ -167,8 +169,8 @@ func TestKeysAboveTheLimits(t *testing.T) {
 
 func TestSourceWithTLSAndUser(t *testing.T) {
 	t.Parallel()
-	dir, address, ctx := filepath.Join(t.TempDir(), "certs"), freeAddress(), t.Context()
-	for _, command := range []string{"create-ca", "create-node 127.0.0.3", "create-client app"} {
+	dir, address, ctx := filepath.Join(t.TempDir(), "certs"), porttest.Reserve(t), t.Context()
+	for _, command := range []string{"create-ca", "create-node 127.0.0.1", "create-client app"} {
 		start(t, "kiloraft", append(strings.Fields("cert "+command), "--certs-dir", dir)...).exits(0)
 	}
 	files := transport.TLSInfo{TrustedCAFile: dir + "/ca.crt", CertFile: dir + "/client.app.crt", KeyFile: dir + "/client.app.key"}

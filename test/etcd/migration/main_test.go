@@ -13,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -21,7 +20,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/kiloraft/kiloraft/test/etcd/cli"
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 func must[T any](v T, err error) T {
@@ -42,9 +42,9 @@ func eventually(t *testing.T, what string, holds func() bool) {
 
 // process is a program that is killed at the end of the test.
 type process struct {
+	*subprocess.Process
 	t   *testing.T
 	cmd *exec.Cmd
-	log string
 }
 
 func start(t *testing.T, program string, args ...string) *process {
@@ -56,42 +56,29 @@ func start(t *testing.T, program string, args ...string) *process {
 	if program == "kiloraft" {
 		path = os.Getenv("KILORAFT")
 	}
-	p := &process{t, exec.Command(path, args...), filepath.Join(t.TempDir(), "log")}
-	log := must(os.Create(p.log))
-	defer log.Close()
-	p.cmd.Stdout, p.cmd.Stderr = log, log
-	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	must(0, p.cmd.Start())
-	t.Cleanup(func() {
-		if p.kill(); t.Failed() {
-			t.Logf("%v:\n%s", p.cmd, p.output())
-		}
-	})
-	return p
+	cmd := subprocess.Command(t.Context(), path, args...)
+	return &process{subprocess.StartInTest(t, cmd), t, cmd}
 }
 
-func (p *process) output() string     { return string(must(os.ReadFile(p.log))) }
-func (p *process) signal(s os.Signal) { must(0, p.cmd.Process.Signal(s)) }
-func (p *process) kill()              { _, _ = p.cmd.Process.Kill(), p.cmd.Wait() }
+func (p *process) signal(s os.Signal) { must(0, p.Signal(s)) }
 
 func (p *process) says(text string) {
 	p.t.Helper()
-	eventually(p.t, text, func() bool { return strings.Contains(p.output(), text) })
+	if _, err := p.AwaitLog(time.Minute, text); err != nil {
+		p.t.Fatal(err)
+	}
 }
 
 // exits waits for the end, and checks the exit code and parts of the output.
 func (p *process) exits(code int, texts ...string) {
 	p.t.Helper()
-	defer time.AfterFunc(time.Minute, func() { _ = p.cmd.Process.Kill() }).Stop()
-	_ = p.cmd.Wait()
-	missing := slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(p.output(), text) })
-	if p.cmd.ProcessState.ExitCode() != code || len(missing) > 0 {
-		p.t.Fatalf("%v: %v, want %d; missing in the output: %q", p.cmd, p.cmd.ProcessState, code, missing)
+	defer time.AfterFunc(time.Minute, p.Kill).Stop()
+	state := p.State()
+	missing := slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(p.Log(), text) })
+	if state.ExitCode() != code || len(missing) > 0 {
+		p.t.Fatalf("%v: %v, want %d; missing in the output: %q", p.cmd, state, code, missing)
 	}
 }
-
-// freeAddress returns an address that no other test gets.
-func freeAddress() string { return must(cli.ReservePort("127.0.0.3")) }
 
 // store is a running etcd or Kiloraft.
 type store struct {
@@ -113,18 +100,18 @@ func connect(p *process, address string, secure *tls.Config) *store {
 }
 
 func startEtcd(t *testing.T, flags ...string) *store {
-	address := freeAddress()
+	address := porttest.Reserve(t)
 	return connect(etcdAt(t, "http://"+address, flags...), address, nil)
 }
 
 func etcdAt(t *testing.T, url string, flags ...string) *process {
 	return start(t, "etcd", append([]string{"--data-dir", t.TempDir(), "--listen-client-urls", url, "--advertise-client-urls", url,
-		"--listen-peer-urls", "http://" + freeAddress(), "--log-level=error", "--heartbeat-interval=20", "--election-timeout=200",
+		"--listen-peer-urls", "http://" + porttest.Reserve(t), "--log-level=error", "--heartbeat-interval=20", "--election-timeout=200",
 		"--max-request-bytes=20000000", "--max-txn-ops=5000"}, flags...)...)
 }
 
 func startKiloraft(t *testing.T, shards int) *store {
-	address := freeAddress()
+	address := porttest.Reserve(t)
 	p := start(t, "kiloraft", "start", "--insecure", "--memory=64MiB", "--http=", "--store", t.TempDir(), "--listen", address)
 	start(t, "kiloraft", "init", "--endpoints", address, "--shards", fmt.Sprint(shards), "--timeout=1m").exits(0)
 	start(t, "kiloraft", "status", "--wait", "--endpoints", address).exits(0)

@@ -14,11 +14,13 @@ import (
 	"github.com/kiloraft/kiloraft/internal/child"
 )
 
-// Command returns a command that is killed when ctx ends. It does not see the caller's variables
-// of Kiloraft, which would set flags.
+// Command returns a command that is killed when ctx ends, or with the caller. It does not see the
+// caller's variables of Kiloraft, which would set flags.
 func Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "KILORAFT_") })
+	cmd.SysProcAttr = &syscall.SysProcAttr{}
+	child.DieWithParent(cmd.SysProcAttr)
 	return cmd
 }
 

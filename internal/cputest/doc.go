@@ -1,0 +1,2 @@
+// Package cputest measures CPU time for tests and benchmarks.
+package cputest
