@@ -86,10 +86,10 @@ func badCommands() (cases []badInput) {
 		}
 		cases = append(cases, badInput{"kiloraft " + line, func(s *server) error {
 			o := s.run(append(fields, "--timeout", "5s")...)
-			if o.code != failed && o.code != usage {
-				return fmt.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
+			if o.Code != failed && o.Code != usage {
+				return fmt.Errorf("exit code %d: %s%s", o.Code, o.Stdout, o.Stderr)
 			}
-			return checkFailure(o, o.code, what)
+			return checkFailure(o, o.Code, what)
 		}})
 	}
 	return append(cases,

@@ -15,7 +15,7 @@ func TestBenchKubernetes(t *testing.T) {
 		ca=$KILORAFT_CERTS_DIR/ca.crt cert=$(ls $KILORAFT_CERTS_DIR/client.*.crt)
 		KILORAFT_CERTS_DIR= `+bench+` --duration 1s --etcd-cacert $ca --etcd-cert $cert --etcd-key ${cert%.crt}.key --lists-at-once 1 -o json
 		echo "keys: $(kiloraft kv scan | grep -c -e other -e bench)" >&2`)
-	if o.code != 0 || !strings.Contains(o.stderr, "keys: 1\n") {
+	if o.Code != 0 || !strings.Contains(o.Stderr, "keys: 1\n") {
 		t.Fatalf("%+v", o)
 	}
 	var report struct {
@@ -23,9 +23,9 @@ func TestBenchKubernetes(t *testing.T) {
 		Lost                                     *uint64            `json:"lost_events"`
 		Latency                                  map[string]float64 `json:"latency_ms"`
 	}
-	decodeJSON(t, o.stdout, &report)
+	decodeJSON(t, o.Stdout, &report)
 	if report.Ops == 0 || report.Events != 3*report.Ops || report.Lost == nil || report.Latency["p999"] <= 0 || report.Lists == 0 ||
 		report.Objects < 200 || report.Compactions != 0 {
-		t.Error(o.stdout)
+		t.Error(o.Stdout)
 	}
 }

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -48,8 +47,8 @@ func (c *cluster) startNodes(count, shards int, flags func(node int) []string) {
 		c.addNode(ports[2*i:], flags(i+1)...).start()
 	}
 	args := []string{"init", "--endpoints", c.nodes[0].address, "--shards", fmt.Sprint(shards), "--timeout", "30s"}
-	if o := run(c.t, "", append(args, c.adminAuth...)...); o.code != 0 {
-		c.t.Fatalf("kiloraft init: exit code %d: %s", o.code, o.stderr)
+	if o := run(c.t, "", append(args, c.adminAuth...)...); o.Code != 0 {
+		c.t.Fatalf("kiloraft init: exit code %d: %s", o.Code, o.Stderr)
 	}
 	c.waitHealthy()
 }
@@ -124,11 +123,11 @@ func (c *cluster) waitHealthy() {
 	}
 	for deadline := time.Now().Add(90 * time.Second); ; {
 		o := c.run(append([]string{"status", "--wait", "--timeout", "30s", "-o", "json"}, c.auth...)...)
-		if o.code == 0 && json.Unmarshal([]byte(o.stdout), &s) == nil && s.Healthy && s.Nodes == len(c.nodes) {
+		if o.Decode(&s) == nil && s.Healthy && s.Nodes == len(c.nodes) {
 			return
 		}
 		if time.Now().After(deadline) {
-			c.t.Fatalf("the cluster is not healthy: exit code %d\n%s\n%s", o.code, o.stdout, o.stderr)
+			c.t.Fatalf("the cluster is not healthy: exit code %d\n%s\n%s", o.Code, o.Stdout, o.Stderr)
 		}
 	}
 }
@@ -139,7 +138,7 @@ func (c *cluster) waitFor(timeout time.Duration, what string, condition func() b
 	for deadline := time.Now().Add(timeout); !condition(); time.Sleep(100 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			shards, status := c.run(append([]string{"shard", "list"}, c.auth...)...), c.run(append([]string{"status"}, c.auth...)...)
-			c.t.Fatalf("not within %v: %s\n%s\n%s", timeout, what, shards.stdout, status.stdout)
+			c.t.Fatalf("not within %v: %s\n%s\n%s", timeout, what, shards.Stdout, status.Stdout)
 		}
 	}
 }

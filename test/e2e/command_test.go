@@ -1,41 +1,32 @@
 package e2e
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
-// output is what a command has printed, and its exit code.
-type output struct {
-	stdout, stderr string
-	code           int
-}
+type output = subprocess.Output
 
 // run runs a kiloraft command with KILORAFT_ENDPOINTS set.
 func run(t *testing.T, endpoints string, args ...string) output {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binaryPath, args...)
+	cmd := subprocess.Command(ctx, binaryPath, args...)
 	cmd.Env = append(os.Environ(), "KILORAFT_ENDPOINTS="+endpoints)
-	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	err := cmd.Run()
-	if ctx.Err() != nil {
-		t.Fatalf("kiloraft %v did not exit: %s", args, stderr.String())
+	o := subprocess.Run(cmd)
+	if o.Code < 0 {
+		t.Fatalf("kiloraft %v did not exit: %s", args, o.Stderr)
 	}
-	if _, exited := err.(*exec.ExitError); err != nil && !exited {
-		t.Fatal(err)
-	}
-	return output{stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()}
+	return o
 }
 
 // run runs a command against the cluster, in plaintext unless args say otherwise.
@@ -45,12 +36,8 @@ func (c *cluster) run(args ...string) output { return run(c.t, c.endpoints(), ar
 // be nil.
 func (c *cluster) mustRun(v any, args ...string) {
 	c.t.Helper()
-	o := c.run(slices.Concat(args, c.auth, []string{"-o", "json"})...)
-	if o.code != 0 {
-		c.t.Fatalf("kiloraft %v: exit code %d: %s", args, o.code, o.stderr)
-	}
-	if v != nil {
-		decodeJSON(c.t, o.stdout, v)
+	if err := c.run(slices.Concat(args, c.auth, []string{"-o", "json"})...).Decode(v); err != nil {
+		c.t.Fatalf("kiloraft %v: %v", args, err)
 	}
 }
 
@@ -64,16 +51,16 @@ func decodeJSON(t *testing.T, text string, v any) {
 // checkFailure returns an error unless a command has failed with an exit code and a message
 // on stderr that contains all words and no internals.
 func checkFailure(o output, code int, words ...string) error {
-	if o.code != code {
-		return fmt.Errorf("exit code %d, want %d: %s", o.code, code, o.stderr)
+	if o.Code != code {
+		return fmt.Errorf("exit code %d, want %d: %s", o.Code, code, o.Stderr)
 	}
 	for _, w := range words {
-		if !strings.Contains(o.stderr, w) {
-			return fmt.Errorf("stderr does not contain %q: %s", w, o.stderr)
+		if !strings.Contains(o.Stderr, w) {
+			return fmt.Errorf("stderr does not contain %q: %s", w, o.Stderr)
 		}
 	}
-	if strings.Contains(o.stderr, "rpc error") || strings.Contains(o.stderr, "goroutine ") {
-		return fmt.Errorf("stderr shows internals: %s", o.stderr)
+	if strings.Contains(o.Stderr, "rpc error") || strings.Contains(o.Stderr, "goroutine ") {
+		return fmt.Errorf("stderr shows internals: %s", o.Stderr)
 	}
 	return nil
 }

@@ -31,10 +31,10 @@ func (c *cluster) waitReplicasEqual() (shards []shardCheck) {
 	c.t.Helper()
 	c.waitFor(time.Minute, "all replicas have the same content", func() bool { // a follower may be at another index
 		o := c.run("debug", "check", "--all", "-o", "json", "--timeout", "30s")
-		if o.code != 0 {
+		if o.Code != 0 {
 			return false
 		}
-		decodeJSON(c.t, o.stdout, &shards)
+		decodeJSON(c.t, o.Stdout, &shards)
 		return true
 	})
 	for _, s := range shards {
@@ -72,8 +72,8 @@ func TestConsistencyCheck(t *testing.T) {
 	corrupt.start()
 	c.waitFor(time.Minute, "debug check reports the corrupt replica", func() bool {
 		o := c.run("debug", "check", "--all", "-o", "json", "--timeout", "5s")
-		decodeJSON(t, o.stdout, &shards)
-		return slices.ContainsFunc(shards, func(s shardCheck) bool { return s.Verdict == "differs" }) && o.code == 1
+		decodeJSON(t, o.Stdout, &shards)
+		return slices.ContainsFunc(shards, func(s shardCheck) bool { return s.Verdict == "differs" }) && o.Code == 1
 	})
 	for _, s := range shards {
 		digests := map[string][]uint64{}
@@ -85,8 +85,8 @@ func TestConsistencyCheck(t *testing.T) {
 		}
 	}
 	o := c.run("status")
-	if !strings.Contains(o.stdout, "has corrupt data") || !strings.Contains(o.stdout, "debug check") {
-		t.Errorf("status prints:\n%s", o.stdout)
+	if !strings.Contains(o.Stdout, "has corrupt data") || !strings.Contains(o.Stdout, "debug check") {
+		t.Errorf("status prints:\n%s", o.Stdout)
 	}
 	var s struct{ Healthy bool }
 	if c.mustRun(&s, "status"); s.Healthy {
@@ -102,7 +102,7 @@ func TestConsistencyCheck(t *testing.T) {
 	c.signalAll(syscall.SIGTERM)
 	c.startAll()
 	c.waitFor(time.Minute, "a background check finds the corrupt replica", func() bool {
-		return strings.Contains(c.run("status", "--timeout", "5s").stdout, "has corrupt data")
+		return strings.Contains(c.run("status", "--timeout", "5s").Stdout, "has corrupt data")
 	})
 }
 

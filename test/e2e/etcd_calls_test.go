@@ -107,7 +107,7 @@ func TestEtcdClientWithCertificates(t *testing.T) {
 	if _, err := etcdClientOf(t, secure, c.nodes...).Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	if o := c.as("app", "kv", "get", "k"); !strings.HasPrefix(o.stdout, "v") {
+	if o := c.as("app", "kv", "get", "k"); !strings.HasPrefix(o.Stdout, "v") {
 		t.Errorf("kv get: %+v", o)
 	}
 }

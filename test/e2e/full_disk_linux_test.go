@@ -72,7 +72,7 @@ func (c *cluster) waitRefused(reason string) {
 	var refused output
 	c.waitFor(30*time.Second, "values are refused", func() bool {
 		refused = c.run("kv", "put", "probe", "v")
-		return refused.code != 0
+		return refused.Code != 0
 	})
 	expectFailure(c.t, refused, 1, reason, "delete data", "kiloraft doctor")
 }
@@ -80,7 +80,7 @@ func (c *cluster) waitRefused(reason string) {
 // waitAccepted puts a value, as soon as the disks have free space.
 func (c *cluster) waitAccepted(key, value string) {
 	c.t.Helper()
-	c.waitFor(30*time.Second, "values are accepted again", func() bool { return c.run("kv", "put", key, value).code == 0 })
+	c.waitFor(30*time.Second, "values are accepted again", func() bool { return c.run("kv", "put", key, value).Code == 0 })
 }
 
 // TestAllDisksFull fills the disks of all nodes, first by writes and then by other files. No

@@ -17,7 +17,7 @@ func TestInitialShardsSurviveCrashes(t *testing.T) {
 		c.addNode(ports[2*i:], "--insecure").start()
 	}
 	o := run(t, "", "init", "--endpoints", c.nodes[0].address, "--shards", fmt.Sprint(shards), "--timeout", "2s")
-	if o.code == 0 {
+	if o.Code == 0 {
 		t.Log("all shards were there before a node was killed")
 	}
 	for range 3 {

@@ -19,7 +19,7 @@ func TestLeaseCommands(t *testing.T) {
 	if c.mustRun(&short, "lease", "grant", "1"); short.TTL != 2 {
 		t.Errorf("a lease of 1 s: %+v", short)
 	}
-	id := strings.TrimSpace(c.run("lease", "grant", "7d").stdout)
+	id := strings.TrimSpace(c.run("lease", "grant", "7d").Stdout)
 	keys := []string{"1", "a", `\xff`}
 	for _, key := range keys {
 		c.mustRun(nil, "kv", "put", key, "v", "--lease", id)
@@ -28,7 +28,7 @@ func TestLeaseCommands(t *testing.T) {
 	if c.mustRun(&shown, "lease", "show", id); shown.TTL != 7*24*3600 || !slices.Equal(shown.Keys, keys) || shown.MoreKeys {
 		t.Errorf("show: %+v", shown)
 	}
-	if o := c.run("lease", "show", id, "--limit", "2"); !strings.HasSuffix(o.stdout, "more than 2 (--limit)\n  1\n  a\n") {
+	if o := c.run("lease", "show", id, "--limit", "2"); !strings.HasSuffix(o.Stdout, "more than 2 (--limit)\n  1\n  a\n") {
 		t.Errorf("show with a limit: %+v", o)
 	}
 	expectFailure(t, c.run("lease", "grant", "1m", "--id", id), 1, "exists")
@@ -43,7 +43,7 @@ func TestLeaseCommands(t *testing.T) {
 		return len(all) == 1 && all[0].ID == id
 	})
 	c.mustRun(nil, "lease", "revoke", id)
-	if o := c.run("kv", "scan"); o.code != 0 || o.stdout != "" {
+	if o := c.run("kv", "scan"); o.Code != 0 || o.Stdout != "" {
 		t.Errorf("after the revoke: %+v", o)
 	}
 	for _, args := range [][]string{{"lease", "revoke"}, {"lease", "show"}, {"lease", "keep-alive"}, {"kv", "put", "k", "v", "--lease"}} {

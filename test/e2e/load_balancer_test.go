@@ -104,7 +104,7 @@ func TestCommandsThroughAForwardedPort(t *testing.T) {
 		{"debug key hello", "versions on node 1"},
 		{"debug check 2", "same"},
 	} {
-		if o := run(t, p.address, strings.Fields(step.command)...); o.code != 0 || !strings.Contains(o.stdout, step.want) {
+		if o := run(t, p.address, strings.Fields(step.command)...); o.Code != 0 || !strings.Contains(o.Stdout, step.want) {
 			t.Fatalf("%s: %+v", step.command, o)
 		}
 	}

@@ -140,8 +140,8 @@ func (r *reader) run(line string) output {
 	if _, err := fmt.Fprintf(r.input, "{ %s\n} >%s 2>%s </dev/null; echo $?\n", line, out, errors); err != nil || !r.results.Scan() {
 		r.t.Fatalf("%s: no end within a minute, or the shell has ended: %v\n%s", line, err, subprocess.Tail(errors, 10))
 	}
-	o := output{stdout: readFile(r.t, out), stderr: readFile(r.t, errors)}
-	if _, err := fmt.Sscan(r.results.Text(), &o.code); err != nil {
+	o := output{Stdout: readFile(r.t, out), Stderr: readFile(r.t, errors)}
+	if _, err := fmt.Sscan(r.results.Text(), &o.Code); err != nil {
 		r.t.Fatal(err)
 	}
 	return o
@@ -204,16 +204,16 @@ func (r *reader) check(text, comment string, o output) {
 	if strings.HasPrefix(comment, "fails") {
 		want = 1
 	}
-	if o.code != want {
-		r.t.Errorf("%s: exit code %d\n%s%s", text, o.code, o.stdout, o.stderr)
+	if o.Code != want {
+		r.t.Errorf("%s: exit code %d\n%s%s", text, o.Code, o.Stdout, o.Stderr)
 	}
 	if m := revisionComment.FindStringSubmatch(comment); m != nil {
-		if _, err := fmt.Sscanf(o.stdout, "revision %s", new(string)); err != nil {
-			r.t.Errorf("%s: it prints %q", text, o.stdout)
+		if _, err := fmt.Sscanf(o.Stdout, "revision %s", new(string)); err != nil {
+			r.t.Errorf("%s: it prints %q", text, o.Stdout)
 		}
-		r.revisions[m[1]] = strings.TrimSpace(strings.TrimPrefix(o.stdout, "revision "))
-	} else if strings.Contains(text, "kv get") && comment != "" && !strings.Contains(comment, " ") && strings.TrimSpace(o.stdout) != comment {
-		r.t.Errorf("%s: it prints %q", text, o.stdout)
+		r.revisions[m[1]] = strings.TrimSpace(strings.TrimPrefix(o.Stdout, "revision "))
+	} else if strings.Contains(text, "kv get") && comment != "" && !strings.Contains(comment, " ") && strings.TrimSpace(o.Stdout) != comment {
+		r.t.Errorf("%s: it prints %q", text, o.Stdout)
 	}
 }
 
@@ -282,7 +282,7 @@ func (r *reader) awaitNodes() {
 			Live            int `json:"nodes_live"`
 			UnderReplicated int `json:"under_replicated"`
 		}
-		return o.code == 0 && json.Unmarshal([]byte(o.stdout), &s) == nil && s.Live == r.nodes && s.UnderReplicated == 0
+		return o.Code == 0 && json.Unmarshal([]byte(o.Stdout), &s) == nil && s.Live == r.nodes && s.UnderReplicated == 0
 	})
 }
 

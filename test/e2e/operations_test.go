@@ -61,10 +61,10 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 		t.Helper()
 		c.mustNotChange(what, func() {
 			normal, dryRun := c.run(args...), c.run(append(args, "--dry-run")...)
-			if normal.code == 0 || normal.code != dryRun.code || normal.stderr != dryRun.stderr || normal.stdout+dryRun.stdout != "" {
+			if normal.Code == 0 || normal.Code != dryRun.Code || normal.Stderr != dryRun.Stderr || normal.Stdout+dryRun.Stdout != "" {
 				t.Errorf("%s: %+v, with --dry-run %+v", what, normal, dryRun)
 			}
-			if err := checkFailure(normal, normal.code, words...); err != nil {
+			if err := checkFailure(normal, normal.Code, words...); err != nil {
 				t.Errorf("%s: %v", what, err)
 			}
 		})
@@ -95,11 +95,11 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	wg.Wait()
 	succeeded := 0
 	for _, o := range outputs {
-		if o.code == 0 {
+		if o.Code == 0 {
 			succeeded++
 			continue
 		}
-		if err := checkFailure(o, o.code); err != nil || !strings.Contains(o.stderr, "operation") && !strings.Contains(o.stderr, "replica") {
+		if err := checkFailure(o, o.Code); err != nil || !strings.Contains(o.Stderr, "operation") && !strings.Contains(o.Stderr, "replica") {
 			t.Errorf("%+v, %v", o, err)
 		}
 	}
@@ -143,7 +143,7 @@ func TestOperationsSurviveRestarts(t *testing.T) {
 			if !s.hasReplicaOn(n.ID) {
 				// The command stops waiting after 1 s. The operation goes on.
 				o := c.run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(s.Replicas[0].Node), "--to", fmt.Sprint(n.ID), "--timeout", "1s")
-				if o.code != 0 && !strings.Contains(o.stderr, "continues") {
+				if o.Code != 0 && !strings.Contains(o.Stderr, "continues") {
 					t.Fatalf("shard move: %+v", o)
 				}
 				targets[s.ID] = n.ID

@@ -46,7 +46,7 @@ func (c *cluster) goBack(p *process, image string) {
 func (c *cluster) awaitDoctor(texts ...string) {
 	c.t.Helper()
 	c.waitFor(30*time.Second, fmt.Sprintf("doctor says %q", texts), func() bool {
-		said := c.run("doctor", "-o", "json").stdout
+		said := c.run("doctor", "-o", "json").Stdout
 		return !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(said, text) })
 	})
 }
@@ -83,7 +83,7 @@ func TestOutdatedStoresStayRefused(t *testing.T) {
 	p.waitExit()
 	c.signalAll(syscall.SIGTERM)
 	expectFailure(t, run(t, "", "debug", "accept-loss", "--store", p.store), 1, "not confirmed")
-	if o := run(t, "", "debug", "accept-loss", "--store", p.store, "--yes"); o.code != 0 {
+	if o := run(t, "", "debug", "accept-loss", "--store", p.store, "--yes"); o.Code != 0 {
 		t.Fatalf("%+v", o)
 	}
 	c.startAll()

@@ -74,7 +74,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	other := newProcess(t, "another cluster", filepath.Join(c.dir, "other"), []string{second.address, freePorts(t, 1)[0]}, "--insecure")
 	other.start()
 	t.Cleanup(other.kill)
-	c.waitFor(time.Minute, "the other cluster serves", func() bool { return run(t, "", "init", "--endpoints", other.address).code == 0 })
+	c.waitFor(time.Minute, "the other cluster serves", func() bool { return run(t, "", "init", "--endpoints", other.address).Code == 0 })
 
 	var plans []struct {
 		Shard, Replica uint64
@@ -86,11 +86,11 @@ func TestRecoverLostMajority(t *testing.T) {
 	mustRecover := func(args ...string) {
 		t.Helper()
 		o := debugRecover(lostAnd(append(args, "-o", "json")...)...)
-		if o.code != 0 {
+		if o.Code != 0 {
 			t.Fatalf("%+v", o)
 		}
-		decodeJSON(t, o.stdout, &plans)
-		if len(plans) != 5 || len(plans[0].Lost) != 2 || plans[0].LastIndex < plans[0].Applied || !strings.Contains(o.stderr, "MAYBE UNCOMMITTED") {
+		decodeJSON(t, o.Stdout, &plans)
+		if len(plans) != 5 || len(plans[0].Lost) != 2 || plans[0].LastIndex < plans[0].Applied || !strings.Contains(o.Stderr, "MAYBE UNCOMMITTED") {
 			t.Fatalf("%+v", o)
 		}
 	}
@@ -137,7 +137,7 @@ func TestRecoverLostMajority(t *testing.T) {
 		}
 	}
 	c.mustGet("newer", "than the survivor")
-	if o := c.run("doctor"); !strings.Contains(o.stdout, "set-aside") {
+	if o := c.run("doctor"); !strings.Contains(o.Stdout, "set-aside") {
 		t.Errorf("%+v", o)
 	}
 	if err := os.RemoveAll(copies); err != nil {
@@ -178,7 +178,7 @@ func TestRecoveryUndoesSplit(t *testing.T) {
 	c.mustRun(nil, "kv", "put", "z", "in the child", "--timeout", "1m")
 	first.kill()
 	second.kill()
-	if o := c.run(append([]string{"debug", "recover", "--store", survivor.store, "--yes", "--destroyed"}, lost...)...); o.code != 0 {
+	if o := c.run(append([]string{"debug", "recover", "--store", survivor.store, "--yes", "--destroyed"}, lost...)...); o.Code != 0 {
 		t.Fatalf("%+v", o)
 	}
 	survivor.start()
@@ -195,7 +195,7 @@ func TestRecoveryUndoesSplit(t *testing.T) {
 		})
 	})
 	for _, p := range c.nodes {
-		if o := run(t, "", "kv", "get", "z", "--endpoints", p.address); !strings.Contains(o.stdout, "after the recovery") {
+		if o := run(t, "", "kv", "get", "z", "--endpoints", p.address); !strings.Contains(o.Stdout, "after the recovery") {
 			t.Errorf("%s: %+v", p.name, o)
 		}
 	}

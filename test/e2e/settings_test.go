@@ -79,8 +79,8 @@ func TestConditionalWritesAndRanges(t *testing.T) {
 			Revision uint64 `json:"revision"`
 		} `json:"current"`
 	}
-	if err := json.Unmarshal([]byte(failed.stdout), &unmet); err != nil || unmet.Succeeded == nil || *unmet.Succeeded || unmet.Current.Value != "two" || unmet.Current.Revision != again.Revision {
-		t.Errorf("the output for a condition that does not hold: %q, %v", failed.stdout, err)
+	if err := json.Unmarshal([]byte(failed.Stdout), &unmet); err != nil || unmet.Succeeded == nil || *unmet.Succeeded || unmet.Current.Value != "two" || unmet.Current.Revision != again.Revision {
+		t.Errorf("the output for a condition that does not hold: %q, %v", failed.Stdout, err)
 	}
 	for _, key := range []string{`\x01`, "a", "b", `\xf0`} {
 		c.mustRun(&written, "kv", "put", key, "v")

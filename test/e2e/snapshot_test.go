@@ -65,8 +65,8 @@ func TestLaggingNodeCatchesUpBySnapshot(t *testing.T) {
 	c.waitFor(60*time.Second, "the lagging node ingests a snapshot", func() bool { return lagging.metric("kiloraft_ingests_total") > 0 })
 	c.waitHealthy()
 	id := fmt.Sprint(c.userShard().ID)
-	if o := c.run("shard", "transfer-leader", id, "--to", fmt.Sprint(c.nodeID(lagging))); o.code != 0 {
-		t.Fatalf("transfer of shard %s to the node that was lagging: %s", id, o.stderr)
+	if o := c.run("shard", "transfer-leader", id, "--to", fmt.Sprint(c.nodeID(lagging))); o.Code != 0 {
+		t.Fatalf("transfer of shard %s to the node that was lagging: %s", id, o.Stderr)
 	}
 	content.mustBeStored(t, cl)
 }
@@ -109,7 +109,7 @@ func TestKillsDuringASnapshot(t *testing.T) {
 
 	// The third node sends a snapshot of its own. The user shard has no majority until that
 	// is installed. The meta shard has one at once, and accepts settings.
-	c.waitFor(60*time.Second, "snapshot.rate is set", func() bool { return c.run("settings", "set", "snapshot.rate", "1GiB").code == 0 })
+	c.waitFor(60*time.Second, "snapshot.rate is set", func() bool { return c.run("settings", "set", "snapshot.rate", "1GiB").Code == 0 })
 	c.waitFor(60*time.Second, "the new leader's snapshot is ingested", func() bool { return receiver.metric("kiloraft_ingests_total") == 1 })
 	c.mustRun(nil, "kv", "put", "without", "the sender", "--timeout", "30s")
 

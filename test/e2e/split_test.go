@@ -68,8 +68,8 @@ func TestSplitsUnderLoad(t *testing.T) {
 		if args[len(args)-1] == args[len(args)-3] {
 			want = 2 // wrong usage, for any cluster
 		}
-		if o := c.run(args...); o.code != want || len(c.shardList()) != shards {
-			t.Errorf("%.60v: exit code %d, %s; %d shards, before there were %d", args, o.code, o.stderr, len(c.shardList()), shards)
+		if o := c.run(args...); o.Code != want || len(c.shardList()) != shards {
+			t.Errorf("%.60v: exit code %d, %s; %d shards, before there were %d", args, o.Code, o.Stderr, len(c.shardList()), shards)
 		}
 	}
 	c.signalAll(syscall.SIGKILL)

@@ -26,8 +26,8 @@ func (c *secureCluster) mustRunAsAdmin(args ...string) {
 	c.mustNotChange(fmt.Sprintf("%v as a client", args), func() {
 		expectFailure(c.t, c.as("app", args...), 1, "denied", "needs the role admin", `"app" (role client)`)
 	})
-	if o := c.as("ops", append(args, "--timeout", "60s")...); o.code != 0 {
-		c.t.Fatalf("%v: exit code %d: %s", args, o.code, o.stderr)
+	if o := c.as("ops", append(args, "--timeout", "60s")...); o.Code != 0 {
+		c.t.Fatalf("%v: exit code %d: %s", args, o.Code, o.Stderr)
 	}
 }
 
@@ -82,8 +82,8 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	expectFailure(t, second, 1, fmt.Sprintf("--to node %d already has a replica of shard %s", free, id))
 
 	for _, args := range [][]string{{"--shard", id}, {"--node", fmt.Sprint(free)}, nil} {
-		if o := c.as("app", append([]string{"placement", "explain"}, args...)...); o.code != 0 || o.stdout == "" {
-			t.Errorf("placement explain %v: exit code %d: %s", args, o.code, o.stderr)
+		if o := c.as("app", append([]string{"placement", "explain"}, args...)...); o.Code != 0 || o.Stdout == "" {
+			t.Errorf("placement explain %v: exit code %d: %s", args, o.Code, o.Stderr)
 		}
 	}
 
@@ -102,20 +102,20 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 		t.Fatalf("operations: %+v", ops)
 	}
 	op := fmt.Sprint(ops[i].ID)
-	if o := c.as("app", "ops", "show", op); o.code != 0 || !strings.Contains(o.stdout, " of them leaders") {
-		t.Errorf("ops show of a running operation: exit code %d: %s%s", o.code, o.stdout, o.stderr)
+	if o := c.as("app", "ops", "show", op); o.Code != 0 || !strings.Contains(o.Stdout, " of them leaders") {
+		t.Errorf("ops show of a running operation: exit code %d: %s%s", o.Code, o.Stdout, o.Stderr)
 	}
 	expectFailure(t, c.as("app", "ops", "cancel", op), 1, "denied", "needs the role admin")
-	if o := c.as("ops", "ops", "cancel", op); o.code != 0 {
-		t.Fatalf("ops cancel: exit code %d: %s", o.code, o.stderr)
+	if o := c.as("ops", "ops", "cancel", op); o.Code != 0 {
+		t.Fatalf("ops cancel: exit code %d: %s", o.Code, o.Stderr)
 	}
 	for _, n := range c.nodeList() {
 		if n.State != "serving" {
 			t.Errorf("after ops cancel: %+v", n)
 		}
 	}
-	if o := c.as("app", "ops", "show", op); o.code != 0 || !strings.Contains(o.stdout, "decommission node "+fmt.Sprint(free)+": cancelled") {
-		t.Errorf("ops show of a cancelled operation: exit code %d: %s%s", o.code, o.stdout, o.stderr)
+	if o := c.as("app", "ops", "show", op); o.Code != 0 || !strings.Contains(o.Stdout, "decommission node "+fmt.Sprint(free)+": cancelled") {
+		t.Errorf("ops show of a cancelled operation: exit code %d: %s%s", o.Code, o.Stdout, o.Stderr)
 	}
 	ops = nil
 	c.mustRun(&ops, "ops", "list")

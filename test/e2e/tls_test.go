@@ -19,8 +19,8 @@ import (
 // createCerts runs a `kiloraft cert` command.
 func createCerts(t *testing.T, args ...string) {
 	t.Helper()
-	if o := run(t, "", append([]string{"cert"}, args...)...); o.code != 0 {
-		t.Fatalf("kiloraft cert %v: exit code %d: %s", args, o.code, o.stderr)
+	if o := run(t, "", append([]string{"cert"}, args...)...); o.Code != 0 {
+		t.Fatalf("kiloraft cert %v: exit code %d: %s", args, o.Code, o.Stderr)
 	}
 }
 
@@ -73,16 +73,16 @@ func TestMutualTLS(t *testing.T) {
 	for _, args := range [][]string{{"kv", "put", "k", "v"}, {"kv", "get", "k"}, {"kv", "scan"}, {"status"}, {"node", "list"}, {"shard", "list"},
 		{"settings", "list"}, {"debug", "key", "k"}, {"bench", "put", "--clients", "8", "--duration", "1s", "--warmup", "0s", "--keys", "100"}} {
 		for _, name := range []string{"app", "ops"} {
-			if o := c.as(name, args...); o.code != 0 {
-				t.Errorf("%v as %s: exit code %d: %s", args, name, o.code, o.stderr)
+			if o := c.as(name, args...); o.Code != 0 {
+				t.Errorf("%v as %s: exit code %d: %s", args, name, o.Code, o.Stderr)
 			}
 		}
 	}
 	t.Run("roles", func(t *testing.T) {
 		set := []string{"settings", "set", "kv.retention", "20m"}
 		expectFailure(t, c.as("app", set...), 1, "denied", "needs the role admin", `"app" (role client)`)
-		if o := c.as("ops", set...); o.code != 0 {
-			t.Errorf("an admin: exit code %d: %s", o.code, o.stderr)
+		if o := c.as("ops", set...); o.Code != 0 {
+			t.Errorf("an admin: exit code %d: %s", o.Code, o.Stderr)
 		}
 		// The certificate of a node, in a file that is named for a client, is refused.
 		renamed := filepath.Join(c.dir, "renamed")
@@ -158,8 +158,8 @@ func TestMutualTLS(t *testing.T) {
 // node restarts, and the cluster stays healthy.
 func TestCertificatesReload(t *testing.T) {
 	c := startSecureCluster(t, 3, 2)
-	if o := c.as("app", "kv", "put", "k", "v"); o.code != 0 {
-		t.Fatal(o.stderr)
+	if o := c.as("app", "kv", "put", "k", "v"); o.Code != 0 {
+		t.Fatal(o.Stderr)
 	}
 	next := filepath.Join(c.dir, "next-ca")
 	createCerts(t, "create-ca", "--certs-dir", next)
@@ -189,8 +189,8 @@ func TestCertificatesReload(t *testing.T) {
 	// A node whose new certificate is invalid goes on with the old one.
 	writeFile(t, filepath.Join(c.nodeCerts(1), "node.crt"), "junk")
 	c.connectUntilLogged("new certificates are not valid", 1, c.nodes[0])
-	if o := c.as("app", "kv", "get", "k"); o.code != 0 || !strings.Contains(o.stdout, "v") {
-		t.Errorf("with the new certificates: exit code %d: %s", o.code, o.stderr)
+	if o := c.as("app", "kv", "get", "k"); o.Code != 0 || !strings.Contains(o.Stdout, "v") {
+		t.Errorf("with the new certificates: exit code %d: %s", o.Code, o.Stderr)
 	}
 	c.waitHealthy()
 }
@@ -220,7 +220,7 @@ func (c *secureCluster) connectUntilLogged(text string, count int, nodes ...*pro
 func TestSecureDemo(t *testing.T) {
 	o := run(t, "", "demo", "--secure", "--nodes", "1", "--shards", "2", "--exec",
 		"kiloraft kv put k v -o json >/dev/null && kiloraft kv get k && kiloraft settings set kv.retention 20m >/dev/null && kiloraft bench put --clients 4 --duration 1s --warmup 0s -o json >/dev/null")
-	if o.code != 0 || !strings.HasPrefix(o.stdout, "v") {
-		t.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
+	if o.Code != 0 || !strings.HasPrefix(o.Stdout, "v") {
+		t.Errorf("exit code %d: %s%s", o.Code, o.Stdout, o.Stderr)
 	}
 }

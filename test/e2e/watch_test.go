@@ -251,7 +251,7 @@ func watchCommands(c *watchTest) {
 {"type":"del","key":"k","revision":%d,"previous":{"type":"put","key":"k","value":"2\n","revision":%d,"create_revision":%d,"version":2}}
 `, other, deleted, second, first),
 	} {
-		if o := c.run(strings.Fields("watch --once " + args)...); o != (output{stdout: want}) {
+		if o := c.run(strings.Fields("watch --once " + args)...); o != (output{Stdout: want}) {
 			c.t.Errorf("%s: %+v, want %q", args, o, want)
 		}
 	}
@@ -264,7 +264,7 @@ func watchCommands(c *watchTest) {
 	c.must(cmd.Start())
 	c.awaitTotal("watches", 1)
 	timeout := time.After(2200 * time.Millisecond)
-	c.waitFor(time.Minute, "top shows the watch", func() bool { return strings.Contains(c.run("top").stdout, "\nwatches: 1 ") })
+	c.waitFor(time.Minute, "top shows the watch", func() bool { return strings.Contains(c.run("top").Stdout, "\nwatches: 1 ") })
 	var report struct {
 		Ops   int
 		Watch struct{ Events int }

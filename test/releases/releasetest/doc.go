@@ -1,2 +1,2 @@
-// Package releasetest gives tests the programs of today and of earlier releases, and waits for their effects.
+// Package releasetest gives tests the programs of today and of earlier releases, runs clusters of them, and waits for their effects.
 package releasetest

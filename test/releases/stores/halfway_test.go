@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kiloraft/kiloraft/internal/format1"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
@@ -31,8 +30,8 @@ func TestNoReleaseStartsOnAHalfConvertedStore(t *testing.T) {
 		if err := format1.Convert(t.Context(), format1.Config{Dir: store, FS: fs}); !errors.Is(err, errorfs.ErrInjected) {
 			t.Fatalf("got %v", err)
 		}
-		startNode(t, releasetest.Binary(t, history.ReleaseF564b88), store, porttest.Reserve(t)).expectRefusal("a newer version")
-		startNode(t, releasetest.Binary(t, history.Release6e50a5b), store, porttest.Reserve(t)).expectRefusal("an earlier version")
+		startNode(t, releasetest.Binary(t, history.ReleaseF564b88), store).Wait().ExpectRefusal(t, "a newer version")
+		startNode(t, releasetest.Binary(t, history.Release6e50a5b), store).Wait().ExpectRefusal(t, "an earlier version")
 	}
-	startNode(t, today, store, porttest.Reserve(t)).awaitLog("the store is open")
+	startNode(t, today, store).AwaitLog("the store is open")
 }

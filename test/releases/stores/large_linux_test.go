@@ -13,7 +13,6 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/format1"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
@@ -36,10 +35,9 @@ func TestLargeStore(t *testing.T) {
 			if err != nil {
 				t.Fatalf("%v: %s", err, out)
 			}
-			p := startNode(t, today, store, porttest.Reserve(t))
-			p.awaitLog("the store of format 1 is kept")
-			p.signal(syscall.SIGKILL)
-			p.wait()
+			p := startNode(t, today, store)
+			p.AwaitLog("the store of format 1 is kept")
+			p.Kill()
 			usage := p.State().SysUsage().(*syscall.Rusage)
 			versions := strings.TrimSpace(string(out))
 			t.Logf("%s versions, %d MiB before and %d MiB after: %s, %d s of CPU, %d MiB resident at most", versions,

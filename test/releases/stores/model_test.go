@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -41,7 +42,7 @@ type model struct {
 // program's outcome.
 func (m *model) write(ctx context.Context, c *cluster, program string, operations int) <-chan error {
 	m.rounds++
-	cmd := subprocess.Command(ctx, program, c.endpoints(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
+	cmd := subprocess.Command(ctx, program, c.Endpoints(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -49,7 +50,7 @@ func (m *model) write(ctx context.Context, c *cluster, program string, operation
 		err = cmd.Start()
 	}
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	ended := make(chan error, 1)
 	go func() {
@@ -95,11 +96,11 @@ func (o *operation) applyTo(rows map[string]row, revision shard.Revision) {
 
 // compare compares the writers' keys at a revision, or with 0 the latest state.
 func (m *model) compare(c *cluster, at shard.Revision) {
-	t := c.t
+	t := c.T
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
-	kv, err := client.Open(ctx, client.Options{Endpoints: c.addresses})
+	kv, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.Endpoints(), ",")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/format1"
-	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 	"github.com/kiloraft/kiloraft/test/releases/history"
@@ -32,13 +30,13 @@ func forEachRelease(t *testing.T, test func(t *testing.T, release string)) {
 func TestOpensClusterWithANodeBehind(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
 		writer, c, m := releasetest.Program(t, release, "testdata/writer"), found(t, release), &model{}
-		c.run(nil, "settings", "set", "kv.retention", "30d")
+		c.MustRun(nil, "settings", "set", "kv.retention", "30d")
 		var revisions []shard.Revision
 		for _, then := range []func(){
-			func() { c.run(nil, "shard", "split", "--at", "w04/") },
-			func() { c.stop(syscall.SIGTERM); c.start(c.binary) }, // what was written so far is in tables then
-			func() { c.nodes[2].signal(syscall.SIGKILL) },
-			func() { c.run(nil, "shard", "split", "--at", "w08/") },
+			func() { c.MustRun(nil, "shard", "split", "--at", "w04/") },
+			func() { c.stop(syscall.SIGTERM); c.start(c.Binary) }, // what was written so far is in tables then
+			func() { c.Nodes[2].Kill() },
+			func() { c.MustRun(nil, "shard", "split", "--at", "w08/") },
 			func() {},
 		} {
 			if err := <-m.write(t.Context(), c, writer, 40); err != nil {
@@ -50,9 +48,9 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 		var lease struct{ ID string }
 		leased := []string{"a-leased", "z-leased"}
 		if release != history.ReleaseF564b88 {
-			c.run(&lease, "lease", "grant", "24h")
+			c.MustRun(&lease, "lease", "grant", "24h")
 			for _, key := range leased {
-				c.run(nil, "kv", "put", key, "value", "--lease", lease.ID)
+				c.MustRun(nil, "kv", "put", key, "value", "--lease", lease.ID)
 			}
 		}
 		layout := c.layout()
@@ -62,7 +60,7 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 		if got := c.layout(); got != layout {
 			t.Errorf("the cluster is\n%s\nand was\n%s", got, layout)
 		}
-		c.run(nil, "debug", "check", "--all")
+		c.MustRun(nil, "debug", "check", "--all")
 		c.leadFrom(3)
 		for _, at := range append(revisions, 0) {
 			m.compare(c, at)
@@ -79,8 +77,8 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 
 func expectWritable(c *cluster, m *model) {
 	var put struct{ Revision shard.Revision }
-	if c.run(&put, "kv", "put", "opened", "yes"); put.Revision <= m.newest {
-		c.t.Errorf("a new write has revision %d, which is not above %d", put.Revision, m.newest)
+	if c.MustRun(&put, "kv", "put", "opened", "yes"); put.Revision <= m.newest {
+		c.T.Errorf("a new write has revision %d, which is not above %d", put.Revision, m.newest)
 	}
 }
 
@@ -89,14 +87,14 @@ func expectLease(c *cluster, id string, keys []string) {
 		State string
 		Keys  []string
 	}
-	if c.run(&lease, "lease", "show", id); lease.State != "alive" || !slices.Equal(lease.Keys, keys) {
-		c.t.Errorf("the lease is %+v", lease)
+	if c.MustRun(&lease, "lease", "show", id); lease.State != "alive" || !slices.Equal(lease.Keys, keys) {
+		c.T.Errorf("the lease is %+v", lease)
 	}
-	c.run(nil, "lease", "revoke", id)
+	c.MustRun(nil, "lease", "revoke", id)
 	for _, key := range keys {
 		var rows []struct{ Key string }
-		if c.run(&rows, "kv", "scan", "--prefix", key); len(rows) > 0 {
-			c.t.Errorf("%v outlives its lease", rows)
+		if c.MustRun(&rows, "kv", "scan", "--prefix", key); len(rows) > 0 {
+			c.T.Errorf("%v outlives its lease", rows)
 		}
 	}
 }
@@ -104,15 +102,15 @@ func expectLease(c *cluster, id string, keys []string) {
 // expectWaysBack expects that 6e50a5b runs on the converted stores, and f564b88 on the kept ones.
 func expectWaysBack(c *cluster, m *model) {
 	c.stop(syscall.SIGTERM)
-	c.start(releasetest.Binary(c.t, history.Release6e50a5b))
+	c.start(releasetest.Binary(c.T, history.Release6e50a5b))
 	m.compare(c, 0)
 	c.stop(syscall.SIGTERM)
 
-	for i := range c.stores {
-		c.stores[i] = filepath.Join(c.stores[i], format1.KeptDir)
+	for _, n := range c.Nodes {
+		n.Store = filepath.Join(n.Store, format1.KeptDir)
 	}
-	c.start(releasetest.Binary(c.t, history.ReleaseF564b88))
-	c.run(nil, "debug", "check", "--all")
+	c.start(releasetest.Binary(c.T, history.ReleaseF564b88))
+	c.MustRun(nil, "debug", "check", "--all")
 	// Today's client does not speak with f564b88, so the keys are read after a second conversion.
 	c.stop(syscall.SIGKILL)
 	c.start(today)
@@ -124,8 +122,8 @@ func expectWaysBack(c *cluster, m *model) {
 func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, release string) {
 		writer, c, m := releasetest.Program(t, release, "testdata/writer"), found(t, release), &model{}
-		c.run(nil, "settings", "set", "kv.retention", "1s")
-		c.run(nil, "shard", "split", "--at", "w06/")
+		c.MustRun(nil, "settings", "set", "kv.retention", "1s")
+		c.MustRun(nil, "shard", "split", "--at", "w06/")
 		load, stopLoad := context.WithCancel(t.Context())
 		defer stopLoad()
 		ended := m.write(load, c, writer, 1<<30)
@@ -150,7 +148,7 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 			defer close(changes)
 			// The kill interrupts these, at whatever point.
 			for _, args := range [][]string{{"split", "--at", "w02/"}, {"move", "--key", "w07", "--from", "3", "--to", "4"}, {"split", "--at", "w04/"}} {
-				_ = subprocess.Command(load, c.binary, slices.Concat([]string{"shard"}, args, []string{"--endpoints", c.endpoints()})...).Run()
+				_ = subprocess.Command(load, c.Binary, slices.Concat([]string{"shard"}, args, []string{"--endpoints", c.Endpoints()})...).Run()
 			}
 		}()
 		awaitAcks(300)
@@ -162,35 +160,18 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 		c.start(today)
 		m.compare(c, 0)
 		expectWritable(c, m)
-		expectEqualReplicas(c)
-	})
-}
-
-// expectEqualReplicas waits for a check in which all replicas take part. The interrupted changes go on, and a replica
-// that gets a snapshot meanwhile is not compared. A difference fails at once.
-func expectEqualReplicas(c *cluster) {
-	releasetest.Eventually(c.t, func() error {
-		err := c.try(nil, "debug", "check", "--all")
-		if err != nil && strings.Contains(err.Error(), "have replicas that differ") {
-			c.t.Fatal(err)
-		}
-		return err
+		c.CompareReplicas() // the interrupted changes go on meanwhile
 	})
 }
 
 func TestStoreOfARunningNodeIsNotConverted(t *testing.T) {
 	t.Parallel()
-	store, address := filepath.Join(t.TempDir(), "store"), porttest.Reserve(t)
-	c := &cluster{t: t, binary: releasetest.Binary(t, history.ReleaseF564b88), addresses: []string{address}}
-	old := startNode(t, c.binary, store, address)
+	c := newCluster(t, history.ReleaseF564b88)
+	old := c.Nodes[0].Start(c.Binary)
 	c.awaitLive(1)
-	startNode(t, today, store, porttest.Reserve(t)).expectRefusal("stop all nodes of the cluster first")
-	c.run(nil, "kv", "put", "still", "serving")
-	old.signal(syscall.SIGKILL)
-	old.wait()
+	startNode(t, today, old.Store).Wait().ExpectRefusal(t, "stop all nodes of the cluster first")
+	c.MustRun(nil, "kv", "put", "still", "serving")
+	old.Kill()
 
-	out, err := subprocess.Command(t.Context(), today, "debug", "recover", "--store", store, "--lost", "2").CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "run `kiloraft start` on this store") {
-		t.Errorf("debug recover: %v: %s", err, out)
-	}
+	releasetest.Run(t, today, "debug", "recover", "--store", old.Store, "--lost", "2").ExpectRefusal(t, "run `kiloraft start` on this store")
 }

@@ -1,7 +1,6 @@
 package surface
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io/fs"
@@ -62,14 +61,11 @@ func (t *tree) run(name string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 9*time.Minute) // a build with empty caches
 	defer cancel()
-	var stderr bytes.Buffer
-	cmd := t.command(ctx, name, args...)
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s %s: %v\n%s", name, strings.Join(args, " "), err, &stderr)
+	o := subprocess.Run(t.command(ctx, name, args...))
+	if o.Code != 0 {
+		t.Fatalf("%s %s: exit code %d\n%s", name, strings.Join(args, " "), o.Code, o.Stderr)
 	}
-	return string(out)
+	return o.Stdout
 }
 
 // sources has the text of Go files without tests, by their paths in the tree.

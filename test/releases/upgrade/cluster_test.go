@@ -3,9 +3,7 @@
 package upgrade
 
 import (
-	"encoding/json"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -15,17 +13,20 @@ import (
 )
 
 // cluster is nodes on loopback addresses. Its methods use today's command line.
-type cluster struct {
-	t     *testing.T
-	nodes []*node
+type cluster struct{ releasetest.Cluster }
+
+type node = releasetest.Node
+
+func newCluster(t *testing.T, nodes ...*node) *cluster {
+	return &cluster{releasetest.Cluster{T: t, Binary: today, Nodes: nodes}}
 }
 
 // found returns a cluster of one node, which the command line of the same binary has initialized.
 func found(t *testing.T, binary string, initFlags ...string) *cluster {
 	t.Helper()
-	c := &cluster{t: t, nodes: []*node{newNode(t).start(binary)}}
-	c.mustRunWith(binary, nil, append([]string{"init"}, initFlags...)...)
-	c.nodes[0].awaitReady()
+	c := newCluster(t, releasetest.NewNode(t).Start(binary))
+	c.MustRunWith(binary, nil, append([]string{"init"}, initFlags...)...)
+	c.Nodes[0].AwaitReady()
 	return c
 }
 
@@ -42,93 +43,40 @@ func startCluster(t *testing.T, binary string, nodes int) *cluster {
 
 // join adds a node, and waits until it has its ID.
 func (c *cluster) join(binary string) *node {
-	c.t.Helper()
-	n := newNode(c.t, "--join", c.endpoints()).start(binary)
-	c.nodes = append(c.nodes, n)
-	n.awaitReady()
+	c.T.Helper()
+	n := releasetest.NewNode(c.T, "--join", c.Endpoints()).Start(binary)
+	c.Nodes = append(c.Nodes, n)
+	n.AwaitReady()
 	return n
 }
 
-func (c *cluster) endpoints() string {
-	var all []string
-	for _, n := range c.nodes {
-		all = append(all, n.address)
-	}
-	return strings.Join(all, ",")
-}
-
 // through returns the cluster as a caller sees it who knows only some nodes.
-func (c *cluster) through(nodes ...*node) *cluster { return &cluster{t: c.t, nodes: nodes} }
-
-func (c *cluster) run(args ...string) output { return c.runWith(today, args...) }
-
-func (c *cluster) runWith(binary string, args ...string) output {
-	return run(c.t, binary, append([]string{"--endpoints", c.endpoints(), "--timeout", releasetest.Patience.String()}, args...)...)
-}
-
-// mustRun runs a command that must succeed, and decodes its JSON document into v unless that is nil.
-func (c *cluster) mustRun(v any, args ...string) {
-	c.t.Helper()
-	c.mustRunWith(today, v, args...)
-}
-
-func (c *cluster) mustRunWith(binary string, v any, args ...string) {
-	c.t.Helper()
-	if err := c.runWith(binary, append(args, "-o", "json")...).decode(v); err != nil {
-		c.t.Fatalf("%s %v: %v", binary, args, err)
-	}
-}
-
-// decode decodes what a command has printed, even if it has failed.
-func (o output) decode(v any) (err error) {
-	if v != nil {
-		err = json.Unmarshal([]byte(o.stdout), v)
-	}
-	if o.code != 0 {
-		return fmt.Errorf("exit code %d: %s%s", o.code, o.stdout, o.stderr)
-	}
-	return err
-}
+func (c *cluster) through(nodes ...*node) *cluster { return newCluster(c.T, nodes...) }
 
 // client returns today's client.
 func (c *cluster) client() *client.Client {
-	c.t.Helper()
-	opened, err := client.Open(c.t.Context(), client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: releasetest.Patience, Timeout: releasetest.Patience})
+	c.T.Helper()
+	opened, err := client.Open(c.T.Context(), client.Options{Endpoints: strings.Split(c.Endpoints(), ","), DialTimeout: releasetest.Patience, Timeout: releasetest.Patience})
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.t.Cleanup(func() { _ = opened.Close() })
+	c.T.Cleanup(func() { _ = opened.Close() })
 	return opened
 }
 
 // awaitHealthy waits until all nodes are live, and every shard has its voters.
 func (c *cluster) awaitHealthy() {
-	c.t.Helper()
-	releasetest.Eventually(c.t, func() error {
+	c.T.Helper()
+	releasetest.Eventually(c.T, func() error {
 		var s struct {
 			Healthy bool
 			Live    int `json:"nodes_live"`
 		}
-		o := c.run("status", "-o", "json")
-		if err := o.decode(&s); err != nil || s.Healthy && s.Live == len(c.nodes) {
+		o := c.Run("status", "-o", "json")
+		if err := o.Decode(&s); err != nil || s.Healthy && s.Live == len(c.Nodes) {
 			return err
 		}
-		return fmt.Errorf("the cluster is not healthy: %s", o.stdout)
-	})
-}
-
-// compareReplicas runs `debug check --all` until every shard was compared. The comparison of a shard is
-// incomplete while its replicas or its leader move. A difference fails the test at once.
-func (c *cluster) compareReplicas() {
-	c.t.Helper()
-	releasetest.Eventually(c.t, func() error {
-		var checks []struct{ Verdict string }
-		o := c.run("debug", "check", "--all", "-o", "json")
-		err := o.decode(&checks)
-		if slices.Contains(checks, struct{ Verdict string }{"differs"}) || err == nil && len(checks) == 0 {
-			c.t.Fatalf("the replicas are not the same: %s", o.stdout)
-		}
-		return err
+		return fmt.Errorf("the cluster is not healthy: %s", o.Stdout)
 	})
 }
 
@@ -144,21 +92,21 @@ type upgradeStatus struct {
 
 // awaitVersion waits until the upgrade is in a phase, and all nodes report a version as their minimum and as active.
 func (c *cluster) awaitVersion(phase string, version clusterversion.Version) {
-	c.t.Helper()
-	releasetest.Eventually(c.t, func() error {
+	c.T.Helper()
+	releasetest.Eventually(c.T, func() error {
 		var s upgradeStatus
-		if err := c.run("upgrade", "status", "-o", "json").decode(&s); err != nil {
+		if err := c.Run("upgrade", "status", "-o", "json").Decode(&s); err != nil {
 			return err
 		}
 		if s.Minimum > version {
-			c.t.Fatalf("the cluster is beyond version %d: %+v", version, s)
+			c.T.Fatalf("the cluster is beyond version %d: %+v", version, s)
 		}
-		reached := s.Phase == phase && len(s.Nodes) == len(c.nodes)
+		reached := s.Phase == phase && len(s.Nodes) == len(c.Nodes)
 		for _, n := range s.Nodes {
 			reached = reached && n.Live && n.Minimum == version && n.Active == version
 		}
 		if !reached {
-			return fmt.Errorf("want %d nodes, %s at version %d, got %+v", len(c.nodes), phase, version, s)
+			return fmt.Errorf("want %d nodes, %s at version %d, got %+v", len(c.Nodes), phase, version, s)
 		}
 		return nil
 	})
@@ -166,8 +114,8 @@ func (c *cluster) awaitVersion(phase string, version clusterversion.Version) {
 
 // finalize finalizes the upgrade of a cluster whose nodes all run today's binary.
 func (c *cluster) finalize() {
-	c.t.Helper()
-	c.mustRun(nil, "upgrade", "finalize")
+	c.T.Helper()
+	c.MustRun(nil, "upgrade", "finalize")
 	c.awaitVersion("finalized", clusterversion.Newest)
 }
 

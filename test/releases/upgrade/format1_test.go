@@ -28,8 +28,8 @@ func bothVersions(next string) []string {
 func startFormat1Cluster(t *testing.T) *cluster {
 	t.Helper()
 	binary := releasetest.Binary(t, history.ReleaseF564b88)
-	c := &cluster{t: t, nodes: []*node{newNode(t).start(binary)}}
-	releasetest.Eventually(t, func() error { return c.runWith(binary, "kv", "put", "key", "value").decode(nil) })
+	c := newCluster(t, releasetest.NewNode(t).Start(binary))
+	releasetest.Eventually(t, func() error { return c.RunWith(binary, "kv", "put", "key", "value").Decode(nil) })
 	return c
 }
 
@@ -41,16 +41,16 @@ func TestTodayRefusesFormat1(t *testing.T) {
 	c := found(t, today, "--shards", "4")
 	told := bothVersions("build the program with the current package client, or use the current command line")
 	for _, call := range []string{"put", "get", "scan"} {
-		run(t, program, c.endpoints(), call).expectRefusal(t, told...)
+		releasetest.Run(t, program, c.Endpoints(), call).ExpectRefusal(t, told...)
 	}
 	for _, args := range keyCommands {
-		c.runWith(binary, append(args, "--timeout", noDeadline.String())...).expectRefusal(t, told...)
+		c.RunWith(binary, append(args, "--timeout", noDeadline.String())...).ExpectRefusal(t, told...)
 	}
 	if keys, err := c.client().Count(t.Context(), nil, nil, 0); err != nil || keys != 0 {
 		t.Errorf("the refused calls have written %d keys: %v", keys, err)
 	}
 
-	newNode(t, "--join", c.endpoints()).start(binary).wait().expectRefusal(t, bothVersions("start it with the new binary")...)
+	releasetest.NewNode(t, "--join", c.Endpoints()).Start(binary).Wait().ExpectRefusal(t, bothVersions("start it with the new binary")...)
 	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
 }
 
@@ -60,23 +60,23 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	told := bothVersions("start them with the new binary, which converts their stores")
 	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
-	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.endpoints(), ","), DialTimeout: noDeadline}); err == nil {
+	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.Endpoints(), ","), DialTimeout: noDeadline}); err == nil {
 		_ = opened.Close()
 		t.Error("today's client has connected")
-	} else if expectText(t, err.Error(), told...); ctx.Err() != nil {
+	} else if releasetest.ExpectText(t, err.Error(), told...); ctx.Err() != nil {
 		t.Errorf("today's client has waited for its deadline: %v", err)
 	}
 	for _, args := range keyCommands {
-		c.run(append(args, "--timeout", noDeadline.String())...).expectRefusal(t, told...)
+		c.Run(append(args, "--timeout", noDeadline.String())...).ExpectRefusal(t, told...)
 	}
-	newNode(t, "--join", c.endpoints()).start(today).wait().expectRefusal(t, told...)
+	releasetest.NewNode(t, "--join", c.Endpoints()).Start(today).Wait().ExpectRefusal(t, told...)
 
 	binary := releasetest.Binary(t, history.ReleaseF564b88)
 	var nodes []struct{ ID uint64 }
-	if c.mustRunWith(binary, &nodes, "node", "list"); len(nodes) != 1 {
+	if c.MustRunWith(binary, &nodes, "node", "list"); len(nodes) != 1 {
 		t.Errorf("the cluster has the nodes %v", nodes)
 	}
-	expectText(t, c.runWith(binary, "kv", "get", "key").stdout, "value")
+	releasetest.ExpectText(t, c.RunWith(binary, "kv", "get", "key").Stdout, "value")
 }
 
 // TestFormat1NodeAmongConverted converts all nodes of a cluster but one, as an operator does who has missed it.
@@ -84,12 +84,12 @@ func TestFormat1NodeAmongConverted(t *testing.T) {
 	t.Parallel()
 	binary, c := releasetest.Binary(t, history.ReleaseF564b88), startFormat1Cluster(t)
 	for range 2 {
-		c.nodes = append(c.nodes, newNode(t, "--join", c.nodes[0].address).start(binary))
+		c.Nodes = append(c.Nodes, releasetest.NewNode(t, "--join", c.Nodes[0].Address).Start(binary))
 	}
 	releasetest.Eventually(t, func() error {
 		type replica struct{ Role string }
 		var shards []struct{ Replicas []replica }
-		err := c.runWith(binary, "shard", "list", "-o", "json").decode(&shards)
+		err := c.RunWith(binary, "shard", "list", "-o", "json").Decode(&shards)
 		for _, s := range shards {
 			if !slices.Equal(s.Replicas, []replica{{"voter"}, {"voter"}, {"voter"}}) {
 				return fmt.Errorf("a shard has the replicas %v", s.Replicas)
@@ -97,23 +97,23 @@ func TestFormat1NodeAmongConverted(t *testing.T) {
 		}
 		return err
 	})
-	releasetest.Eventually(t, func() error { return c.runWith(binary, "debug", "check", "--all").decode(nil) }) // all have applied that
-	for _, n := range c.nodes {
-		n.stop()
+	releasetest.Eventually(t, func() error { return c.RunWith(binary, "debug", "check", "--all").Decode(nil) }) // all have applied that
+	for _, n := range c.Nodes {
+		n.Stop()
 	}
 
-	converted, missed := c.through(c.nodes[:2]...), c.nodes[2]
-	for _, n := range converted.nodes {
-		n.start(today)
+	converted, missed := c.through(c.Nodes[:2]...), c.Nodes[2]
+	for _, n := range converted.Nodes {
+		n.Start(today)
 	}
-	for _, n := range converted.nodes {
-		n.awaitReady()
+	for _, n := range converted.Nodes {
+		n.AwaitReady()
 	}
-	missed.start(binary).awaitLog(bothVersions("start it with the new binary, which converts its store")...)
-	converted.mustRun(nil, "kv", "put", "key", "after the conversion")
+	missed.Start(binary).AwaitLog(bothVersions("start it with the new binary, which converts its store")...)
+	converted.MustRun(nil, "kv", "put", "key", "after the conversion")
 
-	missed.restart(today)
+	missed.Restart(today)
 	c.awaitHealthy()
-	c.compareReplicas()
-	expectText(t, c.through(missed).run("kv", "get", "key").stdout, "after the conversion")
+	c.CompareReplicas()
+	releasetest.ExpectText(t, c.through(missed).Run("kv", "get", "key").Stdout, "after the conversion")
 }

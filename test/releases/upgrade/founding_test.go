@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // TestMixedFounders starts three empty nodes with one --join list. The one with the lowest address founds the cluster,
@@ -20,18 +21,17 @@ func TestMixedFounders(t *testing.T) {
 			"an old node founds": {old.binary, today, today},
 		} {
 			t.Run(name, func(t *testing.T) {
-				c := &cluster{t: t, nodes: []*node{newNode(t), newNode(t), newNode(t)}}
-				slices.SortFunc(c.nodes, func(a, b *node) int { return strings.Compare(a.address, b.address) })
-				for i, n := range c.nodes {
-					n.flags = []string{"--join", c.endpoints()}
-					n.start(binaries[i])
+				c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
+				slices.SortFunc(c.Nodes, func(a, b *node) int { return strings.Compare(a.Address, b.Address) })
+				for i, n := range c.Nodes {
+					n.Start(binaries[i], "--join", c.Endpoints())
 				}
-				for _, n := range c.nodes {
-					n.awaitReady()
+				for _, n := range c.Nodes {
+					n.AwaitReady()
 				}
 				c.awaitVersion("mixed", old.Version)
 				c.expectStoresAt(old.Version)
-				c.mustRun(nil, "kv", "put", "key", "value")
+				c.MustRun(nil, "kv", "put", "key", "value")
 			})
 		}
 	})
@@ -48,19 +48,19 @@ func TestNewClusterRefusesOldNode(t *testing.T) {
 
 func TestOldNodeCannotFoundNewestVersion(t *testing.T) {
 	forEarlierVersions(t, func(t *testing.T, old earlier) {
-		c := &cluster{t: t, nodes: []*node{newNode(t).start(old.binary)}}
-		c.run("init", "--cluster-version", fmt.Sprint(uint32(clusterversion.Newest))).expectRefusal(t,
+		c := newCluster(t, releasetest.NewNode(t).Start(old.binary))
+		c.Run("init", "--cluster-version", fmt.Sprint(uint32(clusterversion.Newest))).ExpectRefusal(t,
 			fmt.Sprintf("it is %d", clusterversion.Newest), "supports cluster versions up to "+old.Version.Describe(), "start it with a newer binary")
-		c.mustRun(nil, "init") // it would fail if the node had a cluster
+		c.MustRun(nil, "init") // it would fail if the node had a cluster
 		c.awaitVersion("finalized", old.Version)
 	})
 }
 
 func (c *cluster) expectStoresAt(v clusterversion.Version) {
-	c.t.Helper()
-	for _, n := range c.nodes {
-		if got := n.storeFormat(); got != storeFormatOf(v) {
-			c.t.Errorf("the store of the node at %s has format %d, want %d", n.address, got, storeFormatOf(v))
+	c.T.Helper()
+	for _, n := range c.Nodes {
+		if got := storeFormat(n); got != storeFormatOf(v) {
+			c.T.Errorf("the store of the node at %s has format %d, want %d", n.Address, got, storeFormatOf(v))
 		}
 	}
 }

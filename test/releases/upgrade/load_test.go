@@ -14,7 +14,7 @@ import (
 
 // load is a running command load.
 type load struct {
-	*process
+	*releasetest.Process
 	name     string
 	requests io.WriteCloser
 	reports  *json.Decoder
@@ -45,7 +45,7 @@ type loadConfig struct {
 // threeClients returns the client of an earlier version, today's and etcd's.
 func threeClients(c *cluster, old earlier, workers int, rate float64) []loadConfig {
 	return []loadConfig{
-		{name: "old", program: releasetest.Program(c.t, old.Commit, "load"), workers: workers, rate: rate},
+		{name: "old", program: releasetest.Program(c.T, old.Commit, "load"), workers: workers, rate: rate},
 		{name: "new", program: todaysLoad, workers: workers, rate: rate},
 		{name: "etcd", program: todaysLoad, etcd: true, workers: workers, rate: rate},
 	}
@@ -56,38 +56,38 @@ func (cfg loadConfig) splitKey(bucket int) string { return fmt.Sprintf("%s/%02d"
 
 // splitFor divides the keys of each client into three shards, so that its transactions span shards.
 func (c *cluster) splitFor(configs ...loadConfig) {
-	c.t.Helper()
+	c.T.Helper()
 	args := []string{"shard", "split"}
 	for _, cfg := range configs {
 		args = append(args, "--at", cfg.splitKey(33), "--at", cfg.splitKey(66))
 	}
-	c.mustRun(nil, args...)
+	c.MustRun(nil, args...)
 }
 
 func (c *cluster) startLoad(cfg loadConfig) *load {
-	c.t.Helper()
-	cmd := subprocess.Command(c.t.Context(), cfg.program, "-endpoints", c.endpoints(), "-name", cfg.name,
+	c.T.Helper()
+	cmd := subprocess.Command(c.T.Context(), cfg.program, "-endpoints", c.Endpoints(), "-name", cfg.name,
 		fmt.Sprint("-etcd=", cfg.etcd), "-workers", fmt.Sprint(cfg.workers), "-rate", fmt.Sprint(cfg.rate))
 	requests, err := cmd.StdinPipe()
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	// The pipe of cmd.StdoutPipe would be closed at the command's end, perhaps before its last report is read.
 	reports, stdout, err := os.Pipe()
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	defer stdout.Close()
-	c.t.Cleanup(func() { _ = reports.Close() })
+	c.T.Cleanup(func() { _ = reports.Close() })
 	cmd.Stdout = stdout
-	return &load{startProcess(c.t, cmd), cfg.name, requests, json.NewDecoder(reports)}
+	return &load{releasetest.StartProcess(c.T, cmd), cfg.name, requests, json.NewDecoder(reports)}
 }
 
 // loads are clients that run at once.
 type loads []*load
 
 func (c *cluster) startLoads(configs ...loadConfig) (all loads) {
-	c.t.Helper()
+	c.T.Helper()
 	for _, cfg := range configs {
 		all = append(all, c.startLoad(cfg))
 	}
@@ -96,7 +96,7 @@ func (c *cluster) startLoads(configs ...loadConfig) (all loads) {
 
 // progress returns when each client has completed every kind of operation again.
 func (all loads) progress() []loadReport {
-	all[0].t.Helper()
+	all[0].T.Helper()
 	for _, l := range all {
 		_, _ = fmt.Fprintln(l.requests) // if the client has ended, its report is missing
 	}
@@ -113,7 +113,7 @@ func (all loads) spareMetaShard() {
 
 // finish stops the clients. Each compares the cluster and its watch with its acknowledged writes.
 func (all loads) finish() []loadReport {
-	all[0].t.Helper()
+	all[0].T.Helper()
 	for _, l := range all {
 		_ = l.requests.Close()
 	}
@@ -121,11 +121,11 @@ func (all loads) finish() []loadReport {
 }
 
 func (all loads) reports() []loadReport {
-	all[0].t.Helper()
+	all[0].T.Helper()
 	reports := make([]loadReport, len(all))
 	for i, l := range all {
 		if err := l.reports.Decode(&reports[i]); err != nil {
-			l.t.Fatalf("the %s client has failed (%v): %s", l.name, err, subprocess.LastLines(l.wait().stderr, 3))
+			l.T.Fatalf("the %s client has failed (%v): %s", l.name, err, subprocess.LastLines(l.Wait().Stderr, 3))
 		}
 	}
 	return reports

@@ -3,10 +3,8 @@
 package upgrade
 
 import (
-	"fmt"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/test/releases/history"
@@ -37,22 +35,5 @@ func forEarlierVersions(t *testing.T, test func(t *testing.T, old earlier)) {
 			continue
 		}
 		t.Run(e.Commit, func(t *testing.T) { test(t, earlier{e, releasetest.Binary(t, e.Commit)}) })
-	}
-}
-
-// lacks returns an error unless text contains all phrases.
-func lacks(text string, phrases ...string) error {
-	for _, phrase := range phrases {
-		if !strings.Contains(text, phrase) {
-			return fmt.Errorf("%q is not in:\n%s", phrase, text)
-		}
-	}
-	return nil
-}
-
-func expectText(t *testing.T, text string, phrases ...string) {
-	t.Helper()
-	if err := lacks(text, phrases...); err != nil {
-		t.Error(err)
 	}
 }

@@ -54,7 +54,7 @@ func (c *cluster) startOperator(clients []loadConfig) *operator {
 		close(stopped)
 		running.Wait()
 	})
-	c.t.Cleanup(o.stop)
+	c.T.Cleanup(o.stop)
 	return o
 }
 
@@ -63,7 +63,7 @@ func (o *operator) split() {
 		return
 	}
 	key := o.clients[o.rnd.IntN(len(o.clients))].splitKey(o.rnd.IntN(100))
-	if o.cluster.run("shard", "split", "--at", fmt.Sprint(key, "/", o.rnd.IntN(1000)), "--timeout", operatorTimeout).code == 0 {
+	if o.cluster.Run("shard", "split", "--at", fmt.Sprint(key, "/", o.rnd.IntN(1000)), "--timeout", operatorTimeout).Code == 0 {
 		o.splits.Add(1)
 	}
 }
@@ -74,16 +74,16 @@ func (o *operator) move() {
 		ID       uint64
 		Replicas []struct{ Node int }
 	}
-	if o.cluster.run("shard", "list", "-o", "json", "--timeout", operatorTimeout).decode(&shards) != nil || len(shards) == 0 {
+	if o.cluster.Run("shard", "list", "-o", "json", "--timeout", operatorTimeout).Decode(&shards) != nil || len(shards) == 0 {
 		return
 	}
 	s := shards[o.rnd.IntN(len(shards))]
 	source := s.Replicas[o.rnd.IntN(len(s.Replicas))].Node
-	for target := 1; target <= len(o.cluster.nodes); target++ {
+	for target := 1; target <= len(o.cluster.Nodes); target++ {
 		if slices.Contains(s.Replicas, struct{ Node int }{target}) {
 			continue
 		}
-		if o.cluster.run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(source), "--to", fmt.Sprint(target), "--timeout", operatorTimeout).code == 0 {
+		if o.cluster.Run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(source), "--to", fmt.Sprint(target), "--timeout", operatorTimeout).Code == 0 {
 			o.moves.Add(1)
 		}
 		return
@@ -92,8 +92,8 @@ func (o *operator) move() {
 
 // progress returns when a split and a move have succeeded since it last returned. It ends a stage.
 func (o *operator) progress() {
-	o.cluster.t.Helper()
-	releasetest.Eventually(o.cluster.t, func() error {
+	o.cluster.T.Helper()
+	releasetest.Eventually(o.cluster.T, func() error {
 		if o.splits.Load() == o.splitsBefore.Load() || o.moves.Load() == o.movesBefore.Load() {
 			return errors.New("no split or no move succeeds")
 		}

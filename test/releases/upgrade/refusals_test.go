@@ -13,10 +13,10 @@ import (
 
 func TestStoreOfNewerRelease(t *testing.T) {
 	t.Parallel()
-	n := found(t, today).nodes[0]
-	n.stop()
+	n := found(t, today).Nodes[0]
+	n.Stop()
 	next := clusterversion.Newest + 1
-	if err := os.WriteFile(n.formatFile(), fmt.Appendf(nil, "kiloraft store, format %d, ready\n", storeFormatOf(next)), 0o600); err != nil {
+	if err := os.WriteFile(formatFile(n), fmt.Appendf(nil, "kiloraft store, format %d, ready\n", storeFormatOf(next)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	expectStoreRefused(n, today, fmt.Sprintf("is of cluster version %d", next), "supports cluster versions up to "+clusterversion.Newest.Describe(), "start the newer binary")
@@ -24,11 +24,11 @@ func TestStoreOfNewerRelease(t *testing.T) {
 
 // expectStoreRefused expects that a binary does not start on the store of a stopped node, and changes no file.
 func expectStoreRefused(n *node, binary string, phrases ...string) {
-	n.t.Helper()
-	before := n.checksum()
-	n.start(binary).wait().expectRefusal(n.t, phrases...)
-	if n.checksum() != before {
-		n.t.Error("the store has changed")
+	n.T.Helper()
+	before := checksum(n)
+	n.Start(binary).Wait().ExpectRefusal(n.T, phrases...)
+	if checksum(n) != before {
+		n.T.Error("the store has changed")
 	}
 }
 
@@ -36,57 +36,57 @@ func expectStoreRefused(n *node, binary string, phrases ...string) {
 func TestNoWayBackAfterFinalization(t *testing.T) {
 	forEarlierVersions(t, func(t *testing.T, old earlier) {
 		c := startCluster(t, old.binary, 3)
-		n, others := c.nodes[2], c.through(c.nodes[:2]...)
-		n.stop()
+		n, others := c.Nodes[2], c.through(c.Nodes[:2]...)
+		n.Stop()
 		image := *n
-		image.store = n.copyStore()
-		n.start(today).awaitReady()
-		for _, other := range others.nodes {
-			other.restart(today)
+		image.Store = copyStore(n)
+		n.Start(today).AwaitReady()
+		for _, other := range others.Nodes {
+			other.Restart(today)
 		}
 		c.awaitVersion("upgraded", old.Version)
 		c.finalize()
 		expectJoinRefused(c, old)
 
-		n.stop()
+		n.Stop()
 		// The message is that of the old binary, which names formats.
 		expectStoreRefused(n, old.binary, "newer", fmt.Sprint("format ", storeFormatOf(clusterversion.Newest)), fmt.Sprint(storeFormatOf(old.Version)))
 
-		others.mustRun(nil, "kv", "put", "key", "after the image")
+		others.MustRun(nil, "kv", "put", "key", "after the image")
 		expectOldBinaryIsolated(others, &image, old)
-		image.start(today).wait().expectRefusal(t, fmt.Sprint("store is at cluster version ", uint32(old.Version)),
+		image.Start(today).Wait().ExpectRefusal(t, fmt.Sprint("store is at cluster version ", uint32(old.Version)),
 			fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)), "start the node with an empty store and --join")
-		if got := image.storeFormat(); got != storeFormatOf(old.Version) {
+		if got := storeFormat(&image); got != storeFormatOf(old.Version) {
 			t.Errorf("the image was raised to format %d", got)
 		}
 
 		// The image has not taken the place of the node.
-		n.start(today).awaitReady()
+		n.Start(today).AwaitReady()
 		c.awaitVersion("finalized", clusterversion.Newest)
 		c.awaitHealthy()
-		c.compareReplicas()
-		expectText(t, c.through(n).run("kv", "get", "key").stdout, "after the image")
+		c.CompareReplicas()
+		releasetest.ExpectText(t, c.through(n).Run("kv", "get", "key").Stdout, "after the image")
 	})
 }
 
 // expectOldBinaryIsolated starts an old binary on an image from before the finalization. It must end. The binary
 // of version 1 cannot know that. It must log why it is refused, and take no part in the cluster.
 func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
-	t := others.t
+	t := others.T
 	t.Helper()
 	if old.Version > clusterversion.V1 {
-		image.start(old.binary).wait().expectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
+		image.Start(old.binary).Wait().ExpectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
 		return
 	}
-	image.start(old.binary).awaitLog(tooOld(old)...)
+	image.Start(old.binary).AwaitLog(tooOld(old)...)
 	releasetest.Eventually(t, func() error {
-		return lacks(others.run("status", "-o", "json").stdout, append(tooOld(old), "node 3 is refused")...)
+		return releasetest.Lacks(others.Run("status", "-o", "json").Stdout, append(tooOld(old), "node 3 is refused")...)
 	})
-	others.mustRun(nil, "kv", "put", "other key", "beside the image")
-	if _, err := image.get("/readyz"); err == nil {
+	others.MustRun(nil, "kv", "put", "other key", "beside the image")
+	if _, err := image.Get("/readyz"); err == nil {
 		t.Error("the node on the image says that it is ready")
 	}
-	image.kill()
+	image.Kill()
 }
 
 // tooOld returns the phrases that refuse a node of an old binary: both versions, and the next step.
@@ -97,7 +97,7 @@ func tooOld(old earlier) []string {
 
 // expectJoinRefused expects that an old binary cannot join a finalized cluster, and leaves no trace in it.
 func expectJoinRefused(c *cluster, old earlier) {
-	c.t.Helper()
-	newNode(c.t, "--join", c.endpoints()).start(old.binary).wait().expectRefusal(c.t, tooOld(old)...)
+	c.T.Helper()
+	releasetest.NewNode(c.T, "--join", c.Endpoints()).Start(old.binary).Wait().ExpectRefusal(c.T, tooOld(old)...)
 	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
 }

@@ -20,11 +20,11 @@ func TestOldLogsReplay(t *testing.T) {
 	forEarlierVersions(t, func(t *testing.T, old earlier) {
 		base, recorded := recordLogs(t, old)
 		replay := func(program string) []string {
-			o := run(t, program, base.copyStore(), recorded.copyStore())
-			if o.code != 0 {
-				t.Fatalf("%s: exit code %d: %s", program, o.code, o.stderr)
+			o := releasetest.Run(t, program, copyStore(base), copyStore(recorded))
+			if o.Code != 0 {
+				t.Fatalf("%s: exit code %d: %s", program, o.Code, o.Stderr)
 			}
-			return strings.Split(o.stdout, "\n")
+			return strings.Split(o.Stdout, "\n")
 		}
 		want, got := replay(releasetest.Program(t, old.Commit, "replay")), replay(todaysReplay)
 		for i := range min(len(want), len(got)) {
@@ -68,9 +68,9 @@ func expectCoverage(t *testing.T, lines []string) {
 // follower lacks, so recorded has all entries since then.
 func recordLogs(t *testing.T, old earlier) (base, recorded *node) {
 	c := startCluster(t, old.binary, 3)
-	base, recorded = c.nodes[2], c.nodes[0]
-	base.stop()
-	c = c.through(c.nodes[:2]...)
+	base, recorded = c.Nodes[2], c.Nodes[0]
+	base.Stop()
+	c = c.through(c.Nodes[:2]...)
 
 	cfg := loadConfig{name: "old", program: releasetest.Program(t, old.Commit, "load"), workers: 4, rate: lightRate}
 	clients := c.startLoads(cfg)
@@ -80,15 +80,15 @@ func recordLogs(t *testing.T, old earlier) (base, recorded *node) {
 	clients.finish()
 
 	kv := c.client()
-	c.mustRun(nil, "shard", "split", "--at", "m")
+	c.MustRun(nil, "shard", "split", "--at", "m")
 	writeRarerCommands(t, kv, "a", "b") // in one shard
 	writeRarerCommands(t, kv, "c", "x") // in two
 	deleteLongRange(t, kv)
 	abandonParts(c, kv, old)
 	advanceGCThreshold(c, kv)
 	changeMembersAndCheck(c)
-	recorded.stop() // which makes durable what it has applied
-	c.nodes[1].kill()
+	recorded.Stop() // which makes durable what it has applied
+	c.Nodes[1].Kill()
 	return base, recorded
 }
 
@@ -153,15 +153,15 @@ func second[T any](_ T, err error) error { return err }
 // Only that puts a fence into a log. The client repeats what was in flight.
 func abandonParts(c *cluster, kv *client.Client, old earlier) {
 	const writers, batches = 32, 4
-	releasetest.Eventually(c.t, func() error {
+	releasetest.Eventually(c.T, func() error {
 		var writing sync.WaitGroup
 		written := make(chan struct{}, writers*batches)
 		for w := range writers {
 			writing.Go(func() {
 				for range batches {
 					request := client.BatchRequest{Then: []client.BatchOp{client.PutOp(fmt.Append(nil, "d", w), nil), client.PutOp(fmt.Append(nil, "y", w), nil)}}
-					if _, err := kv.Batch(c.t.Context(), request); err != nil {
-						c.t.Error(err)
+					if _, err := kv.Batch(c.T.Context(), request); err != nil {
+						c.T.Error(err)
 					}
 					written <- struct{}{}
 				}
@@ -170,17 +170,17 @@ func abandonParts(c *cluster, kv *client.Client, old earlier) {
 		for range writers + writers/2 {
 			<-written
 		}
-		for _, n := range c.nodes {
-			n.kill()
+		for _, n := range c.Nodes {
+			n.Kill()
 		}
-		for _, n := range c.nodes {
-			n.start(old.binary)
+		for _, n := range c.Nodes {
+			n.Start(old.binary)
 		}
 		writing.Wait()
 		recovered := 0
-		for _, n := range c.nodes {
-			n.awaitReady()
-			recovered += n.counter("parts_recovered_total")
+		for _, n := range c.Nodes {
+			n.AwaitReady()
+			recovered += counter(n, "parts_recovered_total")
 		}
 		if recovered == 0 {
 			return errors.New("no part has lost its coordinator")
@@ -195,25 +195,25 @@ func changeMembersAndCheck(c *cluster) {
 	var splits []struct {
 		New uint64 `json:"new_shard"`
 	}
-	c.mustRun(&splits, "shard", "split", "--at", "z")
+	c.MustRun(&splits, "shard", "split", "--at", "z")
 	id := fmt.Sprint(splits[0].New)
-	c.mustRun(nil, "shard", "remove-replica", id, "--from", "3")
+	c.MustRun(nil, "shard", "remove-replica", id, "--from", "3")
 	for range 2 { // a follower may apply late; the second check makes both nodes apply all of the first
-		releasetest.Eventually(c.t, func() error { return c.run("debug", "check", id).decode(nil) })
+		releasetest.Eventually(c.T, func() error { return c.Run("debug", "check", id).Decode(nil) })
 	}
 }
 
 // advanceGCThreshold writes until the leaders have proposed a threshold. A retry from before it is then refused.
 func advanceGCThreshold(c *cluster, kv *client.Client) {
-	ctx, key := c.t.Context(), []byte("y garbage")
+	ctx, key := c.T.Context(), []byte("y garbage")
 	op, err := kv.NewOperation(ctx)
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
-	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
-	releasetest.Eventually(c.t, func() error {
+	c.MustRun(nil, "settings", "set", "kv.retention", "1s")
+	releasetest.Eventually(c.T, func() error {
 		if _, err := kv.Put(ctx, key, nil); err != nil {
-			c.t.Fatal(err)
+			c.T.Fatal(err)
 		}
 		if _, err := kv.Delete(ctx, key, client.WithOperation(op)); !errors.As(err, new(*client.OutcomeLostError)) {
 			return fmt.Errorf("a retry from before the retention gets %v", err)

@@ -37,32 +37,32 @@ func TestRollingUpgrade(t *testing.T) {
 			c.awaitVersion(phase, version)
 			operator.progress()
 			clients.spareMetaShard()
-			operator.paused(c.compareReplicas)
+			operator.paused(c.CompareReplicas)
 			reports := clients.progress()
 			t.Logf("%s, after %.1f s: %d, %d and %d operations", stage, reports[0].Seconds, reports[0].Operations, reports[1].Operations, reports[2].Operations)
 		}
 		restart := func(binary string, nodes ...*node) {
 			t.Helper()
 			for _, n := range nodes {
-				n.restart(binary)
+				n.Restart(binary)
 				clients.progress()
 			}
 		}
 
 		check("before the upgrade", "finalized", old.Version)
-		restart(today, c.nodes[:2]...)
+		restart(today, c.Nodes[:2]...)
 		check("half upgraded", "mixed", old.Version)
-		restart(today, c.nodes[2:]...)
+		restart(today, c.Nodes[2:]...)
 		check("upgraded", "upgraded", old.Version)
-		restart(old.binary, c.nodes[1:3]...)
+		restart(old.binary, c.Nodes[1:3]...)
 		check("half returned", "mixed", old.Version)
-		restart(old.binary, c.nodes[3], c.nodes[0])
+		restart(old.binary, c.Nodes[3], c.Nodes[0])
 		check("returned", "finalized", old.Version)
-		restart(today, c.nodes...)
+		restart(today, c.Nodes...)
 		check("upgraded again", "upgraded", old.Version)
 		c.finalize()
 		check("finalized", "finalized", clusterversion.Newest)
-		restart(today, c.nodes[0])
+		restart(today, c.Nodes[0])
 		check("restarted after the finalization", "finalized", clusterversion.Newest)
 
 		operator.stop()
@@ -100,15 +100,15 @@ func measureRates(t *testing.T, old earlier, configs []loadConfig) (rates []floa
 // expectOldClientsConnect uses a program and the command line of an earlier version that have never seen the
 // cluster.
 func expectOldClientsConnect(c *cluster, old earlier) {
-	c.t.Helper()
-	late := loadConfig{name: "late", program: releasetest.Program(c.t, old.Commit, "load"), workers: 2, rate: lightRate}
-	c.mustRunWith(old.binary, nil, "shard", "split", "--at", late.splitKey(50))
+	c.T.Helper()
+	late := loadConfig{name: "late", program: releasetest.Program(c.T, old.Commit, "load"), workers: 2, rate: lightRate}
+	c.MustRunWith(old.binary, nil, "shard", "split", "--at", late.splitKey(50))
 	clients := c.startLoads(late)
 	clients.progress()
 	clients.finish()
 	var kv struct{ Value string }
-	c.mustRunWith(old.binary, nil, "kv", "put", "by hand", "value")
-	if c.mustRunWith(old.binary, &kv, "kv", "get", "by hand"); kv.Value != "value" {
-		c.t.Errorf("the old command line reads %q", kv.Value)
+	c.MustRunWith(old.binary, nil, "kv", "put", "by hand", "value")
+	if c.MustRunWith(old.binary, &kv, "kv", "get", "by hand"); kv.Value != "value" {
+		c.T.Errorf("the old command line reads %q", kv.Value)
 	}
 }

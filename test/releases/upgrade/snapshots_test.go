@@ -28,9 +28,9 @@ func TestSnapshotsFromNewToOld(t *testing.T) {
 
 // testSnapshots fills a cluster of one node, lets two nodes of another binary join, and reads all from these.
 func testSnapshots(c *cluster, receiver string, old earlier) {
-	t, ctx, founder, kv := c.t, c.t.Context(), c.nodes[0], c.client()
+	t, ctx, founder, kv := c.T, c.T.Context(), c.Nodes[0], c.client()
 	// A small snapshot is installed as a batch, a large one as a table.
-	c.mustRun(nil, "shard", "split", "--at", "small")
+	c.MustRun(nil, "shard", "split", "--at", "small")
 	const shards = 3 // with the meta shard
 	lease, err := kv.Grant(ctx, 10*releasetest.Patience)
 	if err != nil {
@@ -58,20 +58,20 @@ func testSnapshots(c *cluster, receiver string, old earlier) {
 	receivers := c.through(c.join(receiver), c.join(receiver))
 	c.awaitHealthy()
 	c.awaitVersion("mixed", old.Version)
-	c.compareReplicas()
+	c.CompareReplicas()
 	releasetest.Eventually(t, func() error {
-		if sent := founder.counter("snapshots_sent_total"); sent < shards {
+		if sent := counter(founder, "snapshots_sent_total"); sent < shards {
 			return fmt.Errorf("the founder has sent %d snapshots of %d shards", sent, shards)
 		}
 		return nil
 	})
-	for _, n := range receivers.nodes {
-		if installed, ingested := n.counter("snapshots_installed_total"), n.counter("ingests_total"); installed <= ingested || ingested == 0 {
+	for _, n := range receivers.Nodes {
+		if installed, ingested := counter(n, "snapshots_installed_total"), counter(n, "ingests_total"); installed <= ingested || ingested == 0 {
 			t.Errorf("a node has installed %d snapshots, %d of them as tables; want both kinds", installed, ingested)
 		}
 	}
 
-	founder.stop()
+	founder.Stop()
 	kv = receivers.client()
 	for _, w := range written {
 		if got, err := kv.GetAt(ctx, w.Key, w.Revision); err != nil || !bytes.Equal(got.Value, w.Value) {
