@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/child"
@@ -104,17 +103,4 @@ func (c *cluster) endpoints() (list []string) {
 // runCLI runs a kiloraft command at the first node.
 func (c *cluster) runCLI(ctx context.Context, v any, args ...any) error {
 	return cli.Run(ctx, c.nodes[0].address, v, args...)
-}
-
-// keyText returns a key as commands take it.
-func keyText(key []byte) string {
-	var b strings.Builder
-	for _, c := range key {
-		if c <= ' ' || c > '~' || c == '\\' {
-			fmt.Fprintf(&b, `\x%02x`, c)
-		} else {
-			b.WriteByte(c)
-		}
-	}
-	return b.String()
 }

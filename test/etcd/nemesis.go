@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/etcd/cli"
 )
 
@@ -92,7 +93,7 @@ func (n *nemesis) nextWrittenKey(ctx context.Context) string {
 	for ctx.Err() == nil { // a test's compaction may end the watch
 		for res := range n.client.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithFilterDelete()) {
 			if len(res.Events) > 0 {
-				return keyText(res.Events[0].Kv.Key)
+				return shard.FormatUserKey(res.Events[0].Kv.Key)
 			}
 		}
 	}
