@@ -1,15 +1,16 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
 # Absent outside a git checkout; the binary then reports its version alone.
 COMMIT    ?= $(shell git rev-parse --short HEAD 2>/dev/null)
 LDFLAGS   := -X main.version=$(VERSION) -X main.commit=$(COMMIT)
-# What releases ship, and what `make compare` measures.
-RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -ldflags '-s -w $(LDFLAGS)'
+# What releases ship, and what `make compare` measures. The profile is not named default.pgo, because every test of the binary would
+# then compile all its packages a second time.
+RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -pgo=cmd/kiloraft/release.pprof -ldflags '-s -w $(LDFLAGS)'
 # Options of one run, e.g. make demo ARGS='--nodes 5', make test ARGS='-run Key'.
 ARGS      ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/arm64
@@ -37,6 +38,9 @@ release: ## build bin/release: the binary for PLATFORMS, named with VERSION, and
 	    -o bin/release/kiloraft-$(VERSION)-$${platform%/*}-$${platform#*/} ./cmd/kiloraft || exit 1; \
 	done
 	cd bin/release && sha256sum kiloraft-* > SHA256SUMS
+
+profile: build ## record the CPU profile with which releases are optimized (a minute)
+	bin/kiloraft demo --shards 4 --exec internal/tools/profile
 
 demo: build ## build, then run a three-node cluster in a temporary folder until Ctrl-C
 	@bin/kiloraft demo $(ARGS)
