@@ -8,6 +8,7 @@ const (
 	V2 Version = 2
 	V3 Version = 3
 	V4 Version = 4
+	V5 Version = 5
 
 	// Newest is the newest version that this binary supports.
 	Newest = V4
