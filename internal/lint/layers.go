@@ -11,7 +11,7 @@ import (
 var layers = [][]string{
 	{"internal/words"},
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
-	{"shard", "internal/env"},
+	{"shard", "internal/env", "internal/auth"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},

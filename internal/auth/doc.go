@@ -1,0 +1,20 @@
+// Package auth has the policy of a cluster: its users, their roles, and the keys that each role may read and write. It follows
+// etcd's model, and its errors are etcd's (package rpctypes). The package does no I/O and reads no clock.
+//
+//	next := policy.Clone()
+//	err := next.GrantRole("app", "reader")      // change.go; next.Revision grows if anything changed
+//	record, err := next.Encode()                // record.go; the meta shard stores it
+//
+//	view := auth.NewView(next)                  // view.go; what a node enforces
+//	rights, err := view.CheckToken(token, now)  // token.go
+//	ok := rights.Allows(auth.Read, start, end)  // rights.go
+//
+// Keys are those of users, without the prefix of their keyspace.
+//
+// # Invariants
+//
+//   - A change that fails leaves the policy as it was.
+//   - While authentication is on, the user root exists and has the role root.
+//   - A span is allowed only if the union of the user's ranges covers all of it.
+//   - A token ends with its expiry, with a change of its user's password, with its user, and when authentication is switched off.
+package auth
