@@ -25,6 +25,7 @@ import (
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -49,6 +50,8 @@ type Config struct {
 	Locality    shard.Locality // region, zone and so on; replicas are spread over localities
 	Version     string
 	Logger      *slog.Logger
+	// AuditLog is the file that records changes and refusals; "": none.
+	AuditLog string
 	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
 	HTTPOptional bool
 	// Raft configures the raft groups. Zero fields take the defaults.
@@ -79,6 +82,9 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stop(nil)
 	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), signals: newStopSignals()}
 	defer s.close()
+	if err := s.openAudit(); err != nil {
+		return err
+	}
 	if err := s.bind(); err != nil {
 		return err
 	}
@@ -136,6 +142,8 @@ type server struct {
 	cfg  Config
 	log  *slog.Logger
 	stop context.CancelCauseFunc
+
+	audit *audit.Log // nil: none
 
 	tablesOpenMax int
 	connections   *connections
@@ -228,6 +236,7 @@ func (s *server) identify(ctx context.Context) error {
 		return err
 	}
 	s.identity = id
+	s.audit.SetNode(id.Node)
 	s.log.Info("the store is open", "cluster", id.Cluster, "node", id.Node, "starts", id.Incarnation)
 	return nil
 }
@@ -353,6 +362,7 @@ func (s *server) newRPC() *grpc.Server {
 }
 
 func (s *server) close() {
+	defer s.audit.Close()
 	if s.http != nil {
 		s.http.close()
 	}

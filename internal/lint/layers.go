@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
-	{"server/node", "server/internal/await", "client"},
+	{"server/node", "server/internal/await", "server/internal/audit", "client"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport", "internal/format1"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
@@ -30,7 +30,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "client", "cmd", "test/chaos"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// The limits of a container are in real files.

@@ -1,0 +1,134 @@
+package audit
+
+import (
+	"errors"
+	"strings"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+// About is what an event concerns, for a caller that has no request to show.
+type About struct {
+	// User must be the name of an existing user. Any other may be a password that was typed into the wrong field.
+	User string
+	// Key and RangeEnd are keys of users, in etcd's notation.
+	Key, RangeEnd []byte
+	Revision      uint64
+}
+
+type about struct {
+	User       string `json:"user,omitempty"`
+	Role       string `json:"role,omitempty"`
+	Access     string `json:"access,omitempty"`
+	Key        string `json:"key,omitempty"`
+	RangeEnd   string `json:"range_end,omitempty"`
+	Keys       int    `json:"keys,omitempty"` // of a split, if there are more than Key
+	Shard      uint64 `json:"shard,omitempty"`
+	Shards     uint32 `json:"shards,omitempty"`
+	Node       uint64 `json:"node,omitempty"`
+	SourceNode uint64 `json:"source_node,omitempty"`
+	TargetNode uint64 `json:"target_node,omitempty"`
+	Operation  uint64 `json:"operation,omitempty"`
+	Revision   uint64 `json:"revision,omitempty"`
+	Setting    string `json:"setting,omitempty"`
+	SetTo      string `json:"set_to,omitempty"`
+	Undo       bool   `json:"undo,omitempty"`
+	DryRun     bool   `json:"dry_run,omitempty"`
+}
+
+func (e *Event) about() about {
+	a := about{User: text(e.About.User), Key: text(e.About.Key), RangeEnd: text(e.About.RangeEnd), Revision: e.About.Revision}
+	a.takeKeys(e.Request)
+	a.takeCluster(e.Request)
+	if e.Kind == Refusal {
+		return a // nobody has checked the names in the request
+	}
+	a.takePolicy(e.Request)
+	if errors.Is(e.Err, rpctypes.ErrGRPCUserNotFound) {
+		a.User = "" // as in `user passwd NAME:PASSWORD`
+	}
+	if q, ok := e.Request.(*pb.SetSettingRequest); ok && e.Err == nil {
+		a.SetTo = text(q.Value)
+	}
+	return a
+}
+
+// takePolicy takes the names and ranges of a request to etcd's Auth service.
+func (a *about) takePolicy(request any) {
+	switch q := request.(type) {
+	case *etcdpb.AuthUserAddRequest:
+		a.User = text(q.Name)
+	case *etcdpb.AuthUserDeleteRequest:
+		a.User = text(q.Name)
+	case *etcdpb.AuthUserChangePasswordRequest:
+		a.User = text(q.Name)
+	case *etcdpb.AuthUserGrantRoleRequest:
+		a.User, a.Role = text(q.User), text(q.Role)
+	case *etcdpb.AuthUserRevokeRoleRequest:
+		a.User, a.Role = text(q.Name), text(q.Role)
+	case *etcdpb.AuthRoleAddRequest:
+		a.Role = text(q.Name)
+	case *etcdpb.AuthRoleDeleteRequest:
+		a.Role = text(q.Role)
+	case *etcdpb.AuthRoleGrantPermissionRequest:
+		a.Role, a.Access = text(q.Name), strings.ToLower(q.Perm.GetPermType().String())
+		a.Key, a.RangeEnd = text(q.Perm.GetKey()), text(q.Perm.GetRangeEnd())
+	case *etcdpb.AuthRoleRevokePermissionRequest:
+		a.Role = text(q.Role) // takeKeys has the range
+	}
+}
+
+// takeKeys takes the key or range of a request that has one.
+func (a *about) takeKeys(request any) {
+	if q, ok := request.(*etcdpb.WatchRequest); ok {
+		request = q.GetCreateRequest()
+	}
+	if q, ok := request.(interface{ GetKey() []byte }); ok {
+		a.Key = text(q.GetKey())
+	}
+	if q, ok := request.(interface{ GetRangeEnd() []byte }); ok {
+		a.RangeEnd = text(q.GetRangeEnd())
+	}
+}
+
+// takeCluster takes the nodes, shards and settings of a request to the Admin service, and of etcd's administrative calls.
+func (a *about) takeCluster(request any) {
+	if q, ok := request.(interface{ GetDryRun() bool }); ok {
+		a.DryRun = q.GetDryRun()
+	}
+	if q, ok := request.(interface{ GetShard() uint64 }); ok {
+		a.Shard = q.GetShard()
+	}
+	switch q := request.(type) {
+	case *pb.InitRequest:
+		a.Shards = q.Shards
+	case *pb.ChangeReplicasRequest:
+		a.SourceNode, a.TargetNode = q.SourceNode, q.TargetNode
+	case *pb.TransferLeaderRequest:
+		a.TargetNode = q.TargetNode
+	case *pb.DrainNodeRequest:
+		a.Node, a.Undo = q.Node, q.Undo
+	case *pb.DecommissionNodeRequest:
+		a.Node = q.Node
+	case *pb.CancelOperationRequest:
+		a.Operation = q.Id
+	case *pb.SetSettingRequest:
+		a.Setting = text(q.Name)
+	case *pb.AdvanceRevisionRequest:
+		a.Revision = q.Revision
+	case *pb.SplitShardRequest:
+		if len(q.Keys) > 0 {
+			a.Key = text(q.Keys[0])
+		}
+		if len(q.Keys) > 1 {
+			a.Keys = len(q.Keys)
+		}
+	case *etcdpb.CompactionRequest:
+		a.Revision = uint64(max(q.Revision, 0))
+	case *etcdpb.MoveLeaderRequest:
+		a.TargetNode = q.TargetID
+	}
+}

@@ -1,0 +1,25 @@
+package audit
+
+import (
+	"sync/atomic"
+
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+type counters struct{ written, omitted, lost atomic.Uint64 }
+
+// Collectors returns the log's metrics. Those of a nil log stay 0.
+func (l *Log) Collectors() []prometheus.Collector {
+	c := &counters{}
+	if l != nil {
+		c = &l.metrics
+	}
+	counter := func(name, help string, value *atomic.Uint64) prometheus.Collector {
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(value.Load()) })
+	}
+	return []prometheus.Collector{
+		counter("kiloraft_audit_events_total", "Events written to the audit log.", &c.written),
+		counter("kiloraft_audit_events_omitted_total", "Refusals and compactions beyond the limits of the audit log.", &c.omitted),
+		counter("kiloraft_audit_events_lost_total", "Events that the audit log could not write. The node's log has the changes among them.", &c.lost),
+	}
+}
