@@ -29,8 +29,11 @@ type Options struct {
 	CertsDir string
 	// CertName selects client.NAME.crt among several.
 	CertName string
-	// Dialer replaces the gRPC connections; nil: gRPC, with CertsDir if that is set. Close closes
-	// it if it is an io.Closer.
+	// User and Password are what the client logs in with while the cluster's authentication is on. They override the common name
+	// of the certificate. While authentication is off they are ignored.
+	User, Password string
+	// Dialer replaces the gRPC connections; nil: gRPC, with CertsDir and User if these are set. Close
+	// closes it if it is an io.Closer.
 	Dialer router.Dialer
 
 	// MaxRetries bounds how often a write is sent again after a lost answer. The write takes
@@ -67,8 +70,8 @@ func FromRouter(r *router.Router) *Client {
 
 // Open connects to a cluster. It fails with an UnreachableError if no endpoint answers within
 // DialTimeout or before ctx ends, with a MixedClustersError if endpoints belong to different
-// clusters, and with a DeniedError if no endpoint accepts the client's certificate, or the client
-// theirs.
+// clusters, and with a DeniedError if no endpoint accepts the client's certificate or password, or
+// the client their certificates.
 func Open(ctx context.Context, o Options) (*Client, error) {
 	if len(o.Endpoints) == 0 {
 		return nil, errNoEndpoints()

@@ -3,10 +3,12 @@ package client
 import (
 	"cmp"
 	"log/slog"
+	"unicode/utf8"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/internal/login"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,8 +19,18 @@ func (o *Options) setDialer() error {
 	switch {
 	case o.Dialer != nil && o.CertsDir != "":
 		return &shard.InvalidError{Field: "options", Reason: "must set either Dialer or CertsDir, not both"}
+	case o.Dialer != nil && o.User != "":
+		return &shard.InvalidError{Field: "options", Reason: "must set either Dialer or User, not both"}
+	case (o.User == "") != (o.Password == ""):
+		return &shard.InvalidError{Field: "options", Reason: "must set both User and Password, or neither"}
+	case !utf8.ValidString(o.User) || !utf8.ValidString(o.Password):
+		return &shard.InvalidError{Field: "options", Reason: "have a User or Password that is not UTF-8"}
 	case o.Dialer != nil:
 		return nil
+	}
+	var user *login.Login
+	if o.User != "" {
+		user = login.New(o.User, o.Password)
 	}
 	if err := o.cleanEndpoints(); err != nil {
 		return err
@@ -28,7 +40,7 @@ func (o *Options) setDialer() error {
 		if err != nil {
 			return err
 		}
-		o.Dialer = router.NewGRPCDialer(source.ClientCredentials())
+		o.Dialer = router.NewGRPCDialer(source.ClientCredentials(), user.DialOptions()...)
 		return nil
 	}
 	for _, e := range o.Endpoints {
@@ -36,7 +48,7 @@ func (o *Options) setDialer() error {
 			return err
 		}
 	}
-	o.Dialer = router.NewGRPCDialer(nil)
+	o.Dialer = router.NewGRPCDialer(nil, user.DialOptions()...)
 	return nil
 }
 

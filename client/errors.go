@@ -22,6 +22,11 @@ var (
 	// ErrUndetermined: the write may or may not have taken effect, or may still do so. Read to
 	// find out, or make the write with WithOperation, and repeat it with the same operation.
 	ErrUndetermined = shard.ErrUndetermined
+	// ErrDenied: the client may not do that. The error is a DeniedError, which says which user lacks what. Nothing was done, unless
+	// the error is also ErrUndetermined.
+	ErrDenied = shard.ErrDenied
+	// ErrLoginFailed: the cluster has refused Options.User or Options.Password. The error is also ErrDenied.
+	ErrLoginFailed = router.ErrLoginFailed
 	// ErrFutureRevision: a read at, or a Compact to, a revision that was not allocated yet.
 	ErrFutureRevision = shard.ErrFutureRevision
 	// ErrCompacted: a read at a revision that is older than the retention, or a Compact that changes nothing.

@@ -56,6 +56,8 @@ var (
 	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")
 	// ErrCompacted: a read at a revision below the GC threshold. Its versions may be gone.
 	ErrCompacted = errors.New("the revision is compacted: it is older than the retention, and its versions may be gone")
+	// ErrDenied is what every DeniedError wraps. It is never returned alone.
+	ErrDenied = errors.New("denied")
 )
 
 // InvalidError is bad input: the call can never succeed as it is. Nothing was done. Its texts are for people; code asks RefusedInput.
@@ -157,12 +159,15 @@ func (e *WrongShardError) Error() string {
 	return s.String()
 }
 
-// DeniedError: the caller lacks the role for the call, or one side of a connection does not
+// DeniedError: the caller lacks the role or the permission for the call, or one side of a connection does not
 // accept the other's certificate or version. Nothing was done. Trying again does not help until the
-// certificates or the binary change.
+// policy, the certificates or the binary change.
 type DeniedError struct{ Reason string }
 
 func (e *DeniedError) Error() string { return "denied: " + e.Reason }
+
+// Unwrap returns ErrDenied.
+func (e *DeniedError) Unwrap() error { return ErrDenied }
 
 // NoClusterError: the node has an empty store and belongs to no cluster yet. Nothing was done. Try
 // another node.

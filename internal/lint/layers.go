@@ -33,6 +33,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
+	// A login blocks, and reads the wall clock.
+	"internal/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd"}},
 	// The limits of a container are in real files.
 	"internal/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.

@@ -22,9 +22,9 @@ func (s *Store) ExecuteTrusted(q shard.Request, reply func(shard.Response)) {
 
 func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(shard.Response)) {
 	var c shard.Command
-	err := decode(q.Command, trusted, &c)
+	err := decode(q.Command, &c)
 	if err == nil && !trusted {
-		err = s.permitSession(c.Op.Session)
+		err = s.permit(st, &c)
 	}
 	if err == nil && c.Kind == shard.KindFindLeased {
 		s.findLeased(q, c.Leases, reply)
@@ -65,7 +65,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	s.read(r, q, &c, reply)
 }
 
-func decode(b []byte, trusted bool, c *shard.Command) error {
+func decode(b []byte, c *shard.Command) error {
 	if len(b) > shard.RequestBytesMax {
 		return &shard.InvalidError{Field: "request", Reason: fmt.Sprintf("has %d bytes, the limit is %d", len(b), shard.RequestBytesMax)}
 	}
@@ -74,11 +74,6 @@ func decode(b []byte, trusted bool, c *shard.Command) error {
 	}
 	if err := c.Check(); err != nil {
 		return err
-	}
-	if !trusted {
-		if err := permitClient(c); err != nil {
-			return err
-		}
 	}
 	if c.System() && c.Revision != 0 && !c.Kind.Compacts() {
 		return &shard.InvalidError{Field: "revision", Reason: "is set for the system keyspace, which has no versions"}

@@ -10,6 +10,21 @@ import (
 // publicRecords are the parts of the system keyspace that a client's router needs.
 var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
 
+// permit refuses a command that the caller of an untrusted stream may not send. st may be nil.
+func (s *Store) permit(st *Stream, c *shard.Command) error {
+	err := permitClient(c)
+	if err == nil {
+		err = s.permitSession(c.Op.Session)
+	}
+	if err == nil {
+		err = authorize(st.rights(), c)
+	}
+	if denied, ok := err.(*shard.DeniedError); ok && st != nil && st.caller != nil {
+		st.caller.Refused(c.Kind, denied)
+	}
+	return err
+}
+
 // permitClient refuses a command that only nodes may send. The command has passed its Check, which keeps batches, compares,
 // watches and delete-ranges out of the system keyspace.
 func permitClient(c *shard.Command) error {

@@ -26,6 +26,8 @@ type Stream struct {
 	session shard.Session
 	number  uint64
 	trusted bool
+	caller  Caller // nil: all keys of users are open
+	user    string // of the caller when the stream was opened
 	watches *feed.Stream
 
 	mu       sync.Mutex
@@ -91,10 +93,20 @@ func compareStreams(a, b *Stream) int {
 // the stream belongs to a node, which may read and write the system keyspace. The caller closes the
 // stream.
 func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (*Stream, error) {
+	return s.open(&Stream{session: session, number: number, trusted: trusted})
+}
+
+// OpenUserStream is OpenStream for a client whose commands are checked against its rights (rights.go).
+func (s *Store) OpenUserStream(session shard.Session, number uint64, caller Caller) (*Stream, error) {
+	return s.open(&Stream{session: session, number: number, caller: caller, user: caller.Rights().User()})
+}
+
+func (s *Store) open(st *Stream) (*Stream, error) {
+	session, number, trusted := st.session, st.number, st.trusted
 	if session == 0 || number == 0 {
 		return nil, &shard.InvalidError{Field: "stream", Reason: "has no session or no number"}
 	}
-	st := &Stream{store: s, session: session, number: number, trusted: trusted, watches: s.feeds.NewStream()}
+	st.store, st.watches = s, s.feeds.NewStream()
 	s.sessions.mu.Lock()
 	defer s.sessions.mu.Unlock()
 	if older := s.sessions.streams[st.key()]; older != nil {

@@ -1,0 +1,135 @@
+package replica
+
+// A user's command is checked against the user's rights after it was decoded, and before its shard is looked up. So a refusal
+// depends on the command and the policy alone, and says nothing about keys. What is checked is the decoded command that is executed.
+
+import (
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Caller is who sends the commands of a client's stream. Its methods are called concurrently, and must not block.
+type Caller interface {
+	// Rights returns what the caller may do now. It returns nil if the caller has lost a right, so that its stream is about to end.
+	Rights() *auth.Rights
+	// Refused is told of each command that is denied.
+	Refused(kind shard.Kind, err *shard.DeniedError)
+}
+
+// rights returns what the stream's caller may do now; see Caller. A nil stream stands for the node's own calls of Store.Execute.
+func (st *Stream) rights() *auth.Rights {
+	if st == nil || st.caller == nil {
+		return auth.Unrestricted
+	}
+	return st.caller.Rights()
+}
+
+// authorize returns a DeniedError unless the rights allow a command, which has passed its Check and permitClient.
+func authorize(rights *auth.Rights, c *shard.Command) error {
+	switch {
+	case rights.IsRoot():
+		return nil
+	case rights == nil:
+		return shard.ErrUnavailable // the command is checked anew on the next stream
+	}
+	switch c.Kind {
+	case shard.KindGet:
+		if c.Key[0] == shard.SystemKeyspace {
+			return nil // a public record
+		}
+		return requireKeys(rights, auth.Read, c.Key, nil)
+	case shard.KindScan:
+		if c.Start[0] == shard.SystemKeyspace {
+			return nil // public records
+		}
+		return requireKeys(rights, auth.Read, c.Start, c.End)
+	case shard.KindWatch:
+		return requireKeys(rights, auth.Read, c.Start, c.End)
+	case shard.KindPut, shard.KindDelete:
+		return requireKeys(rights, auth.Write, c.Key, nil)
+	case shard.KindDeleteRange:
+		return requireKeys(rights, auth.ReadWrite, c.Start, c.End) // Result.Resume is a key of the range
+	case shard.KindBatch:
+		return authorizeBatch(rights, c)
+	case shard.KindWatchControl:
+		return nil // it reaches the subscriptions of its own stream only
+	case shard.KindAllocate:
+		return nil // the newest revision, which every response carries
+	case shard.KindGrant, shard.KindRevoke, shard.KindKeepAlive, shard.KindTimeToLive:
+		return nil // the lessor checks the owner
+	}
+	return RequireRoot(rights, c.Kind.Name())
+}
+
+// authorizeBatch checks both lists, because which of them is executed depends on keys.
+func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
+	for i := range c.Compares {
+		if err := requireKeys(rights, auth.Read, c.Compares[i].Key, c.Compares[i].End); err != nil {
+			return err
+		}
+	}
+	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
+		for i := range ops {
+			access := auth.Read
+			if ops[i].IsWrite() {
+				access = auth.Write
+			}
+			if err := requireKeys(rights, access, ops[i].Key, ops[i].End); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// requireKeys checks the full keys [start, end) of the user keyspace, or start alone if end is nil.
+func requireKeys(rights *auth.Rights, access auth.Access, start, end []byte) error {
+	switch {
+	case end == nil:
+		return RequireKey(rights, access, start[1:])
+	case end[0] != shard.UserKeyspace:
+		return RequireRange(rights, access, start[1:], nil)
+	}
+	return RequireRange(rights, access, start[1:], end[1:])
+}
+
+// RequireKey returns a DeniedError unless the rights give access to a user key.
+func RequireKey(rights *auth.Rights, access auth.Access, key []byte) error {
+	if rights.AllowsKey(access, key) {
+		return nil
+	}
+	return lacks(rights, access, "key "+quoteKey(key))
+}
+
+// RequireRange returns a DeniedError unless the rights give access to all user keys in [start, end). A nil end is unbounded.
+func RequireRange(rights *auth.Rights, access auth.Access, start, end []byte) error {
+	switch {
+	case rights.Allows(access, start, end):
+		return nil
+	case end != nil:
+		return lacks(rights, access, fmt.Sprintf("all keys in [%s, %s)", quoteKey(start), quoteKey(end)))
+	case len(start) > 0:
+		return lacks(rights, access, "all keys from "+quoteKey(start)+" on")
+	}
+	return lacks(rights, access, "all keys")
+}
+
+// RequireRoot returns a DeniedError that names the action, unless the rights are root's.
+func RequireRoot(rights *auth.Rights, action string) error {
+	if rights.IsRoot() {
+		return nil
+	}
+	return &shard.DeniedError{Reason: fmt.Sprintf("user %q lacks the role root, which %s needs", rights.User(), action)}
+}
+
+func lacks(rights *auth.Rights, access auth.Access, keys string) error {
+	verb := [...]string{auth.Read: "read", auth.Write: "write", auth.ReadWrite: "read and write"}[access]
+	return &shard.DeniedError{Reason: fmt.Sprintf("user %q has no permission to %s %s", rights.User(), verb, keys)}
+}
+
+func quoteKey(key []byte) string {
+	const charactersMax = 64
+	return `"` + shard.AbbreviateUserKey(key, charactersMax) + `"`
+}
