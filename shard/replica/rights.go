@@ -57,8 +57,8 @@ func authorize(rights *auth.Rights, c *shard.Command) error {
 		return nil // it reaches the subscriptions of its own stream only
 	case shard.KindAllocate:
 		return nil // the newest revision, which every response carries
-	case shard.KindGrant, shard.KindRevoke, shard.KindKeepAlive, shard.KindTimeToLive:
-		return nil // the lessor checks the owner
+	case shard.KindGrant, shard.KindRevoke, shard.KindKeepAlive, shard.KindTimeToLive, shard.KindLeaseKeys, shard.KindListLeases:
+		return nil // the lessor checks the user, because it knows owners and keys
 	}
 	return RequireRoot(rights, c.Kind.Name())
 }
