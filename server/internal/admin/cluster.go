@@ -11,7 +11,7 @@ import (
 
 func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusResponse, error) {
 	joinAnswers := s.askJoinList()
-	v, err := s.view(ctx, allWithKeys)
+	v, err := settledView(ctx, leaderlessWait, func() (*clusterView, error) { return s.view(ctx, allWithKeys) }, (*clusterView).lacksOnlyLeaders)
 	if err != nil {
 		return nil, err
 	}

@@ -207,7 +207,8 @@ func (s *Service) DrainNode(ctx context.Context, q *pb.DrainNodeRequest) (*pb.Op
 		}
 		return s.setState(ctx, nil, q.Node, shard.Serving, q.DryRun)
 	}
-	v, err := s.view(ctx, allShards)
+	v, err := settledView(ctx, unheardWait, func() (*clusterView, error) { return s.view(ctx, allShards) },
+		func(v *clusterView) bool { return v.dependsOnUnheard(q.Node) })
 	if err == nil {
 		err = v.checkDrain(q.Node)
 	}

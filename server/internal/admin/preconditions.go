@@ -192,28 +192,32 @@ func (v *clusterView) checkDrain(id uint64) error {
 // checkStop returns an error that names the shards which would lose their majority if a node
 // stopped now.
 func (v *clusterView) checkStop(id uint64) error {
-	var lost, silent []uint64
-	for _, sh := range v.shards() {
-		missing, majority := v.votersMissing(sh, id)
-		if majority {
-			continue
-		}
-		lost = append(lost, sh.Descriptor_.Id)
-		silent = append(silent, missing...)
-	}
+	lost, silent := v.lostByStop(id)
 	if len(lost) == 0 {
 		return nil
 	}
-	slices.Sort(silent)
 	why := "there are too few voters on other nodes; start more nodes, and wait until `kiloraft status` is healthy"
-	switch silent = slices.Compact(silent); len(silent) {
-	case 0:
-	case 1:
+	switch {
+	case len(silent) == 0:
+	case v.dependsOnUnheard(id):
+		why = fmt.Sprintf("leaders do not hear %s; check the network between the nodes", words.IDs("node", silent))
+	case len(silent) == 1:
 		why = fmt.Sprintf("node %d does not answer; start it first, or wait until its replicas are replaced", silent[0])
 	default:
 		why = fmt.Sprintf("nodes %s do not answer; start them first, or wait until their replicas are replaced", words.List(silent))
 	}
 	return invalidf("node", "%d must not be stopped now: %s would lose the majority, because %s", id, shardsText(lost), why)
+}
+
+// lostByStop returns the shards that would lose their majority without a node, and the other nodes that these are missing, sorted.
+func (v *clusterView) lostByStop(id uint64) (lost, silent []uint64) {
+	for _, sh := range v.shards() {
+		if missing, majority := v.votersMissing(sh, id); !majority {
+			lost, silent = append(lost, sh.Descriptor_.Id), append(silent, missing...)
+		}
+	}
+	slices.Sort(silent)
+	return lost, slices.Compact(silent)
 }
 
 // votersMissing returns the nodes other than stopped whose voters of a shard are not connected, and
