@@ -6,7 +6,8 @@ import (
 )
 
 func FuzzDecodePolicy(f *testing.F) {
-	f.Add([]byte{recordFormat, 0, 0, 0, 0})
+	sample, _ := samplePolicy(f).Encode()
+	f.Add(sample)
 	f.Fuzz(func(t *testing.T, record []byte) {
 		p, err := DecodePolicy(record)
 		if err != nil {
