@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"google.golang.org/grpc/peer"
 )
 
 // connections bounds the open connections to a node's ports, so that they leave file descriptors for
@@ -38,20 +40,36 @@ type connection struct {
 	heardAt atomic.Int64 // Unix time in nanoseconds
 	closed  context.Context
 	end     context.CancelFunc // of closed
+	admission
 }
 
 // localAddress implements etcdapi.Connection.
 type localAddress struct {
 	net.Addr
-	closed context.Context
-	socket *net.TCPConn
+	conn *connection
 }
 
-func (a localAddress) Closed() context.Context { return a.closed }
+func (a localAddress) Closed() context.Context { return a.conn.closed }
+func (a localAddress) Admitted() bool          { return a.conn.admitted.Load() }
+func (a localAddress) Admit()                  { a.conn.admit() }
+
+// connectionAt returns the connection that has a local address, or nil if it is not of a boundedListener.
+func connectionAt(local net.Addr) *connection {
+	a, _ := local.(localAddress)
+	return a.conn
+}
+
+// connectionOf returns the connection on which a call has arrived, or nil.
+func connectionOf(ctx context.Context) *connection {
+	if p, ok := peer.FromContext(ctx); ok {
+		return connectionAt(p.LocalAddr)
+	}
+	return nil
+}
 
 // LocalAddr implements net.Conn.
 func (c *connection) LocalAddr() net.Addr {
-	return localAddress{c.TCPConn.LocalAddr(), c.closed, c.TCPConn}
+	return localAddress{c.TCPConn.LocalAddr(), c}
 }
 
 // Read implements net.Conn.
@@ -91,9 +109,10 @@ func (l *boundedListener) Accept() (net.Conn, error) {
 }
 
 // add counts a connection among those of the port until it is closed.
-func (l *boundedListener) add(tcp *net.TCPConn) net.Conn {
+func (l *boundedListener) add(tcp *net.TCPConn) *connection {
 	c := &connection{TCPConn: tcp, port: l}
 	c.closed, c.end = context.WithCancel(context.Background())
+	c.settled, c.settle = context.WithCancel(c.closed)
 	c.heardAt.Store(time.Now().UnixNano())
 	l.all.mu.Lock()
 	l.all.open[c] = struct{}{}
@@ -124,12 +143,7 @@ func (a *connections) closeSilent(max int) {
 		a.mu.Unlock()
 		return
 	}
-	var silent *connection
-	for c := range a.open {
-		if silent == nil || c.heardAt.Load() < silent.heardAt.Load() {
-			silent = c
-		}
-	}
+	silent := a.victimLocked()
 	log := time.Since(a.loggedAt) >= logInterval
 	if log {
 		a.loggedAt = time.Now()
@@ -140,4 +154,29 @@ func (a *connections) closeSilent(max int) {
 		a.log.Warn("too many connections: those that are silent for the longest time are closed", "open", open, "max", a.max, "closing", silent.RemoteAddr())
 	}
 	_ = silent.Close()
+}
+
+// victimLocked returns the connection that has been silent for the longest time. It is a stranger's if strangers have more than a
+// quarter of the table: in a small table their own bound does not protect idle clients.
+func (a *connections) victimLocked() *connection {
+	var silent, silentStranger *connection
+	strangers := 0
+	for c := range a.open {
+		if silent = longerSilent(silent, c); !c.admitted.Load() {
+			silentStranger = longerSilent(silentStranger, c)
+			strangers++
+		}
+	}
+	if strangers > max(a.max/4, 1) { // the newest connection is always a stranger's
+		return silentStranger
+	}
+	return silent
+}
+
+// longerSilent returns b if a is nil.
+func longerSilent(a, b *connection) *connection {
+	if a == nil || b.heardAt.Load() < a.heardAt.Load() {
+		return b
+	}
+	return a
 }

@@ -10,11 +10,15 @@ import (
 	"google.golang.org/grpc"
 )
 
+func listenBounded(t *testing.T, all *connections) *boundedListener {
+	return &boundedListener{TCPListener: listenAnywhere(t).(*net.TCPListener), all: all}
+}
+
 // The connection that has been silent for the longest time makes room for a new one.
 func TestConnectionsAreBounded(t *testing.T) {
 	l := listenAnywhere(t)
 	all := newConnections(2, slog.New(slog.DiscardHandler))
-	port := &boundedListener{l.(*net.TCPListener), all}
+	port := &boundedListener{TCPListener: l.(*net.TCPListener), all: all}
 	connect := func() (client, server net.Conn) {
 		client, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
@@ -55,7 +59,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 // A caller that connects and says nothing does not hold up a server that stops.
 func TestASilentConnectionEndsWithItsServer(t *testing.T) {
 	all := newConnections(10, slog.New(slog.DiscardHandler))
-	port, other := &boundedListener{listenAnywhere(t).(*net.TCPListener), all}, &boundedListener{listenAnywhere(t).(*net.TCPListener), all}
+	port, other := listenBounded(t, all), listenBounded(t, all)
 	rpc := grpc.NewServer(grpc.ConnectionTimeout(time.Hour))
 	go func() { _ = rpc.Serve(port) }()
 	for _, l := range []net.Listener{port, other} {

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -11,7 +12,7 @@ import (
 // etcdMember implements etcdapi.Member.
 type etcdMember struct{ *server }
 
-func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error) {
+func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]etcdapi.MemberURLs, error) {
 	nodes := m.node.Addresses()
 	if linearizable {
 		records, err := await.Result(ctx, m.node.Catalog().ListNodes)
@@ -30,10 +31,17 @@ func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.Node
 	if m.cfg.Insecure {
 		scheme = "http://"
 	}
+	urls := make(map[shard.NodeID]etcdapi.MemberURLs, len(nodes))
 	for id, address := range nodes {
-		nodes[id] = scheme + address
+		member := etcdapi.MemberURLs{Peer: scheme + address, Clients: []string{scheme + address}}
+		if m.etcdPort.has(connectionOf(ctx)) {
+			if member.Clients = nil; id == m.identity.Node {
+				member.Clients = m.etcdPort.urls
+			}
+		}
+		urls[id] = member
 	}
-	return nodes, nil
+	return urls, nil
 }
 
 func (m etcdMember) ReadStale(ctx context.Context, key []byte) (client.KeyValue, client.Revision, error) {

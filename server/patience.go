@@ -45,9 +45,9 @@ func expectNode(ctx context.Context) {
 
 // setPatience ignores errors: they mean that the connection is closed.
 func setPatience(local net.Addr, unacknowledgedMax time.Duration, keepAlive net.KeepAliveConfig) {
-	if a, ok := local.(localAddress); ok {
-		_ = a.socket.SetKeepAliveConfig(keepAlive)
-		if raw, err := a.socket.SyscallConn(); err == nil {
+	if c := connectionAt(local); c != nil {
+		_ = c.SetKeepAliveConfig(keepAlive)
+		if raw, err := c.SyscallConn(); err == nil {
 			_ = dialer.ChangeUserTimeout(raw, unacknowledgedMax)
 		}
 	}

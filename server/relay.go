@@ -44,7 +44,7 @@ type relayService struct {
 	stop    *stopSignals
 
 	mu       sync.Mutex
-	byCaller map[*net.TCPConn]int // relayed connections, by the caller's own
+	byCaller map[*connection]int // relayed connections, by the caller's own
 }
 
 func (s *server) newRelayService() *relayService {
@@ -61,7 +61,7 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	if err != nil {
 		return err
 	}
-	caller := callerSocket(s.Context())
+	caller := connectionOf(s.Context())
 	defer r.count(caller, -1)
 	if r.count(caller, 1) > relaysPerConnectionMax {
 		return status.Errorf(codes.ResourceExhausted, "node %d relays at most %d connections for one caller's connection; open another one", r.self, relaysPerConnectionMax)
@@ -81,27 +81,18 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "node %d does not reach node %d: %v", r.self, target.Node, err)
 	}
-	conn = r.port.add(conn.(*net.TCPConn))
-	defer conn.Close()
-	return (&relayedConn{caller: s, target: conn}).serve(r.stop)
-}
-
-// callerSocket returns the connection on which a call has arrived.
-func callerSocket(ctx context.Context) *net.TCPConn {
-	if p, ok := peer.FromContext(ctx); ok {
-		if a, ok := p.LocalAddr.(localAddress); ok {
-			return a.socket
-		}
-	}
-	return nil
+	counted := r.port.add(conn.(*net.TCPConn))
+	defer counted.Close()
+	counted.admit()
+	return (&relayedConn{caller: s, target: counted}).serve(r.stop)
 }
 
 // count adds to the relays of a caller's connection, and returns their number.
-func (r *relayService) count(caller *net.TCPConn, delta int) int {
+func (r *relayService) count(caller *connection, delta int) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byCaller == nil {
-		r.byCaller = make(map[*net.TCPConn]int)
+		r.byCaller = make(map[*connection]int)
 	}
 	if r.byCaller[caller] += delta; r.byCaller[caller] == 0 {
 		delete(r.byCaller, caller)

@@ -44,12 +44,16 @@ func openSecurity(certsDir, advertise string, log *slog.Logger) (*security, erro
 // secure reports whether there are certificates.
 func (s *security) secure() bool { return s.source != nil }
 
-// gauges returns the metrics of the certificates.
-func (s *security) gauges() []node.Gauge {
-	if s.source == nil {
-		return nil
+// certificateGauges returns the metrics of the certificates.
+func (s *server) certificateGauges() (gauges []node.Gauge) {
+	if source := s.security.source; source != nil {
+		gauges = append(gauges, node.Gauge{Name: "certificate_expiry_seconds", Help: "Unix time at which the node's certificate expires.", Value: float64(source.Expires().Unix())})
 	}
-	return []node.Gauge{{Name: "certificate_expiry_seconds", Help: "Unix time at which the node's certificate expires.", Value: float64(s.source.Expires().Unix())}}
+	if s.etcdPort != nil && s.etcdPort.certs != nil {
+		gauges = append(gauges, node.Gauge{Name: "etcd_certificate_expiry_seconds", Help: "Unix time at which the certificate of the port for etcd's clients expires.",
+			Value: float64(s.etcdPort.certs.Expires().Unix())})
+	}
+	return gauges
 }
 
 // credentials returns the credentials for connections to other nodes.
@@ -102,14 +106,14 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 		servePeer(conn)
 	}}
 	if s.source == nil {
-		return patientListener{certs.ListenPlaintext(l, others, s.log)}
+		return newStrangers().bound(patientListener{certs.ListenPlaintext(l, others, s.log)}, anybody)
 	}
-	return boundStrangers(patientListener{s.source.ListenGRPC(l, others, s.log)})
+	return newStrangers().bound(patientListener{s.source.ListenGRPC(l, others, s.log)}, hasRole)
 }
 
 func (s *security) httpPort(l net.Listener) net.Listener {
 	if s.source == nil {
-		return certs.ListenPlaintext(l, nil, s.log)
+		return newStrangers().bound(certs.ListenPlaintext(l, nil, s.log), anybody)
 	}
-	return boundStrangers(s.source.ListenHTTP(l, s.log))
+	return newStrangers().bound(s.source.ListenHTTP(l, s.log), hasRole)
 }

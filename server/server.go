@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,21 +9,17 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
-	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
-	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -32,44 +27,6 @@ import (
 	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
 )
-
-// Config configures a server process.
-type Config struct {
-	Store     string // folder of the store; created with mode 0700 if it does not exist
-	Listen    string // host:port for clients and peers
-	Advertise string // address at which others reach this node; "": Listen
-	HTTP      string // host:port for health, metrics and profiles; "": none
-	// Join has addresses at which the cluster may be found, or whose nodes found it together. The
-	// node's own may be among them. See node.Initializer.
-	Join []string
-	// CertsDir is the folder of the node's certificates; see package certs. Exactly one of
-	// CertsDir and Insecure must be set.
-	CertsDir    string
-	Insecure    bool           // plaintext, on loopback addresses only
-	MemoryBytes int64          // --memory, which caches and queues divide; 0: storage.DefaultMemoryBytes
-	Locality    shard.Locality // region, zone and so on; replicas are spread over localities
-	Version     string
-	Logger      *slog.Logger
-	// AuditLog is the file that records changes and refusals; "": none.
-	AuditLog string
-	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
-	HTTPOptional bool
-	// Raft configures the raft groups. Zero fields take the defaults.
-	Raft node.RaftConfig
-	// InitialShards, if it is not 0, founds a cluster with that many user shards on an empty store without Join.
-	//
-	// Deprecated: a restart after a lost disk founds a second cluster. Call Admin.Init once instead.
-	InitialShards int
-	// Ready, if it is not nil, is called once, when the node serves.
-	Ready func(storage.Identity)
-	// CallBytesMax is etcdapi.Config.BytesMax.
-	CallBytesMax int64
-	// OnCallMemory is etcdapi.Config.OnMemory.
-	OnCallMemory func(bytes int64)
-
-	disk    vfs.FS             // for tests: the file system of the store
-	observe func(*grpc.Server) // for tests: called with the server before it serves
-}
 
 // Run runs a node until ctx ends, and returns nil then. It returns an error if the
 // configuration is invalid, if the store belongs to another cluster or is in use, or if the
@@ -115,28 +72,6 @@ func Run(ctx context.Context, cfg Config) error {
 	return nil
 }
 
-func (c *Config) check() error {
-	if c.Logger == nil {
-		c.Logger = slog.Default()
-	}
-	switch {
-	case c.Insecure && c.CertsDir != "":
-		return &shard.InvalidError{Field: "--insecure", Reason: "excludes --certs-dir: set one of them"}
-	case !c.Insecure && c.CertsDir == "":
-		return &shard.InvalidError{Field: "--certs-dir", Reason: "is missing: it names the folder of the node's certificates (on loopback addresses --insecure works without)"}
-	case !c.Insecure:
-		return nil
-	}
-	err := checkLoopbackAddress("--listen", c.Listen)
-	if err == nil && c.HTTP != "" {
-		err = checkLoopbackAddress("--http", c.HTTP)
-	}
-	if err == nil && c.Advertise != "" {
-		err = checkLoopbackAddress("--advertise", c.Advertise)
-	}
-	return err
-}
-
 // server is a running process. Its fields are set in the order of the calls in Run.
 type server struct {
 	cfg  Config
@@ -151,6 +86,7 @@ type server struct {
 	listener      *boundedListener
 	httpListener  *boundedListener
 	advertise     string
+	etcdPort      *etcdPort // nil: none
 
 	http    *httpServer // nil: no HTTP port
 	health  health
@@ -171,46 +107,6 @@ type server struct {
 	control   *etcdapi.Control
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
-}
-
-// bind opens the ports. It runs first, so a port in use does not spend an incarnation.
-func (s *server) bind() error {
-	limit := descriptorLimit()
-	tables, connections := shareDescriptors(limit)
-	logLowLimit(s.log, limit, tables, connections)
-	s.tablesOpenMax, s.connections = tables, newConnections(connections, s.log)
-	var err error
-	if s.listener, err = s.bindTo("--listen", s.cfg.Listen); err != nil {
-		return err
-	}
-	if s.advertise, err = advertisedAddress(s.cfg.Advertise, s.cfg.Listen, s.listener.Addr()); err != nil {
-		return err
-	}
-	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.log); err != nil {
-		return err
-	}
-	if s.cfg.HTTP != "" {
-		s.httpListener, err = s.bindTo("--http", s.cfg.HTTP)
-	}
-	if err != nil && s.cfg.HTTPOptional {
-		s.log.Warn("the node runs without health checks and metrics over HTTP", "err", err)
-		s.cfg.HTTP = ""
-		return nil
-	}
-	return err
-}
-
-func (s *server) bindTo(flag, address string) (*boundedListener, error) {
-	l, err := listen(flag, address)
-	if err == nil && s.cfg.Insecure {
-		if err = checkLoopbackListener(flag, l); err != nil {
-			_ = l.Close()
-		}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return &boundedListener{l.(*net.TCPListener), s.connections}, nil
 }
 
 // identify determines the store's identity: the next incarnation of the one that it has, or what
@@ -258,7 +154,7 @@ func (s *server) startNode(ctx context.Context) error {
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
 		Dialer: s.dialer, Peers: s.peers,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
-		ProcessorTime: processorTime, Gauges: s.security.gauges, Stop: s.stop, Raft: s.cfg.Raft,
+		ProcessorTime: processorTime, Gauges: s.certificateGauges, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex},
 	})
@@ -305,7 +201,11 @@ func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 // serve serves until ctx ends, and then stops; see stopServing.
 func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
-	rpc := s.newRPC()
+	s.etcd = s.newEtcdAPI()
+	if s.etcdPort != nil {
+		s.etcdPort.rpc = s.newEtcdRPC()
+	}
+	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, s.etcd)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
@@ -313,12 +213,10 @@ func (s *server) serve(ctx context.Context) error {
 		s.etcd.Monitor()
 		return nil
 	})
-	all.Go(func() error {
-		if err := rpc.Serve(s.security.grpcPort(s.listener, s.transport.ServeConn)); !errors.Is(err, grpc.ErrServerStopped) {
-			return err
-		}
-		return nil
-	})
+	all.Go(func() error { return serveGRPC(rpc, s.security.grpcPort(s.listener, s.transport.ServeConn)) })
+	if s.etcdPort != nil {
+		s.serveEtcdPort(all)
+	}
 	all.Go(func() error {
 		<-ctx.Done()
 		cause := context.Cause(ctx)
@@ -326,39 +224,6 @@ func (s *server) serve(ctx context.Context) error {
 		return nil
 	})
 	return all.Wait()
-}
-
-// budget returns how the node's memory is divided.
-func (c *Config) budget() memory.Budget {
-	return memory.Divide(cmp.Or(c.MemoryBytes, storage.DefaultMemoryBytes))
-}
-
-// callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
-const callWorkers = 512
-
-func (s *server) newRPC() *grpc.Server {
-	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
-	service := admin.New(admin.Config{
-		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
-		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers,
-		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
-	})
-	s.control = s.security.gate().control(rpc, s.calls.countUnary)
-	pb.RegisterClusterServer(s.control, service)
-	pb.RegisterAdminServer(s.control, service)
-	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
-	s.etcd = s.newEtcdAPI()
-	s.etcd.Register(rpc)
-	s.registerDeprecatedKV(rpc)
-	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
-	api.RegisterRelay(rpc, s.newRelayService())
-	s.transport.RegisterWith(rpc)
-	s.health.registerWith(rpc, s.control, s.signals)
-	s.security.gate().checkTable(rpc)
-	if s.cfg.observe != nil {
-		s.cfg.observe(rpc)
-	}
-	return rpc
 }
 
 func (s *server) close() {
@@ -386,10 +251,8 @@ func (s *server) close() {
 			s.log.Error("store not closed cleanly", "err", err)
 		}
 	}
-	for _, l := range []*boundedListener{s.listener, s.httpListener} {
-		if l != nil {
-			_ = l.Close()
-		}
+	for _, l := range s.listeners() {
+		_ = l.Close()
 	}
 }
 

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -43,11 +44,11 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 		s.handOver()
 		close(s.signals.leave)
 	}
-	stopped := make(chan struct{})
-	go func() {
-		rpc.GracefulStop()
-		close(stopped)
-	}()
+	var stopped sync.WaitGroup
+	stopped.Go(rpc.GracefulStop)
+	if s.etcdPort != nil {
+		stopped.Go(s.etcdPort.stop)
+	}
 	close(s.signals.ending)
 	if orderly {
 		s.waitForClients()
@@ -56,9 +57,12 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	s.peers.close()
 	s.transport.Close() // no message may reach a host that is being closed
 	s.node.Close()
-	forced := time.AfterFunc(stopGrace, s.listener.closeConnections)
+	forced := time.AfterFunc(stopGrace, func() {
+		s.listener.closeConnections()
+		s.etcdPort.closeConnections()
+	})
 	defer forced.Stop()
-	<-stopped
+	stopped.Wait()
 	s.etcd.Wait()
 	s.control.Wait()
 	if s.bulkRouter != nil {

@@ -1,66 +1,144 @@
 package server
 
+// A stranger is a connection whose caller has not shown who it is: a health check, a certificate that was issued for something else, a
+// client that has not logged in. The gate refuses most of its calls. Without a bound, strangers could still fill the node's table of
+// connections, which then closes those of idle clients.
+//
+// Many strangers are harmless. etcd's client connects to all of its endpoints and logs in at one. It never repeats a write that was on
+// its way when a connection ended. So a stranger that speaks gRPC is asked to leave before it is closed, and connects again. One that
+// speaks HTTP/1.1 is told with each answer that the connection ends.
+
 import (
 	"container/list"
 	"context"
 	"crypto/tls"
+	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 )
 
 const (
 	strangerTimeout = 10 * time.Second
-	strangersMax    = 512
+	// strangerNotice is the part of the timeout that remains when a stranger is asked to leave.
+	strangerNotice = 2 * time.Second
+	strangersMax   = 512
 )
 
-// strangerBound bounds the connections of a TLS port whose callers have no role: health checks without a certificate, and
-// certificates that the CA has issued for something else. The gate refuses their calls. Without a bound they could still fill the
-// node's table of connections, which then closes those of idle clients.
-type strangerBound struct {
-	net.Listener // returns a *tls.Conn after its handshake
-	timeout      time.Duration
-	max          int
+// admission says whether a connection has ceased to be a stranger.
+type admission struct {
+	admitted atomic.Bool
+	settled  context.Context    // ends when the connection is admitted or closed
+	settle   context.CancelFunc // of settled
+
+	mu    sync.Mutex // held while admitted is set, and while the caller is asked to leave
+	http2 io.Writer  // the connection above TLS; nil unless gRPC serves it
+}
+
+// admit ends the bounds of a stranger.
+func (a *admission) admit() {
+	if a.admitted.Load() {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.admitted.Store(true)
+	a.settle()
+}
+
+// goAwayFrame is HTTP/2's GOAWAY with the highest stream ID and no error: calls on their way are served, and new ones need another connection.
+const goAwayFrame = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x7f\xff\xff\xff\x00\x00\x00\x00"
+
+// askToLeave sends the frame itself, because gRPC can only drain all connections of a server. Writes to a connection do not interleave.
+// gRPC ends a write inside a frame only if its buffer is full, and a stranger's responses are small.
+func (a *admission) askToLeave() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.http2 != nil && !a.admitted.Load() {
+		_, _ = io.WriteString(a.http2, goAwayFrame) // if the caller does not read, the timeout ends this
+	}
+}
+
+// http2Listener notes that gRPC serves the connections that it returns.
+type http2Listener struct{ net.Listener }
+
+// Accept implements net.Listener.
+func (l http2Listener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err == nil {
+		a := &connectionAt(conn.LocalAddr()).admission
+		a.mu.Lock()
+		a.http2 = conn
+		a.mu.Unlock()
+	}
+	return conn, err
+}
+
+// strangers has the strangers of one port.
+type strangers struct {
+	timeout time.Duration
+	max     int
 
 	mu   sync.Mutex
 	open list.List // of context.CancelFunc, the oldest first
 }
 
-func boundStrangers(l net.Listener) *strangerBound {
-	return &strangerBound{Listener: l, timeout: strangerTimeout, max: strangersMax}
+func newStrangers() *strangers { return &strangers{timeout: strangerTimeout, max: strangersMax} }
+
+// bound returns a listener whose connections are strangers unless known returns true. Those of l must be of a boundedListener, and past
+// their handshake.
+func (s *strangers) bound(l net.Listener, known func(net.Conn) bool) *strangerBound {
+	return &strangerBound{Listener: l, strangers: s, known: known}
+}
+
+// anybody is known on a plaintext port of --insecure.
+func anybody(net.Conn) bool { return true }
+
+// hasRole reports whether the caller's certificate has a role in the cluster.
+func hasRole(conn net.Conn) bool {
+	caller, _ := certs.CallerFromTLS(new(conn.(*tls.Conn).ConnectionState()))
+	return clients.admits(caller.Identity.Role)
+}
+
+type strangerBound struct {
+	net.Listener
+	*strangers
+	known func(net.Conn) bool
 }
 
 // Accept implements net.Listener.
 func (l *strangerBound) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if secure, ok := conn.(*tls.Conn); ok {
-		if caller, _ := certs.CallerFromTLS(new(secure.ConnectionState())); !clients.admits(caller.Identity.Role) {
-			l.add(secure.NetConn())
-		}
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+	if c := connectionAt(conn.LocalAddr()); l.known(conn) {
+		c.admit()
+	} else {
+		l.add(c, &c.admission)
+	}
+	return conn, nil
 }
 
-// add closes a connection after the timeout, or when it is the oldest of too many.
-func (l *strangerBound) add(conn net.Conn) {
-	closed := context.Background()
-	if c, ok := conn.LocalAddr().(etcdapi.Connection); ok {
-		closed = c.Closed()
+// add closes a connection after the timeout, or when it is the oldest of too many, unless it is admitted before.
+func (s *strangers) add(conn io.Closer, a *admission) {
+	ctx, end := context.WithTimeout(a.settled, s.timeout)
+	notice := time.AfterFunc(s.timeout-strangerNotice, a.askToLeave)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open.Len() >= s.max {
+		s.open.Remove(s.open.Front()).(context.CancelFunc)()
 	}
-	ctx, end := context.WithTimeout(closed, l.timeout)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.open.Len() >= l.max {
-		l.open.Remove(l.open.Front()).(context.CancelFunc)()
-	}
-	element := l.open.PushBack(end)
+	element := s.open.PushBack(end)
 	context.AfterFunc(ctx, func() {
-		_ = conn.Close()
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.open.Remove(element) // does nothing if it was removed as the oldest
+		if notice.Stop(); !a.admitted.Load() {
+			_ = conn.Close()
+		}
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.open.Remove(element) // does nothing if it was removed as the oldest
 	})
 }

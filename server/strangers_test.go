@@ -1,13 +1,16 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"io"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -16,13 +19,24 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 )
 
+// pipeStranger adds a stranger whose connection is a pipe, and returns the caller's end.
+func pipeStranger(t *testing.T, s *strangers) (net.Conn, *admission) {
+	caller, conn := net.Pipe()
+	a := &admission{}
+	a.settled, a.settle = context.WithCancel(t.Context())
+	s.add(conn, a)
+	return caller, a
+}
+
 func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, began := boundStrangers(nil), time.Now()
+		s, began := newStrangers(), time.Now()
+		admitted, a := pipeStranger(t, s)
+		a.admit()
+		synctest.Wait()
 		var callers []net.Conn
 		for range strangersMax + 1 {
-			caller, conn := net.Pipe()
-			l.add(conn)
+			caller, _ := pipeStranger(t, s)
 			callers = append(callers, caller)
 		}
 		for i, want := range []time.Duration{0, strangerTimeout} {
@@ -30,8 +44,12 @@ func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 				t.Errorf("connection %d ends after %v with %v", i, time.Since(began), err)
 			}
 		}
-		if synctest.Wait(); l.open.Len() != 0 {
-			t.Errorf("%d connections are still listed", l.open.Len())
+		if synctest.Wait(); s.open.Len() != 0 {
+			t.Errorf("%d connections are still listed", s.open.Len())
+		}
+		_ = admitted.SetReadDeadline(time.Now().Add(time.Hour))
+		if _, err := admitted.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Errorf("the admitted connection ends with %v", err)
 		}
 	})
 }
@@ -39,7 +57,7 @@ func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
 	n := startSecureServer(t)
 	security := succeed(openSecurity(n.dir, n.address, slog.New(slog.DiscardHandler)))
-	l := security.grpcPort(listenAnywhere(t), nil).(*strangerBound)
+	l := security.grpcPort(listenBounded(t, newConnections(10, security.log)), nil).(*strangerBound)
 	defer l.Close()
 	l.timeout = time.Hour
 	for _, role := range []certs.Role{certs.Client, certs.Admin, certs.Node, certs.NoRole} {

@@ -17,7 +17,8 @@ type bundle struct {
 	trusted  int             // number of authorities in roots
 	cert     tls.Certificate // with its Leaf
 	identity Identity
-	file     string // of the certificate
+	file     string      // of the certificate
+	revoked  revocations // only of a ForeignPort
 }
 
 // load loads the certificate of a node, whose name is nodeName, or of a client. It returns an

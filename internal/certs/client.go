@@ -116,9 +116,10 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 	case errors.As(err, &alert) && alert.Op == "remote error" && alert.Err.Error() == "tls: no application protocol":
 		return errOtherProtocol(address, protocol)
 	case errors.As(err, &verify) && len(verify.UnverifiedCertificates) > 0:
-		return denied("the certificate of the node at %s %s", address, problemOf(verify.Err, verify.UnverifiedCertificates[0], time.Now()))
+		c := verify.UnverifiedCertificates[0]
+		return denied("the certificate of the node at %s %s%s", address, problemOf(verify.Err, c, time.Now()), otherPortHint(IdentityOf(c)))
 	case errors.As(err, &role):
-		return denied("the certificate of the node at %s cannot be used: %v", address, role)
+		return denied("the certificate of the node at %s cannot be used: %v%s", address, role, otherPortHint(role.identity))
 	case errors.As(err, &record) && record.RecordHeader == JoiningHeader:
 		return fmt.Errorf("the node at %s is still joining the cluster itself", address)
 	case errors.As(err, &record):
@@ -132,6 +133,14 @@ func (b *bundle) explain(ctx context.Context, address, protocol string, err erro
 		return refusal
 	}
 	return fmt.Errorf("TLS handshake with %s: %w", address, err)
+}
+
+// otherPortHint ends an error about the certificate of a port. One without a role is most likely that of a ForeignPort.
+func otherPortHint(id Identity) string {
+	if id.Role != NoRole {
+		return ""
+	}
+	return "; if that is the port for etcd's clients, use the node's --advertise address instead"
 }
 
 // refused returns a shard.DeniedError if err is an alert by which the other side refuses this

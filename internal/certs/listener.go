@@ -229,7 +229,10 @@ func refusalOf(err error) string {
 	var verify *tls.CertificateVerificationError
 	var record tls.RecordHeaderError
 	var alert *net.OpError
+	var worded *wordedError
 	switch {
+	case errors.As(err, &worded):
+		return worded.reason
 	case errors.As(err, &verify) && len(verify.UnverifiedCertificates) > 0:
 		c := verify.UnverifiedCertificates[0]
 		return fmt.Sprintf("its certificate, of %v, %s", IdentityOf(c), problemOf(verify.Err, c, time.Now()))

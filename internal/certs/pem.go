@@ -21,9 +21,10 @@ const fileBytesMax = 1 << 20
 
 // pemFile is a file of certificates, a key, or both.
 type pemFile struct {
-	path   string
-	info   fs.FileInfo
-	blocks []*pem.Block
+	path    string
+	info    fs.FileInfo
+	content []byte
+	blocks  []*pem.Block
 }
 
 // readPEM reads a file. If there is none, the error is fs.ErrNotExist.
@@ -44,7 +45,7 @@ func readPEM(path string) (*pemFile, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &pemFile{path, info, decodePEM(content)}, nil
+	return &pemFile{path, info, content, decodePEM(content)}, nil
 }
 
 // pemMender puts each boundary at the start of a line. cat leaves a byte order mark before one, or two on a line.

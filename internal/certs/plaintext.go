@@ -108,7 +108,10 @@ const (
 	protocolBytesMax = 64
 )
 
-var errSpeaksTLS = errors.New("it speaks TLS, and this node was started with --insecure")
+var (
+	errSpeaksTLS       = errors.New("it speaks TLS, and this node was started with --insecure")
+	errUnknownProtocol = errors.New("which this node does not know: it runs another version of Kiloraft")
+)
 
 func (h plainHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
 	stop := context.AfterFunc(ctx, func() { _ = raw.Close() })
@@ -127,7 +130,7 @@ func (h plainHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn,
 		case complete && h.others[name] != nil:
 			return startedConnection(raw, []byte(rest), name, stop)
 		case complete || len(read) == cap(read):
-			return nil, "", fmt.Errorf("it speaks %+q, which this node does not know: it runs another version of Kiloraft", name)
+			return nil, "", fmt.Errorf("it speaks %+q, %w", name, errUnknownProtocol)
 		case err != nil:
 			return nil, "", err
 		}
@@ -143,7 +146,7 @@ func startedConnection(raw net.Conn, read []byte, protocol string, stop func() b
 
 // explain answers a caller that speaks TLS with something else, so that it gets an error.
 func (plainHandshaker) explain(raw net.Conn, err error) {
-	if err == errSpeaksTLS {
+	if errors.Is(err, errSpeaksTLS) {
 		_ = raw.SetWriteDeadline(time.Now().Add(drainTimeout))
 		_, _ = io.WriteString(raw, "this port speaks plaintext\n") // if it fails, the caller has left
 	}

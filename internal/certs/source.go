@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -19,17 +20,18 @@ const (
 	expirySoon = 30 * day
 )
 
-// Source has the certificate of one node or client, and reloads it when its files change. It is
+// Source has the certificate of one node, client or port, and reloads it when its files change. It is
 // safe for concurrent use.
 type Source struct {
-	dir, name, host string
-	log             *slog.Logger
-	now             func() time.Time
+	paths []string // of the files that load reads
+	load  func(now time.Time) (*bundle, error)
+	log   *slog.Logger
+	now   func() time.Time
 
 	mu      sync.Mutex
-	checked time.Time    // when the files were checked
-	stamps  [3]fileStamp // of current
-	failed  [3]fileStamp // of the last files that were not valid, which is logged
+	checked time.Time   // when the files were checked
+	stamps  []fileStamp // of current
+	failed  []fileStamp // of the last files that were not valid, which is logged
 	current *bundle
 }
 
@@ -79,10 +81,15 @@ func (e *SeveralClientsError) Error() string {
 }
 
 func open(dir, name, host string, log *slog.Logger, now func() time.Time) (*Source, error) {
-	s := &Source{dir: dir, name: name, host: host, log: log, now: now}
+	paths := []string{certFile(dir, caName), certFile(dir, name), keyFile(dir, name)}
+	return newSource(paths, func(now time.Time) (*bundle, error) { return load(dir, name, host, now) }, log, now)
+}
+
+func newSource(paths []string, load func(time.Time) (*bundle, error), log *slog.Logger, now func() time.Time) (*Source, error) {
+	s := &Source{paths: paths, load: load, log: log, now: now}
 	s.checked, s.stamps = s.now(), s.readStamps()
 	var err error
-	if s.current, err = load(dir, name, host, s.now()); err != nil {
+	if s.current, err = load(s.now()); err != nil {
 		return nil, err
 	}
 	s.logExpiry()
@@ -106,16 +113,16 @@ func (s *Source) bundle() *bundle {
 	}
 	s.checked = now
 	found := s.readStamps()
-	if found == s.stamps {
+	if slices.Equal(found, s.stamps) {
 		return s.current
 	}
-	b, err := load(s.dir, s.name, s.host, now)
+	b, err := s.load(now)
 	switch {
 	case err == nil:
-		s.current, s.stamps, s.failed = b, found, [3]fileStamp{}
+		s.current, s.stamps, s.failed = b, found, nil
 		s.log.Info("certificates reloaded", "file", b.file, "identity", b.identity, "until", b.cert.Leaf.NotAfter, "authorities", b.trusted)
 		s.logExpiry()
-	case found != s.failed:
+	case !slices.Equal(found, s.failed):
 		// Logged once. The files are tried again at the next check.
 		s.failed = found
 		s.log.Error("new certificates are not valid; the old ones stay in use", "err", err)
@@ -131,9 +138,9 @@ func (s *Source) logExpiry() {
 }
 
 // readStamps returns the stamps of all files.
-func (s *Source) readStamps() [3]fileStamp {
-	var found [3]fileStamp
-	for i, path := range []string{certFile(s.dir, caName), certFile(s.dir, s.name), keyFile(s.dir, s.name)} {
+func (s *Source) readStamps() []fileStamp {
+	found := make([]fileStamp, len(s.paths))
+	for i, path := range s.paths {
 		if info, err := os.Stat(path); err == nil {
 			found[i] = fileStamp{exists: true, modified: info.ModTime(), bytes: info.Size(), mode: info.Mode()}
 		} else if !errors.Is(err, fs.ErrNotExist) {

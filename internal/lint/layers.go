@@ -38,7 +38,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The limits of a container are in real files.
 	"internal/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.
-	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "cmd"}},
+	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// Snapshots of etcd need real files.
 	"internal/spool":        {importers: []string{"internal/etcdsnapshot", "internal/etcdimport"}},
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport"}},

@@ -16,8 +16,8 @@ import (
 
 // Member is what the services Cluster and Maintenance need from their node. Its methods are called concurrently.
 type Member interface {
-	// URLs returns the URL of each node of the cluster. If linearizable, the meta shard has to answer.
-	URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]string, error)
+	// URLs returns the URLs of each node of the cluster, for the call of ctx. If linearizable, the meta shard has to answer.
+	URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]MemberURLs, error)
 	// ReadStale reads a key from the node's own replica, at the newest revision that it has. It fails if there is none.
 	ReadStale(ctx context.Context, key []byte) (client.KeyValue, client.Revision, error)
 	// StoreBytes returns the size of the node's store on disk.
@@ -28,7 +28,13 @@ type Member interface {
 	CanSpareDisk(bytes uint64) bool
 }
 
-// clusterService shows each node as a member with the node's ID. Clients and peers use the same port.
+// MemberURLs says where a node is reached.
+type MemberURLs struct {
+	Peer    string   // its cluster port
+	Clients []string // its port of the kind that was called; none: it has no such port, or that is not known
+}
+
+// clusterService shows each node as a member with the node's ID.
 type clusterService struct {
 	*Server
 	pb.UnimplementedClusterServer
@@ -44,8 +50,7 @@ func (s *clusterService) MemberList(ctx context.Context, q *pb.MemberListRequest
 	}
 	r := &pb.MemberListResponse{Header: s.header(0)}
 	for _, id := range slices.Sorted(maps.Keys(urls)) {
-		url := []string{urls[id]}
-		r.Members = append(r.Members, &pb.Member{ID: uint64(id), Name: fmt.Sprintf("node-%d", id), PeerURLs: url, ClientURLs: url})
+		r.Members = append(r.Members, &pb.Member{ID: uint64(id), Name: fmt.Sprintf("node-%d", id), PeerURLs: []string{urls[id].Peer}, ClientURLs: urls[id].Clients})
 	}
 	return r, nil
 }

@@ -28,8 +28,10 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			"second cluster, so a supervisor may repeat it after a disk was lost.\n\n" +
 			"A cluster is created by `kiloraft init`, once, against a node that was started without --join. Or give all nodes the same " +
 			"--join list of at least three addresses, their own included: they create a cluster when all of them are up and empty.\n\n" +
-			"With --certs-dir every port speaks mutual TLS. The folder contains node.crt and node.key, which `kiloraft cert` creates; " +
-			"changed files are read again without a restart. With --insecure every port speaks plaintext, on loopback addresses.",
+			"With --certs-dir the ports of --listen and --http speak mutual TLS. The folder contains node.crt and node.key, which `kiloraft cert` creates; " +
+			"changed files are read again without a restart. With --insecure they speak plaintext, and every port is on a loopback address.\n\n" +
+			"etcd's clients can use the port of --listen. --listen-client-urls opens a port for them alone, with etcd's flags: for passwords, " +
+			"certificates of another authority, TLS 1.2 or plaintext.",
 		Example: `  kiloraft start --insecure --store ./n1
   kiloraft start --certs-dir ./certs --store ./n2 --listen 0.0.0.0:7400 --advertise n2.example.org:7400 --join n1.example.org:7400`,
 		Args: cli.NoArguments,
@@ -71,6 +73,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
 	cli.GroupFlags(cmd, "Cluster", "join", "locality")
 	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level")
+	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addInitialShardsFlag(cmd, &c)
 	return cmd
 }

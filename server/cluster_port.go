@@ -1,0 +1,39 @@
+package server
+
+import (
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/admin"
+)
+
+// callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
+const callWorkers = 512
+
+// newClusterRPC returns the gRPC server of the cluster port, which has all services.
+func (s *server) newClusterRPC() *grpc.Server {
+	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
+	service := admin.New(admin.Config{
+		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
+		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers,
+		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
+	})
+	s.control = s.security.gate().control(rpc, s.calls.countUnary)
+	pb.RegisterClusterServer(s.control, service)
+	pb.RegisterAdminServer(s.control, service)
+	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
+	s.etcd.Register(s.etcdPort.sharing(rpc))
+	s.registerDeprecatedKV(rpc)
+	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
+	api.RegisterRelay(rpc, s.newRelayService())
+	s.transport.RegisterWith(rpc)
+	s.health.registerWith(rpc, s.control, s.signals)
+	s.security.gate().checkTable(rpc)
+	if s.cfg.observe != nil {
+		s.cfg.observe(rpc)
+	}
+	return rpc
+}

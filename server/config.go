@@ -1,0 +1,81 @@
+package server
+
+import (
+	"cmp"
+	"log/slog"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// Config configures a server process.
+type Config struct {
+	Store     string // folder of the store; created with mode 0700 if it does not exist
+	Listen    string // host:port for clients and peers
+	Advertise string // address at which others reach this node; "": Listen
+	HTTP      string // host:port for health, metrics and profiles; "": none
+	// Join has addresses at which the cluster may be found, or whose nodes found it together. The
+	// node's own may be among them. See node.Initializer.
+	Join []string
+	// CertsDir is the folder of the node's certificates; see package certs. Exactly one of
+	// CertsDir and Insecure must be set.
+	CertsDir    string
+	Insecure    bool           // plaintext, on loopback addresses only
+	MemoryBytes int64          // --memory, which caches and queues divide; 0: storage.DefaultMemoryBytes
+	Locality    shard.Locality // region, zone and so on; replicas are spread over localities
+	Version     string
+	Logger      *slog.Logger
+	// EtcdPort opens a second port, for etcd's clients alone.
+	EtcdPort EtcdPortConfig
+	// AuditLog is the file that records changes and refusals; "": none.
+	AuditLog string
+	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.
+	HTTPOptional bool
+	// Raft configures the raft groups. Zero fields take the defaults.
+	Raft node.RaftConfig
+	// InitialShards, if it is not 0, founds a cluster with that many user shards on an empty store without Join.
+	//
+	// Deprecated: a restart after a lost disk founds a second cluster. Call Admin.Init once instead.
+	InitialShards int
+	// Ready, if it is not nil, is called once, when the node serves.
+	Ready func(storage.Identity)
+	// CallBytesMax is etcdapi.Config.BytesMax.
+	CallBytesMax int64
+	// OnCallMemory is etcdapi.Config.OnMemory.
+	OnCallMemory func(bytes int64)
+
+	disk    vfs.FS             // for tests: the file system of the store
+	observe func(*grpc.Server) // for tests: called with the server before it serves
+}
+
+func (c *Config) check() error {
+	if c.Logger == nil {
+		c.Logger = slog.Default()
+	}
+	switch {
+	case c.Insecure && c.CertsDir != "":
+		return &shard.InvalidError{Field: "--insecure", Reason: "excludes --certs-dir: set one of them"}
+	case !c.Insecure && c.CertsDir == "":
+		return &shard.InvalidError{Field: "--certs-dir", Reason: "is missing: it names the folder of the node's certificates (on loopback addresses --insecure works without)"}
+	case !c.Insecure:
+		return nil
+	}
+	err := checkLoopbackAddress("--listen", c.Listen)
+	if err == nil && c.HTTP != "" {
+		err = checkLoopbackAddress("--http", c.HTTP)
+	}
+	if err == nil && c.Advertise != "" {
+		err = checkLoopbackAddress("--advertise", c.Advertise)
+	}
+	return err
+}
+
+// budget returns how the node's memory is divided.
+func (c *Config) budget() memory.Budget {
+	return memory.Divide(cmp.Or(c.MemoryBytes, storage.DefaultMemoryBytes))
+}

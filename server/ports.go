@@ -1,0 +1,82 @@
+package server
+
+import (
+	"errors"
+	"net"
+	"slices"
+
+	"google.golang.org/grpc"
+)
+
+// bind opens the ports. It runs first, so a port in use does not spend an incarnation.
+func (s *server) bind() error {
+	plan, err := s.cfg.planEtcdPort()
+	if err != nil {
+		return err
+	}
+	limit := descriptorLimit()
+	tables, connections := shareDescriptors(limit)
+	logLowLimit(s.log, limit, tables, connections)
+	forEtcd := 0
+	if plan != nil {
+		forEtcd = connections / 2 // in a table of their own, so that they never evict a connection of the cluster port
+	}
+	s.tablesOpenMax, s.connections = tables, newConnections(connections-forEtcd, s.log)
+	if s.listener, err = s.bindTo("--listen", s.cfg.Listen, s.connections); err != nil {
+		return err
+	}
+	if s.advertise, err = advertisedAddress(s.cfg.Advertise, s.cfg.Listen, s.listener.Addr()); err != nil {
+		return err
+	}
+	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.log); err != nil {
+		return err
+	}
+	if err := s.bindHTTP(); err != nil || plan == nil {
+		return err
+	}
+	return s.bindEtcdPort(plan, newConnections(forEtcd, s.log))
+}
+
+func (s *server) bindHTTP() (err error) {
+	if s.cfg.HTTP != "" {
+		s.httpListener, err = s.bindTo("--http", s.cfg.HTTP, s.connections)
+	}
+	if err != nil && s.cfg.HTTPOptional {
+		s.log.Warn("the node runs without health checks and metrics over HTTP", "err", err)
+		s.cfg.HTTP = ""
+		return nil
+	}
+	return err
+}
+
+func (s *server) bindTo(flag, address string, all *connections) (*boundedListener, error) {
+	l, err := listen(flag, address)
+	if err == nil && s.cfg.Insecure {
+		if err = checkLoopbackListener(flag, l); err != nil {
+			_ = l.Close()
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all}, nil
+}
+
+// listeners returns the sockets of all ports that are bound.
+func (s *server) listeners() []*boundedListener {
+	all := []*boundedListener{s.listener, s.httpListener}
+	if s.etcdPort != nil {
+		for _, socket := range s.etcdPort.sockets {
+			all = append(all, socket.boundedListener)
+		}
+	}
+	return slices.DeleteFunc(all, func(l *boundedListener) bool { return l == nil })
+}
+
+// serveGRPC returns nil when the server is stopped.
+func serveGRPC(rpc *grpc.Server, l net.Listener) error {
+	if err := rpc.Serve(l); !errors.Is(err, grpc.ErrServerStopped) {
+		return err
+	}
+	return nil
+}
