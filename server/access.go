@@ -156,6 +156,7 @@ var accessTable = map[string]access{
 	pb.Peer_ChangeMembership_FullMethodName: nodes,
 	pb.Peer_SplitShard_FullMethodName:       nodes,
 	pb.Peer_TransferShard_FullMethodName:    nodes,
+	pb.Peer_RefreshPolicy_FullMethodName:    nodes,
 	api.RefusedPeerMethod:                   nodes,
 	api.PeerSnapshotMethod:                  nodes,
 }

@@ -168,3 +168,9 @@ func (p *peerClient) TransferLeadership(address string, id shard.ID, target shar
 		return pb.NewPeerClient(c).TransferShard(ctx, &pb.TransferShardRequest{Shard: uint64(id), TargetReplica: uint64(target)})
 	}, func(_ *pb.TransferShardResponse, err error) { done(err) })
 }
+
+func (p *peerClient) RefreshPolicy(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration, done func(error)) {
+	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.RefreshPolicyResponse, error) {
+		return pb.NewPeerClient(c).RefreshPolicy(ctx, &pb.RefreshPolicyRequest{ClusterId: cluster[:], NodeId: uint64(id)})
+	}, func(_ *pb.RefreshPolicyResponse, err error) { done(err) })
+}

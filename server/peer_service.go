@@ -91,3 +91,13 @@ func (s *peerService) TransferShard(ctx context.Context, q *pb.TransferShardRequ
 	})
 	return &pb.TransferShardResponse{}, err
 }
+
+func (s *peerService) RefreshPolicy(ctx context.Context, q *pb.RefreshPolicyRequest) (*pb.RefreshPolicyResponse, error) {
+	cluster, err := api.ToClusterID(q.ClusterId)
+	if err != nil {
+		return nil, err
+	}
+	return await.Result(ctx, func(done func(*pb.RefreshPolicyResponse, error)) {
+		s.node.Policy().Refresh(cluster, shard.NodeID(q.NodeId), func(err error) { done(&pb.RefreshPolicyResponse{}, err) })
+	})
+}

@@ -30,6 +30,7 @@ const (
 	activeVersionRecord byte = 'v'
 	lineageRecord       byte = 'l'
 	markRecord          byte = 'm'
+	policyCopyRecord    byte = 'p'
 
 	replicaRecords byte = 'r'
 
@@ -66,6 +67,8 @@ func activeVersionKey() []byte {
 }
 
 func lineageKey() []byte { return []byte{localPrefix, storeRecords, lineageRecord, sentinel} }
+
+func policyCopyKey() []byte { return []byte{localPrefix, storeRecords, policyCopyRecord, sentinel} }
 
 func markKey(node shard.NodeID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{localPrefix, storeRecords, markRecord}, uint64(node)), sentinel)

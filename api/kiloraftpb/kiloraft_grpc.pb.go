@@ -984,6 +984,7 @@ const (
 	Peer_ChangeMembership_FullMethodName = "/kiloraft.v1.Peer/ChangeMembership"
 	Peer_SplitShard_FullMethodName       = "/kiloraft.v1.Peer/SplitShard"
 	Peer_TransferShard_FullMethodName    = "/kiloraft.v1.Peer/TransferShard"
+	Peer_RefreshPolicy_FullMethodName    = "/kiloraft.v1.Peer/RefreshPolicy"
 )
 
 // PeerClient is the client API for Peer service.
@@ -1002,6 +1003,8 @@ type PeerClient interface {
 	SplitShard(ctx context.Context, in *PeerSplitShardRequest, opts ...grpc.CallOption) (*PeerSplitShardResponse, error)
 	// TransferShard asks the leader of a shard to transfer leadership to another replica.
 	TransferShard(ctx context.Context, in *TransferShardRequest, opts ...grpc.CallOption) (*TransferShardResponse, error)
+	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
+	RefreshPolicy(ctx context.Context, in *RefreshPolicyRequest, opts ...grpc.CallOption) (*RefreshPolicyResponse, error)
 }
 
 type peerClient struct {
@@ -1062,6 +1065,16 @@ func (c *peerClient) TransferShard(ctx context.Context, in *TransferShardRequest
 	return out, nil
 }
 
+func (c *peerClient) RefreshPolicy(ctx context.Context, in *RefreshPolicyRequest, opts ...grpc.CallOption) (*RefreshPolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RefreshPolicyResponse)
+	err := c.cc.Invoke(ctx, Peer_RefreshPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -1078,6 +1091,8 @@ type PeerServer interface {
 	SplitShard(context.Context, *PeerSplitShardRequest) (*PeerSplitShardResponse, error)
 	// TransferShard asks the leader of a shard to transfer leadership to another replica.
 	TransferShard(context.Context, *TransferShardRequest) (*TransferShardResponse, error)
+	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
+	RefreshPolicy(context.Context, *RefreshPolicyRequest) (*RefreshPolicyResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -1102,6 +1117,9 @@ func (UnimplementedPeerServer) SplitShard(context.Context, *PeerSplitShardReques
 }
 func (UnimplementedPeerServer) TransferShard(context.Context, *TransferShardRequest) (*TransferShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TransferShard not implemented")
+}
+func (UnimplementedPeerServer) RefreshPolicy(context.Context, *RefreshPolicyRequest) (*RefreshPolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RefreshPolicy not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -1214,6 +1232,24 @@ func _Peer_TransferShard_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RefreshPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RefreshPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RefreshPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RefreshPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RefreshPolicy(ctx, req.(*RefreshPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1240,6 +1276,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TransferShard",
 			Handler:    _Peer_TransferShard_Handler,
+		},
+		{
+			MethodName: "RefreshPolicy",
+			Handler:    _Peer_RefreshPolicy_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -23,6 +23,17 @@ func (v Version) Describe() string {
 	return fmt.Sprint(uint32(v))
 }
 
+// Require returns nil if version v is active. Otherwise the error says what to do, and continues a sentence whose subject needs v.
+func (s State) Require(v Version) error {
+	switch {
+	case v <= s.Active:
+		return nil
+	case v <= s.Minimum:
+		return fmt.Errorf("needs cluster version %s, which is not active yet; try again when `kiloraft upgrade finalize` has completed", v.Describe())
+	}
+	return fmt.Errorf("needs cluster version %s, and the cluster is at version %s; upgrade all nodes, then run `kiloraft upgrade finalize`", v.Describe(), s.Active.Describe())
+}
+
 // CheckBinary returns a *TooOldError if a binary with the given newest version may not take part in
 // the cluster of a node in state s.
 func (s State) CheckBinary(newest Version) error {

@@ -130,6 +130,12 @@ const (
 	JoinerAtNewest              Bug = "joiner-at-newest: not the cluster's version"
 	OldStoreAccepted            Bug = "old-store-accepted: an image is raised"
 	OldStoreAdmitted            Bug = "old-store-admitted: marks are not compared"
+	RevokedRootWrites           Bug = "revoked-root-writes: checked against the copy"
+	LeaseFromAnswer             Bug = "lease-from-answer: not from the start of the read"
+	StaleServes                 Bug = "stale-serves: a copy of the policy never expires"
+	ReturnsEarly                Bug = "returns-early: a silent node's lease still holds"
+	EnableSkipsNode             Bug = "enable-skips-node: a silent node counts as stale"
+	RecoverOpens                Bug = "recover-opens: the copy of the policy is ignored"
 )
 
 // Bugs lists all names.

@@ -137,6 +137,7 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 		raised := n.gate().State()
 		n.versions.reported.Store(&raised)
 		n.log.Info("the cluster version is raised", "minimum", raised.Minimum, "active", raised.Active)
+		n.policy.start() // the store may get its first copy
 		next()
 	}
 	err := n.cfg.Engine.RaiseMinimum(record.Minimum)

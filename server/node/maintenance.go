@@ -46,6 +46,7 @@ func (n *Node) startMaintenance() {
 		Locality: n.cfg.Locality,
 	}
 	n.queue.Submit(n.startFollowingVersion)
+	n.policy.start()
 	for _, address := range n.cfg.Join {
 		n.queue.Submit(func() { n.findNodes(address) })
 	}
@@ -99,6 +100,7 @@ func (n *Node) register() {
 			n.log.Info("registered with the cluster", "node", n.cfg.Identity.Node, "incarnation", n.cfg.Identity.Incarnation)
 			n.queue.Submit(func() { n.maintenance.registered = true })
 			n.queue.Submit(n.refreshAddresses)
+			n.policy.registered()
 		case errors.Is(err, catalog.ErrStoreInUse):
 			n.queue.Submit(func() { n.condemn(err) })
 		case errors.Is(err, catalog.ErrRemoved):

@@ -29,7 +29,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. Witness, HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion and WrapMachine are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -70,6 +70,8 @@ type Config struct {
 	// WrapMachine, if it is not nil, wraps each replica's state machine. A simulation observes the
 	// replicas that way.
 	WrapMachine func(*raftgroup.Group, raftgroup.Machine) raftgroup.Machine
+	// IgnorePolicy keeps the node from reading users and roles by itself. It is for simulations that have none.
+	IgnorePolicy bool
 }
 
 // RaftConfig is the part of raftgroup.Config that a node passes on.
@@ -101,6 +103,7 @@ type Peers interface {
 	ChangeMembership(address string, m shard.MembershipChange, timeout time.Duration, done func(shard.Descriptor, error))
 	SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error))
 	TransferLeadership(address string, id shard.ID, target shard.ReplicaID, timeout time.Duration, done func(error))
+	RefreshPolicy(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration, done func(error))
 }
 
 // Node is one running node. Its methods are safe for concurrent use and do not block.
@@ -126,6 +129,7 @@ type Node struct {
 	maintenance      maintenance
 	standing         standing
 	versions         versionFollower
+	policy           *PolicyCopy
 	disks            disks
 	processors       processors
 	stopping         atomic.Bool // HandOver was called
@@ -148,6 +152,10 @@ func New(cfg Config) (*Node, error) {
 	})
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
+	var err error
+	if n.policy, err = newPolicyCopy(n); err != nil {
+		return nil, err
+	}
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow})
 	// The oracle reads n.store, which is set before the first allocation.

@@ -112,6 +112,13 @@ func (p *peerCalls) TransferLeadership(address string, id shard.ID, target shard
 	}, done)
 }
 
+// RefreshPolicy implements node.Peers.
+func (p *peerCalls) RefreshPolicy(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration, done func(error)) {
+	(*Node)(p).rpc(address, timeout, func(callee *Node, answer func(func())) {
+		callee.node.Policy().Refresh(cluster, id, func(err error) { answer(func() { done(err) }) })
+	}, done)
+}
+
 // reaches reports whether the node knows the address of another one. If so, the other one learns
 // where this one is, as from a peer handshake.
 func (n *Node) reaches(id shard.NodeID) bool {

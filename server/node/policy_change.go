@@ -1,0 +1,236 @@
+package node
+
+// A change of the policy has three phases:
+//
+//  1. Commit, by compare-and-put. The change checks its caller against the value that it replaces.
+//  2. List the members. A node that registers later reads the record later, too.
+//  3. Ask each to refresh its copy. Return when all have, or when the lease of any older copy has ended.
+//
+// The last shortcut does not hold for a copy with authentication off, which never expires. So from the commit that switches it
+// on, every change needs an answer from every member. The first that gets them marks the record as confirmed. To spare operators
+// that state, all members are asked before that commit, too.
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// policyWait is policyLease with a margin for clocks of different rates.
+	policyWait = policyLease + policyLease/6
+	// policyChangesMax bounds the changes that wait on a node for their commit.
+	policyChangesMax = 1024
+)
+
+// errAskFirst ends the commit of a change that switches authentication on before the members were asked.
+var errAskFirst = errors.New("the members must be asked first")
+
+// policyChange is one call of Change.
+type policyChange struct {
+	change   func(current *auth.View, next *auth.Policy) error
+	done     func(*auth.Policy, error)
+	deadline time.Duration // for the beginning of its commit
+	asked    bool          // all members have answered before the commit
+}
+
+// Change changes the policy, at most once. change gets the cluster's current policy, against which it checks its caller, and a
+// clone of it, which it changes with the methods of auth.Policy. It runs as a step, and again if another change was faster. Its
+// error is passed to done as it is.
+//
+// done gets the resulting policy when no node holds a valid copy that is older, also if nothing had to be changed. That takes
+// 3.5 s if a node does not answer. If authentication may not be on at such a node, done gets the status Unavailable, whose
+// message says whether the change was made. Before cluster version 5 it gets FailedPrecondition. Other errors are package shard's.
+func (c *PolicyCopy) Change(change func(current *auth.View, next *auth.Policy) error, done func(*auth.Policy, error)) {
+	if err := c.node.gate().State().Require(clusterversion.V5); err != nil {
+		done(nil, status.Errorf(codes.FailedPrecondition, "kiloraft: a change of users, roles or authentication %v", err))
+		return
+	}
+	c.queue.Submit(func() { c.enqueue(&policyChange{change: change, done: done}) })
+}
+
+// enqueue commits a node's changes one by one, because they would only lose races against each other. Their later phases overlap.
+func (c *PolicyCopy) enqueue(p *policyChange) {
+	if len(c.changes) >= policyChangesMax {
+		p.done(nil, shard.ErrBusy)
+		return
+	}
+	p.deadline = c.env.Now() + requestTimeout
+	if c.changes = append(c.changes, p); len(c.changes) == 1 {
+		c.commitNext()
+	}
+}
+
+func (c *PolicyCopy) commitNext() {
+	for len(c.changes) > 0 && c.env.Now() >= c.changes[0].deadline {
+		c.changes[0].done(nil, shard.ErrBusy) // its caller has probably left
+		c.changes = slices.Delete(c.changes, 0, 1)
+	}
+	if len(c.changes) == 0 {
+		return
+	}
+	p := c.changes[0]
+	edit := func(current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) { return c.edit(p, current) }
+	c.catalog.ChangePolicy(c.held.Load().record, edit, func(record *catalog.PolicyRecord, err error) {
+		c.changes = slices.Delete(c.changes, 0, 1)
+		c.commitNext()
+		switch {
+		case errors.Is(err, errAskFirst):
+			c.askBeforeEnabling(p)
+		case err != nil:
+			p.done(nil, err)
+		default:
+			c.spread(record, p.done)
+		}
+	})
+}
+
+func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) {
+	held := c.held.Load()
+	view, next := held.view, current.Policy.Clone()
+	if !current.HasPolicyOf(held.record) && !planted.On(planted.RevokedRootWrites) {
+		view = auth.NewView(current.Policy)
+	}
+	if err := p.change(view, next); err != nil || next.Revision == current.Policy.Revision {
+		return nil, err
+	}
+	if next.Enabled && !current.Policy.Enabled && !p.asked {
+		return nil, errAskFirst
+	}
+	return &catalog.PolicyRecord{Policy: next, Confirmed: current.Confirmed && bytes.Equal(next.TokenKey, current.Policy.TokenKey)}, nil
+}
+
+func (c *PolicyCopy) askBeforeEnabling(p *policyChange) {
+	c.refreshMembers(reportTimeout, func(silence error) {
+		if silence != nil {
+			p.done(nil, status.Errorf(codes.Unavailable, "kiloraft: authentication stays off, because switching it on needs every node: %v, and try again", silence))
+			return
+		}
+		p.asked = true
+		c.enqueue(p)
+	})
+}
+
+// spread calls done when no node holds a valid copy that is older than a record which the meta shard has committed.
+func (c *PolicyCopy) spread(record *catalog.PolicyRecord, done func(*auth.Policy, error)) {
+	wait := policyWait
+	if planted.On(planted.ReturnsEarly) {
+		wait = policyInterval
+	}
+	c.refreshMembers(wait, func(silence error) {
+		switch {
+		case !record.Policy.Enabled || record.Confirmed:
+			done(record.Policy, nil)
+		case silence != nil && !planted.On(planted.EnableSkipsNode):
+			done(nil, status.Errorf(codes.Unavailable,
+				"kiloraft: the change is made and authentication is on, but a node may still serve without it: %v, and enable authentication again", silence))
+		default:
+			c.confirm(record.Policy.TokenKey, func() { done(record.Policy, nil) })
+		}
+	})
+}
+
+// confirm records that every member has stored a policy with this token key. If that fails, the next change does it.
+func (c *PolicyCopy) confirm(tokenKey []byte, done func()) {
+	c.catalog.ChangePolicy(c.held.Load().record, func(current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) {
+		if current.Confirmed || !bytes.Equal(current.Policy.TokenKey, tokenKey) {
+			return nil, nil
+		}
+		return &catalog.PolicyRecord{Policy: current.Policy, Confirmed: true}, nil
+	}, func(_ *catalog.PolicyRecord, err error) {
+		if err != nil {
+			c.log.Warn("not recorded that every node has authentication on; the next change of users or roles needs every node", "err", err)
+		}
+		done()
+	})
+}
+
+// refreshRound asks all members to refresh their copies. It belongs to the queue of the PolicyCopy.
+type refreshRound struct {
+	copy   *PolicyCopy
+	listed bool
+	silent []member    // have not confirmed yet
+	done   func(error) // nil after the end
+}
+
+// refreshMembers calls done when all members have refreshed their copies. Otherwise it calls done after wait, never earlier, with
+// an error that says who has not, and what to do.
+func (c *PolicyCopy) refreshMembers(wait time.Duration, done func(silence error)) {
+	r := &refreshRound{copy: c, done: done}
+	c.env.AfterFunc(wait, c.queue, r.end)
+	r.list()
+}
+
+func (r *refreshRound) list() {
+	c := r.copy
+	c.node.listMembers(func(error) { r.later(r.list) }, func(members []member) {
+		c.queue.Submit(func() {
+			r.listed, r.silent = true, slices.Clone(members)
+			for _, m := range members {
+				r.ask(m)
+			}
+		})
+	})
+}
+
+func (r *refreshRound) ask(m member) {
+	c, own := r.copy, r.copy.node.cfg.Identity
+	answer := func(err error) {
+		if err != nil {
+			r.later(func() { r.ask(m) })
+			return
+		}
+		c.queue.Submit(func() {
+			if r.silent = slices.DeleteFunc(r.silent, func(s member) bool { return s.id == m.id }); len(r.silent) == 0 {
+				r.end()
+			}
+		})
+	}
+	if m.id == own.Node {
+		c.Refresh(own.Cluster, m.id, answer)
+		return
+	}
+	c.node.cfg.Peers.RefreshPolicy(m.address, own.Cluster, m.id, policyWait, answer)
+}
+
+// later repeats a step after a pause, unless the round has ended by then.
+func (r *refreshRound) later(step func()) {
+	r.copy.node.afterOn(r.copy.queue, policyBackoff, func() {
+		if r.done != nil {
+			step()
+		}
+	})
+}
+
+func (r *refreshRound) end() {
+	if done := r.done; done != nil {
+		r.done = nil
+		done(r.silence())
+	}
+}
+
+func (r *refreshRound) silence() error {
+	if !r.listed {
+		return errors.New("the meta shard does not list the nodes; start a majority of its replicas")
+	}
+	if len(r.silent) == 0 {
+		return nil
+	}
+	var nodes []string
+	for _, m := range r.silent {
+		nodes = append(nodes, fmt.Sprintf("node %d (%s) does not answer", m.id, m.address))
+	}
+	return fmt.Errorf("%s; start each or remove it with `kiloraft node decommission`", strings.Join(nodes, ", "))
+}
