@@ -2,10 +2,12 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -30,6 +32,9 @@ const (
 // A ttl below LeaseTTLMin becomes that; one above LeaseTTLMax is an InvalidError. The cluster chooses the ID, unless
 // WithLease names one. Grant fails with ErrLeaseExists if that is in use, and with ErrTooManyLeases. After
 // ErrUndetermined a lease may exist, and expires by itself.
+//
+// With authentication on, the lease belongs to the client's user. To other users than root, KeepAlive reports that it
+// has ended, and Revoke and LeaseKeys fail with a DeniedError.
 func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOption) (Lease, error) {
 	o, err := collectOptions(takesLease, opts)
 	if err != nil {
@@ -72,13 +77,13 @@ func (c *Client) Revoke(ctx context.Context, id LeaseID) error {
 // RevokeWithRevision is Revoke, and returns the revision at which the lease ended: that of the last deletes of its keys.
 // If the call found no keys to delete, it is a revision that was the newest during the call. A read at the revision finds
 // none of the keys. It costs one or two more questions to the meta shard. Before cluster version 3 it is always the
-// newest revision.
+// newest revision. So it is after a change of leader during the call, unless the user may read all keys.
 func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, error) {
 	before, err := c.newestRevision(ctx)
 	if err != nil {
 		return 0, leaseError("revoke", id, err)
 	}
-	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindRevoke, Leases: &shard.LeaseRequest{ID: id}}, &router.Options{})
+	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: shard.KindRevoke, Leases: &shard.LeaseRequest{ID: id, User: auth.UserOf(ctx)}}, &router.Options{})
 	if err != nil {
 		return 0, leaseError("revoke", id, err)
 	}
@@ -87,7 +92,11 @@ func (c *Client) RevokeWithRevision(ctx context.Context, id LeaseID) (Revision, 
 	}
 	revision, err := c.newestRevision(ctx)
 	if lost := res.Found; err == nil && lost && revision > before {
-		revision, err = c.lastDetached(ctx, id, before, revision)
+		newest := revision
+		revision, err = c.lastDetached(ctx, id, before, newest)
+		if _, denied := errors.AsType[*DeniedError](err); denied {
+			revision, err = newest, nil
+		}
 	}
 	if err != nil { // its own error would say that nothing was done
 		return 0, leaseError("revoke", id, fmt.Errorf("%w: the lease has ended, and its revision is not known: %v", ErrUndetermined, err))
@@ -141,7 +150,7 @@ func (c *Client) TimeToLive(ctx context.Context, id LeaseID) (Lease, error) {
 
 // LeaseKeys returns the keys whose values have a lease, in order. They belong to the caller. They are read in pages, for
 // which every shard has to answer. A key that gets or loses the lease meanwhile may be listed or not. An error ends the
-// sequence: ErrLeaseNotFound if the lease has ended.
+// sequence: ErrLeaseNotFound if the lease has ended, a DeniedError if the user may not read one of the keys.
 func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for page, err := range c.leasePages(ctx, shard.KindLeaseKeys, id) {
@@ -159,7 +168,7 @@ func (c *Client) LeaseKeys(ctx context.Context, id LeaseID) iter.Seq2[[]byte, er
 }
 
 // Leases returns all leases in order of ID, also those that are ending. They are read in pages. A lease that begins or
-// ends meanwhile may be listed or not. An error ends the sequence.
+// ends meanwhile may be listed or not. An error ends the sequence. With authentication on it needs root.
 func (c *Client) Leases(ctx context.Context) iter.Seq2[Lease, error] {
 	return func(yield func(Lease, error) bool) {
 		for page, err := range c.leasePages(ctx, shard.KindListLeases, 0) {
@@ -188,6 +197,7 @@ func (c *Client) leasePages(ctx context.Context, kind shard.Kind, first LeaseID)
 }
 
 func (c *Client) askLessor(ctx context.Context, kind shard.Kind, q *shard.LeaseRequest) (shard.LeaseResult, error) {
+	q.User = auth.UserOf(ctx)
 	res, err := c.do(ctx, newCall(nil), &shard.Command{Kind: kind, Leases: q}, &router.Options{})
 	if err != nil {
 		return shard.LeaseResult{}, err

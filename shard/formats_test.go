@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/goldentest"
 )
 
@@ -47,6 +49,21 @@ func TestFormatOfCommands(t *testing.T) {
 	predicate("create revision is less", Predicate{Field: FieldCreateRevision, Accepts: Less, Number: 300})
 	predicate("lease is missing", Predicate{Field: FieldLease, Accepts: Missing})
 	s.Check()
+}
+
+func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
+	s := goldentest.NewSamples(t, "v5_lease_user", *update)
+	c := Command{Kind: KindKeepAlive, Leases: &LeaseRequest{IDs: []LeaseID{300}, User: "alice"}}
+	var got Command
+	if err := DecodeCommand(s.Bytes("keep alive", AppendCommand(nil, &c)), &got); err != nil || !sameCommand(&got, &c) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+	for bytes, valid := range map[int]bool{auth.NameBytesMax: true, auth.NameBytesMax + 1: false} {
+		if c.Leases.User = strings.Repeat("u", bytes); (c.Check() == nil) != valid {
+			t.Errorf("a user of %d bytes: %v", bytes, c.Check())
+		}
+	}
 }
 
 func TestFormatOfAnswers(t *testing.T) {

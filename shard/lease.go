@@ -38,6 +38,9 @@ const (
 	LeaseIDsMax = 10_000                      // in one command
 )
 
+// leaseUserBytesMax is auth.NameBytesMax.
+const leaseUserBytesMax = 255
+
 // String returns id as 16 hexadecimal digits, as etcdctl does.
 func (id LeaseID) String() string { return fmt.Sprintf("%016x", uint64(id)) }
 
@@ -77,6 +80,9 @@ type LeaseRequest struct {
 	From   LeasedKey // where the page begins
 	Start  []byte    // full key
 	Closed Revision  // the shards must have all their writes up to this revision
+	// User is on whose behalf a node asks, from cluster version 5 on. A client leaves it empty, and the server takes it from the
+	// client's stream. A request without a user may do everything.
+	User string
 }
 
 // LeaseResult is the result of a command about leases.
@@ -103,6 +109,8 @@ func (c *Command) checkLeases() error {
 		return &InvalidError{Field: "request", Reason: fmt.Sprintf("names %s leases, the limit is %s", words.Count(len(q.IDs)), words.Count(LeaseIDsMax))}
 	case max(len(q.From.Key), len(q.Start)) > 1+KeyBytesMax:
 		return &InvalidError{Field: "page", Reason: "begins at a position that is longer than any key"}
+	case len(q.User) > leaseUserBytesMax:
+		return &InvalidError{Field: "user", Reason: "is longer than any name"}
 	case c.Kind == KindFindLeased && q.Closed == 0:
 		return &InvalidError{Field: "revision", Reason: "is missing"}
 	}
@@ -123,12 +131,21 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 	for _, id := range q.IDs {
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
 	}
+	if q.User != "" {
+		b = codec.AppendBytes(b, q.User)
+	}
 	return b
 }
 
 func (r *reader) leaseRequest() *LeaseRequest {
-	return &LeaseRequest{ID: LeaseID(r.Uvarint()), TTL: r.duration(), Closed: r.revision(), From: r.leasedKey(), Start: r.Bytes(),
+	q := &LeaseRequest{ID: LeaseID(r.Uvarint()), TTL: r.duration(), Closed: r.revision(), From: r.leasedKey(), Start: r.Bytes(),
 		IDs: readList(r, 8, func() LeaseID { return LeaseID(r.Uint64()) })}
+	if r.Len() > 0 {
+		if q.User = string(r.Bytes()); q.User == "" {
+			r.Fail("an empty user")
+		}
+	}
+	return q
 }
 
 // AppendLeaseResult appends the encoding of res to b.

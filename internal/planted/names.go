@@ -34,6 +34,8 @@ const (
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
 	EarlierLeaseEndsForgotten   Bug = "lease-end: those of earlier terms forgotten"
+	ForeignRevoke               Bug = "foreign-revoke: the owner is not checked"
+	LeaseKeysUnchecked          Bug = "lease-keys: listed without the right to read them"
 	BlindDelete                 Bug = "blind-delete: whatever lease the key has now"
 	ClosedWithoutConfirming     Bug = "lease-first: closed by an earlier confirmation"
 	ClosedDuringAllocation      Bug = "no-draws: closed in spite of an open allocation"
@@ -145,7 +147,7 @@ func Bugs() []Bug {
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
-		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
+		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,

@@ -52,11 +52,16 @@
 //
 // About 1,000 leases are ending at a time. The others that are due wait, and not in order of deadline (overdue.go).
 //
+// # Owners
+//
+// A record names the user who granted the lease. The lessor checks the rights for all commands about leases, whichever
+// protocol has brought them (owner.go). Puts attach keys to any lease.
+//
 // # Repeated commands
 //
-// A record names the operation that granted it, and a chosen ID follows from the operation's ID. So a repeated grant
-// finds its lease. A revoke with the retry mark succeeds if the lease is gone. If the ID was granted anew between two
-// attempts of a revoke, the second attempt ends that lease, too.
+// A record names the operation that granted it, and a chosen ID follows from the operation's ID (id.go). So a repeated
+// grant finds its lease. A revoke with the retry mark succeeds if the lease is gone. If the ID was granted anew between two
+// attempts of a revoke, the second attempt is a revoke of that lease.
 //
 // A revoke is answered with the revision of its deletes, which is in no record. If a change of leader or a lost answer
 // has lost it, the answer says so, and the client can find it in the history of the keys.
@@ -71,5 +76,6 @@
 //   - If the applied record of a lease does not say "renewed", every answered keep-alive was sent before the lease clock
 //     passed record.clock.
 //   - A lease that was reported dead is not alive again without a grant.
+//   - A lease is renewed, revoked or listed for its owner and for root only, unless it has no owner. Its owner never changes.
 //   - Without leases there is no timer.
 package lessor

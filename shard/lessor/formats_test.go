@@ -36,6 +36,16 @@ func TestFormatOfCheckpoints(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfOwnersAndHashedIDs(t *testing.T) {
+	s := goldentest.NewSamples(t, "v5_lease_owner", *update)
+	r := record{id: 300, ttl: time.Minute, op: shard.OpID{Session: 0x0123456789abcdef, Sequence: 301}, owner: "alice"}
+	if got, err := decodeRecord(r.put().Key, s.Bytes("value", r.put().Value)); got != r || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Text("first candidate for the ID", "%016x", hashedID(r.op))
+	s.Check()
+}
+
 func TestCheckpointBeforeVersion3IsTheRecordOfALaterGrant(t *testing.T) {
 	w := newWorld(0)
 	w.grant(1, time.Hour)

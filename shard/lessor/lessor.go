@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/router"
@@ -21,11 +22,13 @@ type KV interface {
 
 // Config configures a node's Lessor.
 type Config struct {
-	Env       env.Env
-	Meta      func() (Meta, bool) // returns this node's replica of the meta shard, if it has one
-	Gate      *clusterversion.Gate
-	KV        KV
-	Nodes     func() []shard.NodeID // returns all nodes of the cluster, in order
+	Env   env.Env
+	Meta  func() (Meta, bool) // returns this node's replica of the meta shard, if it has one
+	Gate  *clusterversion.Gate
+	KV    KV
+	Nodes func() []shard.NodeID // returns all nodes of the cluster, in order
+	// Policy returns the node's copy of the policy, and whether it is valid. If it is nil, authentication is off.
+	Policy    func() (view *auth.View, valid bool)
 	Logger    *slog.Logger
 	LeasesMax int // 0: shard.LeasesMax
 	// BeforeEnd is called before a lease counts as dead; revision.Oracle.NoteLeaseEnd. It may be nil only if no Client has Revisions.
@@ -62,6 +65,7 @@ type request struct {
 
 	place   *list.Element // in term.requests
 	changed bool          // it may have changed a lease
+	checked *lease        // of a revoke: the lease whose keys the user may write
 	renewed []shard.Lease // of a keep-alive: its answer so far
 }
 
@@ -70,6 +74,10 @@ var _ replica.Lessor = (*Lessor)(nil)
 // New returns a node's lessor. The caller closes it.
 func New(cfg Config) *Lessor {
 	cfg.LeasesMax = cmp.Or(cfg.LeasesMax, shard.LeasesMax)
+	if cfg.Policy == nil {
+		off := auth.NewView(&auth.Policy{})
+		cfg.Policy = func() (*auth.View, bool) { return off, true }
+	}
 	return &Lessor{cfg: cfg, queue: cfg.Env.NewQueue("lessor")}
 }
 
@@ -84,7 +92,7 @@ func (l *Lessor) MetaLeaderChanged() { l.queue.Submit(func() { l.currentTerm() }
 
 // Serve implements replica.Lessor. The command was checked. The only error that it returns is ErrBusy.
 func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult, error)) error {
-	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start))
+	budget, size := &l.otherBytes, int64(requestBytes+8*len(c.Leases.IDs)+len(c.Leases.From.Key)+len(c.Leases.Start)+len(c.Leases.User))
 	switch c.Kind {
 	case shard.KindKeepAlive:
 		budget = &l.keepAliveBytes

@@ -12,9 +12,9 @@ import (
 
 // The records in the system keyspace are
 //
-//	"lease/" id(8)     format(1) flags(1) ttl clock session sequence
+//	"lease/" id(8)     format(1) flags(1) ttl clock session sequence [owner]
 //
-// with unsigned varints, and times in nanoseconds. The record with ID 0 has only the lease clock.
+// with unsigned varints, times in nanoseconds, and a length before the owner. The record with ID 0 has only the lease clock.
 const (
 	recordPrefix = string(shard.SystemKeyspace) + "lease/"
 	recordFormat = 1
@@ -22,6 +22,7 @@ const (
 	flagRenewed      = 1 << 0
 	flagEnding       = 1 << 1
 	flagCheckpointed = 1 << 2 // from cluster version 3 on
+	flagOwned        = 1 << 3 // from cluster version 5 on: there are no users before
 
 	clockID shard.LeaseID = 0
 )
@@ -31,6 +32,7 @@ type record struct {
 	ttl     time.Duration
 	clock   time.Duration // the lease clock at the grant, or at the last keep-alive before a checkpoint
 	op      shard.OpID    // of the grant
+	owner   string        // the user who granted it; "": none
 	renewed bool          // a keep-alive may have been answered after clock
 	ending  bool
 	// checkpointed tells the next leader that the lease was kept alive, which decides its class in the overdueQueue.
@@ -53,7 +55,13 @@ func (r *record) put() *shard.Command {
 	if r.checkpointed {
 		flags |= flagCheckpointed
 	}
+	if r.owner != "" {
+		flags |= flagOwned
+	}
 	value := codec.AppendUvarints([]byte{recordFormat, flags}, uint64(r.ttl), uint64(r.clock), uint64(r.op.Session), r.op.Sequence)
+	if r.owner != "" {
+		value = codec.AppendBytes(value, r.owner)
+	}
 	return &shard.Command{Kind: shard.KindPut, Key: recordKey(r.id), Value: value}
 }
 
@@ -62,14 +70,20 @@ func decodeRecord(key, value []byte) (record, error) {
 	r.Format(recordFormat)
 	flags, ttl, clock := r.Byte(), r.Uvarint(), r.Uvarint()
 	op := shard.OpID{Session: shard.Session(r.Uvarint()), Sequence: r.Uvarint()}
-	if len(key) != len(recordPrefix)+8 || flags&^(flagRenewed|flagEnding|flagCheckpointed) != 0 || ttl > uint64(shard.LeaseTTLMax) || clock > math.MaxInt64 {
+	var owner string
+	if flags&flagOwned != 0 {
+		if owner = string(r.Bytes()); owner == "" {
+			r.Fail("an empty owner")
+		}
+	}
+	if len(key) != len(recordPrefix)+8 || flags&^(flagRenewed|flagEnding|flagCheckpointed|flagOwned) != 0 || ttl > uint64(shard.LeaseTTLMax) || clock > math.MaxInt64 {
 		r.Fail("key of %d bytes, flags %#x, TTL %d, clock %d", len(key), flags, ttl, clock)
 	}
 	if err := r.Done(); err != nil {
 		return record{}, fmt.Errorf("record %s: %w", shard.FormatKey(key), err)
 	}
 	return record{id: shard.LeaseID(binary.BigEndian.Uint64(key[len(recordPrefix):])), ttl: time.Duration(ttl), clock: time.Duration(clock), op: op,
-		renewed: flags&flagRenewed != 0, ending: flags&flagEnding != 0, checkpointed: flags&flagCheckpointed != 0}, nil
+		owner: owner, renewed: flags&flagRenewed != 0, ending: flags&flagEnding != 0, checkpointed: flags&flagCheckpointed != 0}, nil
 }
 
 // readRecords reads a page of records, from an ID on. next is the first ID of the next page, or 0.

@@ -32,7 +32,7 @@ func (t *term) serve(q *request) {
 func (t *term) grant(q *request) {
 	id := q.ID
 	if id == 0 {
-		id = t.chooseID(q.op)
+		id = t.chooseID(q)
 	}
 	l := t.leases[id]
 	if l == nil {
@@ -40,7 +40,7 @@ func (t *term) grant(q *request) {
 			t.fail(q, shard.ErrTooManyLeases)
 			return
 		}
-		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op})
+		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: t.ownerOfGrant(q)})
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
@@ -48,27 +48,19 @@ func (t *term) grant(q *request) {
 	switch {
 	case l.state == stateGranting:
 		l.waiting = append(l.waiting, q)
-	case l.op != q.op:
+	case !l.grantedBy(q):
 		t.fail(q, shard.ErrLeaseExists)
 	default:
 		t.answer(q, shard.LeaseResult{Leases: []shard.Lease{l.describe(t.cfg.Env.Now())}})
 	}
 }
 
-// chooseID returns the same ID for each attempt of an operation. Sessions are random, so the first candidate is free
-// unless somebody has asked for just that ID.
-func (t *term) chooseID(op shard.OpID) shard.LeaseID {
-	const stride = 0x9e3779b97f4a7c15 // odd, and far from the next operations of the session
-	for n := uint64(op.Session) + op.Sequence; ; n += stride {
-		id := shard.LeaseID(n) & shard.MaxLeaseID
-		if l := t.leases[id]; id != 0 && (l == nil || l.op == op) {
-			return id
-		}
-	}
-}
-
 func (t *term) revoke(q *request) {
-	switch l := t.leases[q.ID]; {
+	l := t.leases[q.ID]
+	if l != nil && !t.mayRevoke(q, l) {
+		return
+	}
+	switch {
 	case l == nil && q.retry:
 		t.answer(q, revoked(revisionLost))
 	case l == nil:
@@ -95,8 +87,15 @@ func (t *term) keepAlive(q *request) {
 	var saving *lease // the last one whose record is being written
 	for i, id := range q.IDs {
 		q.renewed[i].ID = id
-		switch l := t.leases[id]; {
-		case q.renewed[i].TTL != 0 || !l.alive():
+		l := t.leases[id]
+		if q.renewed[i].TTL != 0 || !l.alive() {
+			continue
+		}
+		switch err := t.checkOwner(q, l); {
+		case err == errForeignLease: // answered like a lease that has ended
+		case err != nil:
+			t.fail(q, err)
+			return
 		case l.state != stateAlive:
 			saving = l
 		case !l.renewed:
@@ -159,6 +158,10 @@ func (t *term) beginPage(q *request) bool {
 
 // listLeases takes the order of the IDs from the records.
 func (t *term) listLeases(q *request) {
+	if err := t.requireRoot(q, errListNeedsRoot); err != nil {
+		t.fail(q, err)
+		return
+	}
 	if !t.beginPage(q) {
 		return
 	}
@@ -178,18 +181,34 @@ func (t *term) listLeases(q *request) {
 }
 
 func (t *term) listKeys(q *request) {
-	if !t.leases[q.From.Lease].alive() {
+	l := t.leases[q.From.Lease]
+	if !l.alive() {
 		t.fail(q, shard.ErrLeaseNotFound)
 		return
 	}
+	if err := t.checkOwner(q, l); err != nil {
+		t.fail(q, err)
+		return
+	}
+	t.readKeys(q, q.From, func(p *page) {
+		if err := t.checkReadable(q, p); err != nil {
+			t.fail(q, err)
+			return
+		}
+		t.answer(q, shard.LeaseResult{Keys: p.keys, Next: p.next})
+	})
+}
+
+// readKeys passes a complete page of one lease's keys to done, or fails the request.
+func (t *term) readKeys(q *request, from shard.LeasedKey, done func(*page)) {
 	if !t.beginPage(q) {
 		return
 	}
-	t.search([]shard.LeaseID{q.From.Lease}, q.From, func(p *page) {
+	t.search([]shard.LeaseID{from.Lease}, from, func(p *page) {
 		if t.pages--; !p.complete() {
 			t.fail(q, shard.ErrUnavailable)
 			return
 		}
-		t.answer(q, shard.LeaseResult{Keys: p.keys, Next: p.next})
+		done(p)
 	})
 }

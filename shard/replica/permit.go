@@ -38,6 +38,8 @@ func permitClient(c *shard.Command) error {
 			return &shard.InvalidError{Field: "command", Reason: "is a question about leases that only nodes ask"}
 		}
 		return &shard.InvalidError{Field: "command", Reason: "is of a kind that only nodes send"}
+	case c.Kind.IsAboutLeases() && c.Leases.User != "":
+		return &shard.InvalidError{Field: "command", Reason: "names a user, which only nodes do"}
 	case c.Kind == shard.KindBatch && c.DeletesLeased():
 		return shard.InputBatch.Invalidf("has an operation of a kind that only nodes send")
 	case c.Kind == shard.KindAllocate && c.Limit > 1:

@@ -123,6 +123,8 @@ const (
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
 	planted.DescriptorNotRechecked:      "a read is one step of a run; shard/replica's tests cover it",
+	planted.ForeignRevoke:               "runs have no users of leases; shard/lessor's tests cover it",
+	planted.LeaseKeysUnchecked:          "likewise",
 	planted.ChildIDNotReserved:          "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:        "from one round to the next; shard/replica's tests cover it",
 	planted.SupportCountedFromAnswer:    leaseTests,

@@ -1,0 +1,132 @@
+package lessor
+
+// A request names its user in shard.LeaseRequest.User. The node that admitted it vouches for the name. A request without a user may
+// do everything.
+//
+//	a user who is not root    own lease             lease without an owner    another user's lease
+//	keep-alive                yes                   yes                       TTL 0
+//	revoke                    yes                   with write on all keys    denied
+//	list the keys             with read on these    with read on these        denied
+//
+// etcd checks the keys of every lease instead, which takes a question to every node here. So keys that others have attached never block
+// an owner. They give it no power either: it could let the lease expire.
+//
+// Invariant: a keep-alive that succeeds for the owner, or for a lease without one, does not read the policy.
+
+import (
+	"slices"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// The refusals name neither the owner nor a key.
+var (
+	errForeignLease  = &shard.DeniedError{Reason: "the lease belongs to another user; only that user and root may revoke it or list its keys"}
+	errUnreadableKey = &shard.DeniedError{Reason: "the lease has a key that the user may not read"}
+	errUnwritableKey = &shard.DeniedError{Reason: "the lease has no owner, and a key that the user may not write; root may revoke it"}
+	errListNeedsRoot = &shard.DeniedError{Reason: "only root lists all leases"}
+)
+
+// rights returns the rights of a request's user. It fails with ErrBusy while the node's copy of the policy is stale.
+func (t *term) rights(q *request) (*auth.Rights, error) {
+	if q.User == "" {
+		return auth.Unrestricted, nil
+	}
+	switch view, valid := t.cfg.Policy(); {
+	case !valid:
+		return nil, shard.ErrBusy
+	case !view.Policy().Enabled:
+		return auth.Unrestricted, nil
+	default:
+		return view.Rights(q.User), nil
+	}
+}
+
+// requireRoot returns refusal unless a request's user is root.
+func (t *term) requireRoot(q *request, refusal error) error {
+	rights, err := t.rights(q)
+	if err == nil && !rights.IsRoot() {
+		return refusal
+	}
+	return err
+}
+
+// checkOwner returns errForeignLease if a lease belongs to another user.
+func (t *term) checkOwner(q *request, l *lease) error {
+	if l.owner == q.User || l.owner == "" {
+		return nil
+	}
+	return t.requireRoot(q, errForeignLease)
+}
+
+// ownerOfGrant returns the owner of a new lease. While authentication is on, an admin grants as the user root. But one that names the
+// ID recreates the lease of somebody else, as an import does.
+func (t *term) ownerOfGrant(q *request) string {
+	if q.User == "" && q.ID == 0 {
+		if view, _ := t.cfg.Policy(); view.Policy().Enabled {
+			return auth.Root
+		}
+	}
+	return q.User
+}
+
+// grantedBy reports whether a lease was granted by an attempt of a request's operation. Clients choose the IDs of their operations. So
+// without the owner's name, a user could prepare a lease that another one takes for its own. l may be nil.
+func (l *lease) grantedBy(q *request) bool {
+	return l != nil && l.op == q.op && (l.owner == q.User || l.owner == "" || q.User == "")
+}
+
+// mayRevoke reports whether a revoke may go on. Otherwise the request has failed, or is served again when the keys are checked.
+func (t *term) mayRevoke(q *request, l *lease) bool {
+	if q.User == "" || q.User == l.owner || q.checked == l || planted.On(planted.ForeignRevoke) {
+		return true
+	}
+	rights, err := t.rights(q)
+	switch {
+	case err != nil:
+		t.fail(q, err)
+	case rights.IsRoot():
+		return true
+	case l.owner != "":
+		t.fail(q, errForeignLease)
+	default:
+		t.checkWritable(q, l, rights, shard.LeasedKey{Lease: l.id})
+	}
+	return false
+}
+
+// checkWritable serves a revoke again if the rights cover the lease's keys from a position on. A key that is attached meanwhile may be
+// missed.
+func (t *term) checkWritable(q *request, l *lease, rights *auth.Rights, from shard.LeasedKey) {
+	t.readKeys(q, from, func(p *page) {
+		switch {
+		case !allowsAll(rights, auth.Write, p.keys...):
+			t.fail(q, errUnwritableKey)
+		case p.next.Lease != 0:
+			t.checkWritable(q, l, rights, p.next)
+		default:
+			q.checked = l
+			t.serve(q)
+		}
+	})
+}
+
+// checkReadable refuses a page that would reveal a key. The position of the next page is a key, too. So is the request's: with positions
+// of its choice, a user would find a hidden key by bisection.
+func (t *term) checkReadable(q *request, p *page) error {
+	rights, err := t.rights(q)
+	if err != nil || planted.On(planted.LeaseKeysUnchecked) {
+		return err
+	}
+	if !allowsAll(rights, auth.Read, q.From, p.next) || !allowsAll(rights, auth.Read, p.keys...) {
+		return errUnreadableKey
+	}
+	return nil
+}
+
+// allowsAll skips positions without a key.
+func allowsAll(rights *auth.Rights, access auth.Access, keys ...shard.LeasedKey) bool {
+	return !slices.ContainsFunc(keys, func(k shard.LeasedKey) bool { return len(k.Key) > 0 && !rights.AllowsKey(access, k.Key[1:]) })
+}

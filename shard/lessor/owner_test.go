@@ -1,0 +1,204 @@
+package lessor
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// userWorld has authentication on. alice and bob read and write [a, c), and read [c, d). carol has the role root.
+type userWorld struct {
+	*world
+	policy auth.Policy
+	stale  bool
+}
+
+func newUserWorld(t *testing.T) *userWorld {
+	w := &userWorld{world: newWorld(0)}
+	p := &w.policy
+	err := errors.Join(p.AddRole("app"),
+		p.GrantPermission("app", auth.Permission{Access: auth.ReadWrite, Key: []byte("a"), RangeEnd: []byte("c")}),
+		p.GrantPermission("app", auth.Permission{Access: auth.Read, Key: []byte("c"), RangeEnd: []byte("d")}))
+	for user, role := range map[string]string{"alice": "app", "bob": "app", "carol": auth.Root, auth.Root: auth.Root} {
+		err = errors.Join(err, p.AddUser(user, nil, true), p.GrantRole(user, role))
+	}
+	if err = errors.Join(err, p.Enable(make([]byte, auth.TokenKeyBytes))); err != nil {
+		t.Fatal(err)
+	}
+	w.gate.Raise(clusterversion.V5, clusterversion.V5)
+	w.cfg.Policy = func() (*auth.View, bool) { return auth.NewView(p.Clone()), !w.stale }
+	return w
+}
+
+func leasedKey(key string) shard.LeasedKey {
+	return shard.LeasedKey{Lease: 1, Key: append([]byte{shard.UserKeyspace}, key...)}
+}
+
+// withLease grants lease 1, with keys in order.
+func (w *userWorld) withLease(owner string, keys ...string) *userWorld {
+	w.as(owner, shard.KindGrant)
+	for _, key := range keys {
+		w.keys = append(w.keys, leasedKey(key))
+	}
+	return w
+}
+
+// as sends a command about lease 1, and lets a second pass.
+func (w *userWorld) as(user string, kind shard.Kind) *answer {
+	return w.await(shard.Command{Kind: kind, Leases: &shard.LeaseRequest{ID: 1, IDs: []shard.LeaseID{1}, From: shard.LeasedKey{Lease: 1}, TTL: time.Hour, User: user}})
+}
+
+func (w *userWorld) await(c shard.Command) *answer {
+	a := w.serve(c)
+	w.Advance(time.Second)
+	return a
+}
+
+func TestWhoMayUseALease(t *testing.T) {
+	for _, c := range []struct {
+		owner, user  string
+		keys         []string
+		renews       bool
+		list, revoke error
+	}{
+		{"alice", "alice", []string{"a", "b"}, true, nil, nil},
+		{"alice", "alice", []string{"a", "d"}, true, errUnreadableKey, nil},
+		{"alice", "bob", []string{"a"}, false, errForeignLease, errForeignLease},
+		{"alice", "bob", nil, false, errForeignLease, errForeignLease},
+		{"alice", "unknown", nil, false, errForeignLease, errForeignLease},
+		{"alice", "carol", []string{"z"}, true, nil, nil},
+		{"alice", "", []string{"z"}, true, nil, nil},
+		{"carol", "alice", []string{"a"}, false, errForeignLease, errForeignLease},
+		{"", "bob", nil, true, nil, nil},
+		{"", "bob", []string{"a", "b", "b\xff"}, true, nil, nil},
+		{"", "bob", []string{"a", "b", "c"}, true, nil, errUnwritableKey}, // on the second page
+		{"", "bob", []string{"d"}, true, errUnreadableKey, errUnwritableKey},
+		{"", "carol", []string{"d"}, true, nil, nil},
+	} {
+		w := newUserWorld(t).withLease(c.owner, c.keys...)
+		w.pageKeys = 2
+		w.nextTerm() // the owner is in the record
+		w.Advance(time.Minute)
+		keepAlive, left := w.as(c.user, shard.KindKeepAlive), w.as(c.user, shard.KindTimeToLive)
+		if keepAlive.err != nil || left.err != nil || (keepAlive.Leases[0].TTL != 0) != c.renews || (left.Leases[0].Remaining > 59*time.Minute) != c.renews {
+			t.Errorf("%+v: keep-alive %+v, then %+v", c, keepAlive, left)
+		}
+		if a := w.as(c.user, shard.KindLeaseKeys); a.err != c.list {
+			t.Errorf("%+v: keys %+v", c, a)
+		}
+		revoke := w.as(c.user, shard.KindRevoke)
+		if alive := w.as("", shard.KindTimeToLive).err == nil; revoke.err != c.revoke || alive != (c.revoke != nil) || alive && len(w.keys) != len(c.keys) {
+			t.Errorf("%+v: revoke: %v; alive: %v, with %d keys", c, revoke.err, alive, len(w.keys))
+		}
+	}
+}
+
+func TestEveryListedKeyNeedsRead(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys []string
+		from string
+		want error
+	}{
+		"both edges":                  {[]string{"a", "c\xff"}, "a", nil},
+		"the end of the range":        {[]string{"a", "d"}, "a", errUnreadableKey},
+		"the next page's position":    {[]string{"a", "b", "secret"}, "a", errUnreadableKey},
+		"a guess below a hidden key":  {[]string{"secret"}, "s", errUnreadableKey},
+		"a guess above is told alike": {[]string{"secret"}, "t", errUnreadableKey},
+	} {
+		w := newUserWorld(t).withLease("alice", c.keys...)
+		w.pageKeys = 2
+		a := w.await(shard.Command{Kind: shard.KindLeaseKeys, Leases: &shard.LeaseRequest{From: leasedKey(c.from), User: "alice"}})
+		if a.err != c.want || a.err == nil && len(a.Keys) != len(c.keys) {
+			t.Errorf("%s: %+v", name, a)
+		}
+	}
+}
+
+func TestOnlyRootListsLeases(t *testing.T) {
+	w := newUserWorld(t).withLease("alice")
+	for user, want := range map[string]error{"alice": errListNeedsRoot, "unknown": errListNeedsRoot, "carol": nil, "": nil} {
+		if a := w.as(user, shard.KindListLeases); a.err != want {
+			t.Errorf("%q: %+v", user, a)
+		}
+	}
+	if w.policy.Disable(); w.as("alice", shard.KindListLeases).err != nil {
+		t.Error("refused after authentication was switched off")
+	}
+}
+
+func TestStalePolicyServesOwnersOnly(t *testing.T) {
+	w := newUserWorld(t).withLease("alice")
+	w.stale = true
+	for _, kind := range []shard.Kind{shard.KindKeepAlive, shard.KindLeaseKeys, shard.KindListLeases, shard.KindRevoke} {
+		if a := w.as("carol", kind); a.err != shard.ErrBusy {
+			t.Errorf("%s: %+v", kind.Name(), a)
+		}
+	}
+	if keepAlive, revoke := w.as("alice", shard.KindKeepAlive), w.as("alice", shard.KindRevoke); keepAlive.err != nil || keepAlive.Leases[0].TTL == 0 || revoke.err != nil {
+		t.Errorf("keep-alive %+v, revoke %+v", keepAlive, revoke)
+	}
+}
+
+func TestCheckedKeysHoldForOneLease(t *testing.T) {
+	w := newUserWorld(t).withLease("", "a", "b")
+	w.pageKeys, w.holdLaterPages = 1, true
+	revoke := w.as("bob", shard.KindRevoke)
+	w.keys = nil
+	w.as("", shard.KindRevoke)
+	w.withLease("alice")
+	w.holdLaterPages = false
+	if w.Advance(time.Second); revoke.err != errForeignLease {
+		t.Errorf("the revoke of an earlier lease with the ID: %v", revoke.err)
+	}
+}
+
+func (w *userWorld) grantAny(user string, sequence uint64) shard.LeaseID {
+	op := shard.OpID{Session: 0x0123456789abcdef, Sequence: sequence}
+	return w.await(shard.Command{Kind: shard.KindGrant, Op: op, Leases: &shard.LeaseRequest{TTL: time.Hour, User: user}}).Leases[0].ID
+}
+
+func TestOwnerOfAGrantWithoutAUser(t *testing.T) {
+	w := newUserWorld(t).withLease("")
+	byAdmin := w.grantAny("", 1)
+	w.policy.Disable()
+	owners := []string{w.term.leases[1].owner, w.term.leases[byAdmin].owner, w.term.leases[w.grantAny("", 2)].owner}
+	if want := []string{"", auth.Root, ""}; !slices.Equal(owners, want) {
+		t.Errorf("the owners are %q, want %q", owners, want)
+	}
+}
+
+func TestRepeatedGrantFindsNoForeignLease(t *testing.T) {
+	w := newUserWorld(t)
+	if prepared, own := w.grantAny("bob", 1), w.grantAny("alice", 1); own == prepared || w.grantAny("alice", 1) != own {
+		t.Errorf("bob has %v, alice %v", prepared, own)
+	}
+	if a := w.withLease("bob").as("alice", shard.KindGrant); a.err != shard.ErrLeaseExists {
+		t.Errorf("with bob's operation and ID: %+v", a)
+	}
+}
+
+func TestChosenIDsAcrossTheUpgrade(t *testing.T) {
+	w := newUserWorld(t)
+	w.policy.Disable()
+	before, after := clusterversion.NewGate(clusterversion.State{Newest: clusterversion.V5, Minimum: clusterversion.V5, Active: clusterversion.V4}), w.gate
+	w.cfg.Gate = before
+	plain := w.grantAny("", 1)
+	if plain != 0x0123456789abcdef+1 {
+		t.Errorf("an older leader would not find %v", plain)
+	}
+	w.cfg.Gate = after
+	hashed, next := w.grantAny("", 2), w.grantAny("", 3)
+	if hashed>>32 == plain>>32 || hashed>>32 == next>>32 {
+		t.Errorf("%v is near %v or %v", hashed, plain, next)
+	}
+	for _, w.cfg.Gate = range []*clusterversion.Gate{after, before} { // a later leader may not know of the finalization yet
+		if w.nextTerm(); w.grantAny("", 1) != plain || w.grantAny("", 2) != hashed || w.Stats().Leases != 3 {
+			t.Errorf("at %+v a repeated grant has made another lease", w.cfg.Gate.State())
+		}
+	}
+}
