@@ -1,12 +1,16 @@
 // Package etcdsnapshot writes and reads the files of `etcdctl snapshot save`.
 //
-// A file is a bbolt database, followed by its SHA-256. Three buckets matter here:
+// A file is a bbolt database, followed by its SHA-256. These buckets matter here:
 //
-//	key    revision "_" index ["t"]  →  mvccpb.KeyValue   one record for each write of a key; "t" marks a tombstone
-//	lease  ID                        →  {1: ID, 2: TTL}   a protobuf message; the TTL is in seconds
-//	meta   "finishedCompactRev",
-//	       "scheduledCompactRev"     →  revision "_" 0
+//	key        revision "_" index ["t"]  →  mvccpb.KeyValue   one record for each write of a key; "t" marks a tombstone
+//	lease      ID                        →  {1: ID, 2: TTL}   a protobuf message; the TTL is in seconds
+//	meta       "finishedCompactRev",
+//	           "scheduledCompactRev"     →  revision "_" 0
+//	auth       "authEnabled"             →  one byte          1 if authentication is on
+//	           "authRevision"            →  a number
+//	authUsers  name                      →  authpb.User       with the bcrypt hash of the password
+//	authRoles  name                      →  authpb.Role
 //
-// Numbers in keys have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is the
-// highest of all that the file names.
+// Numbers outside messages have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is
+// the highest of all that the file names.
 package etcdsnapshot

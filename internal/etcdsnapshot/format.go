@@ -11,6 +11,13 @@ var (
 	keyBucket   = []byte("key")
 	leaseBucket = []byte("lease")
 	metaBucket  = []byte("meta")
+	authBucket  = []byte("auth")
+	userBucket  = []byte("authUsers")
+	roleBucket  = []byte("authRoles")
+
+	authEnabledKey  = []byte("authEnabled")
+	authEnabled     = []byte{1}
+	authRevisionKey = []byte("authRevision")
 
 	compactionKeys = [][]byte{[]byte("finishedCompactRev"), []byte("scheduledCompactRev")}
 )

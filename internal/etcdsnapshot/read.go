@@ -27,17 +27,28 @@ type Reader struct {
 	Revision int64           // of the store
 	Leases   map[int64]int64 // the time to live in seconds, by ID
 
-	db *bbolt.DB
+	file *os.File
+	db   *bbolt.DB
 }
 
 // Open verifies the checksum of a file, and opens it. It never changes the file. The caller closes the Reader.
 func Open(ctx context.Context, path string) (*Reader, error) {
-	if err := verifyChecksum(ctx, path); err != nil {
+	f, err := os.Open(path)
+	if err != nil {
 		return nil, err
 	}
-	r := &Reader{Revision: 1, Leases: map[int64]int64{}}
+	return OpenFile(ctx, f)
+}
+
+// OpenFile is Open for a file that needs no name. The Reader closes the file, and so does a failure.
+func OpenFile(ctx context.Context, f *os.File) (*Reader, error) {
+	r := &Reader{Revision: 1, Leases: map[int64]int64{}, file: f}
 	err := guarded(func() (err error) {
-		if r.db, err = bbolt.Open(path, 0, &bbolt.Options{ReadOnly: true, Timeout: time.Second}); err != nil {
+		if err := verifyChecksum(ctx, f); err != nil {
+			return err
+		}
+		options := &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f, nil }}
+		if r.db, err = bbolt.Open(f.Name(), 0, options); err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
 		return r.db.View(r.readSummary)
@@ -54,14 +65,10 @@ func (r *Reader) Close() {
 	if r.db != nil {
 		_ = r.db.Close()
 	}
+	_ = r.file.Close() // bbolt may have closed it
 }
 
-func verifyChecksum(ctx context.Context, path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
+func verifyChecksum(ctx context.Context, f *os.File) error {
 	info, err := f.Stat()
 	if err != nil {
 		return err
@@ -71,17 +78,17 @@ func verifyChecksum(ctx context.Context, path string) error {
 	if left <= 0 || left%sectorBytes != 0 {
 		return fmt.Errorf("%w: it has no checksum at its end; it may be cut off, or copied from etcd's data directory", ErrDamaged)
 	}
-	sum := sha256.New()
+	sum, content := sha256.New(), io.NewSectionReader(f, 0, info.Size())
 	for ; left > 0; left -= chunkBytes {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if _, err := io.CopyN(sum, f, min(left, chunkBytes)); err != nil {
+		if _, err := io.CopyN(sum, content, min(left, chunkBytes)); err != nil {
 			return err
 		}
 	}
 	stored := make([]byte, sha256.Size)
-	if _, err := io.ReadFull(f, stored); err != nil {
+	if _, err := io.ReadFull(content, stored); err != nil {
 		return err
 	}
 	if !bytes.Equal(stored, sum.Sum(nil)) {

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -29,6 +30,10 @@ func testKey(i int) *mvccpb.KeyValue {
 	return &mvccpb.KeyValue{Key: fmt.Append(nil, i), Value: make([]byte, 1000), CreateRevision: 2, ModRevision: int64(2 + i%7), Version: 3, Lease: int64(i % 3)}
 }
 
+var testAuth = Auth{Enabled: true, Revision: 300,
+	Users: []*authpb.User{{Name: []byte("alice"), Password: []byte("a hash"), Roles: []string{"app"}}},
+	Roles: []*authpb.Role{{Name: []byte("app"), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_WRITE, Key: []byte("a"), RangeEnd: []byte{0}}}}}}
+
 // build returns a database at revision 100. Keys name the leases 1 and 2, of which only 1 is added.
 func build(t *testing.T, keys int, checkSpace func(int) error) ([]byte, error) {
 	dir := t.TempDir()
@@ -40,6 +45,7 @@ func build(t *testing.T, keys int, checkSpace func(int) error) ([]byte, error) {
 	if names := must(os.ReadDir(dir)); len(names) > 0 {
 		t.Errorf("a crash would leave %v", names)
 	}
+	w.SetAuth(testAuth)
 	err = w.AddLease(1, 30)
 	for i := 0; i < keys && err == nil; i++ {
 		err = w.AddKey(testKey(i))
@@ -69,6 +75,13 @@ func read(t *testing.T, file []byte) (*Reader, map[string]*mvccpb.KeyValue, erro
 		return nil, nil, err
 	}
 	defer r.Close()
+	a, err := r.Auth()
+	if err != nil {
+		return nil, nil, err
+	}
+	if !a.Enabled || a.Revision != testAuth.Revision || len(a.Users) != 1 || len(a.Roles) != 1 || !proto.Equal(a.Users[0], testAuth.Users[0]) || !proto.Equal(a.Roles[0], testAuth.Roles[0]) {
+		t.Errorf("users and roles: %v", a)
+	}
 	keys := map[string]*mvccpb.KeyValue{}
 	return r, keys, r.Keys(func(kv *mvccpb.KeyValue) error { keys[string(kv.Key)] = kv; return nil })
 }
@@ -122,6 +135,8 @@ func TestDamagedFiles(t *testing.T) {
 		"garbage before the sum": withChecksum(slices.Concat(database[:2*page], bytes.Repeat([]byte{0xfe}, len(database)))),
 		"other buckets":          withChecksum(bytes.ReplaceAll(database, leaseBucket, []byte("least"))),
 		"revisions out of order": withChecksum(bytes.ReplaceAll(database, encodeRevision(3, 1), encodeRevision(3, 9))),
+		"a malformed user":       withChecksum(bytes.ReplaceAll(database, []byte("\x06a hash"), []byte("\x7fa hash"))),
+		"a user with two names":  withChecksum(bytes.ReplaceAll(database, []byte("\x05alice"), []byte("\x05alize"))),
 		"lease without a TTL":    withChecksum(bytes.ReplaceAll(database, encodeLease(1, 30), encodeLease(1, 0))),
 	} {
 		if _, _, err := read(t, file); !errors.Is(err, ErrDamaged) {

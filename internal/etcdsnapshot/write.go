@@ -28,12 +28,13 @@ const (
 )
 
 // emptyBuckets are those that etcd and etcdutl expect besides.
-var emptyBuckets = []string{"alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"}
+var emptyBuckets = []string{"alarm", "cluster", "members", "members_removed"}
 
 // Writer builds a snapshot in temporary files without names. They take two to three times the size of the data. Its memory does
 // not grow with the data. It is not safe for concurrent use. After an error only Close may be called.
 type Writer struct {
 	keys, leases *spool.Spool
+	auth         Auth
 	file         *os.File
 	db           *bbolt.DB
 	tx           *bbolt.Tx
@@ -114,6 +115,9 @@ func (w *Writer) Finish(ctx context.Context, revision int64) (*io.SectionReader,
 	if err := w.writeMeta(revision); err != nil {
 		return nil, err
 	}
+	if err := w.writeAuth(ctx); err != nil {
+		return nil, err
+	}
 	if err := w.writeLeases(ctx); err != nil {
 		return nil, err
 	}
@@ -128,7 +132,7 @@ func (w *Writer) Finish(ctx context.Context, revision int64) (*io.SectionReader,
 
 // writeMeta names no storage version. etcd then takes the file for one of 3.5, and upgrades it.
 func (w *Writer) writeMeta(revision int64) error {
-	for _, name := range append([]string{string(keyBucket), string(leaseBucket), string(metaBucket)}, emptyBuckets...) {
+	for _, name := range append([]string{string(keyBucket), string(leaseBucket), string(metaBucket), string(authBucket), string(userBucket), string(roleBucket)}, emptyBuckets...) {
 		if _, err := w.tx.CreateBucket([]byte(name)); err != nil {
 			return err
 		}

@@ -14,17 +14,29 @@ type Lessor interface {
 }
 
 // serveLeases passes a command on to the lessor. A grant or revoke on a superseded stream is refused, as a write is:
-// it must not follow a later attempt of its operation.
+// it must not follow a later attempt of its operation. A client's command gets the user of its stream, whose rights the
+// lessor checks.
 func (s *Store) serveLeases(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	id, term := q.ID, r.leadership.Load().Term
 	if c.Kind.ChangesLease() {
 		term = q.Target.Term
 	}
-	done := func(res shard.LeaseResult, err error) { s.replyLeases(id, &res, r.withAddress(err), reply) }
+	rights, kind := st.rights(), c.Kind
+	if user := rights.User(); user != "" {
+		c.Leases.User = user
+	}
+	done := func(res shard.LeaseResult, err error) {
+		if denied, ok := err.(*shard.DeniedError); ok && rights.User() != "" {
+			st.caller.Refused(kind, denied)
+		}
+		s.replyLeases(id, &res, r.withAddress(err), reply)
+	}
 	var err error
 	switch {
 	case s.cfg.Lessor == nil:
 		err = &shard.InvalidError{Field: "lease", Reason: "is not served by this node"}
+	case rights == nil: // lost since the command was authorized
+		err = shard.ErrUnavailable
 	case st == nil:
 		err = s.cfg.Lessor.Serve(term, *c, done)
 	default:
