@@ -13,6 +13,29 @@ import (
 type etcdMember struct{ *server }
 
 func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]etcdapi.MemberURLs, error) {
+	members, err := m.clusterURLs(ctx, linearizable)
+	if err != nil || !m.etcdPort.has(connectionOf(ctx)) {
+		return members, err
+	}
+	_, err = await.Result(ctx, func(done func(struct{}, error)) {
+		if linearizable {
+			m.node.ReadEtcdURLs(func(err error) { done(struct{}{}, err) })
+		} else {
+			m.node.RefreshEtcdURLs(func() { done(struct{}{}, nil) })
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	urls := m.node.EtcdURLs()
+	for id, member := range members {
+		members[id] = etcdapi.MemberURLs{Peer: member.Peer, Clients: urls[id]}
+	}
+	return members, nil
+}
+
+// clusterURLs returns the members as callers of the cluster port see them.
+func (m etcdMember) clusterURLs(ctx context.Context, linearizable bool) (map[shard.NodeID]etcdapi.MemberURLs, error) {
 	nodes := m.node.Addresses()
 	if linearizable {
 		records, err := await.Result(ctx, m.node.Catalog().ListNodes)
@@ -31,17 +54,11 @@ func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.Node
 	if m.cfg.Insecure {
 		scheme = "http://"
 	}
-	urls := make(map[shard.NodeID]etcdapi.MemberURLs, len(nodes))
+	members := make(map[shard.NodeID]etcdapi.MemberURLs, len(nodes))
 	for id, address := range nodes {
-		member := etcdapi.MemberURLs{Peer: scheme + address, Clients: []string{scheme + address}}
-		if m.etcdPort.has(connectionOf(ctx)) {
-			if member.Clients = nil; id == m.identity.Node {
-				member.Clients = m.etcdPort.urls
-			}
-		}
-		urls[id] = member
+		members[id] = etcdapi.MemberURLs{Peer: scheme + address, Clients: []string{scheme + address}}
 	}
-	return urls, nil
+	return members, nil
 }
 
 func (m etcdMember) ReadStale(ctx context.Context, key []byte) (client.KeyValue, client.Revision, error) {

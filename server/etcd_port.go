@@ -107,6 +107,14 @@ func (p *etcdPort) closeConnections() {
 	}
 }
 
+// advertised returns the port's URLs. p may be nil.
+func (p *etcdPort) advertised() []string {
+	if p == nil {
+		return nil
+	}
+	return p.urls
+}
+
 // has reports whether a connection is one of this port. Either may be nil.
 func (p *etcdPort) has(c *connection) bool {
 	return p != nil && c != nil && slices.ContainsFunc(p.sockets, func(socket etcdSocket) bool { return socket.boundedListener == c.port })

@@ -1263,6 +1263,7 @@ type NodeInfo struct {
 	Processors      *Processors            `protobuf:"bytes,23,opt,name=processors,proto3" json:"processors,omitempty"`                                                                     // absent: not known
 	ClusterVersions *ClusterVersions       `protobuf:"bytes,24,opt,name=cluster_versions,json=clusterVersions,proto3" json:"cluster_versions,omitempty"`                                    // absent if it is live: all are 1
 	RefusedStores   []*RefusedStore        `protobuf:"bytes,25,rep,name=refused_stores,json=refusedStores,proto3" json:"refused_stores,omitempty"`                                          // of other nodes
+	EtcdUrls        []string               `protobuf:"bytes,26,rep,name=etcd_urls,json=etcdUrls,proto3" json:"etcd_urls,omitempty"`                                                         // of its port for etcd's clients; none: it has no such port
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1468,6 +1469,13 @@ func (x *NodeInfo) GetClusterVersions() *ClusterVersions {
 func (x *NodeInfo) GetRefusedStores() []*RefusedStore {
 	if x != nil {
 		return x.RefusedStores
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetEtcdUrls() []string {
+	if x != nil {
+		return x.EtcdUrls
 	}
 	return nil
 }
@@ -5587,7 +5595,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17AdvanceRevisionResponse\"\x12\n" +
 	"\x10ListNodesRequest\"@\n" +
 	"\x11ListNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\x9b\b\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xb8\b\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
@@ -5617,7 +5625,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"processors\x18\x17 \x01(\v2\x17.kiloraft.v1.ProcessorsR\n" +
 	"processors\x12G\n" +
 	"\x10cluster_versions\x18\x18 \x01(\v2\x1c.kiloraft.v1.ClusterVersionsR\x0fclusterVersions\x12@\n" +
-	"\x0erefused_stores\x18\x19 \x03(\v2\x19.kiloraft.v1.RefusedStoreR\rrefusedStores\x1a;\n" +
+	"\x0erefused_stores\x18\x19 \x03(\v2\x19.kiloraft.v1.RefusedStoreR\rrefusedStores\x12\x1b\n" +
+	"\tetcd_urls\x18\x1a \x03(\tR\betcdUrls\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a9\n" +

@@ -1,5 +1,5 @@
-// Package catalog reads and writes the records of the meta shard: the nodes of the cluster and
-// their states, the directory of shards, the operations on shards that operators requested, the
+// Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
+// their states and URLs, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, and the settings with their types and bounds. A caller
 // gives New a KV that routes commands to the meta shard.
 //

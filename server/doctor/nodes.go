@@ -94,17 +94,26 @@ func checkSetAside(_ *clusterState, n *pb.NodeInfo) *Finding {
 }
 
 func checkCertificates(s *clusterState, n *pb.NodeInfo) *Finding {
+	return checkExpiry(s, n, "certificate_expiry_seconds", "its certificate", "create a new one in the same folder (`kiloraft cert create-node`)")
+}
+
+func checkEtcdCertificate(s *clusterState, n *pb.NodeInfo) *Finding {
+	return checkExpiry(s, n, "etcd_certificate_expiry_seconds", "the certificate of its port for etcd's clients", "replace the files of --cert-file and --key-file")
+}
+
+// checkExpiry finds a certificate that expires soon, according to a gauge.
+func checkExpiry(s *clusterState, n *pb.NodeInfo, gauge, certificate, remedy string) *Finding {
 	const warningTime, criticalTime = 30 * 24 * time.Hour, 3 * 24 * time.Hour
-	expiry, ok := n.GetGauges()["certificate_expiry_seconds"]
+	expiry, ok := n.GetGauges()[gauge]
 	left := time.Duration(expiry-float64(s.nowUnix)) * time.Second
 	if !ok || left >= warningTime {
 		return nil
 	}
-	f := &Finding{Severity: Warning, What: "its certificate expires in " + words.Elapsed(left.Seconds()),
-		Todo: "create a new one in the same folder (`kiloraft cert create-node`); the node reads it without a restart"}
+	f := &Finding{Severity: Warning, What: certificate + " expires in " + words.Elapsed(left.Seconds()),
+		Todo: remedy + "; the node reads it without a restart"}
 	switch {
 	case left <= 0:
-		f.Severity, f.What = Critical, "its certificate has expired"
+		f.Severity, f.What = Critical, certificate+" has expired"
 	case left < criticalTime:
 		f.Severity = Critical
 	}

@@ -27,6 +27,7 @@ var rules = []rule{
 	wholeCluster(checkShortRetention),
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),
+	eachLiveNode(checkEtcdCertificate),
 	eachLiveNode(checkDiskLatency),
 	eachLiveNode(checkCompaction),
 	checkJointConfigurations,

@@ -101,6 +101,7 @@ func (n *Node) register() {
 			n.queue.Submit(func() { n.maintenance.registered = true })
 			n.queue.Submit(n.refreshAddresses)
 			n.policy.registered()
+			n.followEtcdURLs()
 		case errors.Is(err, catalog.ErrStoreInUse):
 			n.queue.Submit(func() { n.condemn(err) })
 		case errors.Is(err, catalog.ErrRemoved):

@@ -28,7 +28,7 @@ const readWorkers = 2
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
-// Config has all that a node needs. Witness, HTTPAddress, Join, Locality, ProcessorTime, Gauges, UnixNow,
+// Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
@@ -41,6 +41,7 @@ type Config struct {
 	Peers         Peers
 	Advertise     string   // address at which others reach this node
 	HTTPAddress   string   // "": none
+	EtcdURLs      []string // that the port for etcd's clients advertises; none: there is no such port
 	Join          []string // more addresses at which the cluster may be found
 	Version       string
 	Locality      shard.Locality // region, zone and so on; "": unknown
@@ -128,6 +129,7 @@ type Node struct {
 	prober           prober
 	maintenance      maintenance
 	standing         standing
+	etcdURLs         etcdURLs
 	versions         versionFollower
 	policy           *PolicyCopy
 	disks            disks
@@ -144,6 +146,7 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
+	n.etcdURLs.byNode = map[shard.NodeID][]string{}
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram

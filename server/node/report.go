@@ -167,7 +167,7 @@ func describePlacement(s *driver.Summary) *pb.PlacementReport {
 func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 	id := n.cfg.Identity
 	info := &pb.NodeInfo{
-		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, Live: true,
+		Id: uint64(id.Node), Address: n.cfg.Advertise, HttpAddress: n.cfg.HTTPAddress, EtcdUrls: n.cfg.EtcdURLs, Live: true,
 		Bytes: uint64(max(0, engine.DiskBytes)), Incarnation: id.Incarnation, Version: n.cfg.Version, Locality: string(n.cfg.Locality),
 		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), ClusterVersions: api.FromClusterVersions(n.ClusterVersions()),
 		RefusedStores: n.refusedStores(),

@@ -31,7 +31,23 @@ func (s *Service) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.Li
 	if err != nil {
 		return nil, err
 	}
-	return &pb.ListNodesResponse{Nodes: v.nodeInfos()}, nil
+	nodes := v.nodeInfos()
+	if !v.metaSilent {
+		s.addRecordedEtcdURLs(ctx, nodes)
+	}
+	return &pb.ListNodesResponse{Nodes: nodes}, nil
+}
+
+// addRecordedEtcdURLs completes the nodes that do not answer, if the meta shard does so in time. The others have reported their URLs.
+func (s *Service) addRecordedEtcdURLs(ctx context.Context, nodes []*pb.NodeInfo) {
+	silent := slices.DeleteFunc(slices.Clone(nodes), (*pb.NodeInfo).GetLive)
+	if len(silent) == 0 {
+		return
+	}
+	urls, _ := awaitFor(ctx, catalogTimeout, s.cfg.Catalog.ListEtcdURLs)
+	for _, n := range silent {
+		n.EtcdUrls = urls[shard.NodeID(n.Id)]
+	}
 }
 
 func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.ListShardsResponse, error) {

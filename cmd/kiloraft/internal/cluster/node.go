@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,12 +35,15 @@ type nodeRecord struct {
 	State         string  `json:"state"`          // serving, draining or decommissioning; empty: unknown
 	SilentSeconds uint64  `json:"silent_seconds"` // time since its last answer to placement
 	Dead          bool    `json:"dead"`           // its replicas are replaced on other nodes
+
+	EtcdURLs []string `json:"etcd_urls"` // of its port for etcd's clients
 }
 
 func newNodeRecord(n *kiloraftpb.NodeInfo) nodeRecord {
 	return nodeRecord{ID: n.GetId(), Address: n.GetAddress(), HTTPAddress: n.GetHttpAddress(), Live: n.GetLive(),
 		Shards: n.GetShards(), Leaders: n.GetLeaders(), Bytes: n.GetBytes(), LogBytes: n.GetLogBytes(), Incarnation: n.GetIncarnation(),
-		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead()}
+		UptimeSeconds: n.GetUptimeSeconds(), Version: n.GetVersion(), State: n.GetState(), SilentSeconds: n.GetSilentSeconds(), Dead: n.GetDead(),
+		EtcdURLs: append([]string{}, n.GetEtcdUrls()...)}
 }
 
 // stateText returns the node's state, and how long it has not answered if it does not.
@@ -74,6 +79,19 @@ func writeNodeTable(w io.Writer, nodes []nodeRecord) error {
 	return output.WriteTable(w, []string{"NODE", "ADDRESS", "LIVE", "STATE", "SHARDS", "LEADERS", "DATA", "RAFT LOG", "UPTIME", "VERSION"}, rows)
 }
 
+// writeEtcdURLs writes the URLs of the ports for etcd's clients, if there are any. They are too long for a column of the table of nodes.
+func writeEtcdURLs(w io.Writer, nodes []nodeRecord) error {
+	if !slices.ContainsFunc(nodes, func(n nodeRecord) bool { return len(n.EtcdURLs) > 0 }) {
+		return nil
+	}
+	var rows [][]string
+	for _, n := range nodes {
+		rows = append(rows, []string{output.Decimal(n.ID), cmp.Or(strings.Join(n.EtcdURLs, ","), "–")})
+	}
+	_, err := fmt.Fprintln(w)
+	return errors.Join(err, output.WriteTable(w, []string{"NODE", "URLS FOR ETCD'S CLIENTS"}, rows))
+}
+
 func nodeListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
@@ -87,7 +105,7 @@ func nodeListCommand(cc *cli.Context) *cobra.Command {
 				return err
 			}
 			records := output.ConvertAll(response.GetNodes(), newNodeRecord)
-			return cc.Print(records, func(w io.Writer) error { return writeNodeTable(w, records) })
+			return cc.Print(records, func(w io.Writer) error { return errors.Join(writeNodeTable(w, records), writeEtcdURLs(w, records)) })
 		}),
 	}
 }
@@ -119,7 +137,7 @@ func nodeShowCommand(cc *cli.Context) *cobra.Command {
 func writeNode(w io.Writer, r *nodeRecord, n *kiloraftpb.NodeInfo) error {
 	err := writeNodeTable(w, []nodeRecord{*r})
 	for _, detail := range []struct{ name, text string }{
-		{"http", r.HTTPAddress}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", words.Count(r.Incarnation)},
+		{"http", r.HTTPAddress}, {"etcd", strings.Join(r.EtcdURLs, ",")}, {"locality", n.GetLocality()}, {"outlook", n.GetOutlook()}, {"starts", words.Count(r.Incarnation)},
 		{"disk", fmt.Sprintf("%s free of %s", words.Size(n.GetAvailableBytes()), words.Size(n.GetCapacityBytes()))},
 	} {
 		if detail.text != "" && (n.GetLive() || detail.name != "disk" && detail.name != "starts") {

@@ -1,0 +1,154 @@
+package node
+
+// A node with a port for etcd's clients tells them the URLs of all such ports, and they replace their endpoints with that list. A short
+// list would bind them to few nodes, so the node keeps the last one for times in which the meta shard does not answer.
+//
+// The source is the meta shard. Before cluster version 5 it has no such records, and the node asks the others for their reports.
+// A node without such a port does none of this.
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// etcdURLsPatience is how long after the start of a refresh its callers are answered, whether it has ended or not.
+	etcdURLsPatience = 500 * time.Millisecond
+	// etcdURLsReportTimeout bounds a node's report.
+	etcdURLsReportTimeout = 2 * time.Second
+)
+
+// etcdURLs is the node's copy of the URLs of all nodes.
+type etcdURLs struct {
+	mu      sync.Mutex
+	byNode  map[shard.NodeID][]string
+	askedAt time.Duration    // when the read of byNode began
+	refresh *etcdURLsRefresh // nil: none runs
+}
+
+// etcdURLsRefresh is a read that callers share. Its fields are under etcdURLs.mu.
+type etcdURLsRefresh struct {
+	waiting  []func()
+	answered bool
+}
+
+// followEtcdURLs begins when the node has registered.
+func (n *Node) followEtcdURLs() {
+	if len(n.cfg.EtcdURLs) > 0 {
+		n.recordEtcdURLs()
+		n.refreshEtcdURLsPeriodically()
+	}
+}
+
+// recordEtcdURLs writes the node's record as soon as the cluster version and the meta shard permit it.
+func (n *Node) recordEtcdURLs() {
+	if !n.gate().IsActive(clusterversion.V5) {
+		n.periodically(upgradeInterval, n.recordEtcdURLs)
+		return
+	}
+	record := catalog.EtcdURLsRecord{Node: n.cfg.Identity.Node, Incarnation: n.cfg.Identity.Incarnation, URLs: n.cfg.EtcdURLs}
+	n.maintenance.catalog.RecordEtcdURLs(record, func(err error) {
+		if err != nil {
+			n.log.Warn("the URLs for etcd's clients are not recorded yet, and the node tries again", "err", err)
+			n.after(registerBackoff, n.recordEtcdURLs)
+		}
+	})
+}
+
+func (n *Node) refreshEtcdURLsPeriodically() {
+	n.RefreshEtcdURLs(func() { n.periodically(addressesInterval, n.refreshEtcdURLsPeriodically) })
+}
+
+// EtcdURLs returns the last known URLs of each node's port for etcd's clients. The caller must not change the slices.
+func (n *Node) EtcdURLs() map[shard.NodeID][]string {
+	n.etcdURLs.mu.Lock()
+	defer n.etcdURLs.mu.Unlock()
+	urls := map[shard.NodeID][]string{}
+	maps.Copy(urls, n.etcdURLs.byNode)
+	urls[n.cfg.Identity.Node] = n.cfg.EtcdURLs // its record may not be written yet
+	return urls
+}
+
+// RefreshEtcdURLs is ReadEtcdURLs for a caller that takes an old list rather than an error or a long wait.
+func (n *Node) RefreshEtcdURLs(done func()) {
+	u := &n.etcdURLs
+	u.mu.Lock()
+	begin := u.refresh == nil
+	if begin {
+		u.refresh = &etcdURLsRefresh{}
+	}
+	refresh, overdue := u.refresh, u.refresh.answered
+	if !overdue {
+		refresh.waiting = append(refresh.waiting, done)
+	}
+	u.mu.Unlock()
+	switch {
+	case overdue:
+		done()
+	case begin:
+		n.after(etcdURLsPatience, func() { u.answer(refresh) })
+		n.ReadEtcdURLs(func(error) {
+			u.mu.Lock()
+			u.refresh = nil
+			u.mu.Unlock()
+			u.answer(refresh)
+		})
+	}
+}
+
+func (u *etcdURLs) answer(refresh *etcdURLsRefresh) {
+	u.mu.Lock()
+	waiting := refresh.waiting
+	refresh.waiting, refresh.answered = nil, true
+	u.mu.Unlock()
+	for _, done := range waiting {
+		done()
+	}
+}
+
+// ReadEtcdURLs brings EtcdURLs up to date, and calls done once.
+func (n *Node) ReadEtcdURLs(done func(error)) {
+	if !n.gate().IsActive(clusterversion.V5) {
+		n.askForEtcdURLs(func() { done(nil) })
+		return
+	}
+	u, askedAt := &n.etcdURLs, n.cfg.Env.Now()
+	n.maintenance.catalog.ListEtcdURLs(func(urls map[shard.NodeID][]string, err error) {
+		u.mu.Lock()
+		if err == nil && askedAt >= u.askedAt {
+			u.byNode, u.askedAt = urls, askedAt
+		}
+		u.mu.Unlock()
+		done(err)
+	})
+}
+
+// askForEtcdURLs takes the URLs from the nodes' reports. A node that does not answer keeps those that it had.
+func (n *Node) askForEtcdURLs(done func()) {
+	u, addresses := &n.etcdURLs, n.Addresses()
+	delete(addresses, n.cfg.Identity.Node)
+	open := len(addresses) // under u.mu
+	if open == 0 {
+		done()
+	}
+	for _, id := range sortedNodes(addresses) {
+		n.cfg.Peers.Report(addresses[id], ReportQuery{LeadingOnly: true}, etcdURLsReportTimeout, func(r *pb.NodeReportResponse, err error) {
+			u.mu.Lock()
+			if err == nil && r.GetNode().GetId() == uint64(id) && string(r.ClusterId) == string(n.cfg.Identity.Cluster[:]) {
+				u.byNode[id] = r.Node.EtcdUrls
+			}
+			open--
+			last := open == 0
+			u.mu.Unlock()
+			if last {
+				done()
+			}
+		})
+	}
+}
