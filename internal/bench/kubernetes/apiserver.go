@@ -43,7 +43,7 @@ type endpoint struct {
 func (r *run) newAPIServer(index int) (*apiserver, error) {
 	a := &apiserver{run: r}
 	for i := range r.Endpoints {
-		conn, err := Dial(r.Endpoints[(index+i)%len(r.Endpoints)], r.Credentials)
+		conn, err := Dial(r.Endpoints[(index+i)%len(r.Endpoints)], r.Credentials, r.DialOptions...)
 		if err != nil {
 			return nil, err
 		}

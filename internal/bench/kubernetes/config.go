@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -36,6 +37,7 @@ const (
 type Config struct {
 	Endpoints   []string // host:port
 	Credentials credentials.TransportCredentials
+	DialOptions []grpc.DialOption // further ones, as for a user
 	// Timeout bounds a request with all its attempts, and the silence of a watch that is behind in the end.
 	Timeout time.Duration
 

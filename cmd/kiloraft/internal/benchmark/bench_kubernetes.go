@@ -50,7 +50,11 @@ An etcd on another machine needs --etcd-cacert, or for plaintext --endpoints tha
 			if err != nil {
 				return err
 			}
-			c.Endpoints, c.Credentials = t.Endpoints, t.Creds
+			user, err := cc.Login()
+			if err != nil {
+				return err
+			}
+			c.Endpoints, c.Credentials, c.DialOptions = t.Endpoints, t.Creds, user.DialOptions()
 			if err := c.Check(); err != nil {
 				return cli.Usagef("%v", err)
 			}

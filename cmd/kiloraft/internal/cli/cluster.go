@@ -35,7 +35,11 @@ func (cc *Context) TargetAt(flag string, endpoints []string) (connection.Target,
 		}
 	}
 	creds, err := cc.Credentials()
-	return connection.Target{Endpoints: endpoints, Creds: creds, CertsDir: cc.Global.CertsDir, Timeout: cc.Global.Timeout}, err
+	if err != nil {
+		return connection.Target{}, err
+	}
+	user, err := cc.Login()
+	return connection.Target{Endpoints: endpoints, Creds: creds, User: user, CertsDir: cc.Global.CertsDir, Timeout: cc.Global.Timeout}, err
 }
 
 // Credentials returns the client certificate that the global flags name, or plaintext

@@ -26,7 +26,9 @@ type Context struct {
 	MemoryLimit func() int64 // of the container, in bytes; 0: none
 	SetGoLimit  func(bytes int64) int64
 
-	flagsFromEnv []string // names of the flags that environment variables have set
+	user         user
+	interrupt    <-chan struct{} // closed by Ctrl-C
+	flagsFromEnv []string        // names of the flags that environment variables have set
 }
 
 // globalFlags are the flags of all commands, but for --output.

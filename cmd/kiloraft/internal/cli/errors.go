@@ -56,6 +56,12 @@ func (e *OperationError) Error() string {
 }
 func (e *OperationError) Unwrap() error { return e.Err }
 
+// notFoundError reports that what a command names does not exist.
+type notFoundError struct{ error }
+
+// NotFoundf returns an error with the exit code ExitNotFound.
+func NotFoundf(format string, args ...any) error { return notFoundError{fmt.Errorf(format, args...)} }
+
 // ExitError ends the program with an exit code and prints nothing.
 type ExitError struct{ Code int }
 
@@ -80,7 +86,7 @@ func (cc *Context) finish(cmd *cobra.Command, err error) int {
 		name = cmd.Root().Name()
 	}
 	cc.PrintMessage("%s: %s", name, cc.NameVariables(cc.ErrorText(err)))
-	if errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
+	if errors.As(err, new(notFoundError)) || errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrLeaseNotFound) {
 		return ExitNotFound
 	}
 	return ExitFailed

@@ -28,8 +28,12 @@ func GroupFlags(cmd *cobra.Command, heading string, names ...string) {
 // ignoredAnnotation is the annotation of a command with the flags of all commands that it ignores.
 const ignoredAnnotation = "ignored"
 
-// IgnoreGlobalFlags leaves flags of all commands out of the help of a command that ignores them.
+// IgnoreGlobalFlags leaves flags of all commands out of the help of a command that ignores them. "user" stands for all
+// flags of the user.
 func IgnoreGlobalFlags(cmd *cobra.Command, names ...string) {
+	if slices.Contains(names, "user") {
+		names = slices.Concat(names, userFlags)
+	}
 	cmd.Annotations = map[string]string{ignoredAnnotation: strings.Join(names, " ")}
 }
 
@@ -60,7 +64,7 @@ func (cc *Context) help(cmd *cobra.Command, _ []string) {
 	var commands []string
 	for _, c := range cmd.Commands() {
 		if c.IsAvailableCommand() {
-			commands = append(commands, fmt.Sprintf("  %-16s %s", c.Name(), c.Short))
+			commands = append(commands, fmt.Sprintf("  %-*s %s", max(16, cmd.Commands()[0].NamePadding()), c.Name(), c.Short))
 		}
 	}
 	if len(commands) > 0 {

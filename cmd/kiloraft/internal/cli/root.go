@@ -19,6 +19,7 @@ func init() { cobra.EnableCommandSorting = false } // help has the order in whic
 
 // Run executes a command line, which names one of commands, and returns the exit code.
 func (cc *Context) Run(ctx context.Context, commands []*cobra.Command, args []string) int {
+	cc.interrupt = ctx.Done()
 	root := cc.rootCommand(commands)
 	root.SetArgs(allowDashes(root, args))
 	cmd, err := root.ExecuteContextC(ctx)
@@ -53,6 +54,7 @@ func (cc *Context) rootCommand(commands []*cobra.Command) *cobra.Command {
 	flags.Lookup("endpoints").DefValue = DefaultEndpoint // without brackets
 	flags.Var(cc.PathFlag(&cc.Global.CertsDir), "certs-dir", "`DIR` with the certificates for TLS; without it, connect in plaintext, to loopback addresses only")
 	flags.Var(WordFlag(&cc.Global.client), "client", "`NAME` of the client certificate to use, if --certs-dir has several")
+	cc.addUserFlags(flags)
 	cc.Format = "table"
 	flags.VarP(&ChoiceFlag{Value: &cc.Format, Choices: []string{"table", "json"}}, "output", "o", "output `FORMAT`: table or json")
 	flags.DurationVar(&cc.Global.Timeout, "timeout", 10*time.Second, "give up if the cluster does not answer for `DURATION`")
@@ -114,15 +116,21 @@ func refuseUnknownCommand(cmd *cobra.Command, args []string) error {
 
 // commandSynonyms has names that other programs give to commands of this one.
 var commandSynonyms = map[string][]string{
-	"delete": {"del", "decommission"}, "remove": {"del", "decommission"}, "rm": {"del", "decommission"}, "set": {"put"}, "write": {"put"}, "read": {"get"},
+	"delete": deleting, "remove": deleting, "rm": deleting, "set": {"put"}, "write": {"put"}, "read": {"get"},
 	"ls": {"list", "scan"}, "list": {"scan"}, "range": {"scan"}, "describe": {"show"}, "info": {"show"}, "get": {"show"}, "show": {"get"},
 	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start"}, "benchmark": {"bench"},
 }
 
+var deleting = []string{"del", "delete", "decommission"}
+
 // similarCommands returns the commands below cmd that a user may have meant: those with this name in a
 // group, those with a synonym of it, or those with nearly this name.
 func similarCommands(cmd *cobra.Command, name string) []string {
-	for _, wanted := range [][]string{{name}, commandSynonyms[name]} {
+	candidates := [][]string{{name}, commandSynonyms[name]}
+	if slices.Contains(commandSynonyms[name], name) { // it is no likelier than its synonyms
+		candidates = candidates[1:]
+	}
+	for _, wanted := range candidates {
 		var names []string
 		for _, c := range cmd.Commands() {
 			if slices.Contains(wanted, c.Name()) {

@@ -12,11 +12,12 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/debug"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/keys"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/process"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/users"
 	"github.com/kiloraft/kiloraft/server"
 )
 
 // All returns all commands, in the order in which help lists them. `start` runs its node with runServer.
 func All(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
-	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), []*cobra.Command{
+	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), []*cobra.Command{
 		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), debug.Command(cc), process.VersionCommand(cc)})
 }

@@ -19,7 +19,7 @@ func TestWrongUsage(t *testing.T) {
 		{"nope", `there is no command "nope"`},
 		{"shad", "did you mean shard?"},
 		{"get hello", "did you mean kv get"},
-		{"delete x", "did you mean kv del or node decommission?"},
+		{"delete x", "did you mean kv del or node decommission or user delete or role delete?"},
 		{"kv list", "did you mean scan?"},
 		{"kv delete a", "did you mean del?"},
 		{"node describe 1", "did you mean show?"},
@@ -199,7 +199,9 @@ func TestWrongUsage(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, line := range []string{"", "kv", "kv put", "kv get", "kv del", "kv cas", "kv scan", "kv del-range", "txn", "status", "node", "node list", "shard", "shard list", "shard show",
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
-		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start", "demo", "version"} {
+		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start", "demo", "version",
+		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
+		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "auth", "auth enable", "auth disable", "auth status"} {
 		t.Run(line, func(t *testing.T) {
 			r := clitest.Command{}.Run(t, append(strings.Fields(line), "--help")...)
 			if r.Code != cli.ExitDone || r.Stderr != "" {
@@ -228,7 +230,7 @@ func TestHelp(t *testing.T) {
 // A variable that was left behind in a shell changes where a command connects to, and how it
 // prints. It never changes what the command reads, writes or deletes, but it may make a dry run.
 func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
-	global := []string{"certs-dir", "client", "endpoints", "output", "timeout"}
+	global := []string{"certs-dir", "client", "endpoints", "output", "password", "password-file", "timeout", "user"}
 	cc := cli.New(clitest.Build, nil, io.Discard, io.Discard, func(string) (string, bool) { return "", false })
 	all := All(cc, nil)
 	cc.Run(t.Context(), all, []string{"--help"}) // gives them their root

@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/internal/login"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -29,6 +30,7 @@ import (
 type Target struct {
 	Endpoints []string
 	Creds     credentials.TransportCredentials
+	User      *login.Login  // nil: none
 	CertsDir  string        // empty: plaintext
 	Timeout   time.Duration // of a call; 0: until its context ends
 }
@@ -47,7 +49,7 @@ func (t Target) CheckPlaintext(address string) error {
 	return nil
 }
 
-// Conn calls the services Cluster and Admin at whichever endpoint answers.
+// Conn calls the services Cluster, Admin and Auth at whichever endpoint answers.
 type Conn struct {
 	Target
 	conns   []*grpc.ClientConn           // by endpoint
@@ -60,7 +62,7 @@ func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
 	c := &Conn{Target: t}
 	for _, e := range t.Endpoints {
 		watched := certs.Monitor(t.Creds)
-		conn, err := grpc.NewClient("passthrough:///"+e, slices.Concat(dialer.Options(), options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
+		conn, err := grpc.NewClient("passthrough:///"+e, slices.Concat(dialer.Options(), t.User.DialOptions(), options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("%s: %w", e, err)
@@ -236,7 +238,7 @@ func IsLoopback(address string) bool {
 
 // OpenClient returns a client for keys and values, which the caller closes.
 func OpenClient(ctx context.Context, t Target) (*client.Client, error) {
-	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds), DialTimeout: t.Timeout, Timeout: t.Timeout})
+	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds, t.User.DialOptions()...), DialTimeout: t.Timeout, Timeout: t.Timeout})
 }
 
 // grpcConnectionError matches gRPC's text for a failed connection. Its group is the cause.

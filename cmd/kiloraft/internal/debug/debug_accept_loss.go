@@ -35,7 +35,7 @@ func debugAcceptLossCommand(cc *cli.Context) *cobra.Command {
 		Args: cli.NoArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error { return acceptLoss(cmd.Context(), cc, store, yes) },
 	}
-	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir")
+	cli.IgnoreGlobalFlags(cmd, "timeout", "endpoints", "certs-dir", "user")
 	cmd.Flags().StringVar(&store, "store", "", "`DIR` of the data of the stopped node")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return cmd

@@ -206,7 +206,11 @@ func (n remainingNodes) ListShards(ctx context.Context, addresses []string) ([]*
 	if err != nil {
 		return nil, err
 	}
-	c, err := connection.Dial(connection.Target{Endpoints: addresses, Creds: creds, Timeout: n.cc.Global.Timeout})
+	user, err := n.cc.Login()
+	if err != nil {
+		return nil, err
+	}
+	c, err := connection.Dial(connection.Target{Endpoints: addresses, Creds: creds, User: user, Timeout: n.cc.Global.Timeout})
 	if err != nil {
 		return nil, err
 	}

@@ -95,7 +95,7 @@ func certCreateClientCommand(cc *cli.Context) *cobra.Command {
 
 func addCertFlags(cc *cli.Context, cmd *cobra.Command, r *certs.Request, validity time.Duration) {
 	r.ValidFor = validity
-	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "timeout")
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "timeout")
 	cmd.Flags().Var(cc.PathFlag(&r.Dir), "certs-dir", "write the files to `DIR`; created if it does not exist")
 	cmd.Flags().Var((*cli.DaysFlag)(&r.ValidFor), "valid-for", "the certificate expires after `DURATION`, e.g. 90d or 12h")
 	cmd.Flags().BoolVar(&r.Overwrite, "overwrite", false, "replace existing files")

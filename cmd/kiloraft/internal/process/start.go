@@ -57,7 +57,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 			return cli.FlagError(err)
 		},
 	}
-	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "output", "timeout")
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "client", "user", "output", "timeout")
 	f := cmd.Flags()
 	f.StringVar(&c.Store, "store", "", "`DIR` of the node's data; created if it does not exist")
 	f.Var(&memory, "memory", "use `BYTES` for memtables and caches, e.g. 256MiB; from 512MiB on the process takes at most twice as much; "+
@@ -69,10 +69,11 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
 	f.Var(&cli.ChoiceFlag{Value: &level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+	f.Var(cc.PathFlag(&c.AuditLog), "audit-log", "append to `FILE` who changed users, roles, settings or the cluster, and who was refused")
 	cli.GroupFlags(cmd, "Store", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")
 	cli.GroupFlags(cmd, "Cluster", "join", "locality")
-	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level")
+	cli.GroupFlags(cmd, "Security and logs", "insecure", "log-level", "audit-log")
 	addEtcdPortFlags(cc, cmd, &c.EtcdPort)
 	addInitialShardsFlag(cmd, &c)
 	return cmd

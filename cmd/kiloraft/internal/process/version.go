@@ -28,6 +28,6 @@ func VersionCommand(cc *cli.Context) *cobra.Command {
 			return cc.PrintLine(record, "%s", b.Line())
 		},
 	}
-	cli.IgnoreGlobalFlags(cmd, "endpoints", "certs-dir", "client", "timeout")
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "certs-dir", "client", "user", "timeout")
 	return cmd
 }

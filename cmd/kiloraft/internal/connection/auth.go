@@ -1,0 +1,45 @@
+package connection
+
+import (
+	"context"
+	"fmt"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+)
+
+// ReadAuth calls a method of etcd's service Auth that changes nothing.
+func ReadAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
+	return CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*R, error) {
+		return method(etcdpb.NewAuthClient(conn), ctx, request)
+	})
+}
+
+// ChangeAuth calls a method of etcd's service Auth that changes users or roles.
+//
+// It first finds an endpoint that serves, and makes the change there alone. A change may wait for seconds after it has taken effect,
+// and the next endpoint would refuse its repetition: "user name already exists".
+func ChangeAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) error {
+	serving, err := CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*grpc.ClientConn, error) {
+		_, err := etcdpb.NewAuthClient(conn).AuthStatus(ctx, &etcdpb.AuthStatusRequest{})
+		return conn, err
+	})
+	if err != nil {
+		return err
+	}
+	if c.Timeout > 0 {
+		limited, cancel := context.WithTimeout(ctx, c.Timeout)
+		defer cancel()
+		ctx = limited
+	}
+	_, err = method(etcdpb.NewAuthClient(serving), ctx, request)
+	switch status.Code(err) {
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
+		return fmt.Errorf("%w; the change may have taken effect", api.Error(err))
+	}
+	return api.Error(err)
+}

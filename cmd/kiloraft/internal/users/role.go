@@ -1,0 +1,108 @@
+package users
+
+import (
+	"context"
+	"io"
+
+	"github.com/spf13/cobra"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/auth"
+)
+
+// roleRecord is a role as JSON.
+type roleRecord struct {
+	Role        string             `json:"role"`
+	Permissions []permissionRecord `json:"permissions"`
+}
+
+func readRole(ctx context.Context, c *connection.Conn, name string) (roleRecord, error) {
+	r, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.RoleGet, &etcdpb.AuthRoleGetRequest{Role: name})
+	if name == auth.Root && (err == nil || is(err, rpctypes.ErrGRPCRoleNotFound)) { // it has all keys, even if nobody has added it
+		return roleRecord{name, []permissionRecord{newPermissionRecord(rootPermission)}}, nil
+	}
+	return roleRecord{name, output.ConvertAll(r.GetPerm(), newPermissionRecord)}, err
+}
+
+func writeRoleTable(w io.Writer, roles []roleRecord) error {
+	var rows [][]string
+	for _, r := range roles {
+		if len(r.Permissions) == 0 {
+			rows = append(rows, []string{visible(r.Role), "none"})
+		}
+		for _, p := range r.Permissions {
+			rows = append(rows, []string{visible(r.Role), p.Access, p.text()})
+		}
+	}
+	return output.WriteTable(w, []string{"ROLE", "ACCESS", "KEYS"}, rows)
+}
+
+func roleAddCommand(cc *cli.Context) *cobra.Command {
+	return withArguments(cc, &cobra.Command{
+		Use:   "add ROLE",
+		Short: "Add a role",
+		Long:  "Add a role, which has no keys until `kiloraft role grant-permission`.",
+		Example: `  kiloraft role add reader
+  kiloraft role add reader --user root`,
+	}, func(ctx context.Context, c *connection.Conn, s subject) error {
+		if err := connection.ChangeAuth(ctx, c, etcdpb.AuthClient.RoleAdd, &etcdpb.AuthRoleAddRequest{Name: s.Role}); err != nil {
+			return err
+		}
+		return cc.PrintLine(s, "added role %q", s.Role)
+	}, roleArgument)
+}
+
+func roleDeleteCommand(cc *cli.Context) *cobra.Command {
+	return withArguments(cc, &cobra.Command{
+		Use:   "delete ROLE",
+		Short: "Delete a role",
+		Long:  "Delete a role, and take it from all users. " + revocationHelp,
+		Example: `  kiloraft role delete reader
+  kiloraft role delete reader --user root`,
+	}, func(ctx context.Context, c *connection.Conn, s subject) error {
+		if err := connection.ChangeAuth(ctx, c, etcdpb.AuthClient.RoleDelete, &etcdpb.AuthRoleDeleteRequest{Role: s.Role}); err != nil {
+			return err
+		}
+		return cc.PrintLine(s, "deleted role %q", s.Role)
+	}, roleArgument)
+}
+
+func roleListCommand(cc *cli.Context) *cobra.Command {
+	return withArguments(cc, &cobra.Command{
+		Use:   "list",
+		Short: "List all roles and their permissions",
+		Example: `  kiloraft role list
+  kiloraft role list -o json`,
+	}, func(ctx context.Context, c *connection.Conn, _ subject) error {
+		list, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.RoleList, &etcdpb.AuthRoleListRequest{})
+		if err != nil {
+			return err
+		}
+		roles, err := readEach(ctx, c, list.Roles, readRole, rpctypes.ErrGRPCRoleNotFound)
+		if err != nil {
+			return err
+		}
+		return cc.Print(roles, func(w io.Writer) error { return writeRoleTable(w, roles) })
+	})
+}
+
+func roleShowCommand(cc *cli.Context) *cobra.Command {
+	return withArguments(cc, &cobra.Command{
+		Use:     "show ROLE",
+		Aliases: []string{"get"},
+		Short:   "Show a role's permissions",
+		Long:    "Show a role's permissions. Users may show their own roles.",
+		Example: `  kiloraft role show reader
+  kiloraft role show reader -o json`,
+	}, func(ctx context.Context, c *connection.Conn, s subject) error {
+		role, err := readRole(ctx, c, s.Role)
+		if err != nil {
+			return err
+		}
+		return cc.Print(role, func(w io.Writer) error { return writeRoleTable(w, []roleRecord{role}) })
+	}, roleArgument)
+}
