@@ -168,7 +168,7 @@ func New(cfg Config) (*Node, error) {
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
-		BeforeEnd: n.oracle.NoteLeaseEnd})
+		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
