@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -31,6 +32,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -136,11 +138,14 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
 		"Admin":                 {certs.Admin}, "Peer": {certs.Node}, "PeerStream": {certs.Node},
 	}
-	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Cluster"]
+	may["etcdserverpb.Cluster"], may["etcdserverpb.Maintenance"], may["etcdserverpb.Auth"] = may["Admin"], may["Admin"], may["Admin"]
 	for _, service := range []string{"KV", "Relay", "etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election"} {
 		may[service] = may["Cluster"]
 	}
 	forClients := []string{"/etcdserverpb.Cluster/MemberList", "/etcdserverpb.Maintenance/Status", "/etcdserverpb.Maintenance/Alarm"}
+	for _, name := range []string{"AuthStatus", "Authenticate", "UserGet", "UserList", "RoleGet", "RoleList"} {
+		forClients = append(forClients, "/etcdserverpb.Auth/"+name)
+	}
 	methods := 0
 	for service, info := range n.rpc.GetServiceInfo() {
 		allowed, known := may[strings.TrimPrefix(service, "kiloraft.v1.")]
@@ -154,7 +159,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 			if slices.Contains(forClients, method) {
 				allowed = may["Cluster"]
 			}
-			if accessTable[method] == noRole {
+			if accessTable[method].roles == noRole {
 				t.Errorf("%s is not in accessTable", method)
 			}
 			for _, role := range []certs.Role{certs.NoRole, certs.Client, certs.Admin, certs.Node} {
@@ -199,17 +204,27 @@ func TestPeerProtocolIsForNodes(t *testing.T) {
 	}
 }
 
+// connectionTo is an admitted connection to a port.
+type connectionTo struct {
+	authn.Connection
+	port authn.Port
+}
+
+func (c connectionTo) Port() *authn.Port { return &c.port }
+func (connectionTo) Admitted() bool      { return true }
+
 // TestUnlistedRPCsAreRefused checks that no role may call an RPC that is not in accessTable, and
 // that a server with such an RPC does not start.
 func TestUnlistedRPCsAreRefused(t *testing.T) {
-	for _, secure := range []bool{true, false} {
-		g := &gate{secure: secure, refusals: &certs.Refusals{Log: slog.New(slog.DiscardHandler)}}
+	for secure, kind := range map[bool]authn.PortKind{true: authn.ClusterPort, false: authn.InsecurePort} {
+		g := &gate{secure: secure, authenticator: authn.New(nil), refusals: &certs.Refusals{Log: slog.New(slog.DiscardHandler)}}
+		ctx := peer.NewContext(t.Context(), &peer.Peer{LocalAddr: connectionTo{port: authn.Port{Kind: kind}}})
 		var denied *shard.DeniedError
-		if err := g.admit(t.Context(), "/kiloraft.v1.Cluster/Forgotten"); !errors.As(err, &denied) || !strings.Contains(err.Error(), "is open to no role") {
+		if _, err := g.admit(ctx, "/kiloraft.v1.Cluster/Forgotten"); !errors.As(err, &denied) || !strings.Contains(err.Error(), "is open to no role") {
 			t.Errorf("secure %v: %v", secure, err)
 		}
 		// With certificates, a caller without one is refused too.
-		if err := g.admit(t.Context(), pb.Cluster_Info_FullMethodName); secure != errors.As(err, &denied) {
+		if _, err := g.admit(ctx, pb.Cluster_Info_FullMethodName); secure != errors.As(err, &denied) {
 			t.Errorf("without a certificate, secure %v: %v", secure, err)
 		}
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // connections bounds the open connections to a node's ports, so that they leave file descriptors for
@@ -43,13 +45,14 @@ type connection struct {
 	admission
 }
 
-// localAddress implements etcdapi.Connection.
+// localAddress implements authn.Connection.
 type localAddress struct {
 	net.Addr
 	conn *connection
 }
 
 func (a localAddress) Closed() context.Context { return a.conn.closed }
+func (a localAddress) Port() *authn.Port       { return &a.conn.port.callers }
 func (a localAddress) Admitted() bool          { return a.conn.admitted.Load() }
 func (a localAddress) Admit()                  { a.conn.admit() }
 
@@ -92,7 +95,8 @@ func (c *connection) Close() error {
 // boundedListener is a port whose connections are bounded together with those of others.
 type boundedListener struct {
 	*net.TCPListener
-	all *connections
+	all     *connections
+	callers authn.Port
 }
 
 // Accept implements net.Listener. If the process has no file descriptor left, it closes a

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // bindEtcdPort loads the certificates of the etcd port, and opens its sockets. The other ports are bound.
@@ -68,6 +69,7 @@ func (s *server) bindEtcdURL(u address.Address, all *connections) (port int, err
 	if err != nil {
 		return 0, err
 	}
+	l.callers = authn.Port{Kind: authn.EtcdPort, CommonNameIsUser: s.cfg.EtcdPort.ClientCertAuth, AllowAnonymous: s.cfg.EtcdPort.AllowAnonymous}
 	s.etcdPort.sockets = append(s.etcdPort.sockets, etcdSocket{boundedListener: l, tls: u.NeedsTLS()})
 	return l.Addr().(*net.TCPAddr).Port, nil
 }

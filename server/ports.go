@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // bind opens the ports. It runs first, so a port in use does not spend an incarnation.
@@ -28,7 +30,7 @@ func (s *server) bind() error {
 	if s.advertise, err = advertisedAddress(s.cfg.Advertise, s.cfg.Listen, s.listener.Addr()); err != nil {
 		return err
 	}
-	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.log); err != nil {
+	if s.security, err = openSecurity(s.cfg.CertsDir, s.advertise, s.audit, s.log); err != nil {
 		return err
 	}
 	if err := s.bindHTTP(); err != nil || plan == nil {
@@ -59,7 +61,11 @@ func (s *server) bindTo(flag, address string, all *connections) (*boundedListene
 	if err != nil {
 		return nil, err
 	}
-	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all}, nil
+	callers := authn.Port{Kind: authn.ClusterPort}
+	if s.cfg.Insecure {
+		callers.Kind = authn.InsecurePort
+	}
+	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all, callers: callers}, nil
 }
 
 // listeners returns the sockets of all ports that are bound.

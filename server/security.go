@@ -11,6 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -18,15 +20,16 @@ import (
 // security protects a node's ports and connections: by certificates or, in plaintext, by the
 // restriction to loopback addresses.
 type security struct {
-	source   *certs.Source // nil: plaintext
-	refusals *certs.Refusals
-	log      *slog.Logger
+	source        *certs.Source // nil: plaintext
+	refusals      *certs.Refusals
+	authenticator *authn.Authenticator
+	log           *slog.Logger
 }
 
 // openSecurity loads the node's certificates. They must be valid for the advertised address.
 // certsDir "": plaintext.
-func openSecurity(certsDir, advertise string, log *slog.Logger) (*security, error) {
-	s := &security{refusals: &certs.Refusals{Log: log}, log: log}
+func openSecurity(certsDir, advertise string, auditLog *audit.Log, log *slog.Logger) (*security, error) {
+	s := &security{authenticator: authn.New(auditLog), refusals: &certs.Refusals{Log: log}, log: log}
 	if certsDir == "" {
 		return s, nil
 	}
@@ -93,7 +96,9 @@ func (s *security) serverOptions() []grpc.ServerOption {
 	return append(options, s.gate().options()...)
 }
 
-func (s *security) gate() *gate { return &gate{secure: s.secure(), refusals: s.refusals} }
+func (s *security) gate() *gate {
+	return &gate{secure: s.secure(), authenticator: s.authenticator, refusals: s.refusals}
+}
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On
 // gRPC's port servePeer serves the connections of other nodes for api.PeerProtocol.

@@ -201,12 +201,14 @@ func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 // serve serves until ctx ends, and then stops; see stopServing.
 func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
+	s.security.authenticator.Follow(s.node.Policy())
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = s.newEtcdRPC()
 	}
 	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, s.etcd)
+	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
 	all.Go(func() error {

@@ -56,7 +56,7 @@ func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 
 func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
 	n := startSecureServer(t)
-	security := succeed(openSecurity(n.dir, n.address, slog.New(slog.DiscardHandler)))
+	security := succeed(openSecurity(n.dir, n.address, nil, slog.New(slog.DiscardHandler)))
 	l := security.grpcPort(listenBounded(t, newConnections(10, security.log)), nil).(*strangerBound)
 	defer l.Close()
 	l.timeout = time.Hour

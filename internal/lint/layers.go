@@ -20,6 +20,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/audit", "client"},
+	{"server/internal/authn"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport", "internal/format1"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
@@ -30,7 +31,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "client", "cmd", "test/chaos"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "client", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// A login blocks, and reads the wall clock.

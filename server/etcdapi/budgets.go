@@ -2,12 +2,12 @@ package etcdapi
 
 import (
 	"context"
-	"net"
 
 	"google.golang.org/grpc/peer"
 
 	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 const (
@@ -27,18 +27,10 @@ func (c *Config) budgetBytes() (calls, watches int) {
 	return int(b.Calls), int(b.Watches)
 }
 
-// Connection is the local address of a connection that tells of its end. The node's listener provides it. gRPC shows handlers
-// nothing else of a connection, except through a stats handler, which costs every call several allocations.
-type Connection interface {
-	net.Addr
-	// Closed returns a context that ends with the connection.
-	Closed() context.Context
-}
-
-// connectionOf returns Connection.Closed for a call. All connections of another kind count as one.
+// connectionOf returns authn.Connection.Closed for a call. All connections of another kind count as one.
 func connectionOf(ctx context.Context) context.Context {
 	if p, ok := peer.FromContext(ctx); ok {
-		if c, ok := p.LocalAddr.(Connection); ok {
+		if c, ok := p.LocalAddr.(authn.Connection); ok {
 			return c.Closed()
 		}
 	}

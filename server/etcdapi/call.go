@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // What an open call costs in stacks and in gRPC.
@@ -43,6 +45,7 @@ type method struct {
 	unary, clientStreams bool
 	waits                bool // its calls may be open while no request to the cluster is
 	guest                bool // not of etcd; see guest.go
+	ofAuth               bool // of the Auth service, whose handlers check the caller against the policy that they read
 	requestBytesMax      int
 	ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
 }
@@ -62,6 +65,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 	add := func(desc grpc.StreamDesc, handle func(*call, grpc.ServerStream) error) {
 		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams, guest: r.guest}
 		m.requestBytesMax = r.requestBytesMax(m.name)
+		m.ofAuth = d.ServiceName == pb.Auth_ServiceDesc.ServiceName
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
@@ -110,34 +114,58 @@ func (r registrar) requestBytesMax(method string) int {
 // call is one call of a method, and the context of its handler.
 type call struct {
 	context.Context
-	cancel      context.CancelCauseFunc // with a status; nil unless the monitor has the call
-	method      *method
-	needsLeader bool // the caller has sent hasleader
-	memory      admission.Reservation
-	transport   transportStream
-	prefix      [5]byte // of the request that is being read: compression and size
+	cancel          context.CancelCauseFunc // with a status; nil unless the monitor has the call
+	method          *method
+	caller          authn.Caller
+	requestBytesMax int
+	needsLeader     bool // the caller has sent hasleader
+	memory          admission.Reservation
+	transport       transportStream
+	prefix          [5]byte // of the request that is being read: compression and size
 }
 
 type callKey struct{}
 
 // Value implements context.Context.
 func (c *call) Value(key any) any {
-	if key == (callKey{}) {
+	switch key.(type) {
+	case callKey:
 		return c
+	case authn.ContextKey:
+		return &c.caller
 	}
 	return c.Context.Value(key)
+}
+
+// checkCaller returns an error if the call must neither execute a request nor send a response any more. Calls of the Auth service are
+// exempt, or AuthEnable would end itself.
+func (c *call) checkCaller() error {
+	if c.method.ofAuth {
+		return nil
+	}
+	return c.caller.Check(c)
 }
 
 // serveCall serves a call, and returns its status.
 func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*call, grpc.ServerStream) error) error {
 	ctx := stream.Context()
-	if err := s.cfg.Admit(ctx, m.name); err != nil {
+	caller, err := s.cfg.Admit(ctx, m.name)
+	if err != nil {
 		return statusOf(err)
 	}
 	c := &call{
-		Context: ctx, method: m, memory: s.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation(),
+		Context: ctx, method: m, caller: caller, requestBytesMax: m.requestBytesMax,
+		memory:      s.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation(),
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
+	}
+	if caller.IsStranger() {
+		end, err := caller.BeginStrangerCall()
+		if err != nil {
+			return err
+		}
+		defer end()
+		c.requestBytesMax = min(c.requestBytesMax, authn.StrangerRequestBytesMax)
 	}
 	if c.transport.RecvCompress() != "" {
 		_ = grpc.SetSendCompressor(ctx, encoding.Identity) // fails only after a response
@@ -157,6 +185,9 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 			return err
 		}
 		defer s.monitor.remove(c)
+	}
+	if m.waits {
+		defer caller.OnLoss(c.cancel)()
 	}
 	switch err := handle(c, stream); {
 	case err == nil || m.guest:

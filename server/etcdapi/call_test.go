@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -56,9 +57,11 @@ func (r *callRig) Watch(stream pb.Watch_WatchServer) error {
 	}
 }
 
+func admitAll(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil }
+
 func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	r := &callRig{Server: New(Config{Admit: func(context.Context, string) error { return nil }}), t: t, ctx: ctx}
+	r := &callRig{Server: New(Config{Admit: admitAll}), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)

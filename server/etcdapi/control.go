@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // controlBudgetBytes lets one connection have the largest response that a caller accepts.
@@ -24,8 +25,8 @@ var errControlMalformed = status.Error(codes.Internal, "failed to unmarshal the 
 
 // ControlConfig configures a Control. Its functions are called concurrently.
 type ControlConfig struct {
-	// Admit returns an error unless the caller may call a method. It is called before the request is read.
-	Admit func(ctx context.Context, method string) error
+	// Admit returns the caller if it may call a method. It is called before the request is read.
+	Admit func(ctx context.Context, method string) (authn.Caller, error)
 	// Privileged reports whether the caller is a node or an admin. These have a budget that clients cannot use.
 	Privileged func(ctx context.Context) bool
 	// RequestBytesMax returns the bound of a method's requests.

@@ -18,7 +18,7 @@ func TestClientsCannotUseUpTheBudgetOfNodesAndAdmins(t *testing.T) {
 	rpc := grpc.NewServer()
 	defer rpc.Stop()
 	control := NewControl(rpc, ControlConfig{
-		Admit:           func(context.Context, string) error { return nil },
+		Admit:           admitAll,
 		Privileged:      func(ctx context.Context) bool { return metadata.ValueFromIncomingContext(ctx, "privileged") != nil },
 		RequestBytesMax: func(string) int { return 100 },
 	})

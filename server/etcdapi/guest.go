@@ -36,6 +36,14 @@ func (s *Server) ReserveScanSlot(ctx context.Context) (release func(), err error
 	return reserveScanSlot(ctx)
 }
 
+// withheld returns the error of a call whose response may not be sent, for the status that says why.
+func (c *call) withheld(why error) error {
+	if c.method.guest { // among Kiloraft's statuses Unavailable promises that nothing was written
+		return fmt.Errorf("%w: %s", shard.ErrUndetermined, status.Convert(why).Message())
+	}
+	return why
+}
+
 // guestStatus returns the status for an error of a guest's handler, or of the path to it.
 func guestStatus(err error) error {
 	switch err {

@@ -36,9 +36,9 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 		return nil, errNotGzip
 	}
 	var request []byte
-	for err == nil && len(request) <= c.method.requestBytesMax {
+	for err == nil && len(request) <= c.requestBytesMax {
 		if len(request) == cap(request) {
-			size := min(max(2*len(request), inflatedBytesMin), c.method.requestBytesMax+1)
+			size := min(max(2*len(request), inflatedBytesMin), c.requestBytesMax+1)
 			if err := c.memory.Reserve(size - len(request)); err != nil {
 				return nil, err
 			}
@@ -52,8 +52,8 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 		_ = closer.Close()
 	}
 	switch {
-	case len(request) > c.method.requestBytesMax:
-		return nil, c.method.tooLarge()
+	case len(request) > c.requestBytesMax:
+		return nil, c.tooLarge()
 	case err != io.EOF:
 		return nil, errNotGzip
 	}

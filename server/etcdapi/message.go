@@ -62,8 +62,8 @@ func (c *call) readRequest() (mem.Buffer, error) {
 		return nil, err
 	}
 	size := binary.BigEndian.Uint32(c.prefix[1:])
-	if size > uint32(c.method.requestBytesMax) {
-		return nil, c.method.tooLarge()
+	if size > uint32(c.requestBytesMax) {
+		return nil, c.tooLarge()
 	}
 	if err := c.memory.Reserve(int(size) + queuedBytes); err != nil {
 		return nil, err
@@ -85,10 +85,10 @@ func (c *call) readRequest() (mem.Buffer, error) {
 	return pieces.MaterializeToBuffer(mem.DefaultBufferPool()), nil
 }
 
-// tooLarge returns the status of a request above the method's bound. A guest's has gRPC's code for that.
-func (m *method) tooLarge() error {
-	if m.guest {
-		return status.Errorf(codes.ResourceExhausted, "the request has more than %d bytes; send less in one call", m.requestBytesMax)
+// tooLarge returns the status of a request above the call's bound. A guest's has gRPC's code for that.
+func (c *call) tooLarge() error {
+	if c.method.guest {
+		return status.Errorf(codes.ResourceExhausted, "the request has more than %d bytes; send less in one call", c.requestBytesMax)
 	}
 	return rpctypes.ErrGRPCRequestTooLarge
 }
@@ -126,7 +126,7 @@ func (c *call) decode(encoded []byte, request proto.Message) (held int, err erro
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, request) != nil {
 		return held, errMalformed
 	}
-	return held, nil
+	return held, c.checkCaller()
 }
 
 // countFields adds the fields of an encoded message to count, nested ones too. It refuses too many, and too deep ones.
@@ -170,6 +170,9 @@ type tailedMessage interface {
 
 // send encodes a response and queues it. The response of a unary call takes over the memory of the call, so a small one always fits.
 func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
+	if err := c.checkCaller(); err != nil {
+		return c.withheld(err)
+	}
 	size := proto.Size(response)
 	tailed, hasTail := response.(tailedMessage)
 	if hasTail {

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -32,8 +33,8 @@ type Config struct {
 	BytesMax int64
 	// OnMemory, if it is not nil, is told how much of the budget calls hold, in steps of 16 MiB and at most twice a second.
 	OnMemory func(bytes int64)
-	// Admit returns an error unless the caller may call a method. Interceptors do not see the unary calls of this package.
-	Admit func(ctx context.Context, method string) error
+	// Admit returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
+	Admit func(ctx context.Context, method string) (authn.Caller, error)
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)

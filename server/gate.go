@@ -1,0 +1,208 @@
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// gate checks callers against accessTable. On the insecure port, which is on loopback, every
+// caller has every role.
+type gate struct {
+	secure        bool
+	authenticator *authn.Authenticator
+	refusals      *certs.Refusals
+}
+
+// clientRequestBytesMax bounds a request to the node's own services that clients may send. The largest one has a key.
+const clientRequestBytesMax = 64 << 10
+
+// control returns the registrar for the protobuf services of the node itself. It asks the gate before a request is read, and
+// counts requests and responses against a budget. intercept is called around each unary handler.
+func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
+	return etcdapi.NewControl(rpc, etcdapi.ControlConfig{
+		Admit: g.admit, Intercept: intercept,
+		Privileged: func(ctx context.Context) bool {
+			owner, _ := g.authenticator.ByCertificate(ctx).Certificate()
+			return owner.Role == certs.Node || owner.Role == certs.Admin
+		},
+		RequestBytesMax: func(method string) int {
+			if accessTable[method].roles == clients {
+				return clientRequestBytesMax
+			}
+			return api.PeerFrameBytesMax
+		},
+	})
+}
+
+// options installs the gate as the first interceptor of a server. A unary interceptor runs after its request was decoded, so it
+// only stands behind a service that was registered without control by mistake.
+func (g *gate) options() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+			if _, err := g.admit(ctx, info.FullMethod); err != nil {
+				return nil, api.Status(err)
+			}
+			return serve(ctx, q)
+		}),
+		grpc.ChainStreamInterceptor(func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+			if _, err := g.admit(s.Context(), info.FullMethod); err != nil {
+				return api.Status(err)
+			}
+			if accessTable[info.FullMethod].roles == nodes || info.FullMethod == api.OperationsStreamMethod && fromNode(s.Context()) {
+				expectNode(s.Context())
+			}
+			return serve(server, s)
+		}),
+	}
+}
+
+// admit returns the caller of ctx if it may call a method. Its errors are statuses, or a shard.DeniedError.
+func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
+	return g.admitBy(ctx, method, accessTable[method])
+}
+
+// admitBy is admit under a rule. what is the RPC or the route.
+func (g *gate) admitBy(ctx context.Context, what string, r rule) (authn.Caller, error) {
+	caller := g.authenticator.ByCertificate(ctx)
+	users := r.users &^ unlessInsecure
+	if r.users&unlessInsecure != 0 && caller.PortKind() == authn.InsecurePort {
+		users = byRole
+	}
+	switch {
+	case users == byRole && caller.PortKind() == authn.EtcdPort:
+		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
+	case users == byRole:
+		return caller, g.checkRole(ctx, caller, what, r.roles)
+	case users == noIdentity:
+		return g.authenticator.Unidentified(ctx), g.checkRole(ctx, caller, what, r.roles)
+	case !callerHasRole(caller, clients): // a token does not make up for a certificate without a role
+		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
+	}
+	caller, err := g.authenticator.Identify(ctx)
+	switch {
+	case err != nil:
+		return authn.Caller{}, refuseUser(ctx, caller, what, err)
+	case caller.User() == "":
+		return caller, g.checkRole(ctx, caller, what, r.roles)
+	case users == rootUser && !caller.Rights().IsRoot():
+		return authn.Caller{}, refuseUser(ctx, caller, what, rpctypes.ErrGRPCPermissionDenied)
+	}
+	return caller, nil
+}
+
+// callerHasRole reports whether a caller has one of the roles, or is on a port that asks for none.
+func callerHasRole(caller authn.Caller, need access) bool {
+	if caller.PortKind() != authn.ClusterPort {
+		return need != noRole
+	}
+	owner, _ := caller.Certificate()
+	return need.admits(owner.Role)
+}
+
+func (g *gate) checkRole(ctx context.Context, caller authn.Caller, what string, need access) error {
+	if callerHasRole(caller, need) {
+		return nil
+	}
+	return g.refuseRole(ctx, caller, what, need)
+}
+
+// refuseRole records that a caller lacks a role, and returns the error.
+func (g *gate) refuseRole(ctx context.Context, caller authn.Caller, what string, need access) error {
+	owner, shown := caller.Certificate()
+	err := roleError(owner, shown, what, need)
+	g.refusals.Record(caller.Address(), err.Reason)
+	caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: what, Err: err})
+	return err
+}
+
+// refuseUser records that a caller is no user, or not root, and returns the error. Kiloraft's own services explain it by a
+// shard.DeniedError, which their clients take as final. After "invalid auth token" these log in again.
+func refuseUser(ctx context.Context, caller authn.Caller, what string, err error) error {
+	code := status.Code(err)
+	if code == codes.Unavailable || ctx.Err() != nil {
+		return err
+	}
+	caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: what, Err: err})
+	owner, _ := caller.Certificate()
+	switch {
+	case code == codes.Unauthenticated || !strings.HasPrefix(what, "/kiloraft."):
+		return err
+	case caller.User() != "":
+		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user with the role root, or an admin's certificate; user %q does not have that role", what, caller.User())}
+	case code == codes.PermissionDenied:
+		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user, because authentication is on; the certificate is of %v, which is no user's name", what, owner)}
+	}
+	return &shard.DeniedError{Reason: what + " needs a user, because authentication is on; log in with --user NAME"}
+}
+
+// admitConn is admit for a connection that speaks another protocol than gRPC.
+func (g *gate) admitConn(conn net.Conn, protocol string) error {
+	need := protocolTable[protocol]
+	if !g.secure && need != noRole {
+		return nil
+	}
+	var caller certs.Info
+	shown := false
+	if secure, ok := conn.(*tls.Conn); ok {
+		state := secure.ConnectionState()
+		caller, shown = certs.CallerFromTLS(&state)
+	}
+	if shown && need.admits(caller.Identity.Role) {
+		return nil
+	}
+	return g.refuse(conn.RemoteAddr(), caller, shown, protocol, need)
+}
+
+// refuse is refuseRole for a caller that has no gRPC peer. shown: the caller has a certificate.
+func (g *gate) refuse(from net.Addr, caller certs.Info, shown bool, what string, need access) error {
+	err := roleError(caller.Identity, shown, what, need)
+	g.refusals.Record(from, err.Reason)
+	g.authenticator.RecordRefusal(context.Background(), audit.Event{Action: what, From: from, Certificate: caller.Identity, Err: err})
+	return err
+}
+
+func roleError(owner certs.Identity, shown bool, what string, need access) *shard.DeniedError {
+	whose := "no certificate was shown"
+	if shown {
+		whose = fmt.Sprintf("the certificate is of %v", owner)
+	}
+	if shown && owner.Role == certs.NoRole {
+		whose += "; a client needs one " + certs.RoleHint(certs.Client, certs.Admin)
+	}
+	return &shard.DeniedError{Reason: fmt.Sprintf("%s %v; %s", what, need, whose)}
+}
+
+// checkTable panics unless the table lists exactly the RPCs of a server. A new RPC needs a
+// decision about who may call it.
+func (g *gate) checkTable(rpc *grpc.Server) {
+	stale := maps.Clone(accessTable)
+	for service, info := range rpc.GetServiceInfo() {
+		for _, m := range info.Methods {
+			method := "/" + service + "/" + m.Name
+			if accessTable[method].roles == noRole {
+				panic("the access table does not list " + method)
+			}
+			delete(stale, method)
+		}
+	}
+	if len(stale) > 0 {
+		panic(fmt.Sprint("the access table lists RPCs that do not exist: ", slices.Sorted(maps.Keys(stale))))
+	}
+}

@@ -1,0 +1,103 @@
+package authn
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
+)
+
+// Policy is a node's copy of the cluster's policy. It is safe for concurrent use.
+type Policy interface {
+	// View returns the policy without blocking. It is not valid if the node may have missed a change.
+	View() (view *auth.View, valid bool)
+	// Subscribe has f called after a new view was installed, and when the copy is valid again.
+	Subscribe(f func())
+}
+
+// holdMax is how long a node whose copy is stale holds a call. A request to the cluster has the same bound.
+const holdMax = 7 * time.Second
+
+// errStale is not one of etcd's errors: after "no leader" its client gives up its watches.
+var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not reach the meta shard to confirm users' rights; try another node")
+
+// Authenticator identifies the callers of one node. It is safe for concurrent use.
+type Authenticator struct {
+	policy    atomic.Pointer[Policy] // nil until Follow
+	tokens    atomic.Pointer[tokenCache]
+	strangers strangerCalls
+	waiting   waitingCalls
+	audit     *audit.Log
+	metrics   metrics
+
+	holdMax time.Duration
+	now     func() time.Time
+
+	mu      sync.Mutex
+	changed chan struct{} // closed and replaced when the policy tells of a change
+}
+
+// New returns an Authenticator for which authentication is off until Follow is called. log may be nil.
+func New(log *audit.Log) *Authenticator {
+	return &Authenticator{
+		audit: log, metrics: newMetrics(),
+		strangers: strangerCalls{open: map[context.Context]int{}},
+		waiting:   waitingCalls{calls: map[*waitingCall]struct{}{}},
+		holdMax:   holdMax, now: time.Now, changed: make(chan struct{}),
+	}
+}
+
+// Follow makes a policy the one that is enforced. It is called once, before the node serves any key.
+func (a *Authenticator) Follow(p Policy) {
+	a.policy.Store(&p)
+	p.Subscribe(a.policyChanged)
+}
+
+// noPolicy is the view of a node that belongs to no cluster yet.
+var noPolicy = auth.NewView(&auth.Policy{})
+
+func (a *Authenticator) view() (view *auth.View, valid bool) {
+	if p := a.policy.Load(); p != nil {
+		return (*p).View()
+	}
+	return noPolicy, true
+}
+
+// policyChanged does not block.
+func (a *Authenticator) policyChanged() {
+	a.mu.Lock()
+	close(a.changed)
+	a.changed = make(chan struct{})
+	a.mu.Unlock()
+	a.waiting.reviewSoon()
+}
+
+// ValidView returns the policy. While the node's copy is stale it waits, and fails with Unavailable after 7 s.
+func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
+	if view, valid := a.view(); valid {
+		return view, nil
+	}
+	timeout := time.NewTimer(a.holdMax)
+	defer timeout.Stop()
+	for {
+		a.mu.Lock()
+		changed := a.changed
+		a.mu.Unlock()
+		if view, valid := a.view(); valid {
+			return view, nil
+		}
+		select {
+		case <-changed:
+		case <-timeout.C:
+			return nil, errStale
+		case <-ctx.Done():
+			return nil, status.FromContextError(ctx.Err()).Err()
+		}
+	}
+}

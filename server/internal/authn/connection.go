@@ -1,0 +1,88 @@
+package authn
+
+import (
+	"context"
+	"net"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// PortKind says where the certificates of a port's callers come from.
+type PortKind uint8
+
+const (
+	// EtcdPort is a port for etcd's clients. Its certificates are of a foreign authority, so the roles in them do not count.
+	EtcdPort PortKind = iota
+	// ClusterPort is a port with certificates of the cluster's own authority.
+	ClusterPort
+	// InsecurePort is the cluster port in plaintext, on loopback. Every caller has every role.
+	InsecurePort
+)
+
+// Port says how a port treats its callers. The zero value takes nothing but tokens and certificates.
+type Port struct {
+	Kind PortKind
+	// CommonNameIsUser lets a verified certificate on an EtcdPort name a user. On a ClusterPort it always does.
+	CommonNameIsUser bool
+	// AllowAnonymous lets callers without a certificate use an EtcdPort while authentication is off.
+	AllowAnonymous bool
+}
+
+// Connection is the local address of a connection to a node. The node's listeners provide it. gRPC shows handlers nothing else of a
+// connection, except through a stats handler, which costs every call several allocations.
+type Connection interface {
+	net.Addr
+	// Closed returns a context that ends with the connection, always the same.
+	Closed() context.Context
+	// Port returns the port that has accepted the connection.
+	Port() *Port
+	// Admitted reports whether Admit was called. Until then the connection is a stranger's. It is called for every call.
+	Admitted() bool
+	// Admit is called when a caller on the connection was identified or has logged in, perhaps more than once.
+	Admit()
+}
+
+// The bounds of a stranger's connection. Such a connection reaches only the methods that need no identity.
+const (
+	StrangerRequestBytesMax = 4 << 10
+	strangerCallsMax        = 4
+)
+
+// errStrangerCalls is Unavailable because etcd's client logs in once for each stream, and repeats a login after this code.
+var errStrangerCalls = status.Errorf(codes.Unavailable, "kiloraft: a connection has at most %d calls at a time until it has logged in", strangerCallsMax)
+
+// strangerCalls counts the open calls of connections that are not admitted.
+type strangerCalls struct {
+	mu   sync.Mutex
+	open map[context.Context]int // by Connection.Closed
+}
+
+// IsStranger reports whether the caller's connection is not admitted.
+func (c Caller) IsStranger() bool { return c.connection != nil && !c.connection.Admitted() }
+
+// BeginStrangerCall counts a call of a stranger until end is called. It fails if the connection has too many.
+func (c Caller) BeginStrangerCall() (end func(), err error) {
+	calls, key := &c.authenticator.strangers, c.connection.Closed()
+	calls.mu.Lock()
+	defer calls.mu.Unlock()
+	if calls.open[key] >= strangerCallsMax {
+		return nil, errStrangerCalls
+	}
+	calls.open[key]++
+	return func() {
+		calls.mu.Lock()
+		defer calls.mu.Unlock()
+		if calls.open[key]--; calls.open[key] == 0 {
+			delete(calls.open, key)
+		}
+	}, nil
+}
+
+// admitConnection ends the bounds of a stranger.
+func (c Caller) admitConnection() {
+	if c.IsStranger() {
+		c.connection.Admit()
+	}
+}

@@ -1,0 +1,68 @@
+package authn
+
+import (
+	"context"
+	"errors"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/server/internal/audit"
+)
+
+// metrics counts what callers were refused. No label has a name or an address, which callers choose.
+type metrics struct {
+	refusals *prometheus.CounterVec
+}
+
+// The values of the label "reason".
+const (
+	reasonNoIdentity   = "no_identity"
+	reasonInvalidToken = "invalid_token"
+	reasonDenied       = "permission_denied"
+)
+
+func newMetrics() metrics {
+	m := metrics{
+		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kiloraft_auth_refusals_total",
+			Help: "Requests that were refused, by reason: no_identity, invalid_token or permission_denied."}, []string{"reason"}),
+	}
+	for _, reason := range []string{reasonNoIdentity, reasonInvalidToken, reasonDenied} {
+		m.refusals.WithLabelValues(reason)
+	}
+	return m
+}
+
+// Collectors returns the metrics.
+func (a *Authenticator) Collectors() []prometheus.Collector {
+	return []prometheus.Collector{a.metrics.refusals}
+}
+
+// Record puts an event of the caller's call into the audit log, with the caller's user. It also counts a refusal.
+func (c Caller) Record(ctx context.Context, e audit.Event) {
+	e.User = c.User()
+	switch a := c.authenticator; {
+	case a == nil:
+	case e.Kind == audit.Refusal:
+		a.RecordRefusal(ctx, e)
+	default:
+		a.audit.Record(ctx, e)
+	}
+}
+
+// RecordRefusal counts a refusal, and puts it into the audit log. It sets the event's kind.
+func (a *Authenticator) RecordRefusal(ctx context.Context, e audit.Event) {
+	e.Kind = audit.Refusal
+	a.metrics.refusals.WithLabelValues(reasonOf(e.Err)).Inc()
+	a.audit.Record(ctx, e)
+}
+
+func reasonOf(refusal error) string {
+	switch {
+	case errors.Is(refusal, rpctypes.ErrGRPCUserEmpty), refusal == errAnonymous:
+		return reasonNoIdentity
+	case errors.Is(refusal, rpctypes.ErrGRPCInvalidAuthToken):
+		return reasonInvalidToken
+	}
+	return reasonDenied
+}
