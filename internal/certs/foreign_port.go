@@ -36,15 +36,11 @@ type ForeignPort struct {
 
 // OpenForeignPort loads the files. Its errors are shard.InvalidErrors that name the file. log must not be nil.
 func OpenForeignPort(cfg ForeignPortConfig, log *slog.Logger) (*ForeignPort, error) {
-	return openForeignPort(cfg, log, time.Now)
-}
-
-func openForeignPort(cfg ForeignPortConfig, log *slog.Logger, now func() time.Time) (*ForeignPort, error) {
 	if cfg.CipherSuites == nil {
 		cfg.CipherSuites = strongSuites
 	}
 	paths := slices.DeleteFunc([]string{cfg.CertFile, cfg.KeyFile, cfg.AuthoritiesFile, cfg.RevocationsFile}, func(path string) bool { return path == "" })
-	source, err := newSource(paths, cfg.load, log, now)
+	source, err := newSource(paths, cfg.load, log, time.Now)
 	if err != nil {
 		return nil, err
 	}
