@@ -25,7 +25,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterClusterServer(s.control, service)
 	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
-	s.etcd.Register(s.etcdPort.sharing(rpc))
+	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
 	api.RegisterRelay(rpc, s.newRelayService())

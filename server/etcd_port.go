@@ -74,7 +74,7 @@ func (s *server) serveEtcdPort(all *errgroup.Group) {
 	p.control = s.security.gate().control(p.rpc, s.calls.countUnary)
 	s.health.registerWith(p.rpc, p.control, s.signals)
 	for _, socket := range p.sockets {
-		all.Go(func() error { return serveGRPC(p.rpc, http2Listener{s.etcdListener(socket)}) })
+		all.Go(func() error { return serveGRPC(p.rpc, http2Listener{s.http.etcd.Divert(s.etcdListener(socket))}) })
 	}
 }
 

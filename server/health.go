@@ -36,20 +36,38 @@ var errStopping = errors.New("this node is stopping")
 
 // ready returns nil if clients should use this node, or an error that says why not.
 func (h *health) ready(ctx context.Context) error {
-	n, initializer := h.node.Load(), h.initializer.Load()
-	switch {
-	case h.stopping.Load():
-		return errStopping
-	case n == nil && initializer != nil:
-		return &shard.NoClusterError{WaitsFor: initializer.Introduce().WaitsFor}
-	case n == nil:
-		return errors.New("this node is starting")
+	if err := h.serving(); err != nil {
+		return err
 	}
+	n := h.node.Load()
+	refreshStanding(ctx, n)
+	return n.CheckStanding()
+}
+
+// serving returns nil if the node has started, and does not stop.
+func (h *health) serving() error {
+	if h.stopping.Load() {
+		return errStopping
+	}
+	return h.started()
+}
+
+// started returns nil once the node has its services.
+func (h *health) started() error {
+	switch n, initializer := h.node.Load(), h.initializer.Load(); {
+	case n != nil:
+		return nil
+	case initializer != nil:
+		return &shard.NoClusterError{WaitsFor: initializer.Introduce().WaitsFor}
+	}
+	return errors.New("this node is starting")
+}
+
+// refreshStanding waits for the meta shard, but not long. Without an answer in time, the node judges by the last one.
+func refreshStanding(ctx context.Context, n *node.Node) {
 	ctx, cancel := context.WithTimeout(ctx, standingWait)
 	defer cancel()
-	// Without an answer in time, CheckStanding judges by the last one.
 	_, _ = await.Result(ctx, func(done func(struct{}, error)) { n.RefreshStanding(func() { done(struct{}{}, nil) }) })
-	return n.CheckStanding()
 }
 
 // healthService implements grpc.health.v1. All services of a node have the same health.

@@ -1,76 +1,138 @@
 package server
 
+// The cluster port and the etcd port serve HTTP beside gRPC: etcd's API as JSON, health checks and metrics. The HTTP port has health
+// checks, metrics and profiles, and no keys.
+
 import (
 	"context"
-	"errors"
-	"fmt"
+	"crypto/tls"
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/url"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/httpport"
 )
 
-// httpHandler serves the health checks to everybody, /metrics to clients, and pprof to admins on
-// loopback addresses. The gate checks every request that is not a health check.
-func httpHandler(reg *prometheus.Registry, h *health, g *gate) http.Handler {
-	gated := http.NewServeMux()
-	gated.Handle("GET /metrics", promhttp.HandlerFor(reg, promhttp.HandlerOpts{}))
+// httpServers has a server for each port that is bound.
+type httpServers struct{ cluster, etcd, monitoring *httpport.Server }
+
+// startHTTP starts the servers. The HTTP port answers from now until the end of the process. The other two get their connections
+// from the listeners of gRPC.
+func (s *server) startHTTP() {
+	s.gateway = gateway.New(func(ctx context.Context) gateway.Reservation { return s.etcd.NewReservation(ctx) })
+	advertised := []string{(&url.URL{Host: s.advertise}).Hostname()}
+	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: clusterAuthInfo, Log: s.log})
+	if s.etcdPort != nil {
+		s.http.etcd = httpport.New(httpport.Config{Handler: s.clientRoutes(hostsOf(s.etcdPort.urls)), AuthInfo: certs.ForeignInfo, Log: s.log})
+	}
+	if s.httpListener != nil {
+		routes := s.monitoringRoutes(append(advertised, (&url.URL{Host: s.cfg.HTTP}).Hostname()))
+		s.http.monitoring = httpport.New(httpport.Config{Handler: routes, AuthInfo: clusterAuthInfo, Log: s.log})
+		s.http.monitoring.Serve(s.security.httpPort(s.httpListener), s.stop)
+	}
+}
+
+func clusterAuthInfo(state *tls.ConnectionState) credentials.AuthInfo {
+	if caller, shown := certs.CallerFromTLS(state); shown {
+		return caller
+	}
+	return nil
+}
+
+func hostsOf(urls []string) (hosts []string) {
+	for _, text := range urls {
+		if u, err := url.Parse(text); err == nil {
+			hosts = append(hosts, u.Hostname())
+		}
+	}
+	return hosts
+}
+
+// clientRoutes returns the routes of the cluster port or the etcd port. hosts are the names that it advertises.
+func (s *server) clientRoutes(hosts []string) http.Handler {
+	mux := s.commonRoutes()
+	for _, prefix := range gateway.Prefixes {
+		mux.HandleFunc(prefix, s.serveJSON)
+	}
+	return httpport.SameOrigin(hosts, mux)
+}
+
+// monitoringRoutes returns the routes of the HTTP port.
+func (s *server) monitoringRoutes(hosts []string) http.Handler {
 	profiles := http.NewServeMux()
 	profiles.HandleFunc("/debug/pprof/", pprof.Index)
 	profiles.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
 	profiles.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	profiles.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	gated.Handle("/debug/pprof/", g.http(admins, loopbackOnly(profiles)))
+	g := s.security.gate()
+	mux := s.commonRoutes()
+	mux.Handle("/debug/pprof/", g.http(admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles)))))
+	mux.Handle("/", g.http(clients, http.NotFoundHandler()))
+	return mux
+}
 
+// commonRoutes returns the routes of all ports.
+func (s *server) commonRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
-	mux.Handle("GET /livez", answerCheck(func(context.Context) error { return nil }))
-	mux.Handle("GET /readyz", answerCheck(h.ready))
-	mux.Handle("GET /healthz", answerCheck(h.ready))
-	mux.Handle("/", g.http(clients, gated))
-	return closeStrangers(g.secure, mux)
+	s.health.addRoutes(mux)
+	mux.Handle("GET /metrics", s.security.gate().metrics(promhttp.HandlerFor(s.metrics, promhttp.HandlerOpts{})))
+	return mux
 }
 
-// answerCheck answers 200, or 503 with the reason.
-func answerCheck(check func(context.Context) error) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		if err := check(r.Context()); err != nil {
-			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprintln(w, err)
-			return
-		}
-		fmt.Fprintln(w, "ok")
-	})
-}
-
-// closeStrangers closes the connection of a caller without a role after one answer. Otherwise
-// strangerBound would close it later, perhaps in the middle of a health check.
-func closeStrangers(secure bool, h http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if caller, _ := certs.CallerFromTLS(r.TLS); secure && !clients.admits(caller.Identity.Role) {
-			w.Header().Set("Connection", "close")
-		}
-		h.ServeHTTP(w, r)
-	})
+// serveJSON passes a request to the gateway once that has its services.
+func (s *server) serveJSON(w http.ResponseWriter, r *http.Request) {
+	if err := s.health.started(); err != nil {
+		gateway.Refuse(w, status.Error(codes.Unavailable, err.Error()))
+		return
+	}
+	s.gateway.ServeHTTP(w, r)
 }
 
 // http passes requests of callers with the needed role to h.
 func (g *gate) http(need access, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		caller, shown := certs.CallerFromTLS(r.TLS)
-		if !g.secure || shown && need.admits(caller.Identity.Role) {
-			h.ServeHTTP(w, r)
+		if _, err := g.admitBy(r.Context(), r.URL.Path, rule{need, byRole}); err != nil {
+			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
-		from, _ := net.ResolveTCPAddr("tcp", r.RemoteAddr) // net/http sets an address and a port
-		http.Error(w, g.refuse(from, caller, shown, r.URL.Path, need).Error(), http.StatusForbidden)
+		h.ServeHTTP(w, r)
 	})
+}
+
+// metrics passes the requests of users to h, and those of callers with a certificate. A certificate need not name a user, and
+// does not depend on the node's copy of the policy: metrics are needed most when the cluster has no majority.
+func (g *gate) metrics(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx := gateway.IncomingContext(r)
+		caller := g.authenticator.ByCertificate(ctx)
+		if _, shown := caller.Certificate(); !shown || !callerHasRole(caller, clients) {
+			if _, err := g.admitBy(ctx, r.URL.Path, rule{clients, anyUser}); err != nil {
+				gateway.Refuse(w, metricsRefusal(err))
+				return
+			}
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// metricsRefusal returns the status for an error of the gate. etcd has none for a scraper without a token.
+func metricsRefusal(err error) error {
+	if err == rpctypes.ErrGRPCUserEmpty {
+		return status.Error(codes.Unauthenticated, "/metrics needs a client certificate or a user's token, because authentication is on")
+	}
+	return api.Status(err)
 }
 
 // loopbackOnly refuses callers from other machines, because profiles show memory.
@@ -85,32 +147,14 @@ func loopbackOnly(h http.Handler) http.Handler {
 	})
 }
 
-// httpServer serves from the start of a process until its end, so that health checks are answered
-// all the time.
-type httpServer struct {
-	server *http.Server
-	ended  chan struct{}
-}
-
-// startHTTP serves h on l. failed is called if that ends before close.
-func startHTTP(l net.Listener, h http.Handler, failed func(error)) *httpServer {
-	s := &httpServer{ended: make(chan struct{}),
-		server: &http.Server{Handler: h, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, MaxHeaderBytes: 64 << 10}}
-	go func() {
-		defer close(s.ended)
-		if err := s.server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
-			failed(err)
-		}
-	}()
-	return s
-}
-
-// close returns when no handler runs any more, because the caller closes next what they read.
-func (s *httpServer) close() {
+// close returns when no handler runs any more, because the caller closes next what they read. Only a profile may outlast it, which
+// reads nothing of the node.
+func (all *httpServers) close() {
 	grace, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	if s.server.Shutdown(grace) != nil {
-		_ = s.server.Close() // a profile may still run; it reads nothing of the node
+	for _, s := range []*httpport.Server{all.cluster, all.etcd, all.monitoring} {
+		if s != nil {
+			s.Shutdown(grace)
+		}
 	}
-	<-s.ended
 }

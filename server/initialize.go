@@ -47,7 +47,7 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	s.health.registerWith(rpc, control, signals)
 	defer control.Wait()
 	var serving sync.WaitGroup
-	serving.Go(func() { _ = rpc.Serve(s.security.grpcPort(port, transport.RefuseConn)) }) // ends with port
+	serving.Go(func() { _ = rpc.Serve(s.http.cluster.Divert(s.security.grpcPort(port, transport.RefuseConn))) }) // ends with port
 	defer serving.Wait()
 	defer func() {
 		close(signals.cut)

@@ -22,6 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -45,9 +46,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := s.bind(); err != nil {
 		return err
 	}
-	if s.httpListener != nil {
-		s.http = startHTTP(s.security.httpPort(s.httpListener), httpHandler(s.metrics, &s.health, s.security.gate()), stop)
-	}
+	s.startHTTP()
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}
@@ -88,7 +87,8 @@ type server struct {
 	advertise     string
 	etcdPort      *etcdPort // nil: none
 
-	http    *httpServer // nil: no HTTP port
+	http    httpServers
+	gateway *gateway.Gateway // has its services once health has the node
 	health  health
 	metrics *prometheus.Registry
 	signals *stopSignals
@@ -207,7 +207,7 @@ func (s *server) serve(ctx context.Context) error {
 		s.etcdPort.rpc = s.newEtcdRPC()
 	}
 	rpc := s.newClusterRPC()
-	s.metrics.MustRegister(&nodeCollector{node: s.node}, s.etcd)
+	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
@@ -215,7 +215,9 @@ func (s *server) serve(ctx context.Context) error {
 		s.etcd.Monitor()
 		return nil
 	})
-	all.Go(func() error { return serveGRPC(rpc, s.security.grpcPort(s.listener, s.transport.ServeConn)) })
+	all.Go(func() error {
+		return serveGRPC(rpc, s.http.cluster.Divert(s.security.grpcPort(s.listener, s.transport.ServeConn)))
+	})
 	if s.etcdPort != nil {
 		s.serveEtcdPort(all)
 	}
@@ -230,9 +232,7 @@ func (s *server) serve(ctx context.Context) error {
 
 func (s *server) close() {
 	defer s.audit.Close()
-	if s.http != nil {
-		s.http.close()
-	}
+	s.http.close()
 	if s.peers != nil {
 		s.peers.close()
 	}

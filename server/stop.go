@@ -46,8 +46,10 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	}
 	var stopped sync.WaitGroup
 	stopped.Go(rpc.GracefulStop)
+	stopped.Go(func() { s.http.cluster.Shutdown(context.Background()) })
 	if s.etcdPort != nil {
 		stopped.Go(s.etcdPort.stop)
+		stopped.Go(func() { s.http.etcd.Shutdown(context.Background()) })
 	}
 	close(s.signals.ending)
 	if orderly {

@@ -11,7 +11,6 @@ package server
 import (
 	"container/list"
 	"context"
-	"crypto/tls"
 	"io"
 	"net"
 	"sync"
@@ -99,7 +98,7 @@ func anybody(net.Conn) bool { return true }
 
 // hasRole reports whether the caller's certificate has a role in the cluster.
 func hasRole(conn net.Conn) bool {
-	caller, _ := certs.CallerFromTLS(new(conn.(*tls.Conn).ConnectionState()))
+	caller, _ := certs.CallerFromTLS(new(conn.(certs.TLSConn).ConnectionState()))
 	return clients.admits(caller.Identity.Role)
 }
 

@@ -107,7 +107,7 @@ func (p *ForeignPort) serverConfig() *tls.Config {
 		clients = tls.RequireAndVerifyClientCert
 	}
 	// Of a client that offers both, HTTP/2 would reach gRPC's server. gRPC's clients offer HTTP/2 alone.
-	config := b.serverConfig(clients, []string{"http/1.1", GRPC})
+	config := b.serverConfig(clients, []string{HTTP, GRPC})
 	config.MinVersion, config.MaxVersion, config.CipherSuites = max(p.cfg.MinVersion, tls.VersionTLS12), p.cfg.MaxVersion, p.cfg.CipherSuites
 	config.VerifyConnection = func(s tls.ConnectionState) error { return b.revoked.check(s.VerifiedChains) }
 	return config
@@ -127,7 +127,7 @@ func (h foreignHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Con
 	case err != nil:
 		return nil, "", err
 	}
-	return conn, conn.ConnectionState().NegotiatedProtocol, nil
+	return sniffTLS(ctx, conn)
 }
 
 // ListenForeignPlaintext is ForeignPort.Listen for plaintext. It is not restricted to loopback addresses.
@@ -163,11 +163,16 @@ func ForeignServerCredentials() credentials.TransportCredentials { return foreig
 type foreignServerCredentials struct{ serverCredentials }
 
 func (foreignServerCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState })
+	secure, ok := conn.(TLSConn)
 	if !ok {
 		return conn, nil, nil
 	}
-	return conn, credentials.TLSInfo{State: secure.ConnectionState(), CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}, nil
+	return conn, ForeignInfo(new(secure.ConnectionState())), nil
+}
+
+// ForeignInfo returns what ForeignServerCredentials tell of a connection with TLS.
+func ForeignInfo(s *tls.ConnectionState) credentials.AuthInfo {
+	return credentials.TLSInfo{State: *s, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
 }
 
 func (c foreignServerCredentials) Clone() credentials.TransportCredentials { return c }

@@ -35,7 +35,7 @@ const (
 type Protocols map[string]func(net.Conn)
 
 // Listener is a port with TLS or in plaintext. Accept returns connections whose handshake is
-// complete and whose certificate, if there is one, is verified; with TLS each is a *tls.Conn. It
+// complete and whose certificate, if there is one, is verified; with TLS each is a TLSConn. It
 // returns the errors of the port below, and net.ErrClosed at the end.
 type Listener struct {
 	net.Listener // the port below
@@ -75,10 +75,10 @@ var (
 	errTooSlow = fmt.Errorf("it did not complete the handshake within %v", HandshakeTimeout)
 )
 
-// ListenGRPC returns a listener for gRPC, and serves the other protocols. Every caller must show a
+// ListenGRPC returns a listener for gRPC and HTTP (see SpeaksHTTP), and serves the other protocols. Every caller must show a
 // certificate. The server also needs ServerCredentials.
 func (s *Source) ListenGRPC(l net.Listener, others Protocols, log *slog.Logger) *Listener {
-	protocols := append(slices.Sorted(maps.Keys(others)), GRPC)
+	protocols := append(slices.Sorted(maps.Keys(others)), HTTP, GRPC)
 	return listen(l, tlsHandshaker{s, tls.RequireAndVerifyClientCert, protocols}, others, log, HandshakeTimeout, handshakesMax)
 }
 
@@ -86,7 +86,7 @@ func (s *Source) ListenGRPC(l net.Listener, others Protocols, log *slog.Logger) 
 // load balancers have none when they check a node's health. The handler decides what such callers
 // may do, by CallerFromTLS.
 func (s *Source) ListenHTTP(l net.Listener, log *slog.Logger) *Listener {
-	return listen(l, tlsHandshaker{s, tls.VerifyClientCertIfGiven, []string{"http/1.1"}}, nil, log, HandshakeTimeout, handshakesMax)
+	return listen(l, tlsHandshaker{s, tls.VerifyClientCertIfGiven, []string{HTTP}}, nil, log, HandshakeTimeout, handshakesMax)
 }
 
 func listen(port net.Listener, h handshaker, others Protocols, log *slog.Logger, timeout time.Duration, max int) *Listener {
@@ -207,7 +207,7 @@ func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, s
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, "", err
 	}
-	return conn, conn.ConnectionState().NegotiatedProtocol, nil
+	return sniffTLS(ctx, conn)
 }
 
 // serverConfig returns the configuration of one accepted connection.
@@ -278,12 +278,12 @@ func ServerCredentials() credentials.TransportCredentials { return serverCredent
 type serverCredentials struct{}
 
 func (serverCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	t, ok := conn.(*tls.Conn)
+	t, ok := conn.(TLSConn)
 	if !ok {
 		return nil, nil, errors.New("the connection is not from a listener with certificates")
 	}
 	state := t.ConnectionState()
-	if !state.HandshakeComplete || len(state.PeerCertificates) == 0 || state.NegotiatedProtocol != GRPC {
+	if !state.HandshakeComplete || len(state.PeerCertificates) == 0 || SpeaksHTTP(conn) {
 		return nil, nil, errors.New("the connection is not for gRPC, or has no certificate")
 	}
 	return conn, infoOf(&state), nil

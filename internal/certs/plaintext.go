@@ -119,13 +119,12 @@ func (h plainHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn,
 	for {
 		n, err := raw.Read(read[len(read):cap(read)])
 		read = read[:len(read)+n]
-		known := min(len(read), len(protocolPrefix))
 		name, rest, complete := strings.Cut(string(read), "\n")
 		switch {
-		case len(read) == 0 && err == nil:
+		case undecided(read) && err == nil:
 		case len(read) > 0 && read[0] == tlsHandshake:
 			return nil, "", errSpeaksTLS
-		case len(read) > 0 && string(read[:known]) != protocolPrefix[:known]:
+		case !mayBegin(read, protocolPrefix):
 			return startedConnection(raw, read, GRPC, stop)
 		case complete && h.others[name] != nil:
 			return startedConnection(raw, []byte(rest), name, stop)
@@ -141,7 +140,7 @@ func startedConnection(raw net.Conn, read []byte, protocol string, stop func() b
 	if !stop() {
 		return nil, "", net.ErrClosed
 	}
-	return &startedConn{raw, read}, protocol, nil
+	return &startedConn{raw, firstBytes{unread: read, http: protocol == GRPC && !mayBegin(read, http2Preface)}}, protocol, nil
 }
 
 // explain answers a caller that speaks TLS with something else, so that it gets an error.
@@ -155,18 +154,11 @@ func (plainHandshaker) explain(raw net.Conn, err error) {
 // startedConn is a connection whose first bytes were read to find out its protocol.
 type startedConn struct {
 	net.Conn
-	read []byte
+	firstBytes
 }
 
 // Read implements net.Conn.
-func (c *startedConn) Read(p []byte) (int, error) {
-	if len(c.read) > 0 {
-		n := copy(p, c.read)
-		c.read = c.read[n:]
-		return n, nil
-	}
-	return c.Conn.Read(p)
-}
+func (c *startedConn) Read(p []byte) (int, error) { return c.readFrom(c.Conn, p) }
 
 // CloseWrite ends the direction to the caller, as that of a *net.TCPConn and a *tls.Conn.
 func (c *startedConn) CloseWrite() error {

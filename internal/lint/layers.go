@@ -21,7 +21,8 @@ var layers = [][]string{
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/audit", "client"},
 	{"server/internal/authn"},
-	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport", "internal/format1"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/etcdimport", "internal/format1"},
+	{"server/internal/gateway"},
 	{"server", "test/sim", "internal/bench"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }

@@ -119,6 +119,9 @@ const (
 	LatePartNotCounted          Bug = "count: a part below the last revision is not recorded"
 	SnapshotKeepsCounts         Bug = "count: a snapshot leaves the index as it is"
 	BuildForgetsChanges         Bug = "count: changes during a build are lost"
+	GatewayAsNode               Bug = "gateway-as-node: JSON calls have the node's identity"
+	CrossSitePut                Bug = "cross-site-put: the Origin is not checked"
+	ReboundHost                 Bug = "rebound-host: a browser's Host is not checked"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
 	ClientPassesGate            Bug = "client-passes-gate: commands are not gated"
 	ApplyReadsGate              Bug = "apply-reads-gate: the node's version is applied"
@@ -162,6 +165,7 @@ func Bugs() []Bug {
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
+		GatewayAsNode, CrossSitePut, ReboundHost,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted}
 }

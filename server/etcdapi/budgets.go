@@ -43,6 +43,12 @@ func (s *Server) Connections() int {
 	return connections
 }
 
+// NewReservation returns an empty reservation for the connection of a call, in the budget of calls. It is for a transport that
+// translates the call's messages. The caller closes it.
+func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {
+	return new(s.budget.Connection(connectionOf(ctx)).NewReservation())
+}
+
 // reserve counts memory that a call holds against the node's budget, until release or the end of the handler. ctx is that of the
 // call, or derived from it. The error is "too many requests", which a call that has written something must not return. Messages
 // that were sent count by themselves until they have left.

@@ -9,8 +9,10 @@ import (
 )
 
 const (
-	// etcdVersion is the version of etcd whose API is served. Kubernetes chooses features by it.
-	etcdVersion = "3.7.4"
+	// Version is the version of etcd whose API is served. Kubernetes chooses features by it.
+	Version = MinorVersion + ".4"
+	// MinorVersion is the beginning of Version.
+	MinorVersion = "3.7"
 	// statusTimeout is how long Status waits for the meta shard. etcdctl waits for 5 s.
 	statusTimeout = 3 * time.Second
 )
@@ -47,7 +49,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	newest, err := s.client.Revision(ctx)
 	leader, _ := s.cfg.MetaLeader()
 	header, size := s.header(newest), s.cfg.Member.StoreBytes()
-	r := &pb.StatusResponse{Header: header, Version: etcdVersion, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
+	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
 		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
 	if err != nil {
 		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}

@@ -87,6 +87,14 @@ func (n *Node) standingRead(askedAt time.Duration, res *shard.Result, err error)
 	}
 }
 
+// CutOff reports whether the meta shard has not answered this node lately.
+func (n *Node) CutOff() bool {
+	s := &n.standing
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.answered || n.cfg.Env.Now() >= s.askedAt+cutOffAfter
+}
+
 // CheckStanding returns nil if clients should use this node. Otherwise the error says why not: the
 // node is cut off from the meta shard, not registered, or about to leave.
 func (n *Node) CheckStanding() error {

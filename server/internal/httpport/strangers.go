@@ -1,0 +1,57 @@
+package httpport
+
+import (
+	"context"
+	"net/http"
+
+	"google.golang.org/grpc/peer"
+
+	"github.com/kiloraft/kiloraft/server/internal/authn"
+)
+
+// IsStranger reports whether no caller on the connection of a request has been identified.
+func IsStranger(ctx context.Context) bool {
+	p, ok := peer.FromContext(ctx)
+	if !ok {
+		return false
+	}
+	c, ok := p.LocalAddr.(authn.Connection)
+	return ok && !c.Admitted()
+}
+
+// dismissStrangers closes the connection of a stranger after one answer. Otherwise the port would close it later, perhaps in the
+// middle of a health check.
+func dismissStrangers(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if IsStranger(r.Context()) {
+			w = &strangerWriter{ResponseWriter: w, ctx: r.Context()}
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// strangerWriter decides when the response begins, because the request itself may identify its caller.
+type strangerWriter struct {
+	http.ResponseWriter
+	ctx   context.Context
+	began bool
+}
+
+// WriteHeader implements http.ResponseWriter.
+func (w *strangerWriter) WriteHeader(code int) {
+	if w.began = true; IsStranger(w.ctx) {
+		w.Header().Set("Connection", "close")
+	}
+	w.ResponseWriter.WriteHeader(code)
+}
+
+// Write implements http.ResponseWriter.
+func (w *strangerWriter) Write(p []byte) (int, error) {
+	if !w.began {
+		w.WriteHeader(http.StatusOK)
+	}
+	return w.ResponseWriter.Write(p)
+}
+
+// Unwrap is for http.ResponseController.
+func (w *strangerWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
