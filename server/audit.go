@@ -1,9 +1,17 @@
 package server
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"net"
+	"strings"
 
+	"google.golang.org/grpc"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -16,4 +24,22 @@ func (s *server) openAudit() (err error) {
 	}
 	s.metrics.MustRegister(s.audit.Collectors()...)
 	return nil
+}
+
+// auditingAdmins returns an interceptor that calls next, and then records the call if it is one of the service Admin.
+func auditingAdmins(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	prefix := "/" + pb.Admin_ServiceDesc.ServiceName + "/"
+	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+		response, err := next(ctx, request, info, serve)
+		if strings.HasPrefix(info.FullMethod, prefix) {
+			authn.FromContext(ctx).Record(ctx, audit.Event{Kind: audit.Change, Action: info.FullMethod, Request: request, Err: err})
+		}
+		return response, err
+	}
+}
+
+// HandshakeRefused implements certs.RefusalObserver. A certificate that the caller has shown is not verified, so only the reason
+// names it.
+func (l *boundedListener) HandshakeRefused(source net.Addr, reason string) {
+	l.audit.Record(context.Background(), audit.Event{Kind: audit.Refusal, Action: "handshake", From: source, Err: errors.New(reason)})
 }

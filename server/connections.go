@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
@@ -97,6 +98,7 @@ type boundedListener struct {
 	*net.TCPListener
 	all     *connections
 	callers authn.Port
+	audit   *audit.Log
 }
 
 // Accept implements net.Listener. If the process has no file descriptor left, it closes a

@@ -37,7 +37,7 @@ const clientRequestBytesMax = 64 << 10
 // counts requests and responses against a budget. intercept is called around each unary handler.
 func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
 	return etcdapi.NewControl(rpc, etcdapi.ControlConfig{
-		Admit: g.admit, Intercept: intercept,
+		Admit: g.admit, Intercept: auditingAdmins(intercept),
 		Privileged: func(ctx context.Context) bool {
 			owner, _ := g.authenticator.ByCertificate(ctx).Certificate()
 			return owner.Role == certs.Node || owner.Role == certs.Admin

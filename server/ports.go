@@ -65,7 +65,7 @@ func (s *server) bindTo(flag, address string, all *connections) (*boundedListene
 	if s.cfg.Insecure {
 		callers.Kind = authn.InsecurePort
 	}
-	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all, callers: callers}, nil
+	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all, callers: callers, audit: s.audit}, nil
 }
 
 // listeners returns the sockets of all ports that are bound.

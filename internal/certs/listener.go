@@ -183,16 +183,29 @@ func (l *Listener) begin(ctx context.Context, raw net.Conn) {
 		return
 	case ctx.Err() != nil:
 		if cause := context.Cause(ctx); cause != errClosing {
-			l.refusals.Record(raw.RemoteAddr(), cause.Error())
+			l.refused(raw.RemoteAddr(), cause.Error())
 		}
 	default:
 		if !errors.Is(err, io.EOF) && !errors.Is(err, syscall.ECONNRESET) { // these only check whether the port is open
-			l.refusals.Record(raw.RemoteAddr(), refusalOf(err))
+			l.refused(raw.RemoteAddr(), refusalOf(err))
 		}
 		l.explain(raw, err)
 		drain(ctx, raw)
 	}
 	_ = raw.Close()
+}
+
+// RefusalObserver may be implemented by the port below a Listener.
+type RefusalObserver interface {
+	// HandshakeRefused is called for every refused handshake, also for those that are not logged. It must not block.
+	HandshakeRefused(source net.Addr, reason string)
+}
+
+func (l *Listener) refused(source net.Addr, reason string) {
+	l.refusals.Record(source, reason)
+	if observer, ok := l.Listener.(RefusalObserver); ok {
+		observer.HandshakeRefused(source, reason)
+	}
 }
 
 // tlsHandshaker is the handshaker of a port with TLS.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
 // kvService is etcd's KV service.
@@ -161,7 +162,8 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 }
 
 // Compact implements pb.KVServer. It answers when the compacted revision is durable, also with r.Physical.
-func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (*pb.CompactionResponse, error) {
+func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
+	defer recordCall(ctx, audit.Compaction, pb.KV_Compact_FullMethodName, r, &err)
 	if r.Revision < 0 {
 		return nil, rpctypes.ErrGRPCCompacted
 	}

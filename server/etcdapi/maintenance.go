@@ -6,6 +6,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
 const (
@@ -66,7 +68,8 @@ func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.A
 }
 
 // Defragment does nothing. Pebble's compactions give space back.
-func (s *maintenanceService) Defragment(context.Context, *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+func (s *maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (_ *pb.DefragmentResponse, err error) {
+	defer recordCall(ctx, audit.Change, pb.Maintenance_Defragment_FullMethodName, nil, &err)
 	return &pb.DefragmentResponse{Header: s.header(0)}, nil
 }
 

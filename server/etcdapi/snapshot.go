@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
 const (
@@ -60,8 +61,9 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 }
 
 // Snapshot sends a file that etcd restores: the newest value of each key, and the leases.
-func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
+func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) (err error) {
 	ctx := stream.Context()
+	defer recordCall(ctx, audit.Change, pb.Maintenance_Snapshot_FullMethodName, nil, &err)
 	if err := s.snapshotting.lock(ctx); err != nil {
 		return err
 	}

@@ -128,7 +128,5 @@ func (a *about) takeCluster(request any) {
 		}
 	case *etcdpb.CompactionRequest:
 		a.Revision = uint64(max(q.Revision, 0))
-	case *etcdpb.MoveLeaderRequest:
-		a.TargetNode = q.TargetID
 	}
 }

@@ -117,6 +117,9 @@ func (f *file) rotate() error {
 	return f.reopen()
 }
 
+// changeMark is in the line of every change. A caller's text cannot have it, because its quotes are escaped.
+var changeMark = []byte(`"kind":"` + Change + `"`)
+
 // keepChangesOf appends the changes in another file, and removes that.
 func (f *file) keepChangesOf(path string) error {
 	dropped, err := os.Open(path)
@@ -130,8 +133,7 @@ func (f *file) keepChangesOf(path string) error {
 	var changes []byte
 	for lines := bufio.NewReader(dropped); err == nil; {
 		var l []byte
-		// A caller's text cannot match: its quotes are escaped.
-		if l, err = lines.ReadBytes('\n'); err == nil && bytes.Contains(l, []byte(`"kind":"`+Change+`"`)) {
+		if l, err = lines.ReadBytes('\n'); err == nil && bytes.Contains(l, changeMark) {
 			changes = append(changes, l...)
 		}
 	}

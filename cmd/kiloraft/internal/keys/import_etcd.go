@@ -47,7 +47,7 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 		Short: "Copy the keys and leases of a running etcd, or of its snapshot",
 		Long: `Copy the keys and leases of a running etcd, or of its snapshot, into an empty cluster.
 
-Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir is for Kiloraft, and needs the role admin.
+Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir and --user are for Kiloraft, and need the roles admin and root.
 
 A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
 
