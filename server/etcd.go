@@ -35,6 +35,9 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		BytesMax:    s.cfg.CallBytesMax,
 		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
+
+		Authenticator: s.security.authenticator,
+		Policy:        s.node.Policy(),
 	})
 }
 

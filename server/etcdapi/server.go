@@ -35,6 +35,9 @@ type Config struct {
 	OnMemory func(bytes int64)
 	// Admit returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
 	Admit func(ctx context.Context, method string) (authn.Caller, error)
+	// Authenticator and Policy serve the Auth service.
+	Authenticator *authn.Authenticator
+	Policy        Policy
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)

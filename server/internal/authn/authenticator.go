@@ -19,6 +19,8 @@ type Policy interface {
 	View() (view *auth.View, valid bool)
 	// Subscribe has f called after a new view was installed, and when the copy is valid again.
 	Subscribe(f func())
+	// TokenTTL returns how long a new token is valid.
+	TokenTTL() time.Duration
 }
 
 // holdMax is how long a node whose copy is stale holds a call. A request to the cluster has the same bound.
@@ -33,11 +35,10 @@ type Authenticator struct {
 	tokens    atomic.Pointer[tokenCache]
 	strangers strangerCalls
 	waiting   waitingCalls
+	passwords *passwords
+	lanes     *lanes
 	audit     *audit.Log
 	metrics   metrics
-
-	holdMax time.Duration
-	now     func() time.Time
 
 	mu      sync.Mutex
 	changed chan struct{} // closed and replaced when the policy tells of a change
@@ -45,11 +46,12 @@ type Authenticator struct {
 
 // New returns an Authenticator for which authentication is off until Follow is called. log may be nil.
 func New(log *audit.Log) *Authenticator {
+	m := newMetrics()
 	return &Authenticator{
-		audit: log, metrics: newMetrics(),
+		audit: log, metrics: m, passwords: newPasswords(m.hashes), lanes: newLanes(),
 		strangers: strangerCalls{open: map[context.Context]int{}},
 		waiting:   waitingCalls{calls: map[*waitingCall]struct{}{}},
-		holdMax:   holdMax, now: time.Now, changed: make(chan struct{}),
+		changed:   make(chan struct{}),
 	}
 }
 
@@ -83,7 +85,7 @@ func (a *Authenticator) ValidView(ctx context.Context) (*auth.View, error) {
 	if view, valid := a.view(); valid {
 		return view, nil
 	}
-	timeout := time.NewTimer(a.holdMax)
+	timeout := time.NewTimer(holdMax)
 	defer timeout.Stop()
 	for {
 		a.mu.Lock()

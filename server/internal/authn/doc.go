@@ -11,6 +11,9 @@
 //	err = caller.Check(ctx)              // before each message is executed or sent; caller.go
 //	ok := caller.Rights().AllowsKey(auth.Read, key)
 //
+// LogIn turns a password into a token (login.go). passwords.go runs bcrypt and remembers what it has verified, and lanes.go limits
+// the logins that fail. connection.go bounds callers that have shown no identity yet.
+//
 // # Who calls
 //
 //	the caller shows                 authentication is off          it is on
@@ -30,4 +33,5 @@
 //   - While the node's copy of the policy is stale, no user is identified and no user's Check returns nil.
 //   - Once the node has installed a policy under which a caller has less than before, that caller's Check fails.
 //   - Only Identify returns "user name is empty" and "invalid auth token". etcd's clients repeat a write after these.
+//   - No password is compared with anything before its login has drawn from a bucket.
 package authn

@@ -10,9 +10,11 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
-// metrics counts what callers were refused. No label has a name or an address, which callers choose.
+// metrics counts refusals and logins. No label has a name or an address, which callers choose.
 type metrics struct {
 	refusals *prometheus.CounterVec
+	logins   *prometheus.CounterVec
+	hashes   prometheus.Counter
 }
 
 // The values of the label "reason".
@@ -22,10 +24,24 @@ const (
 	reasonDenied       = "permission_denied"
 )
 
+// The values of the label "outcome".
+const (
+	outcomeOK        = "ok"
+	outcomeFailed    = "failed"
+	outcomeThrottled = "throttled"
+)
+
 func newMetrics() metrics {
 	m := metrics{
 		refusals: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kiloraft_auth_refusals_total",
 			Help: "Requests that were refused, by reason: no_identity, invalid_token or permission_denied."}, []string{"reason"}),
+		logins: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "kiloraft_auth_logins_total",
+			Help: "Logins with a password, by outcome: ok, failed or throttled."}, []string{"outcome"}),
+		hashes: prometheus.NewCounter(prometheus.CounterOpts{Name: "kiloraft_auth_password_hashes_total",
+			Help: "Runs of bcrypt, to check or to set a password."}),
+	}
+	for _, outcome := range []string{outcomeOK, outcomeFailed, outcomeThrottled} {
+		m.logins.WithLabelValues(outcome)
 	}
 	for _, reason := range []string{reasonNoIdentity, reasonInvalidToken, reasonDenied} {
 		m.refusals.WithLabelValues(reason)
@@ -35,7 +51,7 @@ func newMetrics() metrics {
 
 // Collectors returns the metrics.
 func (a *Authenticator) Collectors() []prometheus.Collector {
-	return []prometheus.Collector{a.metrics.refusals}
+	return []prometheus.Collector{a.metrics.refusals, a.metrics.logins, a.metrics.hashes}
 }
 
 // Record puts an event of the caller's call into the audit log, with the caller's user. It also counts a refusal.

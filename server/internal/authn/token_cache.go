@@ -3,6 +3,7 @@ package authn
 import (
 	"hash/maphash"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 )
@@ -29,7 +30,7 @@ func (a *Authenticator) checkToken(view *auth.View, token string) (*grant, error
 		cache = &tokenCache{view: view, seed: maphash.MakeSeed()}
 		a.tokens.Store(cache)
 	}
-	slot, now := &cache.slots[maphash.String(cache.seed, token)%tokenCacheSlots], a.unixNow()
+	slot, now := &cache.slots[maphash.String(cache.seed, token)%tokenCacheSlots], uint64(max(0, time.Now().Unix()))
 	if known := slot.Load(); known != nil && known.token == token && now < known.expires {
 		return &known.grant, nil
 	}
@@ -41,5 +42,3 @@ func (a *Authenticator) checkToken(view *auth.View, token string) (*grant, error
 	slot.Store(checked)
 	return &checked.grant, nil
 }
-
-func (a *Authenticator) unixNow() uint64 { return uint64(max(0, a.now().Unix())) }
