@@ -52,6 +52,9 @@ func (m *importer) copy(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := m.writeUsers(ctx); err != nil {
+		return err
+	}
 	m.Progress(Progress{Writing, 0, p.bytes})
 	if err := m.leases.sync(ctx); err != nil {
 		return err

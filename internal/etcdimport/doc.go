@@ -1,12 +1,15 @@
-// Package etcdimport copies the keys and leases of an etcd, the source, into a Kiloraft cluster, the target.
+// Package etcdimport copies the keys, leases, users and roles of an etcd, the source, into a Kiloraft cluster, the target.
 //
-//	1  read all keys at one revision into a temporary file, and check them against the limits     copy.go
-//	2  advance the target's revision; grant the leases, and keep them alive from now on           revision.go, leases.go
+//	1  read the users and roles, and check that the target can take them                          policy.go, users.go
+//	   read all keys at one revision into a temporary file, and check them against the limits     copy.go
+//	2  advance the target's revision; write the users and roles                                   revision.go
+//	   grant the leases, and keep them alive from now on                                          leases.go
 //	3  write the keys in order of their create revisions                                          batch.go
 //	4  watch the source and repeat its writes, until the caller says to finish                    follow.go
-//	5  apply all up to the source's revision of that moment; renew every lease a last time
+//	5  apply all up to the source's revision of that moment; write the users again if they have changed
+//	   renew every lease a last time; switch authentication on if it is on in the source
 //
-// A snapshot has no step 4. If the source compacts revisions that step 4 still needs, steps 1 and 3 are repeated, and write only
+// A snapshot has no step 4. If the source compacts revisions that step 4 still needs, the keys are read again, and step 3 writes only
 // what has changed.
 //
 // Keys are written by ordinary puts. So they get new revisions, and their versions count from 1 again.

@@ -20,13 +20,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 )
 
 // Etcd says how to reach a running etcd.
 type Etcd struct {
 	Endpoints      []string      // host:port or URLs
 	TLS            *tls.Config   // nil: plaintext, unless the URLs say https
-	User, Password string        // of a user who may read all keys; "": none
+	User, Password string        // of a user who may read all keys, and root for the users; "": none
 	Timeout        time.Duration // of a request; more than 0
 }
 
@@ -58,6 +59,8 @@ type running struct {
 	conn    *grpc.ClientConn
 	timeout time.Duration
 	cluster uint64 // 0: not known yet
+
+	downloaded etcdsnapshot.Auth // of the last snapshot
 }
 
 // connect returns a source whose client the caller closes.
@@ -112,6 +115,11 @@ type refusedError struct{ status *status.Status }
 
 func (e *refusedError) Error() string { return "read from etcd: " + e.status.Message() }
 
+func refusedWith(err error, code codes.Code) bool {
+	e, ok := errors.AsType[*refusedError](err)
+	return ok && e.status.Code() == code
+}
+
 func sourceError(ctx context.Context, err error) error {
 	switch s := status.Convert(err); {
 	case ctx.Err() != nil:
@@ -147,7 +155,7 @@ func (s *running) keys(ctx context.Context, visit func(*mvccpb.KeyValue, int64) 
 	q := &pb.RangeRequest{Key: allKeys, RangeEnd: allKeys, Revision: revision, Limit: pageKeysFirst}
 	for total := int64(0); ; {
 		page, err := call(ctx, s.timeout, pb.NewKVClient(s.conn).Range, q)
-		if e, ok := errors.AsType[*refusedError](err); ok && e.status.Code() == codes.ResourceExhausted && q.Limit > 1 {
+		if refusedWith(err, codes.ResourceExhausted) && q.Limit > 1 {
 			q.Limit = max(q.Limit/16, 1)
 			continue
 		}

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,12 +30,16 @@ var (
 // Config configures an import. Its functions are required, and are called on the goroutine of the import.
 type Config struct {
 	Target *client.Client
+	Auth   pb.AuthClient // of the target
+	// ClusterVersion returns the version that is active in the target.
+	ClusterVersion func(context.Context) (clusterversion.Version, error)
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
 	AdvanceRevision func(context.Context, client.Revision) error
 
 	MinRevision client.Revision // at which the target begins at least
 
-	Replace         bool // delete all keys and leases of the target
+	Replace         bool // delete all keys and leases of the target; if the source has users or roles, those too
+	SkipUsers       bool // copy no users and roles, and leave authentication as it is
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
 	StrictOrder     bool // keys with different create revisions never get the same one; each costs a round trip
 
@@ -44,16 +51,19 @@ type Config struct {
 type Phase int
 
 const (
-	Reading    Phase = iota // the keys of the source
-	Writing                 // them to the target
-	CatchingUp              // with the writes since
-	CaughtUp                // and following
+	Reading      Phase = iota // the keys of the source
+	Writing                   // them to the target
+	CatchingUp                // with the writes since
+	CaughtUp                  // and following
+	ReadingUsers              // before Reading, and perhaps at the end
+	WritingUsers              // before Writing, and perhaps at the end
 )
 
 // Progress says how far an import has come.
 type Progress struct {
 	Phase Phase
-	// Done and Total are keys while Reading, bytes while Writing, and revisions of the source after that. A Total of 0 is unknown.
+	// Done and Total are keys while Reading, bytes while Writing and ReadingUsers, changes while WritingUsers, and else revisions of the
+	// source. A Total of 0 is unknown.
 	Done, Total int64
 }
 
@@ -67,6 +77,10 @@ type Result struct {
 	Leases         int             // at the end
 	Skipped        int64           // writes of keys
 	Missed         int64           // revisions that the source wrote while the import finished
+
+	Users, Roles int
+	UsersSkipped bool // by Config.SkipUsers, or because the source does not let the import read them
+	AuthEnabled  bool // by the import
 }
 
 // source is a running etcd or a snapshot.
@@ -77,6 +91,8 @@ type source interface {
 	leaseIDs(ctx context.Context) ([]int64, error)
 	// leaseTTL returns the granted time to live in seconds, or 0 if there is no such lease. It is called concurrently.
 	leaseTTL(ctx context.Context, id int64) (int64, error)
+	// auth returns the current users and roles. It may fail with errNotRoot.
+	auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error)
 }
 
 // importer is one import.
@@ -84,14 +100,18 @@ type importer struct {
 	Config
 	source source
 	leases *leases
+	users  users
 	batch  batch
 	result Result
 }
 
 // run carries out the beginning and the end of an import, and calls transfer in between.
 func run(ctx context.Context, cfg Config, s source, transfer func(*importer, context.Context) error) (Result, error) {
-	m := &importer{Config: cfg, source: s}
+	m := &importer{Config: cfg, source: s, result: Result{UsersSkipped: cfg.SkipUsers}}
 	if err := m.checkEmpty(ctx); err != nil {
+		return Result{}, err
+	}
+	if err := m.readUsers(ctx); err != nil {
 		return Result{}, err
 	}
 	m.leases = startLeases(ctx, cfg.Target, s)
@@ -99,6 +119,9 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	err := transfer(m, ctx)
 	if err == nil {
 		err = m.finish(ctx)
+	}
+	if err == nil {
+		err = m.enableAuth(ctx)
 	}
 	return m.result, err
 }
@@ -117,6 +140,12 @@ func (m *importer) checkEmpty(ctx context.Context) error {
 }
 
 func (m *importer) finish(ctx context.Context) (err error) {
+	if err = m.readUsers(ctx); err != nil {
+		return err
+	}
+	if err = m.writeUsers(ctx); err != nil {
+		return err
+	}
 	if err = m.leases.sync(ctx); err != nil {
 		return err
 	}

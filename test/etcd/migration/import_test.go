@@ -186,7 +186,7 @@ func TestSourceWithTLSAndUser(t *testing.T) {
 	p := target.importEtcd(append(flags, "--etcd-user=root:secret")...)
 	p.says("To switch")
 	start(t, "etcdctl", "--endpoints", address, "--cacert", files.TrustedCAFile, "--cert", files.CertFile, "--key", files.KeyFile, "--user=root:secret", "put", "k", "v").exits(0)
-	if p.finish(); !target.has("k") {
+	if p.finish(); !must(target.tryLogin("root", "secret")).has("k") {
 		t.Error("the key is missing")
 	}
 }

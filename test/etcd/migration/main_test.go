@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -95,7 +97,9 @@ func connect(p *process, address string, secure *tls.Config) *store {
 	c := must(clientv3.New(clientv3.Config{Endpoints: []string{address}, TLS: secure, Logger: zap.NewNop(), MaxCallSendMsgSize: 64 << 20}))
 	p.t.Cleanup(func() { _ = c.Close() })
 	s := &store{p, c, address}
-	s.revision()
+	if _, err := c.Get(p.t.Context(), "any"); err != nil && !errors.Is(err, rpctypes.ErrUserEmpty) {
+		p.t.Fatal(err)
+	}
 	return s
 }
 
@@ -110,10 +114,10 @@ func etcdAt(t *testing.T, url string, flags ...string) *process {
 		"--max-request-bytes=20000000", "--max-txn-ops=5000"}, flags...)...)
 }
 
-func startKiloraft(t *testing.T, shards int) *store {
+func startKiloraft(t *testing.T, shards int, initFlags ...string) *store {
 	address := porttest.Reserve(t)
 	p := start(t, "kiloraft", "start", "--insecure", "--memory=64MiB", "--http=", "--store", t.TempDir(), "--listen", address)
-	start(t, "kiloraft", "init", "--endpoints", address, "--shards", fmt.Sprint(shards), "--timeout=1m").exits(0)
+	start(t, "kiloraft", append([]string{"init", "--endpoints", address, "--shards", fmt.Sprint(shards), "--timeout=1m"}, initFlags...)...).exits(0)
 	start(t, "kiloraft", "status", "--wait", "--endpoints", address).exits(0)
 	return connect(p, address, nil)
 }
@@ -122,9 +126,9 @@ func (s *store) importEtcd(flags ...string) *process {
 	return start(s.t, "kiloraft", append([]string{"import", "etcd", "--into", s.address}, flags...)...)
 }
 
-func (s *store) saveSnapshot() string {
+func (s *store) saveSnapshot(flags ...string) string {
 	file := filepath.Join(s.t.TempDir(), "snapshot.db")
-	start(s.t, "etcdctl", "--endpoints", s.address, "snapshot", "save", file).exits(0)
+	start(s.t, "etcdctl", append([]string{"--endpoints", s.address, "snapshot", "save", file}, flags...)...).exits(0)
 	return file
 }
 

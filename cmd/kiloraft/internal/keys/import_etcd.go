@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -17,9 +18,11 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
+	"github.com/kiloraft/kiloraft/internal/upgrade"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -44,14 +47,16 @@ func importEtcdCommand(cc *cli.Context) *cobra.Command {
 	m := &etcdImport{Context: cc}
 	cmd := &cobra.Command{
 		Use:   "etcd",
-		Short: "Copy the keys and leases of a running etcd, or of its snapshot",
-		Long: `Copy the keys and leases of a running etcd, or of its snapshot, into an empty cluster.
+		Short: "Copy the keys, leases and users of a running etcd, or of its snapshot",
+		Long: `Copy the keys, leases, users and roles of a running etcd, or of its snapshot, into an empty cluster.
 
 Here --endpoints names etcd, which is only read, and --into names Kiloraft. --certs-dir and --user are for Kiloraft, and need the roles admin and root.
 
 A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
 
-Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.`,
+Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
+
+Users keep their passwords. If authentication is on in etcd, the import switches it on in Kiloraft at the very end. A running etcd reveals its users to root only, in a snapshot, for which TMPDIR needs space, too.`,
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
   kiloraft import etcd --snapshot etcd.db`,
 		Args: cli.NoArguments,
@@ -71,14 +76,15 @@ Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second si
 	f.Var(cc.PathFlag(&m.tls.ca), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
 	f.Var(cc.PathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
 	f.Var(cc.PathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
-	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
+	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of root, or of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
 	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+cli.DefaultEndpoint+")")
-	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names")
+	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names; also its users and roles, if etcd has any")
 	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
 	cli.GroupFlags(cmd, "Target", "into", "replace", "min-revision")
 	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
 	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
+	f.BoolVar(&m.config.SkipUsers, "skip-users", false, "copy no users and roles; leave those of Kiloraft, and its authentication, as they are")
 	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower")
 	return cmd
 }
@@ -156,11 +162,19 @@ func (m *etcdImport) run(ctx context.Context) error {
 		_, err := connection.CallAdmin(ctx, admin, kiloraftpb.AdminClient.AdvanceRevision, &kiloraftpb.AdvanceRevisionRequest{Revision: uint64(r)})
 		return err
 	}
+	m.config.Auth = etcdpb.NewAuthClient(admin.Repeating())
+	m.config.ClusterVersion = func(ctx context.Context) (clusterversion.Version, error) {
+		list, err := admin.ListNodes(ctx)
+		return upgrade.Of(list.GetNodes()).Cluster.Active, err
+	}
 	m.progress = m.NewProgress()
 	m.config.Target, m.config.Progress, m.config.Warn = c, m.show, m.say
 	result, err := m.transfer(ctx)
 	m.progress.Clear()
-	if err != nil {
+	switch {
+	case errors.Is(err, etcdimport.ErrNotEnabled):
+		return fmt.Errorf("%w; all else is imported: run `kiloraft auth enable` before you start the clients", err)
+	case err != nil:
 		return explainImportError(err, result.TargetChanged)
 	}
 	return m.printResult(result)
@@ -207,6 +221,10 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 		m.progress.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
 	case p.Phase == etcdimport.Writing:
 		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
+	case p.Phase == etcdimport.ReadingUsers:
+		m.progress.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
+	case p.Phase == etcdimport.WritingUsers:
+		m.progress.Show(output.ProgressUpdate{Text: "writing users and roles", Done: done, Total: total, Unit: "changes"})
 	case p.Phase == etcdimport.CatchingUp:
 		m.progress.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
 	case !m.once && !m.caughtUp.Swap(true):
@@ -228,6 +246,14 @@ func explainImportError(err error, targetChanged bool) error {
 		err = fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
 		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
+	case errors.Is(err, etcdimport.ErrNotFinalized):
+		err = fmt.Errorf("%w; upgrade its nodes and run `kiloraft upgrade finalize`, or leave the users out with --skip-users", err)
+	case errors.Is(err, etcdimport.ErrTargetAuthOn):
+		err = fmt.Errorf("%w; --skip-users keeps its users, and after `kiloraft auth disable` --replace replaces them", err)
+	case errors.Is(err, etcdimport.ErrTargetHasUsers):
+		err = fmt.Errorf("%w; --skip-users keeps them, --replace deletes them", err)
+	case errors.Is(err, etcdimport.ErrUsers):
+		err = fmt.Errorf("%w; --skip-users leaves them out", err)
 	}
 	if targetChanged {
 		return fmt.Errorf("%w; the copy is incomplete: import again with --replace", err)
@@ -250,7 +276,26 @@ func (m *etcdImport) printResult(r etcdimport.Result) error {
 		Missed         int64  `json:"missed_revisions"`
 		SourceRevision int64  `json:"source_revision"`
 		Revision       uint64 `json:"revision"`
-	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision)}
-	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s", words.Plural(uint64(r.Keys), "key"),
-		words.Plural(uint64(r.Changes), "later change"), words.Plural(uint64(r.Leases), "lease"), words.Count(uint64(r.SourceRevision)), words.Count(uint64(r.Revision)))
+		Users          int    `json:"users"`
+		Roles          int    `json:"roles"`
+		UsersSkipped   bool   `json:"users_skipped"`
+		AuthEnabled    bool   `json:"auth_enabled"`
+	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision), r.Users, r.Roles, r.UsersSkipped, r.AuthEnabled}
+	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s%s", words.Plural(uint64(r.Keys), "key"),
+		words.Plural(uint64(r.Changes), "later change"), words.Plural(uint64(r.Leases), "lease"), words.Count(uint64(r.SourceRevision)), words.Count(uint64(r.Revision)), describeUsers(r))
+}
+
+// describeUsers returns a further line, unless the source has no users and no roles.
+func describeUsers(r etcdimport.Result) string {
+	switch {
+	case r.UsersSkipped:
+		return "\nusers and roles were not copied; authentication in Kiloraft is as it was"
+	case r.Users+r.Roles == 0:
+		return ""
+	}
+	state := "off"
+	if r.AuthEnabled {
+		state = "on"
+	}
+	return fmt.Sprintf("\nimported %s and %s; authentication is %s, as in etcd", words.Plural(uint64(r.Users), "user"), words.Plural(uint64(r.Roles), "role"), state)
 }
