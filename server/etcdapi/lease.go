@@ -2,6 +2,8 @@ package etcdapi
 
 // Invariant: a keep-alive is answered by a command that was sent after it arrived. The answers of a stream are in the order
 // of its requests.
+//
+// The node's client may do everything. So each command that depends on an owner names the caller's user, whose rights the lessor checks.
 
 import (
 	"context"
@@ -12,9 +14,13 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -28,6 +34,20 @@ type leaseService struct {
 
 // existingLease converts the ID of a lease to look up. No lease has a negative ID, and none has 0.
 func existingLease(id int64) client.LeaseID { return client.LeaseID(max(id, 0)) }
+
+// forCaller returns the context for commands about leases.
+func forCaller(ctx context.Context) context.Context {
+	return auth.OnBehalfOf(ctx, authn.FromContext(ctx).Rights())
+}
+
+// leaseRefusal returns etcd's error for a refusal of the lessor, and any other error as it is.
+func leaseRefusal(ctx context.Context, method string, q proto.Message, err error) error {
+	if _, denied := errors.AsType[*client.DeniedError](err); !denied {
+		return err
+	}
+	authn.FromContext(ctx).Record(ctx, audit.Event{Kind: audit.Refusal, Action: method, Request: q, Err: err})
+	return rpctypes.ErrGRPCPermissionDenied
+}
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
@@ -43,7 +63,7 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 	if err != nil {
 		return nil, err
 	}
-	l, err := s.client.Grant(ctx, time.Duration(max(q.TTL, 0))*time.Second, client.WithLease(client.LeaseID(q.ID)))
+	l, err := s.client.Grant(forCaller(ctx), time.Duration(max(q.TTL, 0))*time.Second, client.WithLease(client.LeaseID(q.ID)))
 	if err != nil {
 		return nil, err
 	}
@@ -52,9 +72,9 @@ func (s leaseService) LeaseGrant(ctx context.Context, q *pb.LeaseGrantRequest) (
 
 // LeaseRevoke implements pb.LeaseServer. The header has the revision of the deletes.
 func (s leaseService) LeaseRevoke(ctx context.Context, q *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	revision, err := s.client.RevokeWithRevision(ctx, existingLease(q.ID))
+	revision, err := s.client.RevokeWithRevision(forCaller(ctx), existingLease(q.ID))
 	if err != nil {
-		return nil, err
+		return nil, leaseRefusal(ctx, pb.Lease_LeaseRevoke_FullMethodName, q, err)
 	}
 	return &pb.LeaseRevokeResponse{Header: s.header(revision)}, nil
 }
@@ -74,13 +94,13 @@ func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLive
 	case err == nil:
 		res.TTL, res.GrantedTTL = seconds(l.Remaining), seconds(l.TTL)
 	case !errors.Is(err, client.ErrLeaseNotFound):
-		return nil, err
+		return nil, leaseRefusal(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, q, err)
 	}
 	return res, nil
 }
 
 func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]byte, err error) {
-	for key, err := range s.client.LeaseKeys(ctx, id) {
+	for key, err := range s.client.LeaseKeys(forCaller(ctx), id) {
 		if err == nil {
 			err = s.reserve(ctx, leaseItemBytes+len(key))
 		}
@@ -92,7 +112,7 @@ func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]b
 	return keys, nil
 }
 
-// LeaseLeases implements pb.LeaseServer.
+// LeaseLeases implements pb.LeaseServer. Only root is admitted to it.
 func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	newest, err := s.client.Revision(ctx)
 	if err != nil {
@@ -163,6 +183,6 @@ func (s leaseService) keepAlive(ctx context.Context, requested []int64) ([]clien
 	for i, id := range requested {
 		ids[i] = existingLease(id)
 	}
-	leases, err := s.client.KeepAliveAll(ctx, ids)
+	leases, err := s.client.KeepAliveAll(forCaller(ctx), ids)
 	return leases, s.header(newest), err
 }

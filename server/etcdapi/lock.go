@@ -90,7 +90,7 @@ func (s *Server) enqueue(ctx context.Context, prefix []byte, lease int64, value 
 	case lease < 0:
 		return client.KeyValue{}, client.ErrLeaseNotFound
 	case lease == 0:
-		l, err := s.client.Grant(ctx, defaultLockTTL)
+		l, err := s.client.Grant(forCaller(ctx), defaultLockTTL)
 		if err != nil {
 			return client.KeyValue{}, err
 		}
