@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -28,25 +29,30 @@ func newPolicy(a etcdsnapshot.Auth) (*policy, error) {
 	p := &policy{}
 	for _, role := range a.Roles {
 		if err := p.addRole(role); err != nil {
-			return nil, fmt.Errorf("role %s: %s", quoted(role.Name), status.Convert(err).Message())
+			return nil, fmt.Errorf("role %s: %s", quoted(role.Name), reason(err))
 		}
 	}
 	for _, user := range a.Users {
 		if err := p.addUser(user); err != nil {
-			return nil, fmt.Errorf("user %s: %s", quoted(user.Name), status.Convert(err).Message())
+			return nil, fmt.Errorf("user %s: %s", quoted(user.Name), reason(err))
 		}
 	}
 	if a.Enabled {
 		if err := p.Enable(make([]byte, auth.TokenKeyBytes)); err != nil { // the target makes its own key
-			return nil, fmt.Errorf("authentication is on: %s", status.Convert(err).Message())
+			return nil, fmt.Errorf("authentication is on: %s", reason(err))
 		}
 	}
 	p.Revision = math.MaxUint64 // takes as much room as any that the target may reach
 	var err error
 	if p.record, err = p.Encode(); err != nil {
-		return nil, errors.New(status.Convert(err).Message())
+		return nil, errors.New(reason(err))
 	}
 	return p, nil
+}
+
+// reason returns the text of an error of package auth, without the name of a server.
+func reason(err error) string {
+	return strings.TrimPrefix(strings.TrimPrefix(status.Convert(err).Message(), "kiloraft: "), "etcdserver: ")
 }
 
 func (p *policy) isEmpty() bool { return len(p.Users)+len(p.Roles) == 0 }
@@ -85,7 +91,13 @@ func (p *policy) addUser(user *authpb.User) error {
 	if !utf8.ValidString(name) {
 		return errNameNotText
 	}
-	if err := p.AddUser(name, user.Password, user.GetOptions().GetNoPassword()); err != nil {
+	noPassword := user.GetOptions().GetNoPassword()
+	if !noPassword && len(user.Password) > 0 {
+		if err := auth.CheckHash(user.Password); err != nil {
+			return err
+		}
+	}
+	if err := p.AddUser(name, user.Password, noPassword); err != nil {
 		return err
 	}
 	for _, role := range user.Roles {

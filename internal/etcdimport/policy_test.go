@@ -37,8 +37,9 @@ func TestPoliciesThatTheTargetWouldRefuse(t *testing.T) {
 		large.KeyPermission = append(large.KeyPermission, permission(authpb.Permission_READ, fmt.Sprintf("%01000d", i), ""))
 	}
 	for want, a := range map[string]etcdsnapshot.Auth{
-		"at most 1 MiB":            {Roles: []*authpb.Role{large}},
-		"at most 255 bytes":        {Users: []*authpb.User{{Name: make([]byte, 256)}}},
+		"at most 1 MiB":     {Roles: []*authpb.Role{large}},
+		"at most 255 bytes": {Users: []*authpb.User{{Name: make([]byte, 256)}}},
+		`user "slow": the hashed password has a bcrypt cost above 14`: {Users: []*authpb.User{{Name: []byte("slow"), Password: []byte("$2a$15$" + strings.Repeat("x", 53))}}},
 		"not UTF-8":                {Roles: []*authpb.Role{{Name: []byte("\xff")}}},
 		"root user does not exist": {Enabled: true},
 	} {

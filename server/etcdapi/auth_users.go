@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 var errHashNotBase64 = status.Error(codes.InvalidArgument, "kiloraft: the hashed password must be a hash of bcrypt in base64")
@@ -41,7 +40,7 @@ func decodeHash(encoded string) ([]byte, error) {
 	if err != nil {
 		return nil, errHashNotBase64
 	}
-	return hash, authn.CheckHash(hash)
+	return hash, auth.CheckHash(hash)
 }
 
 func (s *authService) UserAdd(ctx context.Context, q *pb.AuthUserAddRequest) (_ *pb.AuthUserAddResponse, err error) {

@@ -35,7 +35,7 @@ type Config struct {
 	OnMemory func(bytes int64)
 	// Admit returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
 	Admit func(ctx context.Context, method string) (authn.Caller, error)
-	// Authenticator and Policy serve the Auth service.
+	// Authenticator and Policy serve the Auth service. Snapshots have the policy, too.
 	Authenticator *authn.Authenticator
 	Policy        Policy
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have

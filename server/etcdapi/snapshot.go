@@ -11,14 +11,17 @@ import (
 	"io"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/await"
 )
 
 const (
@@ -60,7 +63,7 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 	return &pb.HashKVResponse{Header: s.header(revisions.Newest), Hash: hash.Sum32(), HashRevision: int64(revision), CompactRevision: int64(revisions.Compacted)}, nil
 }
 
-// Snapshot sends a file that etcd restores: the newest value of each key, and the leases.
+// Snapshot sends a file that etcd restores: the newest value of each key, the leases, and the users and roles.
 func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) (err error) {
 	ctx := stream.Context()
 	defer recordCall(ctx, audit.Change, pb.Maintenance_Snapshot_FullMethodName, nil, &err)
@@ -95,6 +98,11 @@ func (s *maintenanceService) fillSnapshot(ctx context.Context, w *etcdsnapshot.W
 	if err != nil {
 		return 0, err
 	}
+	view, err := await.Result(ctx, s.cfg.Policy.Read)
+	if err != nil {
+		return 0, err
+	}
+	w.SetAuth(toSnapshotAuth(view.Policy()))
 	for l, err := range s.client.Leases(ctx) {
 		if err == nil && !l.Ending {
 			err = w.AddLease(int64(l.ID), int64((l.TTL+time.Second-1)/time.Second))
@@ -112,6 +120,22 @@ func (s *maintenanceService) fillSnapshot(ctx context.Context, w *etcdsnapshot.W
 		}
 	}
 	return revision, nil
+}
+
+// toSnapshotAuth leaves out the token key, with which a reader of the file could act as any user of the running cluster.
+func toSnapshotAuth(p *auth.Policy) etcdsnapshot.Auth {
+	a := etcdsnapshot.Auth{Enabled: p.Enabled, Revision: p.Revision + 1} // etcd counts from 1
+	for _, u := range p.Users {
+		a.Users = append(a.Users, &authpb.User{Name: []byte(u.Name), Password: u.PasswordHash, Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}})
+	}
+	for _, r := range p.Roles {
+		role := &authpb.Role{Name: []byte(r.Name)}
+		for _, permission := range r.Permissions {
+			role.KeyPermission = append(role.KeyPermission, permission.Proto())
+		}
+		a.Roles = append(a.Roles, role)
+	}
+	return a
 }
 
 // sendSnapshot sends a database in chunks, and then its checksum.

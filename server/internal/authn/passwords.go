@@ -9,7 +9,6 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"regexp"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -24,17 +23,11 @@ import (
 const (
 	// passwordBytesMax is what bcrypt reads of a password.
 	passwordBytesMax = 72
-	// costMax bounds the hashes that callers supply. One login at this cost takes a core for about a second.
-	costMax = 14
 	// verifiedMax is more than the users with a password that a policy can have.
 	verifiedMax = 1 << 14
 )
 
-var (
-	errPasswordTooLong = status.Errorf(codes.InvalidArgument, "kiloraft: a password has at most %d bytes, because bcrypt reads no more", passwordBytesMax)
-	errNotBcrypt       = status.Error(codes.InvalidArgument, "kiloraft: the hashed password is not a hash of bcrypt")
-	errCostTooHigh     = status.Errorf(codes.InvalidArgument, "kiloraft: the hashed password has a bcrypt cost above %d, so a login would take seconds; set the password anew", costMax)
-)
+var errPasswordTooLong = status.Errorf(codes.InvalidArgument, "kiloraft: a password has at most %d bytes, because bcrypt reads no more", passwordBytesMax)
 
 // verdict is what is known about a password.
 type verdict uint8
@@ -165,17 +158,4 @@ func (a *Authenticator) HashPassword(ctx context.Context, password string) (hash
 	}
 	p.remember(hash, password)
 	return hash, nil
-}
-
-var bcryptHash = regexp.MustCompile(`^\$2[abxy]?\$\d\d\$[./A-Za-z0-9]{53}$`)
-
-// CheckHash returns a status unless a hash that a caller supplies is one of bcrypt, with a cost that a node can afford.
-func CheckHash(hash []byte) error {
-	switch cost, err := bcrypt.Cost(hash); {
-	case err != nil || !bcryptHash.Match(hash):
-		return errNotBcrypt
-	case cost > costMax:
-		return errCostTooHigh
-	}
-	return nil
 }

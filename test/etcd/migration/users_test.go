@@ -157,6 +157,7 @@ func TestUsersNeedAFinalizedCluster(t *testing.T) {
 	source.addUser("alice")
 	source.put("key", "")
 	target.importEtcd("--endpoints", source.address, "--once").exits(1, "upgrade finalize", "--skip-users", "no key was changed")
+	checkSame(t, nil, restore(t, target.saveSnapshot()).users())
 	start(t, "kiloraft", "upgrade", "finalize", "--endpoints", target.address).exits(0)
 	target.importEtcd("--endpoints", source.address, "--once").exits(0, "imported 1 user and 0 roles; authentication is off")
 	checkSame(t, source.users(), restore(t, target.saveSnapshot()).users())
