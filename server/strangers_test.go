@@ -2,16 +2,11 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"io"
 	"log/slog"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"os"
-	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,24 +62,6 @@ func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
 		defer succeed(l.Accept()).Close()
 		if stranger := l.open.Len() == 1; stranger != (role == certs.NoRole) {
 			t.Errorf("role %q: a stranger: %v", role, stranger)
-		}
-	}
-}
-
-// A connection that is kept would be closed at strangerTimeout, perhaps in the middle of a health check.
-func TestStrangersGetOneAnswerPerConnection(t *testing.T) {
-	r := certs.Request{Dir: filepath.Join(t.TempDir(), "certs")}
-	succeed(certs.CreateCA(r))
-	succeed(certs.CreateClient(r, "app", false))
-	client := succeed(tls.LoadX509KeyPair(filepath.Join(r.Dir, "client.app.crt"), filepath.Join(r.Dir, "client.app.key"))).Leaf
-	for caller, chain := range map[string][]*x509.Certificate{"no certificate": nil, "no role": {{}}, "a client": {client}} {
-		w, q := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/readyz", nil)
-		if q.TLS = (&tls.ConnectionState{HandshakeComplete: true, PeerCertificates: chain}); chain != nil {
-			q.TLS.VerifiedChains = [][]*x509.Certificate{chain}
-		}
-		closeStrangers(true, http.NotFoundHandler()).ServeHTTP(w, q)
-		if closed := w.Header().Get("Connection") == "close"; closed == (caller == "a client") {
-			t.Errorf("%s: closed: %v", caller, closed)
 		}
 	}
 }

@@ -1,19 +1,24 @@
 package etcdapi
 
 import (
+	"strings"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 )
 
 var (
 	requestsMetric = prometheus.NewDesc("kiloraft_etcd_requests_total", "Calls of etcd's API that have ended, by method and gRPC code.", []string{"method", "code"}, nil)
-	memoryMetric   = prometheus.NewDesc("kiloraft_etcd_memory_bytes", "Memory that calls of etcd's API and their unsent responses hold.", nil, nil)
-	budgetMetric   = prometheus.NewDesc("kiloraft_etcd_memory_budget_bytes", "Budget of that memory. One connection gets at most half of it.", nil, nil)
+	// handledMetric is requestsMetric under etcd's name, which common alerts read.
+	handledMetric = prometheus.NewDesc("grpc_server_handled_total", "The same as kiloraft_etcd_requests_total.", []string{"grpc_type", "grpc_service", "grpc_method", "grpc_code"}, nil)
+	memoryMetric  = prometheus.NewDesc("kiloraft_etcd_memory_bytes", "Memory that calls of etcd's API and their unsent responses hold.", nil, nil)
+	budgetMetric  = prometheus.NewDesc("kiloraft_etcd_memory_budget_bytes", "Budget of that memory. One connection gets at most half of it.", nil, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (s *Server) Describe(out chan<- *prometheus.Desc) {
 	out <- requestsMetric
+	out <- handledMetric
 	out <- memoryMetric
 	out <- budgetMetric
 }
@@ -21,13 +26,26 @@ func (s *Server) Describe(out chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector. It may be called once Register has returned.
 func (s *Server) Collect(out chan<- prometheus.Metric) {
 	for _, m := range s.methods {
+		service, name, _ := strings.Cut(m.name[1:], "/")
 		for code := range m.ended {
 			if n := m.ended[code].Load(); n > 0 {
 				out <- prometheus.MustNewConstMetric(requestsMetric, prometheus.CounterValue, float64(n), m.name[1:], codes.Code(code).String())
+				out <- prometheus.MustNewConstMetric(handledMetric, prometheus.CounterValue, float64(n), m.kind(), service, name, codes.Code(code).String())
 			}
 		}
 	}
 	bytes, _ := s.budget.Usage()
 	out <- prometheus.MustNewConstMetric(memoryMetric, prometheus.GaugeValue, float64(bytes))
 	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.BytesMax()))
+}
+
+// kind returns the label grpc_type of a method.
+func (m *method) kind() string {
+	switch {
+	case m.unary:
+		return "unary"
+	case m.clientStreams:
+		return "bidi_stream"
+	}
+	return "server_stream"
 }

@@ -19,6 +19,8 @@
 // The part `guarded` makes Kubernetes' update, a transaction on mod_revision, with a watch of all keys on each node. All stores get
 // it through etcd's API.
 //
+// The part `json` sends gets and puts to the JSON gateways of etcd and of the last Kiloraft, with one connection for each client.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

@@ -28,6 +28,7 @@ const (
 	survivePart    = "survive"
 	overloadPart   = "overload"
 	idlePart       = "idle"
+	jsonPart       = "json"
 )
 
 // workloadClients is the default of -clients.
@@ -40,6 +41,7 @@ type config struct {
 	workloads      []bench.Workload
 	overload, idle bool
 	guarded        guardedConfig
+	jsonClients    []int    // empty without the part json
 	watchSteps     []string // empty without the part watch
 	watchEvents    uint64   // of its step catch-up
 	clients        []int
@@ -114,10 +116,10 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
-	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the part guarded "+guardedClients+")")
+	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
 	f.Uint64Var(&c.guarded.keys, "guarded-keys", 10_000, "the part guarded updates `N` different keys")
 	shards := f.String("shards", "1,48", "compare etcd with a Kiloraft for each of these `NUMBERS` of shards")
 	idleShards := f.String("idle-shards", "1,100,1000,10000", "measure idle clusters with these `NUMBERS` of shards")
@@ -165,6 +167,8 @@ func readFlags(args []string) (*config, error) {
 			c.survive = survive
 		case w == load.Guarded:
 			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
+		case name == jsonPart:
+			c.jsonClients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000)
 		case w == bench.Watch:
 			c.watchSteps = strings.Split(*steps, ",")
 		case slices.Contains(bench.Workloads, w):

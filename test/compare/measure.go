@@ -59,6 +59,9 @@ func (c *config) expectedTime() time.Duration {
 	if n := len(c.guarded.clients); n > 0 {
 		total += time.Duration(c.rounds*len(c.systems())) * (startAndStop/2 + time.Duration(n)*(c.warmup()+c.duration))
 	}
+	if n := len(c.jsonClients) * len(jsonWorkloads); n > 0 {
+		total += time.Duration(c.rounds*len(c.jsonSystems())) * (startAndStop + time.Duration(n)*(c.warmup()+c.duration))
+	}
 	stores := time.Duration(len(c.pair()))
 	if c.kubernetes {
 		total += time.Duration(c.rounds) * stores * (startAndStop + (searchSteps+2)*(c.kubernetesStep()+c.duration))
@@ -89,6 +92,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	if len(c.guarded.clients) > 0 {
 		if err := c.inTurns(c.systems(), func(s system, round int) error { return c.measureGuarded(ctx, r, s, round) }); err != nil {
 			return fmt.Errorf("guarded, %w", err)
+		}
+	}
+	if len(c.jsonClients) > 0 {
+		if err := c.inTurns(c.jsonSystems(), func(s system, round int) error { return c.measureJSON(ctx, r, s, round) }); err != nil {
+			return fmt.Errorf("json, %w", err)
 		}
 	}
 	if c.kubernetes {

@@ -47,6 +47,7 @@ var suites = []suite{
 	// Kiloraft has certificates instead of users, commands of its own for membership, and no quota.
 	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm"}},
 	{name: "migration", build: migrationTests},
+	{name: "json", build: jsonTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
 	{name: "etcd3-faults", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=1", "-test.skip=" + needNewStore}, servers: faultyCluster},
 }
@@ -91,6 +92,13 @@ func migrationTests(ctx context.Context, c *config) (*exec.Cmd, error) {
 		return nil, err
 	}
 	return goTests(".", "./migration")(ctx, c)
+}
+
+func jsonTests(ctx context.Context, c *config) (*exec.Cmd, error) {
+	if err := c.buildPrograms(ctx, map[string]string{"etcd": "go.etcd.io/etcd/server/v3"}); err != nil {
+		return nil, err
+	}
+	return goTests(".", "./gateway")(ctx, c)
 }
 
 func pythonTests(ctx context.Context, _ *config) (*exec.Cmd, error) {

@@ -3,8 +3,8 @@ package gateway
 import (
 	"errors"
 	"io"
+	"net"
 	"net/http"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,8 +22,9 @@ const byteTime = time.Second / (64 << 10)
 type body struct {
 	source   io.Reader
 	control  *http.ResponseController
-	finished atomic.Bool // net/http then waits for the end of the connection, which a deadline would feign
-	deadline time.Time   // of the request that is being read; zero between the requests of a stream
+	finished atomic.Bool           // net/http then waits for the end of the connection, which a deadline would feign
+	failure  atomic.Pointer[error] // of the first read that has failed
+	deadline time.Time             // of the request that is being read; zero between the requests of a stream
 
 	mu        sync.Mutex
 	lingering bool
@@ -52,14 +53,18 @@ func (b *body) Read(p []byte) (int, error) {
 	if !b.deadline.IsZero() {
 		b.deadline = b.deadline.Add(time.Duration(n) * byteTime)
 	}
-	switch {
+	switch failure, ok := errors.AsType[net.Error](err); {
 	case err == io.EOF:
 		b.finished.Store(true)
-	case errors.Is(err, os.ErrDeadlineExceeded):
+		return n, err
+	case ok && failure.Timeout():
 		err = errTooSlow
 	case err != nil:
 		err = status.Error(codes.InvalidArgument, err.Error())
+	default:
+		return n, nil
 	}
+	b.failure.CompareAndSwap(nil, new(err))
 	return n, err
 }
 

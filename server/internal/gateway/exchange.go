@@ -47,16 +47,19 @@ func newExchange(ctx context.Context, g *Gateway, e *endpoint, w http.ResponseWr
 // end writes the status of the call, unless it is OK.
 func (x *exchange) end(err error) {
 	x.ended.Store(true)
+	if failure := x.requests.body.failure.Load(); failure != nil {
+		err = *failure // net/http has cancelled the context, and the handler reports only that
+	}
 	if !x.writing.TryLock() {
 		_ = x.control.SetWriteDeadline(time.Now().Add(lingerTimeout))
 		x.writing.Lock()
 	}
 	defer x.writing.Unlock()
 	x.writeStatus(err)
-	unfinished := x.requests.body.linger()
+	unfinished := x.requests.body.linger() && x.control.Flush() == nil
 	x.reading.Lock()
 	defer x.reading.Unlock()
-	if unfinished && x.control.Flush() == nil {
+	if unfinished {
 		x.requests.body.drain()
 	}
 }
@@ -69,13 +72,12 @@ func (x *exchange) writeStatus(err error) {
 	case !x.endpoint.ServerStreams && !began:
 		Refuse(x.w, err)
 	case x.endpoint.ServerStreams:
-		if line, httpCode := errorLine(err); began {
-			_, _ = x.w.Write(line)
-		} else {
+		line, httpCode := errorLine(err)
+		if !began {
 			writeHead(x.w, httpCode)
-			_, _ = x.w.Write(line)
-			_ = x.control.Flush() // some clients read a stream only as chunks
 		}
+		_, _ = x.w.Write(line)
+		_ = x.control.Flush() // makes it a chunk, which is all that some clients read of a stream
 	}
 }
 

@@ -43,6 +43,8 @@ type Task struct {
 	// Rate is the number of operations per second that are due. Those for which no client is free in time
 	// never begin. 0: each client begins one when its last one is answered.
 	Rate float64 `json:"rate"`
+	// JSON sends the load to etcd's JSON gateway, whatever the store is.
+	JSON bool `json:"json"`
 	// For the workload watch; see bench.Config.
 	Watchers  int  `json:"watchers"`
 	WatchKeys bool `json:"watch_keys"`
@@ -91,6 +93,9 @@ func runTask(ctx context.Context, open Open, in io.Reader, out io.Writer) error 
 func (t *Task) run(ctx context.Context, open Open) (*Result, error) {
 	if t.Workload == Guarded {
 		return t.measureGuarded(ctx)
+	}
+	if t.JSON {
+		open = openJSON
 	}
 	openCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
