@@ -142,6 +142,10 @@ const (
 	EnableSkipsNode             Bug = "enable-skips-node: a silent node counts as stale"
 	RecoverOpens                Bug = "recover-opens: the copy of the policy is ignored"
 	RoleByHeader                Bug = "role-by-header: a header makes a node on every port"
+	OpenEndAsKey                Bug = "open-end-as-key: a watch from a key on is checked as that key"
+	EtcdPrevKV                  Bug = "prev-kv: etcd's writes return values without the right to read"
+	EtcdNestedTxn               Bug = "nested-txn: etcd's inner transactions are not checked"
+	LockUnchecked               Bug = "lock-unchecked: anybody may join the queue of a lock"
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
@@ -163,6 +167,7 @@ func Bugs() []Bug {
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
+		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		GatewayAsNode, CrossSitePut, ReboundHost,

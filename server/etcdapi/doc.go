@@ -16,6 +16,7 @@
 //
 //	call.go         checks the caller's role, and runs the steps below
 //	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
+//	authorize.go    checks the caller's rights to the keys that it names
 //	call_stream.go  does so for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and

@@ -126,7 +126,7 @@ func (c *call) decode(encoded []byte, request proto.Message) (held int, err erro
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, request) != nil {
 		return held, errMalformed
 	}
-	return held, c.checkCaller()
+	return held, c.authorize(request)
 }
 
 // countFields adds the fields of an encoded message to count, nested ones too. It refuses too many, and too deep ones.

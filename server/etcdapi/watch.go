@@ -23,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 const (
@@ -228,12 +229,10 @@ func (s *watchStream) create(q *pb.WatchCreateRequest) {
 
 // open opens the nth watch of the connection.
 func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
-	key := q.Key
-	if len(key) == 0 {
-		key = []byte{0} // the smallest
-	}
-	keys := spanOf(key, q.RangeEnd)
+	keys := spanOf(watchKey(q), q.RangeEnd)
 	switch {
+	case !permitsWatch(authn.FromContext(s.ctx).Rights(), q):
+		return nil, deny(s.ctx, pb.Watch_Watch_FullMethodName, q)
 	case q.StartRevision < 0:
 		return nil, rpctypes.ErrCompacted
 	case keys.kind == noKeys:
@@ -256,6 +255,14 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	}
 	return s.watchGroups.join(watchGroupKey{string(start), string(end), o.Previous, o.NoPuts, o.NoDeletes}, o.From-1, s.known.Newest,
 		memberConfig{ctx: s.ctx, memory: s.memory, open: openerOf(s.clientForWatch(n)), bufferBytes: o.BufferBytes})
+}
+
+// watchKey returns the first key of a watch.
+func watchKey(q *pb.WatchCreateRequest) []byte {
+	if len(q.Key) == 0 {
+		return []byte{0} // the smallest
+	}
+	return q.Key
 }
 
 // clientForWatch returns the client for the nth watch of a connection. Watches of other keys get their own copies of an event, and a node answers

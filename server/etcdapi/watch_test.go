@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -39,7 +40,7 @@ func newStreamTest(t *testing.T) *streamTest {
 	memory := watchReservation(watchBudgetBytesMax)
 	s, x := &Server{watchBudget: memory.Budget()}, &streamTest{t: t}
 	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
-	x.watchStream = s.newWatchStream(t.Context(), memory, x)
+	x.watchStream = s.newWatchStream(authn.NewContext(t.Context(), authn.Trusted), memory, x)
 	x.known.Newest = 10
 	t.Cleanup(func() {
 		if memory.Bytes() != len(x.watches)*watchBytes || x.connection.Watches.Load() != int64(len(x.watches)) {
