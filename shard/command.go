@@ -30,6 +30,9 @@ const (
 	// names Lease and was not written above Revision. Then Count is 1 in its result. Otherwise it does
 	// nothing, and the list goes on.
 	KindDeleteLeased Kind = 24
+	// KindGetChanged is a get of the system keyspace by which a node follows a large record. If the value of Key begins with Expect,
+	// the result has only that much of it. It is never refused as busy.
+	KindGetChanged Kind = 42
 
 	// Kinds of a shard's upkeep.
 
@@ -135,7 +138,7 @@ type Command struct {
 	Value        []byte
 	Lease        LeaseID // KindPut: the key is deleted when this lease ends
 	Delta        uint64
-	Expect       []byte // KindCompareAndPut: the value that the key must have
+	Expect       []byte // KindCompareAndPut: the value that the key must have; see also KindGetChanged
 	ExpectAbsent bool   // KindCompareAndPut: the key must have no value
 	Remove       bool   // KindCompareAndPut: delete the key instead of writing Value
 
@@ -220,6 +223,9 @@ func AppendCommand(b []byte, c *Command) []byte {
 	case KindGet:
 		b = codec.AppendUvarints(b, uint64(c.Revision))
 		b = append(b, c.Key...)
+	case KindGetChanged:
+		b = codec.AppendBytes(b, c.Expect)
+		b = append(b, c.Key...)
 	case KindScan:
 		b = codec.AppendUvarints(b, c.Limit, c.Bytes, uint64(c.Revision))
 		b = codec.AppendBytes(b, c.Start)
@@ -289,6 +295,9 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Value = r.Rest()
 	case KindGet:
 		c.Revision = r.revision()
+		c.Key = r.Rest()
+	case KindGetChanged:
+		c.Expect = r.Bytes()
 		c.Key = r.Rest()
 	case KindScan:
 		c.Limit = r.Uvarint()

@@ -15,7 +15,7 @@ func (c *Command) Check() error {
 		return unknownKind()
 	}
 	switch c.Kind {
-	case KindPut, KindDelete, KindIncrement, KindCompareAndPut, KindGet:
+	case KindPut, KindDelete, KindIncrement, KindCompareAndPut, KindGet, KindGetChanged:
 		if err := c.checkKey(); err != nil {
 			return err
 		}
@@ -76,7 +76,7 @@ func (c *Command) checkKey() error {
 		return &InvalidError{Field: "key", Reason: "is in no keyspace"}
 	case c.Lease != 0 && ks != UserKeyspace:
 		return &InvalidError{Field: "lease", Reason: "is set for a key outside the user keyspace"}
-	case (c.Kind == KindIncrement || c.Kind == KindCompareAndPut) && ks != SystemKeyspace:
+	case (c.Kind == KindIncrement || c.Kind == KindCompareAndPut || c.Kind == KindGetChanged) && ks != SystemKeyspace:
 		return &InvalidError{Field: "key", Reason: "is outside the system keyspace, which this command is for"}
 	}
 	return nil

@@ -36,6 +36,7 @@ var kinds = [256]struct {
 	KindIncrement:     {"increment", SenderNode, clusterversion.V1, logged},
 	KindCompareAndPut: {"compare-and-put", SenderNode, clusterversion.V1, logged},
 	KindGet:           {"get", SenderClient, clusterversion.V1, 0},
+	KindGetChanged:    {"get-changed", SenderNode, clusterversion.V5, 0},
 	KindScan:          {"scan", SenderClient, clusterversion.V1, ranged},
 	KindBatch:         {"batch", SenderClient, clusterversion.V1, logged},
 	KindDeleteRange:   {"delete-range", SenderClient, clusterversion.V1, logged | ranged},

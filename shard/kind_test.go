@@ -31,9 +31,9 @@ func TestTableOfKinds(t *testing.T) {
 		want []Kind
 	}{
 		{"sent by clients", sentBy(SenderClient), []Kind{1, 2, 5, 6, 7, 8, 9, 21, 22, 26, 27, 28, 29, 30, 31, 40}},
-		{"sent by nodes", sentBy(SenderNode), []Kind{3, 4, 15, 16, 17, 18, 24, 32, 33, 34, 41}},
+		{"sent by nodes", sentBy(SenderNode), []Kind{3, 4, 15, 16, 17, 18, 24, 32, 33, 34, 41, 42}},
 		{"proposed by leaders", sentBy(SenderLeader), []Kind{11, 12, 13, 14, 19, 20}},
-		{"known to Check", passesCheck, []Kind{1, 2, 3, 4, 5, 6, 7, 8, 9, 15, 16, 17, 18, 21, 22, 26, 27, 28, 29, 30, 31, 32, 33, 34, 40, 41}},
+		{"known to Check", passesCheck, []Kind{1, 2, 3, 4, 5, 6, 7, 8, 9, 15, 16, 17, 18, 21, 22, 26, 27, 28, 29, 30, 31, 32, 33, 34, 40, 41, 42}},
 		{"logged", Kind.IsWrite, []Kind{1, 2, 3, 4, 7, 8, 11, 12, 13, 14, 16, 17, 18, 19, 20}},
 		{"internal", Kind.IsInternal, []Kind{11, 12, 13, 14, 20}},
 		{"transactional", Kind.IsTransactional, []Kind{15, 16, 17, 18}},
@@ -41,7 +41,7 @@ func TestTableOfKinds(t *testing.T) {
 		{"about leases", Kind.IsAboutLeases, []Kind{26, 27, 28, 29, 30, 31, 32, 33, 34}},
 		{"change a lease", Kind.ChangesLease, []Kind{26, 27}},
 		{"compact", Kind.Compacts, []Kind{40, 41}},
-		{"above cluster version 1", func(k Kind) bool { return (&Command{Kind: k}).ClusterVersion() != clusterversion.V1 }, nil},
+		{"above cluster version 1", func(k Kind) bool { return (&Command{Kind: k}).ClusterVersion() != clusterversion.V1 }, []Kind{42}},
 		{"without a name or sender", func(k Kind) bool { return kinds[k].since != 0 && (k.Name() == "" || k.Sender() == SenderNone) }, nil},
 	} {
 		if got := kindsWith(c.is); !slices.Equal(got, c.want) {

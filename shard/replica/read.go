@@ -37,11 +37,13 @@ type read struct {
 }
 
 func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) {
-	rd := s.newRead(r, len(q.Command), reply)
-	if rd == nil {
+	if c.Kind == shard.KindGetChanged {
+		s.readBudget.overdraw(len(q.Command)) // or readers could make all copies of the policy stale; a node has few under way
+	} else if !s.readBudget.take(len(q.Command)) {
 		s.fail(q.ID, shard.ErrBusy, reply)
 		return
 	}
+	rd := s.newAdmittedRead(r, len(q.Command), reply)
 	s.stats.read(c)
 	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
 	if c.Revision != 0 {
@@ -56,6 +58,11 @@ func (s *Store) newRead(r *Replica, bytes int, reply func(shard.Response)) *read
 	if !s.readBudget.take(bytes) {
 		return nil
 	}
+	return s.newAdmittedRead(r, bytes, reply)
+}
+
+// newAdmittedRead is newRead for a caller that has taken the budget.
+func (s *Store) newAdmittedRead(r *Replica, bytes int, reply func(shard.Response)) *read {
 	rd := s.readPool.Get().(*read)
 	rd.r, rd.reply, rd.bytes, rd.arrivedAt = r, reply, bytes, s.slow.now()
 	return rd
@@ -228,6 +235,12 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 			rd.memory = rd.r.store.pagePool.Get().(*storage.PageMemory)
 		}
 		return rd.scanPage(v, d.Span, at)
+	case shard.KindGetChanged:
+		res, err := rd.get(v, at)
+		if bytes.HasPrefix(res.Value, c.Expect) {
+			res.Value = res.Value[:len(c.Expect)]
+		}
+		return res, err
 	}
 	return rd.get(v, at)
 }

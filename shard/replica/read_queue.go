@@ -71,7 +71,7 @@ func (q *readQueue) add(rd *read) { q.addAll([]*read{rd}) }
 func (q *readQueue) push(rd *read, now time.Duration, steps *newSteps) {
 	rd.queuedAt, rd.servedAt = now, 0
 	switch rd.command.Kind {
-	case shard.KindGet, shard.KindFindLeased:
+	case shard.KindGet, shard.KindGetChanged, shard.KindFindLeased:
 		q.gets.push(rd)
 	case shard.KindScan:
 		q.scans.push(rd)

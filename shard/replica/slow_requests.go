@@ -117,8 +117,8 @@ func kindName(k shard.Kind) string {
 		return "close for watches"
 	case shard.KindDecide:
 		return "transaction" // a client's batch over several shards
-	case shard.KindIncrement, shard.KindCompareAndPut:
-		return "internal" // a write of the system keyspace
+	case shard.KindIncrement, shard.KindCompareAndPut, shard.KindGetChanged:
+		return "internal" // for the system keyspace
 	}
 	return k.Name()
 }

@@ -109,6 +109,12 @@ func (b *budget) take(n int) bool {
 	return true
 }
 
+// overdraw counts a request whether or not it fits.
+func (b *budget) overdraw(n int) {
+	b.count.Add(1)
+	b.bytes.Add(int64(n))
+}
+
 func (b *budget) release(n int) {
 	b.count.Add(-1)
 	b.bytes.Add(-int64(n))

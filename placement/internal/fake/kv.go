@@ -93,6 +93,11 @@ func (k *KV) apply(cmd *shard.Command) (res shard.Result) {
 	switch cmd.Kind {
 	case shard.KindGet:
 		return shard.Result{Found: present, Value: bytes.Clone(old)}
+	case shard.KindGetChanged:
+		if bytes.HasPrefix(old, cmd.Expect) {
+			old = cmd.Expect
+		}
+		return shard.Result{Found: present, Value: bytes.Clone(old)}
 	case shard.KindPut:
 		k.Put(cmd.Key, cmd.Value)
 	case shard.KindDelete:
