@@ -11,6 +11,9 @@ func (e *Engine) PolicyCopy() ([]byte, bool, error) {
 // PutPolicyCopy stages the node's copy. The store's minimum must be cluster version 5 or later.
 func (b *Batch) PutPolicyCopy(value []byte) { b.set(policyCopyKey(), appendPolicyCopy(nil, value)) }
 
+// DeletePolicyCopy stages the removal of the node's copy.
+func (b *Batch) DeletePolicyCopy() { b.delete(policyCopyKey()) }
+
 func appendPolicyCopy(b, value []byte) []byte { return append(append(b, recordFormat), value...) }
 
 func decodePolicyCopy(b []byte) ([]byte, error) {

@@ -923,6 +923,7 @@ type StatusResponse struct {
 	ShardsWithOldParts uint64                 `protobuf:"varint,15,opt,name=shards_with_old_parts,json=shardsWithOldParts,proto3" json:"shards_with_old_parts,omitempty"` // shards that have ReplicaInfo.old_parts
 	CompactedRevision  *uint64                `protobuf:"varint,16,opt,name=compacted_revision,json=compactedRevision,proto3,oneof" json:"compacted_revision,omitempty"`  // missing if the meta shard does not answer
 	Joining            []string               `protobuf:"bytes,17,rep,name=joining,proto3" json:"joining,omitempty"`                                                      // addresses of the called node's --join whose nodes are expected, and have not joined yet
+	AuthEnabled        bool                   `protobuf:"varint,18,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`                          // by the called node's copy of the users and roles
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1074,6 +1075,13 @@ func (x *StatusResponse) GetJoining() []string {
 		return x.Joining
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetAuthEnabled() bool {
+	if x != nil {
+		return x.AuthEnabled
+	}
+	return false
 }
 
 type AdvanceRevisionRequest struct {
@@ -5563,7 +5571,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xf1\x04\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\x94\x05\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -5588,7 +5596,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"shardInfos\x121\n" +
 	"\x15shards_with_old_parts\x18\x0f \x01(\x04R\x12shardsWithOldParts\x122\n" +
 	"\x12compacted_revision\x18\x10 \x01(\x04H\x00R\x11compactedRevision\x88\x01\x01\x12\x18\n" +
-	"\ajoining\x18\x11 \x03(\tR\ajoiningB\x15\n" +
+	"\ajoining\x18\x11 \x03(\tR\ajoining\x12!\n" +
+	"\fauth_enabled\x18\x12 \x01(\bR\vauthEnabledB\x15\n" +
 	"\x13_compacted_revision\"4\n" +
 	"\x16AdvanceRevisionRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x19\n" +

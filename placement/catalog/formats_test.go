@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -38,8 +39,9 @@ func TestFormatOfSettingsAndCounters(t *testing.T) {
 // cluster version. A version that widens bounds keeps the old ones for what is older, and adds a line here.
 func TestAcceptedSettings(t *testing.T) {
 	l := goldentest.NewList(t, "settings", *update)
+	since := map[string]clusterversion.Version{}
 	for _, s := range Settings() {
-		l.Add("%s: %s from %d to %d", s.Name, s.Kind, s.Min, s.Max)
+		since[l.Add("%s: %s from %d to %d", s.Name, s.Kind, s.Min, s.Max)] = max(s.Since, clusterversion.V1)
 		if s.Off {
 			l.Add("%s: or 0", s.Name)
 		}
@@ -47,7 +49,11 @@ func TestAcceptedSettings(t *testing.T) {
 	s := Settings()[0]
 	l.Values("record of format", s.encode(s.Default), 0, goldentest.ErrorOf(s.decode))
 	l.Add("%d bytes of a value", settingTextMax)
-	l.Check()
+	for line, version := range l.Check() {
+		if declared, ok := since[line]; ok && declared != version {
+			t.Errorf("%q is of cluster version %d, and its Since says %d", line, version, declared)
+		}
+	}
 }
 
 func TestAcceptedOperationsAndCounters(t *testing.T) {

@@ -44,13 +44,20 @@ func (p *PolicyRecord) HasPolicyOf(other *PolicyRecord) bool {
 	return p == other || bytes.Equal(p.encodedPolicy, other.encodedPolicy)
 }
 
+// succeed makes p the record that a writer puts in the place of previous.
+func (p *PolicyRecord) succeed(previous *PolicyRecord, writer uint64) error {
+	p.Sequence = previous.Sequence + 1
+	p.writers = append([]uint64{writer}, previous.writers[:min(len(previous.writers), policyWritersMax-1)]...)
+	return p.encode()
+}
+
 // encode sets the value. It returns auth.ErrTooLarge if the policy does not fit.
 func (p *PolicyRecord) encode() error {
 	policy, err := p.Policy.Encode()
 	if err != nil {
 		return err
 	}
-	b := codec.AppendUvarints([]byte{policyFormat}, p.Sequence, uint64(len(p.writers)))
+	b := p.head()
 	for _, id := range p.writers {
 		b = binary.BigEndian.AppendUint64(b, id)
 	}
@@ -98,12 +105,27 @@ func DecodePolicyRecord(value []byte) (*PolicyRecord, error) {
 
 // readCommand returns the command that reads the record for a caller that has p.
 func (p *PolicyRecord) readCommand() shard.Command {
-	return shard.Command{Kind: shard.KindGet, Key: PolicyKey()}
+	if p.Sequence == 0 {
+		return shard.Command{Kind: shard.KindGet, Key: PolicyKey()} // cluster version 5 may not be active
+	}
+	return shard.Command{Kind: shard.KindGetChanged, Key: PolicyKey(), Expect: p.stamp()}
 }
 
-// orNewer returns the record that has a value, which is p itself if that has not changed.
+// stamp returns the beginning of the value, which no other value has: the sequence number and the ID of the last write.
+func (p *PolicyRecord) stamp() []byte {
+	if p.Sequence == 0 {
+		return nil
+	}
+	return binary.BigEndian.AppendUint64(p.head(), p.writers[0])
+}
+
+func (p *PolicyRecord) head() []byte {
+	return codec.AppendUvarints([]byte{policyFormat}, p.Sequence, uint64(len(p.writers)))
+}
+
+// orNewer returns the record that has a value or a stamp, which is p itself if that has not changed.
 func (p *PolicyRecord) orNewer(value []byte) (*PolicyRecord, error) {
-	if bytes.Equal(value, p.value) {
+	if bytes.Equal(value, p.stamp()) || bytes.Equal(value, p.value) {
 		return p, nil
 	}
 	return DecodePolicyRecord(value)
@@ -184,9 +206,7 @@ func (w *policyWriter) propose() {
 		return
 	}
 	if err == nil {
-		next.Sequence = w.current.Sequence + 1
-		next.writers = append([]uint64{w.id}, w.current.writers[:min(len(w.current.writers), policyWritersMax-1)]...)
-		err = next.encode()
+		err = next.succeed(w.current, w.id)
 	}
 	if err != nil {
 		w.fail(err)

@@ -1,11 +1,14 @@
 package catalog
 
+import "fmt"
+
 // A meta shard is recovered from a replica that may have lagged. Its counters jump by more than
 // the lost replicas can have allocated, so no ID is allocated twice.
 const (
 	recoveredNodesJump      = 1_000
 	recoveredShardsJump     = 100_000
 	recoveredOperationsJump = 1_000_000
+	recoveredPolicyJump     = 1 << 40
 )
 
 // RecoveredCounters returns the counters' records after a recovery of the meta shard. get returns
@@ -30,4 +33,31 @@ func RecoveredCounters(get func(key []byte) ([]byte, error)) ([]Record, error) {
 		records = append(records, Record{Key: key, Value: encodeCounter(last + c.jump)})
 	}
 	return records, nil
+}
+
+// RecoveredPolicy returns the value of the PolicyRecord after a recovery of the meta shard: the newer of the replica's record and
+// its node's copy, with a revision above all that were lost. A replica may lag behind a change that has returned, but the copy of a
+// node that has answered does not. Either value is empty if there is no record, and the result is nil if both are.
+func RecoveredPolicy(record, nodeCopy []byte) ([]byte, error) {
+	newer, err := DecodePolicyRecord(record)
+	if err != nil {
+		return nil, err
+	}
+	copied, err := DecodePolicyRecord(nodeCopy)
+	if err != nil {
+		return nil, fmt.Errorf("the node's copy of %w", err)
+	}
+	if copied.Sequence > newer.Sequence {
+		newer = copied
+	}
+	if newer.Sequence == 0 {
+		return nil, nil
+	}
+	newer.Sequence += recoveredPolicyJump
+	newer.Policy.Revision += recoveredPolicyJump
+	if err = newer.encode(); err != nil { // the longer revision does not fit, and is less important than the recovery
+		newer.Policy.Revision -= recoveredPolicyJump
+		err = newer.encode()
+	}
+	return newer.value, err
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,6 +16,7 @@ import (
 // Names of settings. A name is never reused for something else, because its record stays in the
 // meta shard.
 const (
+	AuthTokenTTL       = "auth.token_ttl"
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
 	LogSlowRequests    = "log.slow_requests"
@@ -48,10 +50,14 @@ type Setting struct {
 	Default, Min, Max int64  // of a duration in nanoseconds
 	Off               bool   // 0 is allowed as well, and turns off what the setting is about
 	Doc               string // what the value is: one line, without a full stop
+	// Since is the cluster version that has introduced the setting; 0: version 1. An older node would ignore it.
+	Since clusterversion.Version
 }
 
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
+	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
+		Doc: "how long the token of a login is valid; tokens that exist keep their expiry"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,
 		Doc: "old versions that garbage collection removes per second on each node; 0 pauses it"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
@@ -99,6 +105,14 @@ func FindSetting(name string) (Setting, error) {
 		names = append(names, s.Name)
 	}
 	return Setting{}, &shard.InvalidError{Field: "setting", Reason: fmt.Sprintf("%q does not exist; there are %s", shorten(name), strings.Join(names, ", "))}
+}
+
+// CheckVersion returns an InvalidError unless a node with the given cluster versions may write the setting.
+func (s *Setting) CheckVersion(versions clusterversion.State) error {
+	if err := versions.Require(s.Since); err != nil {
+		return &shard.InvalidError{Field: s.Name, Reason: err.Error()}
+	}
+	return nil
 }
 
 // booleans has the texts of a boolean setting's values.
@@ -243,7 +257,8 @@ func (c *Catalog) ListSettings(done func([]SettingValue, error)) {
 }
 
 // SetSetting writes the value of a setting. If the name or the value is not allowed it returns an
-// InvalidError that says what is, and writes nothing. The last of several writers wins.
+// InvalidError that says what is, and writes nothing. The last of several writers wins. The caller
+// has called Setting.CheckVersion.
 func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) {
 	fail := func(err error) { done(SettingValue{}, err) }
 	s, err := FindSetting(name)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -34,6 +35,20 @@ func TestSettingsAreInOrderWithinTheirBoundsAndDocumented(t *testing.T) {
 				t.Errorf("%s: record %x of %d is read as %d, %v", s.Name, s.encode(v), v, got, err)
 			}
 		}
+	}
+}
+
+func TestSettingWaitsForItsClusterVersion(t *testing.T) {
+	old, _ := FindSetting(KVRetention)
+	s, _ := FindSetting(AuthTokenTTL)
+	for _, versions := range []clusterversion.State{{Newest: 5, Minimum: 1, Active: 1}, {Newest: 5, Minimum: 5, Active: 4}} {
+		err := s.CheckVersion(versions)
+		if !errors.As(err, new(*shard.InvalidError)) || !strings.Contains(err.Error(), "kiloraft upgrade finalize") || old.CheckVersion(versions) != nil {
+			t.Errorf("%+v: %v", versions, err)
+		}
+	}
+	if err := s.CheckVersion(clusterversion.State{Newest: 5, Minimum: 5, Active: 5}); err != nil {
+		t.Error(err)
 	}
 }
 
@@ -97,7 +112,7 @@ func TestSettingValues(t *testing.T) {
 		{SplitLoad, "9", `split.load cannot be "9": it is 0 or a whole number from 10 to 10000000`}, {SplitLoad, "-1", "0 or a whole number"},
 		{SplitSize, "63KiB", `split.size cannot be "63KiB": it is 0 or a number of bytes, like 500KiB, 64MiB or 2GiB, from 64KiB to 1TiB`}, {SplitSize, "-1", "0 or a number"},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
-		{"kv.nope", "1", `setting "kv.nope" does not exist; there are kv.drop_rate, kv.retention, log.slow_requests, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are kv.drop_rate"},
+		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, kv.drop_rate, kv.retention, log.slow_requests, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, kv.drop_rate"},
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
@@ -119,7 +134,7 @@ func TestSettingsAreDefaultsUntilSet(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	got := mustList(h, h.ListSettings)
-	if len(got) != len(settings) || got[0].Set || got[1].Name != KVRetention || got[1].Value != int64(5*time.Second) || !got[1].Set || got[1].Err != nil {
+	if len(got) != len(settings) || got[1].Set || got[2].Name != KVRetention || got[2].Value != int64(5*time.Second) || !got[2].Set || got[2].Err != nil {
 		t.Fatalf("%+v", got)
 	}
 	if record := h.kv.Get([]byte("\x01set/kv.retention")); !bytes.Equal(record, []byte("\x015s")) {
@@ -135,7 +150,7 @@ func TestSettingsOfAnotherVersion(t *testing.T) {
 	h.kv.Put(settingKey(KVRetention), []byte("\x0210m"))
 	got := mustList(h, h.ListSettings)
 	var invalid *shard.InvalidError
-	if len(got) != len(settings) || !errors.As(got[0].Err, &invalid) || !errors.Is(got[1].Err, shard.ErrMalformed) {
+	if len(got) != len(settings) || !errors.As(got[1].Err, &invalid) || !errors.Is(got[2].Err, shard.ErrMalformed) {
 		t.Fatalf("%+v", got)
 	}
 	for _, v := range got {

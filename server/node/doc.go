@@ -25,11 +25,14 @@
 // it leads the meta shard it runs the placement driver (placement.go), and completes the finalization
 // of an upgrade (finalize.go).
 //
+// It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
+// changes them, and makes the others follow (policy_change.go).
+//
 // A start is refused, and the process ends, if the node was decommissioned, or if its binary or its store is from
 // before a finalization. A store that is a copy, or that went back in time, stays refused (condemn.go).
 //
 // # Recovery
 //
 // A shard whose majority is lost for good is recovered offline, from the store of one
-// replica that remains (recover.go).
+// replica that remains (recover.go). That keeps the newest users and roles that the store has (recover_policy.go).
 package node

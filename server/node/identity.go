@@ -108,7 +108,7 @@ func stageAcceptLoss(e *storage.Engine, b *storage.Batch) (storage.Identity, err
 	id.Incarnation += forgottenStarts
 	b.PutIdentity(id)
 	b.DeleteLineage()
-	return id, nil
+	return id, stagePolicyLoss(e, b)
 }
 
 // randomClusterID returns a random UUID (version 4).

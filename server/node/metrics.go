@@ -57,6 +57,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"incoming_bytes", "Bytes of received raft messages that are not processed yet.", float64(host.IncomingBytes)},
 	}
 	all = append(all, n.watchGauges()...)
+	all = append(all, n.policyGauges()...)
 	if n.cfg.Gauges != nil {
 		all = append(all, n.cfg.Gauges()...)
 	}
@@ -72,6 +73,16 @@ func (n *Node) countDiffering() (count int) {
 		}
 	}
 	return count
+}
+
+func (n *Node) policyGauges() []Gauge {
+	view, valid := n.policy.View()
+	number := map[bool]float64{true: 1}
+	return []Gauge{
+		{"auth_enabled", "1 if authentication is on in the node's copy of the users and roles.", number[view.Policy().Enabled]},
+		{"auth_revision", "Revision of the node's copy of the users and roles.", float64(view.Policy().Revision)},
+		{"auth_stale", "1 if the meta shard has not confirmed the node's copy of the users and roles in time. The node then serves only admin and node certificates.", number[!valid]},
+	}
 }
 
 // watchGauges names a shard by a value. A label would make one series for each of thousands of shards.

@@ -179,7 +179,7 @@ func New(cfg Config) (*Node, error) {
 	})
 	n.disks = newDisks(n)
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
-	n.maintenance.settings = newSettings(n.store, &n.disks, cfg.Transport, n.driver, settings.changed, n.periodically, cfg.Logger)
+	n.maintenance.settings = newSettings(tunables{n.store, &n.disks, cfg.Transport, n.driver, n.policy}, settings.changed, n.periodically, cfg.Logger)
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,

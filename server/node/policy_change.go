@@ -28,12 +28,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	// policyWait is policyLease with a margin for clocks of different rates.
-	policyWait = policyLease + policyLease/6
-	// policyChangesMax bounds the changes that wait on a node for their commit.
-	policyChangesMax = 1024
-)
+// policyChangesMax bounds the changes that wait on a node for their commit.
+const policyChangesMax = 1024
 
 // errAskFirst ends the commit of a change that switches authentication on before the members were asked.
 var errAskFirst = errors.New("the members must be asked first")

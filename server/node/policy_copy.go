@@ -6,11 +6,11 @@ package node
 //
 // So with authentication on, a copy is a lease. The node reads the record every second, linearizably, and the copy is valid for
 // policyLease from the start of that read. The answer's arrival would not do: the process may have been paused before it. A
-// change waits a little longer than policyLease for a node that does not answer. Like leader leases, this trusts the rates of
+// change waits a little longer than that for a node that does not answer. Like leader leases, this trusts the rates of
 // clocks, and needs a clock that runs during a pause.
 //
-// With authentication off a copy never expires, so that a cluster without users does not depend on the meta shard for more than
-// it must. Therefore switching it on needs every node, and a node syncs its copy before it answers.
+// With authentication off a copy never expires, so that a cluster without users pays nothing for them, neither reads nor
+// availability. Therefore switching it on needs every node, and a node syncs its copy before it answers.
 //
 // A change asks only members. So a read makes a copy valid only if the node was a member before the read began:
 //
@@ -39,12 +39,18 @@ import (
 )
 
 const (
-	policyLease       = 3 * time.Second
+	// policyWait is how long a change waits for a silent node. policyLease, about 3 s, ends before that even if one clock is 8 % fast
+	// and the other 8 % slow.
+	policyWait        = 3500 * time.Millisecond
+	policyLease       = policyWait * 85 / 100
 	policyInterval    = time.Second // between reads, unless the copy never expires
 	policyReadTimeout = 2 * time.Second
 	policyBackoff     = 100 * time.Millisecond // after a read that failed, or a node that did not answer
 	// policyReadersMax bounds the calls of Read that wait.
 	policyReadersMax = 10_000
+
+	// firstTokenTTL holds until the node has read the setting, which may be far below its default.
+	firstTokenTTL = time.Minute
 
 	never time.Duration = math.MaxInt64
 )
@@ -92,7 +98,7 @@ type policyWaiter struct {
 func newPolicyCopy(n *Node) (*PolicyCopy, error) {
 	c := &PolicyCopy{node: n, env: n.cfg.Env, log: n.log, queue: n.cfg.Env.NewQueue("policy")}
 	c.catalog = catalog.New(n.router, c.env, c.queue)
-	c.tokenTTL.Store(int64(time.Hour))
+	c.setTokenTTL(firstTokenTTL)
 	value, found, err := n.cfg.Engine.PolicyCopy()
 	if err != nil {
 		return nil, err
@@ -137,8 +143,10 @@ func (c *PolicyCopy) Subscribe(f func()) {
 	c.subscribers = append(c.subscribers, f)
 }
 
-// TokenTTL returns how long a new token is valid.
+// TokenTTL returns how long a new token is valid: the setting auth.token_ttl.
 func (c *PolicyCopy) TokenTTL() time.Duration { return time.Duration(c.tokenTTL.Load()) }
+
+func (c *PolicyCopy) setTokenTTL(d time.Duration) { c.tokenTTL.Store(int64(d)) }
 
 // Read calls done with a view that has every change that was committed before the call. View returns that one or a later one from
 // then on. Read fails if the meta shard does not answer for 7 s.

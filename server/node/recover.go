@@ -211,6 +211,9 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 	for _, w := range counters {
 		b.PutUnversioned(w.Key, w.Value)
 	}
+	if err := stagePolicyRecovery(e, b, get); err != nil {
+		return err
+	}
 	value, err := get(revision.RecordKey())
 	if err != nil {
 		return err

@@ -29,12 +29,24 @@ type diskSettings interface {
 	SetFullSpace(percent int64)
 }
 
+// policySettings is implemented by *PolicyCopy.
+type policySettings interface{ setTokenTTL(d time.Duration) }
+
 // transportSettings is implemented by the node's transport.
 type transportSettings interface{ SetSnapshotRate(bytesPerSecond int64) }
 
 // placementSettings is implemented by *driver.Driver.
 type placementSettings interface {
 	Tune(change func(*driver.Tuning))
+}
+
+// tunables are the parts of a node that have settings.
+type tunables struct {
+	replicas  replicaSettings
+	disks     diskSettings
+	transport transportSettings
+	placement placementSettings
+	policy    policySettings
 }
 
 // settings reads the cluster's settings periodically and applies changes to this node. Its
@@ -52,7 +64,8 @@ type settings struct {
 // newSettings disables garbage collection until the settings are read, because the retention
 // may be longer than its default and collected versions are lost. Placement declares no node
 // dead until then either.
-func newSettings(replicas replicaSettings, disks diskSettings, transport transportSettings, placement placementSettings, list func(func([]catalog.SettingValue, error)), after func(time.Duration, func()), log *slog.Logger) *settings {
+func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)), after func(time.Duration, func()), log *slog.Logger) *settings {
+	replicas, disks, transport, placement := parts.replicas, parts.disks, parts.transport, parts.placement
 	retention, err := catalog.FindSetting(catalog.KVRetention)
 	if err != nil {
 		panic(err)
@@ -62,6 +75,7 @@ func newSettings(replicas replicaSettings, disks diskSettings, transport transpo
 	return &settings{
 		list: list, after: after, log: log,
 		setters: map[string]func(int64){
+			catalog.AuthTokenTTL:    func(v int64) { parts.policy.setTokenTTL(time.Duration(v)) },
 			catalog.KVRetention:     func(v int64) { disks.SetRetention(time.Duration(v)) },
 			catalog.KVDropRate:      replicas.SetGCRate,
 			catalog.LogSlowRequests: func(v int64) { replicas.SetSlowRequests(time.Duration(v)) },

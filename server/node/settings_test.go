@@ -52,6 +52,7 @@ type settingsTest struct {
 	*settings
 	recordedTuning
 	placed recordedPlacement
+	policy PolicyCopy
 	log    strings.Builder
 	stored []catalog.SettingValue
 	err    error
@@ -63,7 +64,7 @@ func newSettingsTest() *settingsTest {
 	f := &settingsTest{}
 	list := func(done func([]catalog.SettingValue, error)) { done(f.stored, f.err) }
 	later := func(d time.Duration, step func()) { f.next, f.delay = step, d }
-	f.settings = newSettings(&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
+	f.settings = newSettings(tunables{&f.recordedTuning, &f.recordedTuning, &f.recordedTuning, &f.placed, &f.policy}, list, later, slog.New(slog.NewTextHandler(&f.log, nil)))
 	return f
 }
 
@@ -108,6 +109,14 @@ func TestEverySettingReachesTheNode(t *testing.T) {
 	}
 	if len(f.setters) != len(catalog.Settings()) {
 		t.Errorf("%d settings have setters, want %d", len(f.setters), len(catalog.Settings()))
+	}
+}
+
+func TestTokenTTLFollowsItsSetting(t *testing.T) {
+	f := newSettingsTest()
+	f.refreshOnce(t, nil, storedValue(catalog.AuthTokenTTL, int64(5*time.Minute)))
+	if got := f.policy.TokenTTL(); got != 5*time.Minute {
+		t.Errorf("tokens are valid for %v", got)
 	}
 }
 

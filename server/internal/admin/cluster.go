@@ -17,6 +17,8 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 	}
 	v.joining = v.findJoining(joinAnswers(), slices.Contains(s.cfg.Join, s.cfg.Advertise))
 	r := v.status()
+	view, _ := s.cfg.Node.Policy().View()
+	r.AuthEnabled = view.Policy().Enabled
 	if !v.metaSilent {
 		s.addRevisions(ctx, r)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -33,6 +34,8 @@ type Config struct {
 // Node is the part of *node.Node that the service uses.
 type Node interface {
 	Address(shard.NodeID) string
+	ClusterVersions() clusterversion.State
+	Policy() *node.PolicyCopy
 	Addresses() map[shard.NodeID]string
 	Report(node.ReportQuery) *pb.NodeReportResponse
 	Explain(q node.ReportQuery, report *pb.NodeReportResponse, done func(*pb.NodeReportResponse))

@@ -25,6 +25,13 @@ func (s *Service) ListSettings(ctx context.Context, _ *pb.ListSettingsRequest) (
 
 // SetSetting writes a setting to the meta shard. All nodes apply it within seconds.
 func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.SetSettingResponse, error) {
+	setting, err := catalog.FindSetting(q.Name)
+	if err == nil {
+		err = setting.CheckVersion(s.cfg.Node.ClusterVersions())
+	}
+	if err != nil {
+		return nil, err
+	}
 	v, err := await.MetaWrite(ctx, func(done func(catalog.SettingValue, error)) {
 		s.cfg.Catalog.SetSetting(q.Name, q.Value, done)
 	})

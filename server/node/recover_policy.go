@@ -1,0 +1,42 @@
+package node
+
+import (
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// stagePolicyRecovery keeps a recovery of the meta shard from bringing back revoked rights, or from switching authentication off.
+// get reads the replica's records. Changes that wait in its log expect the earlier value, and so have no effect.
+func stagePolicyRecovery(e *storage.Engine, b *storage.Batch, get func(key []byte) ([]byte, error)) error {
+	record, err := get(catalog.PolicyKey())
+	if err != nil {
+		return err
+	}
+	copied, _, err := e.PolicyCopy()
+	if err != nil {
+		return err
+	}
+	if planted.On(planted.RecoverOpens) {
+		copied = nil
+	}
+	value, err := catalog.RecoveredPolicy(record, copied)
+	if err == nil && value != nil {
+		b.PutUnversioned(catalog.PolicyKey(), value)
+	}
+	return err
+}
+
+// stagePolicyLoss is for a store that may have lost writes. It removes a copy with authentication off, which the node would trust
+// at its start although it may have confirmed a later one.
+func stagePolicyLoss(e *storage.Engine, b *storage.Batch) error {
+	value, found, err := e.PolicyCopy()
+	if err != nil || !found {
+		return err
+	}
+	copied, err := catalog.DecodePolicyRecord(value)
+	if err == nil && !copied.Policy.Enabled {
+		b.DeletePolicyCopy()
+	}
+	return err
+}
