@@ -172,5 +172,6 @@ func Bugs() []Bug {
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
-		OldStoreAdmitted}
+		OldStoreAdmitted,
+		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }

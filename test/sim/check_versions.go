@@ -114,6 +114,8 @@ func (ck *Checker) checkVersionWrite(position opPosition, c *shard.Command, res 
 	switch {
 	case bytes.Equal(c.Key, catalog.VersionKey()):
 		ck.checkVersionRecord(c.Value)
+	case bytes.Equal(c.Key, catalog.PolicyKey()):
+		ck.checkPolicyRecord(c.Value)
 	case router.NodeSpan().Contains(c.Key):
 		record, err := router.DecodeNodeRecord(c.Value)
 		ck.check(err)

@@ -35,6 +35,7 @@ type Checker struct {
 	compaction       compactionLog
 	coverage         coverage
 	versions         versionLog
+	policy           policyLog
 	splits           map[shard.ID]logIndex // children, and where the split is logged
 	corruptNode      string                // the node with a flipped bit on its disk
 	corruptionsFound int                   // times that the corruption was detected
@@ -83,7 +84,7 @@ type shardOnNode struct {
 func NewChecker(loop *Loop, trace *Trace) *Checker {
 	return &Checker{loop: loop, trace: trace, leaders: make(map[shardTerm]shard.ReplicaID), logs: make(map[shard.ID]map[uint64]*appliedEntry),
 		states: make(map[logIndex]firstReport), contents: make(map[logIndex]firstReport), durableIndex: make(map[replicaOnNode]uint64),
-		writes: newWriteLog(), versions: newVersionLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
+		writes: newWriteLog(), versions: newVersionLog(), policy: newPolicyLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
 		promises: promises{votes: make(map[voteKey]shard.ReplicaID), last: make(map[replicaKey]promised)}}
 }
 

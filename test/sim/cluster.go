@@ -32,6 +32,7 @@ type Cluster struct {
 	gc                 GCConfig
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
+	hasPolicy          bool                   // see Config.Policy
 	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested
 	manualMoves        bool                   // the nemesis changes memberships besides placement
 	descriptors        []shard.Descriptor     // initial ones, in order of ID and of span

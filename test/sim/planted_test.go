@@ -16,6 +16,8 @@ const wrongResult = "a result is none of|not linearizable|do not follow real tim
 
 const tooNew = "an operation of cluster version"
 
+const oldPolicy = "holds a valid copy"
+
 const wrongCount = "a count differs from a walk"
 
 const wrongEvents = "a watch contradicts the logs"
@@ -107,6 +109,12 @@ var plantedBugs = []struct {
 	{planted.RecoveryLowersVersion, 1, "no version falls", "until the record is back", "", "RecoverOlderRecord"},
 	{planted.JoinerAtNewest, 1, "every node can go back", "is raised to", "", "MixedFounders"},
 	{planted.OldStoreAdmitted, 1, "no vote of a store that went back", "went back in time", "", "DiskGoesBackAfterFinalize"},
+	{planted.RevokedRootWrites, 1, "only root changes the policy", "its caller is not root", "", "RevokedRootWrites"},
+	{planted.LeaseFromAnswer, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodePaused"},
+	{planted.StaleServes, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodeCutOff"},
+	{planted.ReturnsEarly, 1, "a revocation holds on every node", oldPolicy, "", "RevokeWithNodeCutOff"},
+	{planted.EnableSkipsNode, 1, "authentication is on at every node", "serves with authentication off", "", "EnableWithNodeDown"},
+	{planted.RecoverOpens, 1, "authentication is on at every node", "has switched authentication off", "", "RecoverKeepsPolicy"},
 }
 
 var onlyFlag = flag.String("sim.only", "", "plant only bugs whose names contain this")

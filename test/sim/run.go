@@ -37,6 +37,9 @@ type Config struct {
 	// clusterversion.Newest, or older ones with the fault UpgradeNodes.
 	Binaries []clusterversion.Version
 
+	// Policy lets the nodes follow the cluster's users and roles. Without a Scenario these are changed at random.
+	Policy bool
+
 	// Scenario replaces the random faults. It is called once, when the clients start, and
 	// schedules what is to happen.
 	Scenario func(*Scenario)
@@ -166,6 +169,7 @@ type run struct {
 	checker  *Checker
 	cluster  *Cluster
 	workload *Workload
+	policy   *policyWorkload
 	nemesis  *Nemesis
 	script   *Script // of the scenario; may be nil
 }
@@ -225,6 +229,7 @@ func newRun(cfg Config) (*run, error) {
 		r.cluster.net.eventsRefusedPerMille = []int{0, 0, 30}[r.loop.rand.IntN(3)]
 	}
 	r.workload = NewWorkload(r.cluster, workload)
+	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
 	r.nemesis.splitInterval = r.cfg.Duration / shardsMax
 	return r, nil
@@ -296,6 +301,9 @@ func (r *run) work() error {
 		r.cfg.Scenario(&Scenario{r})
 	} else {
 		r.nemesis.Start()
+		if r.cfg.Policy {
+			r.policy.start()
+		}
 	}
 	if r.script != nil {
 		return r.script.play()
@@ -329,7 +337,7 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
-	err = r.await(r.cluster.WhyNotConverged, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag)
+	err = r.await(r.cluster.WhyNotConverged, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err
 	}

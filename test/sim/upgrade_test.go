@@ -52,6 +52,7 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"BundlesAfterFinalize": {bundlesAfterFinalize, func(cfg *Config) {
 		cfg.Binaries, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.Watchers = []clusterversion.Version{clusterversion.V3}, 24, 20, 1
 	}},
+	"UsersAfterFinalize":     {usersAfterFinalize, func(cfg *Config) { cfg.Binaries, cfg.Policy = []clusterversion.Version{clusterversion.V4}, true }},
 	"GoesBackDuringFinalize": {script: goesBackDuringFinalize},
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)

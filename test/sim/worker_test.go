@@ -59,9 +59,13 @@ func TestWorker(t *testing.T) {
 	}
 }
 
+// seedsWithoutPolicy are the first seeds, which TestSeeds and the planted bugs use. One in four later ones changes users and roles.
+const seedsWithoutPolicy = 60
+
 func runJob(t *testing.T, j *job) (r result, err error) {
 	plant(j.Bug)
 	cfg := config(t, j.Seed)
+	cfg.Policy = j.Seed > seedsWithoutPolicy && j.Seed%4 == 0
 	if j.Scenario != "" {
 		cfg = scenarioConfig(t, j.Seed, j.Scenario)
 	}

@@ -1,0 +1,327 @@
+package sim
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// policyScenarios run on three nodes of today's version, and on as many more as they need to join.
+var policyScenarios = map[string]struct {
+	script  func(upgrade)
+	joiners int
+}{
+	"RevokeWithNodeCutOff": {script: revokeWithNodeCutOff},
+	"RevokeWithNodePaused": {script: revokeWithNodePaused},
+	"RevokedRootWrites":    {script: revokedRootWrites},
+	"EnableWithNodeDown":   {script: enableWithNodeDown},
+	"RestartWithoutMeta":   {script: restartWithoutMeta},
+	"JoinDuringEnable":     {script: joinDuringEnable, joiners: 2},
+	"RecoverKeepsPolicy":   {script: recoverKeepsPolicy},
+	"LargestPolicy":        {script: largestPolicy},
+}
+
+// policyUnderFaults is the name of runs with random faults and random changes of the policy.
+const policyUnderFaults = "PolicyUnderFaults"
+
+func policyConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
+	cfg := config(t, seed)
+	cfg.Policy = true
+	s, scripted := policyScenarios[scenario]
+	if scripted {
+		cfg.Nodes, cfg.UserShards, cfg.Bootstrap, cfg.GC = 3+s.joiners, 1, new(s.joiners > 0), &GCConfig{}
+		cfg.Workload = &WorkloadConfig{Clients: 1, Concurrent: 1, Keys: 2, ValueBytes: 40, Think: time.Second, RawClientInterval: time.Second}
+		cfg.Scenario = Scripted(func(script *Script) {
+			u := upgrade{script, script.run.cluster, &script.run.checker.versions}
+			s.script(u)
+			u.setSetting(catalog.PlacementPaused, "false")
+		})
+	}
+	return cfg, scripted || scenario == policyUnderFaults
+}
+
+func TestPolicyScenarios(t *testing.T) {
+	names := append(slices.Sorted(maps.Keys(policyScenarios)), policyUnderFaults)
+	if raceDetector {
+		names = names[:1]
+	}
+	for _, name := range names {
+		t.Run(name, func(t *testing.T) { runSeed(t, scenarioConfig(t, firstSeed, name)) })
+	}
+}
+
+// revokeWithNodeCutOff also has the slowest clock on the node that is cut off, and the fastest on the one that waits for it.
+func revokeWithNodeCutOff(u upgrade) {
+	called, cutOff := u.nodes[0], u.nodes[2]
+	called.clockRate, cutOff.clockRate = exactClockRate+clockDriftMaxPPM, exactClockRate-clockDriftMaxPPM
+	u.restart(called, called.binary)
+	u.restart(cutOff, cutOff.binary)
+	u.enableWithLeader(called)
+	u.requireQuickChange(called, revokeRoot("ann"))
+
+	u.awaitPolicyAnswer(cutOff)
+	u.isolate(cutOff)
+	u.requireChange(called, revokeRoot("bob"))
+	u.Require(!hasValidCopy(cutOff), "the node that is cut off is not stale")
+
+	told := false
+	cutOff.node.Policy().Subscribe(func() { told = hasValidCopy(cutOff) })
+	u.net.Heal()
+	u.Until("the node serves again, and has said so", func() bool { return told })
+}
+
+// revokeWithNodePaused pauses a node that has the answer to its read, and has not looked at it.
+func revokeWithNodePaused(u upgrade) {
+	called, paused := u.nodes[0], u.nodes[2]
+	u.enableWithLeader(called)
+	u.awaitPolicyAnswer(paused)
+	release := u.PauseIsolated(paused)
+	u.requireChange(called, revokeRoot("ann"))
+	release()
+	u.Sleep(time.Second)
+}
+
+// revokedRootWrites lets a user call a node that has not heard of the user's revocation.
+func revokedRootWrites(u upgrade) {
+	called, unaware := u.nodes[0], u.nodes[2]
+	u.enableWithLeader(u.nodes[1])
+	u.awaitPolicyAnswer(unaware)
+	u.Partition(called.Name, unaware.Name, time.Second)
+	u.beginChange(called, auth.Root, revokeRoot("ann"))
+	u.Until("the revocation is committed", func() bool { return !u.checker.policy.record.Policy.User("ann").HasRole(auth.Root) })
+	err := u.beginChange(unaware, "ann", grantRoot("ann"))()
+	u.Require(errors.Is(err, rpctypes.ErrGRPCPermissionDenied), "the change of a revoked root returns %v", err)
+}
+
+func enableWithNodeDown(u upgrade) {
+	called, silent := u.nodes[0], u.nodes[2]
+	requireUnavailable := func(err error, outcome string) {
+		u.Require(status.Code(err) == codes.Unavailable && strings.Contains(err.Error(), outcome) &&
+			strings.Contains(err.Error(), "node 3 (n3:7400) does not answer; start each or remove it with `kiloraft node decommission`"), "the change returns %v", err)
+	}
+	u.leadWithAllValid(called)
+	silent.Crash(false, 0)
+	u.requireChange(called, grantRoot("ann"))
+	requireUnavailable(u.beginChange(called, auth.Root, u.enable())(), "authentication stays off")
+	silent.Start()
+	u.leadWithAllValid(called)
+
+	outcome := u.beginChange(called, auth.Root, u.enable())
+	u.Until("authentication is on", func() bool { return u.checker.policy.record.Policy.Enabled })
+	u.isolate(silent)
+	requireUnavailable(outcome(), "the change is made")
+	requireUnavailable(u.beginChange(u.nodes[1], auth.Root, u.enable())(), "the change is made")
+	requireUnavailable(u.beginChange(called, auth.Root, revokeRoot("ann"))(), "the change is made")
+
+	u.net.Heal()
+	u.Until("the node has caught up by itself", func() bool { return u.whyPolicyLags() == "" })
+	u.requireChange(called, u.enable())
+	silent.Crash(false, 0)
+	u.requireChange(called, u.enable()) // it is confirmed
+}
+
+func restartWithoutMeta(u upgrade) {
+	n := u.nodes[2]
+	u.leadWithAllValid(u.nodes[0])
+	for _, edit := range []func(*auth.Policy) error{nil, u.enable(), disable} {
+		if edit != nil {
+			u.requireChange(u.nodes[0], edit)
+		} else {
+			u.Sleep(time.Second) // nobody has waited for the sync of the first copy
+		}
+		want := u.checker.policy.record.Policy
+		for _, each := range u.nodes {
+			each.Crash(false, 0)
+		}
+		n.Start()
+		u.Until("the node has started", n.Serving)
+		for range 2 {
+			view, valid := n.node.Policy().View()
+			u.Require(view.Policy().Revision == want.Revision && valid != want.Enabled,
+				"authentication is on: %v; the node has revision %d of %d, valid: %v", want.Enabled, view.Policy().Revision, want.Revision, valid)
+			u.Sleep(2 * time.Second)
+		}
+		u.nodes[0].Start()
+		u.nodes[1].Start()
+		u.leadWithAllValid(u.nodes[0])
+	}
+}
+
+// joinDuringEnable has a node that was admitted before and registers afterwards, in its second incarnation, and one that registers
+// while the members are asked.
+func joinDuringEnable(u upgrade) {
+	called, slow, fresh := u.nodes[0], u.nodes[3], u.nodes[4]
+	slow.Crash(false, 0)
+	fresh.Crash(false, 0)
+	u.Until("all shards have three voters", func() bool {
+		return len(u.shards()) > 0 && !slices.ContainsFunc(u.shards(), func(d shard.Descriptor) bool { return !hasEnoughVoters(&d) })
+	})
+	u.leadWithAllValid(called)
+	slow.Start()
+	u.Until("the node is admitted", slow.Serving)
+	slow.Crash(true, 0)
+
+	fresh.Start()
+	u.Until("the node is admitted", fresh.Serving)
+	u.Pause(fresh, u.loop.between(0, 20*time.Millisecond))
+	u.requireChange(called, u.enable())
+	slow.Start()
+	u.Until("all nodes serve users", func() bool { return slow.Serving() && u.whyPolicyLags() == "" })
+}
+
+// recoverKeepsPolicy recovers the meta shard from a replica that lags behind a change which has returned. It does that on an image
+// of the disk, because the checker allows no log to fork.
+func recoverKeepsPolicy(u upgrade) {
+	called, lagging := u.nodes[0], u.nodes[2]
+	u.leadWithAllValid(called)
+	lagging.env.Slow(roundQueues[0], 1000*time.Hour)
+	u.requireChange(called, u.enable())
+	want := u.checker.policy.record.Policy.Revision
+	lagging.Crash(false, 0)
+	own := lagging.disk.mem.CrashClone(vfs.CrashCloneCfg{})
+
+	var before, after *catalog.PolicyRecord
+	u.changeStore(lagging, func(e *storage.Engine) error {
+		before = u.storedPolicy(e)
+		plans, err := node.PlanRecovery(e, u.loop.NewEnv("operator", exactClockRate), []shard.NodeID{u.nodes[0].ID, u.nodes[1].ID})
+		err = errors.Join(err, node.Recover(e, plans, func() {}))
+		after = u.storedPolicy(e)
+		return err
+	})
+	u.Require(!before.Policy.Enabled, "the replica does not lag")
+	u.Require(after.Policy.Enabled && after.Policy.Revision > want, "the recovery has switched authentication off, or kept the revision")
+	lagging.disk.replace(own)
+}
+
+// largestPolicy fills the record. Then a change sends two such values in one command.
+func largestPolicy(u upgrade) {
+	called := u.nodes[0]
+	u.enableWithLeader(u.nodes[1])
+	addHash := func(user string, bytes int) func(*auth.Policy) error {
+		return func(next *auth.Policy) error { return next.AddUser(user, make([]byte, bytes), false) }
+	}
+	u.requireChange(called, addHash("large", auth.RecordBytesMax-200))
+	u.requireChange(called, revokeRoot("ann"))
+	err := u.beginChange(called, auth.Root, addHash("more", 200))()
+	u.Require(errors.Is(err, auth.ErrTooLarge), "a change beyond the limit returns %v", err)
+	u.restart(called, called.binary)
+}
+
+// usersAfterFinalize is an upgrade from the last version without users. Until its end a node stores nothing about them, and serves
+// without the meta shard.
+func usersAfterFinalize(u upgrade) {
+	called := u.nodes[0]
+	u.roll(newBinary, u.nodes[:2]...)
+	err := u.beginChange(called, auth.Root, u.enable())()
+	u.Require(status.Code(err) == codes.FailedPrecondition && strings.Contains(err.Error(), "kiloraft upgrade finalize"), "a change beside an old node returns %v", err)
+	u.restart(u.nodes[2], newBinary)
+	u.Until("the node has started", u.nodes[2].Serving)
+	u.Require(hasValidCopy(u.nodes[2]), "an upgraded node waits for the meta shard")
+	requireCopies := func(want bool) {
+		u.Sleep(2 * time.Second)
+		for _, n := range u.nodes {
+			_, stored, err := n.engine.PolicyCopy()
+			u.Require(stored == want && err == nil, "%s has stored a copy: %v, %v", n.Name, stored, err)
+		}
+	}
+	requireCopies(false)
+	u.roll(clusterversion.V4, called)
+	u.roll(newBinary, called)
+	u.finalize()
+	requireCopies(true)
+	u.requireChange(called, u.enable())
+}
+
+func hasValidCopy(n *Node) bool {
+	_, valid := n.node.Policy().View()
+	return valid
+}
+
+func (u upgrade) enable() func(*auth.Policy) error { return u.run.policy.enable() }
+
+// leadWithAllValid pauses placement until the scenario ends. It returns when a node leads all shards and every node that is up has a valid copy.
+func (u upgrade) leadWithAllValid(leader *Node) {
+	u.Until("all nodes have valid copies", func() bool {
+		return !slices.ContainsFunc(u.nodes, func(n *Node) bool { return n.Up() && (!n.Serving() || !hasValidCopy(n)) })
+	})
+	u.setPaused("true")
+	u.leadAll(leader)
+}
+
+func (u upgrade) enableWithLeader(leader *Node) {
+	u.leadWithAllValid(leader)
+	u.requireQuickChange(leader, u.enable())
+}
+
+// beginChange returns a function that waits for the outcome.
+func (u upgrade) beginChange(n *Node, caller string, edit func(*auth.Policy) error) (outcome func() error) {
+	var err error
+	returned := false
+	u.run.policy.change(n, caller, edit, func(e error) { returned, err = true, e })
+	return func() error {
+		u.Until("the change returns", func() bool { return returned })
+		return err
+	}
+}
+
+func (u upgrade) requireChange(n *Node, edit func(*auth.Policy) error) {
+	err := u.beginChange(n, auth.Root, edit)()
+	u.Require(err == nil, "a change of the policy returns %v", err)
+}
+
+// requireQuickChange is requireChange for a cluster whose nodes all answer, so that no timer is waited for.
+func (u upgrade) requireQuickChange(n *Node, edit func(*auth.Policy) error) {
+	began := u.loop.Now()
+	u.requireChange(n, edit)
+	u.Require(u.loop.Now()-began < 300*time.Millisecond, "a change of the policy takes %v", u.loop.Now()-began)
+}
+
+// awaitPolicyAnswer returns when the answer to a node's periodic read waits in its queue. That step follows soon after the read's own.
+func (u upgrade) awaitPolicyAnswer(n *Node) {
+	u.Sleep(time.Second)
+	queued := func() bool {
+		return slices.ContainsFunc(u.loop.events, func(e *event) bool { return e.env == n.env && e.name == "policy" })
+	}
+	for {
+		u.Until("a step waits", queued)
+		u.Until("it has run", func() bool { return !queued() })
+		ran := u.loop.Now()
+		if u.Until("another step waits", queued); u.loop.Now()-ran < 100*time.Millisecond {
+			return
+		}
+	}
+}
+
+func (u upgrade) isolate(n *Node) {
+	for _, other := range u.nodes {
+		if other != n {
+			u.net.Block(n.Name, other.Name)
+			u.net.Block(other.Name, n.Name)
+		}
+	}
+}
+
+// storedPolicy returns the record in a store's replica of the meta shard.
+func (u upgrade) storedPolicy(e *storage.Engine) *catalog.PolicyRecord {
+	v := e.NewView()
+	value, _, _, err := v.Get(catalog.PolicyKey(), shard.MaxRevision)
+	record, decodeErr := catalog.DecodePolicyRecord(slices.Clone(value))
+	err = errors.Join(err, decodeErr, v.Close())
+	u.Require(err == nil, "reading the policy: %v", err)
+	return record
+}
