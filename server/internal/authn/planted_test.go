@@ -1,0 +1,19 @@
+//go:build planted
+
+package authn
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.RoleByHeader, Test: TestOnlyTheInsecurePortReadsTheRoleHeader},
+		{Bug: planted.WatchSurvives, Test: TestOpenCallsEndWhenTheyLoseARight},
+		{Bug: planted.TokenOutlivesPassword, Test: TestTokensEnd},
+		{Bug: planted.CacheBeforeBucket, Test: TestCacheIsBehindTheBucket},
+	})
+}
