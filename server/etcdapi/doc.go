@@ -14,11 +14,11 @@
 //
 // # A call
 //
-//	call.go         checks the caller's role, and runs the steps below
+//	call.go         asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
 //	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
 //	authorize.go    checks the caller's rights to the keys that it names
 //	call_stream.go  does so for each request of a stream
-//	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth.go
+//	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
 //	                watch_share.go lets watches of the same keys share their work
 //	message.go      encodes the response, which counts until it has left
