@@ -59,6 +59,7 @@ func startAuthNode(t *testing.T) *authNode {
 	createCluster(t, &n.config, 1)
 	n.start()
 	t.Cleanup(func() { n.stop() })
+	finalizeSingleNode(ctx, n.connect(certs.Admin))
 	n.admin = etcdserverpb.NewAuthClient(n.connect(certs.Admin))
 	return n
 }
