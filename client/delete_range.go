@@ -21,7 +21,7 @@ type DeleteRangeResult struct {
 // shard.DeleteRangeMax keys are removed atomically, at one revision. More keys are removed from start to end
 // in pieces of that size. Each piece is atomic, takes effect once, and has a revision of its own. A key that is
 // written meanwhile may be removed or not. After an error the result says how far it got; repeating the call
-// is harmless.
+// is harmless. A user needs the permission to read and to write the range.
 func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...CallOption) (DeleteRangeResult, error) {
 	res, err := c.deleteRange(ctx, start, end, opts)
 	if err != nil {

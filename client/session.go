@@ -227,6 +227,8 @@ func (all *sessions) keepAliveEnded(batch []*Session, sent time.Duration, leases
 		case s.err != nil:
 		case errors.Is(err, ErrClosed):
 			s.end(ErrClosed)
+		case errors.Is(err, ErrDenied):
+			s.end(fmt.Errorf("%w: %w", ErrSessionLost, err))
 		case err != nil || len(leases) != len(batch):
 			s.scheduleKeepAlive(now+keepAliveGrid, now)
 		case leases[i].TTL != s.ttl: // 0, or that of a later lease with this ID

@@ -128,6 +128,7 @@ func (w *Watcher) From() Revision { return w.from }
 
 // Next waits for events, or for progress that was requested. An error ends the watch, and later calls return it again:
 //   - a CompactedError if the watch began before the retention, or has fallen behind it;
+//   - a DeniedError if the user may not read all its keys, or has lost that right;
 //   - the cause of the watch's context, or ErrClosed if the watcher or the client was closed;
 //   - an InvalidError if the client has more than about 120,000 watches on one node. A watch counts once for each shard.
 func (w *Watcher) Next() (WatchResponse, error) {

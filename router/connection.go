@@ -3,6 +3,7 @@ package router
 import (
 	"cmp"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"slices"
@@ -189,7 +190,7 @@ func (r *Router) handshakeReceived(conn *connection, h shard.ServerHandshake) {
 		r.refresh()
 		return
 	}
-	conn.accepted = true
+	conn.accepted, r.loginError = true, nil
 	r.pathWorks(conn)
 	n.mu.Lock()
 	conn.newest = h.NewestRevision
@@ -231,6 +232,9 @@ func (r *Router) disconnect(conn *connection, cause error) {
 	queued := n.takeQueuedLocked()
 	n.mu.Unlock()
 
+	if errors.Is(cause, ErrLoginFailed) {
+		r.loginError = cause
+	}
 	r.pathFailed(conn, cause)
 	n.failures++
 	n.failedAt = r.now

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"errors"
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -114,6 +115,12 @@ func (r *Router) scanDirectory(cmd shard.Command, done func(shard.Result, error)
 // Requests for it then take a detour to the shard before the key, whose node may know more.
 // Others in the same gap back off.
 func (r *Router) lookupEnded(l *lookup, rows []shard.Row, err error) {
+	if errors.Is(err, shard.ErrDenied) { // the caller is no user, and would be denied everywhere
+		for q := r.unrouted.pop(); q != nil; q = r.unrouted.pop() {
+			r.finish(q, shard.Result{}, err)
+		}
+		return
+	}
 	var e DirectoryRecord
 	if err == nil && len(rows) > 0 {
 		e, err = r.cacheRecord(&rows[0])

@@ -129,7 +129,7 @@ func (r *Router) infoReceived(address string, info Info, err error) {
 	if errors.As(err, &denied) {
 		d.denied++
 	}
-	if r.cfg.DeniedIsFinal && !r.ready && d.denied == d.asked {
+	if r.cfg.DeniedIsFinal && !r.ready && (d.denied == d.asked || errors.Is(err, ErrLoginFailed)) {
 		r.fatal = err
 		r.failUnready()
 		return

@@ -34,6 +34,11 @@ func (r *Router) dispatch(q *Request) {
 		return
 	}
 	n, replica := r.chooseReplica(q, route)
+	if n == nil && r.loginError != nil && q.backoffs > 0 {
+		// No node takes the password. Not before a backoff: a lookup must not end within askDirectory.
+		r.finish(q, shard.Result{}, r.loginError)
+		return
+	}
 	if n == nil {
 		// Every replica's node is unknown or does not answer. If that lasts, the shard may
 		// have left them all, and only the directory knows where it is.

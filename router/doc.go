@@ -105,6 +105,13 @@
 // has the node behind an endpoint relay its connections, and returns to direct ones when they work
 // (relay.go). An operation that gives up says which nodes its shard lacks (obstacle.go).
 //
+// # Users
+//
+// The Dialer says who calls; package internal/login adds a user's token to its connections. The router cuts ranges at the ends of
+// shards and never widens them, so it needs no right that its caller's request does not need. A DeniedError ends a request at
+// once. If an earlier attempt of a write may have taken effect, the error is also shard.ErrUndetermined. A node ends the stream of
+// a user who loses a right. Its requests and subscriptions are sent again like those of any lost stream, and checked anew.
+//
 // # Records
 //
 // The directory and the nodes' records are records of the system keyspace. Package

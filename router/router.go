@@ -87,6 +87,7 @@ type Router struct {
 	cluster    shard.ClusterID
 	ready      bool  // the cluster and its meta shard are known
 	fatal      error // ends every request
+	loginError error // ErrLoginFailed, if that has ended a stream and none was accepted since
 	routes     *Cache
 	nodes      map[shard.NodeID]*node
 	streams    uint64      // number of the last stream

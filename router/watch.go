@@ -92,8 +92,8 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 // not be called again before done.
 //
 // An error ends the watch: a shard.CompactedError, an InvalidError if a node has too many watches of this router, an
-// error of a replica whose disk fails, that of Meter, the cause of Cancel, or ErrClosed. The watch outlasts all other
-// failures.
+// error of a replica whose disk fails, a DeniedError, that of Meter, the cause of Cancel, or ErrClosed. The watch outlasts
+// all other failures.
 func (w *Watch) Next(done func(events []shard.Event, closed shard.Revision, err error)) {
 	if !w.park(done) && !w.post(func() { w.next = done }) {
 		done(nil, 0, ErrClosed)

@@ -122,6 +122,11 @@ const (
 	GatewayAsNode               Bug = "gateway-as-node: JSON calls have the node's identity"
 	CrossSitePut                Bug = "cross-site-put: the Origin is not checked"
 	ReboundHost                 Bug = "rebound-host: a browser's Host is not checked"
+	SystemScan                  Bug = "system-scan: clients read all system records"
+	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
+	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
+	SessionTaken                Bug = "session-taken: a client supersedes a node"
+	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
 	ClientPassesGate            Bug = "client-passes-gate: commands are not gated"
 	ApplyReadsGate              Bug = "apply-reads-gate: the node's version is applied"
@@ -171,6 +176,7 @@ func Bugs() []Bug {
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		GatewayAsNode, CrossSitePut, ReboundHost,
+		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}

@@ -10,7 +10,7 @@
 //
 //	store := replica.NewStore(replica.Config{ … })
 //	host, err := raftgroup.NewHost(raftgroup.Config{NewMachine: store.NewMachine, … })
-//	stream, err := store.OpenStream(session, number, trusted)
+//	stream, err := store.OpenUserStream(session, number, caller)
 //	stream.Execute(request, func(response shard.Response) { … })
 //
 // Nothing blocks: replies and the callbacks of Config run on the steps of raft groups, and must
@@ -24,6 +24,7 @@
 // In the order of its steps:
 //
 //	execute.go:       Store.execute             decode the command
+//	permit.go:        Store.permit              check a client's command against its user's rights (rights.go)
 //	execute.go:       Store.admit               check leader, epoch, term and span
 //	write.go:         Store.write               take the budget, register on the stream
 //	allocate.go:      revisionAllocator.add     wait for the next batch of writes
@@ -77,6 +78,8 @@
 //
 // # Invariants
 //
+//   - A client's command is checked against its user's rights before anything is read. A kind without a rule needs root.
+//   - A client never supersedes the open stream of a node, and a user only its own, unless it is root (sessions.go).
 //   - A write is proposed in the term that its attempt is meant for, or never. Apply refuses a
 //     revision that is not above the shard's last one, and an epoch that is not current, alike on
 //     every replica.

@@ -100,5 +100,11 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.ClosedDuringAllocation, Test: TestCloseWaitsForOwnWrites},
 		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
 		{Bug: planted.BlindDelete, Test: TestDeleteLeased},
+
+		{Bug: planted.SystemScan, Test: TestUsersReadOnlyPublicRecords},
+		{Bug: planted.DeleteRangeUnread, Test: TestEveryKindNeedsItsRight},
+		{Bug: planted.ElseUnchecked, Test: TestEveryKindNeedsItsRight},
+		{Bug: planted.SessionTaken, Test: TestWhoSupersedesAStream},
+		{Bug: planted.SessionOfUserTaken, Test: TestWhoSupersedesAStream},
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -50,6 +51,9 @@ func authorize(rights *auth.Rights, c *shard.Command) error {
 	case shard.KindPut, shard.KindDelete:
 		return requireKeys(rights, auth.Write, c.Key, nil)
 	case shard.KindDeleteRange:
+		if planted.On(planted.DeleteRangeUnread) {
+			return requireKeys(rights, auth.Write, c.Start, c.End)
+		}
 		return requireKeys(rights, auth.ReadWrite, c.Start, c.End) // Result.Resume is a key of the range
 	case shard.KindBatch:
 		return authorizeBatch(rights, c)
@@ -79,6 +83,9 @@ func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
 			if err := requireKeys(rights, access, ops[i].Key, ops[i].End); err != nil {
 				return err
 			}
+		}
+		if planted.On(planted.ElseUnchecked) {
+			break
 		}
 	}
 	return nil

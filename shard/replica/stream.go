@@ -1,14 +1,8 @@
 package replica
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
-	"slices"
 	"sync"
-	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 )
@@ -36,55 +30,6 @@ type Stream struct {
 	onNewest func(newest shard.Revision)
 }
 
-// sessions finds the newest stream of each session, until it is closed and all its writes have
-// a reply. The sessions of nodes are apart from those of clients. A session's number is no secret,
-// and a client that names a node's must not supersede its stream. Lock order: sessions.mu before Stream.mu.
-type sessions struct {
-	mu      sync.Mutex
-	streams map[sessionKey]*Stream
-	// ofNodes has the sessions of the trusted streams, sorted. A change replaces the slice, so requests take no lock.
-	ofNodes atomic.Pointer[[]shard.Session]
-}
-
-// isOfNode reports whether a trusted stream has the session.
-func (x *sessions) isOfNode(session shard.Session) (found bool) {
-	if all := x.ofNodes.Load(); all != nil {
-		_, found = slices.BinarySearch(*all, session)
-	}
-	return found
-}
-
-// setOfNodeLocked adds a session to ofNodes, or removes it.
-func (x *sessions) setOfNodeLocked(session shard.Session, open bool) {
-	var all []shard.Session
-	if old := x.ofNodes.Load(); old != nil {
-		all = slices.DeleteFunc(slices.Clone(*old), func(s shard.Session) bool { return s == session })
-	}
-	if open {
-		all = append(all, session)
-		slices.Sort(all)
-	}
-	x.ofNodes.Store(&all)
-}
-
-type sessionKey struct {
-	session shard.Session
-	trusted bool
-}
-
-func (st *Stream) key() sessionKey { return sessionKey{st.session, st.trusted} }
-
-// compareStreams orders streams by session, those of nodes first.
-func compareStreams(a, b *Stream) int {
-	switch {
-	case a.session != b.session || a.trusted == b.trusted:
-		return cmp.Compare(a.session, b.session)
-	case a.trusted:
-		return -1
-	}
-	return 1
-}
-
 // OpenStream opens a stream of a session. The number must be larger than that of the session's
 // current stream. Otherwise a newer stream was opened first, and an InvalidError is returned.
 //
@@ -98,31 +43,20 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 
 // OpenUserStream is OpenStream for a client whose commands are checked against its rights (rights.go).
 func (s *Store) OpenUserStream(session shard.Session, number uint64, caller Caller) (*Stream, error) {
-	return s.open(&Stream{session: session, number: number, caller: caller, user: caller.Rights().User()})
+	rights := caller.Rights()
+	if rights == nil {
+		return nil, shard.ErrUnavailable
+	}
+	return s.open(&Stream{session: session, number: number, caller: caller, user: rights.User()})
 }
 
 func (s *Store) open(st *Stream) (*Stream, error) {
-	session, number, trusted := st.session, st.number, st.trusted
-	if session == 0 || number == 0 {
+	if st.session == 0 || st.number == 0 {
 		return nil, &shard.InvalidError{Field: "stream", Reason: "has no session or no number"}
 	}
 	st.store, st.watches = s, s.feeds.NewStream()
-	s.sessions.mu.Lock()
-	defer s.sessions.mu.Unlock()
-	if older := s.sessions.streams[st.key()]; older != nil {
-		if older.number >= number {
-			return nil, &shard.InvalidError{Field: "stream", Reason: fmt.Sprintf("has number %d, and number %d of its session is open already", number, older.number)}
-		}
-		if !planted.On(planted.StaleStreamNotDropped) {
-			older.supersede()
-		}
-	}
-	if s.sessions.streams == nil {
-		s.sessions.streams = make(map[sessionKey]*Stream)
-	}
-	s.sessions.streams[st.key()] = st
-	if trusted {
-		s.sessions.setOfNodeLocked(session, true)
+	if err := s.sessions.add(st); err != nil {
+		return nil, err
 	}
 	return st, nil
 }
@@ -145,11 +79,7 @@ func (st *Stream) OnNewestRevision(notify func(newest shard.Revision)) {
 // NotifyStreams calls the functions of OnNewestRevision now. A caller uses it to send its clients
 // something else.
 func (s *Store) NotifyStreams() {
-	s.sessions.mu.Lock()
-	//order-free: sorted right after
-	streams := slices.AppendSeq(make([]*Stream, 0, len(s.sessions.streams)), maps.Values(s.sessions.streams))
-	s.sessions.mu.Unlock()
-	slices.SortFunc(streams, compareStreams)
+	streams := s.sessions.all()
 	newest := s.NewestRevision()
 	for _, st := range streams {
 		st.mu.Lock()
@@ -197,7 +127,7 @@ func (st *Stream) Close() {
 	idle := st.writes == nil
 	st.mu.Unlock()
 	if idle {
-		st.forget()
+		st.store.sessions.remove(st)
 	}
 }
 
@@ -252,20 +182,6 @@ func (st *Stream) remove(w *write) {
 	done := st.closed && st.writes == nil
 	st.mu.Unlock()
 	if done {
-		st.forget()
+		st.store.sessions.remove(st)
 	}
-}
-
-// forget removes a stream that has ended from the store's sessions, unless a newer one has
-// taken its place.
-func (st *Stream) forget() {
-	x := &st.store.sessions
-	x.mu.Lock()
-	if x.streams[st.key()] == st {
-		delete(x.streams, st.key())
-		if st.trusted {
-			x.setOfNodeLocked(st.session, false)
-		}
-	}
-	x.mu.Unlock()
 }

@@ -128,6 +128,8 @@ const (
 	replicaTests = "shard/replica's tests cover it"
 )
 
+const nativeRightsTests = "simulated clients have all rights; shard/replica's tests cover it"
+
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
 	planted.DescriptorNotRechecked:      "a read is one step of a run; shard/replica's tests cover it",
@@ -142,6 +144,11 @@ var pendingBugs = map[planted.Bug]string{
 	planted.LockUnchecked:               "likewise",
 	planted.ChildIDNotReserved:          "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:        "from one round to the next; shard/replica's tests cover it",
+	planted.SystemScan:                  nativeRightsTests,
+	planted.DeleteRangeUnread:           nativeRightsTests,
+	planted.ElseUnchecked:               nativeRightsTests,
+	planted.SessionTaken:                nativeRightsTests,
+	planted.SessionOfUserTaken:          nativeRightsTests,
 	planted.SupportCountedFromAnswer:    leaseTests,
 	planted.NoMarginForDrift:            leaseTests,
 	planted.EndedEpochExtended:          leaseTests,
