@@ -70,15 +70,16 @@ func (a access) admits(r certs.Role) bool {
 var accessTable = map[string]rule{
 	// The handler identifies the user, and each command is checked; see shard/replica/permit.go and rights.go.
 	api.OperationsStreamMethod: {clients, byRole},
-	// The target of a relayed connection checks the caller itself.
-	api.RelayMethod: {clients, byRole},
+	// The target of a relayed connection checks the caller itself, and ends its calls when it loses a right.
+	api.RelayMethod: {clients, anyUser | unlessInsecure},
 
 	pb.Cluster_Info_FullMethodName:         {clients, anyUser | unlessInsecure},
 	pb.Cluster_Status_FullMethodName:       {clients, rootUser | unlessInsecure},
 	pb.Cluster_ListNodes_FullMethodName:    {clients, rootUser | unlessInsecure},
 	pb.Cluster_ListShards_FullMethodName:   {clients, rootUser | unlessInsecure},
 	pb.Cluster_ListSettings_FullMethodName: {clients, rootUser | unlessInsecure},
-	pb.Cluster_InspectKey_FullMethodName:   {clients, anyUser},
+	// It shows other keys of transactions, and the IDs of operations.
+	pb.Cluster_InspectKey_FullMethodName: {clients, rootUser},
 
 	pb.Cluster_ListOperations_FullMethodName:   {clients, rootUser | unlessInsecure},
 	pb.Cluster_ExplainPlacement_FullMethodName: {clients, rootUser | unlessInsecure},

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -53,7 +54,7 @@ type nodeInfo struct {
 	// addressesVersion grows with every change of addresses.
 	addressesVersion func() uint64
 	open             func(session shard.Session, stream uint64) (executor, error)
-	// refused ends the stream of a node whose binary has become too old. It may be nil.
+	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
 
@@ -61,44 +62,63 @@ func (info *nodeInfo) handshake() shard.ServerHandshake {
 	return shard.ServerHandshake{Cluster: info.cluster, Node: info.node, Incarnation: info.incarnation, NewestRevision: info.newest()}
 }
 
-// clientStreams serves client streams.
-type clientStreams struct {
-	node *node.Node
-	log  *slog.Logger
-	stop *stopSignals
+// refuse ends the stream with an error. It does not block.
+func (info *nodeInfo) refuse(err error) {
+	select {
+	case info.refused <- err:
+	default:
+	}
 }
 
-// nodeInfoOf returns the nodeInfo for one stream. A trusted one may read and write the system keyspace.
-func nodeInfoOf(n *node.Node, trusted bool) *nodeInfo {
-	id, store := n.Identity(), n.Store()
-	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: store.NewestRevision,
-		addresses: n.Addresses, addressesVersion: n.AddressesVersion,
-		open: func(session shard.Session, number uint64) (executor, error) {
-			return store.OpenStream(session, number, trusted)
-		}}
+// clientStreams serves client streams.
+type clientStreams struct {
+	node          *node.Node
+	authenticator *authn.Authenticator
+	log           *slog.Logger
+	stop          *stopSignals
+}
+
+// nodeInfoOf returns the nodeInfo for one stream.
+func nodeInfoOf(n *node.Node, open func(session shard.Session, stream uint64) (executor, error)) *nodeInfo {
+	id := n.Identity()
+	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: n.Store().NewestRevision,
+		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, refused: make(chan error, 1)}
+}
+
+// trustedNodeInfo returns the nodeInfo for a node's stream, which may read and write the system keyspace.
+func trustedNodeInfo(n *node.Node) *nodeInfo {
+	return nodeInfoOf(n, func(session shard.Session, number uint64) (executor, error) {
+		return n.Store().OpenStream(session, number, true)
+	})
 }
 
 func (o *clientStreams) Stream(s *api.RawStream) error {
-	trusted := fromNode(s.Context())
-	info := nodeInfoOf(o.node, trusted)
-	if trusted {
-		info.refused = make(chan error, 1)
-		release, err := o.node.AdmitNodeStream(api.ClientVersion(s.Context()), func(err error) {
-			select {
-			case info.refused <- err:
-			default:
-			}
-		})
-		if err != nil {
-			return err
-		}
-		defer release()
+	ctx := s.Context()
+	caller, err := o.authenticator.Identify(ctx)
+	switch {
+	case err == nil && caller.IsNode():
+		err = o.serveNode(s)
+	case err == nil:
+		err = o.serveClient(s, caller)
+	case isNoUser(err):
+		err = o.serveNobody(s, caller)
+	default:
+		return refuseUser(ctx, caller, api.OperationsStreamMethod, err)
 	}
-	err := serveOperations(s, info, o.stop)
-	if err != nil && s.Context().Err() == nil {
+	if err != nil && ctx.Err() == nil {
 		o.log.Info("a client stream was cut off", "err", err)
 	}
 	return err
+}
+
+func (o *clientStreams) serveNode(s *api.RawStream) error {
+	info := trustedNodeInfo(o.node)
+	release, err := o.node.AdmitNodeStream(api.ClientVersion(s.Context()), info.refuse)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return serveOperations(s, info, o.stop)
 }
 
 // serveOperations serves one client stream until it ends.

@@ -27,7 +27,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	s.registerDeprecatedKV(rpc)
-	api.RegisterOperations(rpc, &clientStreams{node: s.node, log: s.log, stop: s.signals})
+	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})
 	api.RegisterRelay(rpc, s.newRelayService())
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.control, s.signals)

@@ -38,6 +38,9 @@ func (s *server) registerDeprecatedKV(rpc grpc.ServiceRegistrar) {
 }
 
 func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	var options []client.CallOption
 	if q.Revision != nil {
 		options = append(options, client.AtRevision(shard.Revision(*q.Revision)))
@@ -58,16 +61,25 @@ func toGetResponse(kv client.KeyValue) *pb.GetResponse {
 }
 
 func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	revision, err := s.client.Put(ctx, q.Key, q.Value)
 	return &pb.PutResponse{Revision: uint64(revision)}, err
 }
 
 func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.DeleteResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	revision, err := s.client.Delete(ctx, q.Key)
 	return &pb.DeleteResponse{Revision: uint64(revision)}, err
 }
 
 func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	slotDone, err := s.host.ReserveScanSlot(ctx)
 	if err != nil {
 		return nil, err
@@ -81,6 +93,9 @@ func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest
 }
 
 func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	switch {
 	case q.Revision != nil && *q.Revision == 0: // for the client that is the latest state
 		return nil, &shard.InvalidError{Field: "revision", Reason: "is 0; revisions begin with 1, and without one the latest state is read"}
@@ -150,6 +165,9 @@ func checkMulti(keys int) error {
 // MultiGet reads one key first. The larger the values have been, the fewer keys it reads at a time, because a value counts against
 // the budget only when it has arrived.
 func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb.MultiGetResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	if err := checkMulti(len(q.Keys)); err != nil {
 		return nil, err
 	}
@@ -176,6 +194,9 @@ func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb
 }
 
 func (s *deprecatedKV) MultiPut(ctx context.Context, q *pb.MultiPutRequest) (*pb.MultiPutResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	if err := checkMulti(len(q.Pairs)); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,9 @@ import (
 )
 
 func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	condition, err := casCondition(q)
 	if err != nil {
 		return nil, err
@@ -43,6 +46,9 @@ func casCondition(q *pb.CasRequest) (none client.Condition, err error) {
 
 // Batch has a revision only if it has written. The client also gives one to a batch that can only read.
 func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, error) {
+	if err := authorizeKV(ctx, q); err != nil {
+		return nil, err
+	}
 	b, err := toBatchRequest(q)
 	if err != nil {
 		return nil, err

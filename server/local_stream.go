@@ -85,7 +85,7 @@ func (d *nodeDialer) serve(s *localStream) error {
 		return shard.ErrUnavailable
 	default:
 	}
-	if err := serveOperations(s, nodeInfoOf(d.server.node, true), &stopSignals{cut: d.server.signals.cut}); err != nil {
+	if err := serveOperations(s, trustedNodeInfo(d.server.node), &stopSignals{cut: d.server.signals.cut}); err != nil {
 		return err
 	}
 	return io.EOF

@@ -59,7 +59,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		s.serveLeases(r, q, &c, st, reply)
 		return
 	case c.Kind == shard.KindAllocate || c.Kind.Compacts():
-		s.serveRevisions(r, q.ID, &c, reply)
+		s.serveRevisions(r, q.ID, &c, st.reportCompaction(&c, reply))
 		return
 	}
 	s.read(r, q, &c, reply)

@@ -35,8 +35,6 @@ func (s *Store) serveLeases(r *Replica, q *shard.Request, c *shard.Command, st *
 	switch {
 	case s.cfg.Lessor == nil:
 		err = &shard.InvalidError{Field: "lease", Reason: "is not served by this node"}
-	case rights == nil: // lost since the command was authorized
-		err = shard.ErrUnavailable
 	case st == nil:
 		err = s.cfg.Lessor.Serve(term, *c, done)
 	default:

@@ -13,13 +13,17 @@ import (
 
 // Caller is who sends the commands of a client's stream. Its methods are called concurrently, and must not block.
 type Caller interface {
-	// Rights returns what the caller may do now. It returns nil if the caller has lost a right, so that its stream is about to end.
+	// Rights returns what the caller may do. They may grow. If the caller loses a right, the stream gets no more commands.
 	Rights() *auth.Rights
+	// Admitted reports whether the stream may go on: its caller has lost no right.
+	Admitted() bool
 	// Refused is told of each command that is denied.
 	Refused(kind shard.Kind, err *shard.DeniedError)
+	// Compacted is told the outcome of each compaction that the caller may ask for.
+	Compacted(revision shard.Revision, err error)
 }
 
-// rights returns what the stream's caller may do now; see Caller. A nil stream stands for the node's own calls of Store.Execute.
+// rights returns what the stream's caller may do. A nil stream stands for the node's own calls of Store.Execute.
 func (st *Stream) rights() *auth.Rights {
 	if st == nil || st.caller == nil {
 		return auth.Unrestricted
@@ -27,13 +31,22 @@ func (st *Stream) rights() *auth.Rights {
 	return st.caller.Rights()
 }
 
+// reportCompaction returns a reply that also tells the stream's caller, if the command is its compaction.
+func (st *Stream) reportCompaction(c *shard.Command, reply func(shard.Response)) func(shard.Response) {
+	if st == nil || st.caller == nil || c.Kind != shard.KindCompact {
+		return reply
+	}
+	revision := c.Revision
+	return func(p shard.Response) {
+		st.caller.Compacted(revision, p.Err)
+		reply(p)
+	}
+}
+
 // authorize returns a DeniedError unless the rights allow a command, which has passed its Check and permitClient.
 func authorize(rights *auth.Rights, c *shard.Command) error {
-	switch {
-	case rights.IsRoot():
+	if rights.IsRoot() {
 		return nil
-	case rights == nil:
-		return shard.ErrUnavailable // the command is checked anew on the next stream
 	}
 	switch c.Kind {
 	case shard.KindGet:

@@ -14,8 +14,13 @@ import (
 // testCaller is a Caller whose rights the test sets.
 type testCaller struct {
 	rights  *auth.Rights
+	lost    bool
 	refused []shard.Kind
 }
+
+func (c *testCaller) Admitted() bool { return !c.lost }
+
+func (*testCaller) Compacted(shard.Revision, error) {}
 
 func (c *testCaller) Rights() *auth.Rights { return c.rights }
 
@@ -218,7 +223,7 @@ func TestUsersReadOnlyPublicRecords(t *testing.T) {
 	}
 }
 
-// Rights are those of the moment. A caller that is losing one is not denied, because it may have the one that it needs.
+// A right that is granted holds on the open stream.
 func TestStreamFollowsItsCallersRights(t *testing.T) {
 	h, _, g := newTestShard(t)
 	caller := &testCaller{rights: rightsOf("app")}
@@ -230,7 +235,7 @@ func TestStreamFollowsItsCallersRights(t *testing.T) {
 	for _, c := range []struct {
 		rights *auth.Rights
 		want   error
-	}{{caller.rights, shard.ErrDenied}, {rightsOf("app", permission(auth.Write, "k", "")), nil}, {nil, shard.ErrUnavailable}} {
+	}{{caller.rights, shard.ErrDenied}, {rightsOf("app", permission(auth.Write, "k", "")), nil}} {
 		caller.rights = c.rights
 		a := st.send(t, target(7), put("\x02k", "v"))
 		if proposed := g.apply(t) > 0; !errors.Is(a.response(t).Err, c.want) || proposed != (c.want == nil) {
@@ -254,7 +259,7 @@ func TestWhoSupersedesAStream(t *testing.T) {
 		{name: "a user after an admin", older: auth.Unrestricted, newer: app},
 		{name: "an admin after a node", newer: auth.Unrestricted},
 		{name: "authentication is switched off", older: app, newer: auth.Unrestricted, superseded: true},
-		{name: "authentication is switched on", older: auth.Unrestricted, newer: app, before: func(_ *Stream, c *testCaller) { c.rights = nil }, superseded: true},
+		{name: "authentication is switched on", older: auth.Unrestricted, newer: app, before: func(_ *Stream, c *testCaller) { c.lost = true }, superseded: true},
 		{name: "it has ended the older stream", older: auth.Unrestricted, newer: app, before: func(st *Stream, _ *testCaller) { st.Close() }, superseded: true},
 	} {
 		h, _, g := newTestShard(t)

@@ -71,7 +71,7 @@ func (st *Stream) yieldsTo(newer *Stream) bool {
 	if st.number >= newer.number {
 		return false
 	}
-	if st.user == newer.user || newer.rights().IsRoot() || st.rights() == nil || planted.On(planted.SessionOfUserTaken) {
+	if st.user == newer.user || newer.rights().IsRoot() || st.caller != nil && !st.caller.Admitted() || planted.On(planted.SessionOfUserTaken) {
 		return true
 	}
 	st.mu.Lock()

@@ -43,11 +43,7 @@ func (s *Store) OpenStream(session shard.Session, number uint64, trusted bool) (
 
 // OpenUserStream is OpenStream for a client whose commands are checked against its rights (rights.go).
 func (s *Store) OpenUserStream(session shard.Session, number uint64, caller Caller) (*Stream, error) {
-	rights := caller.Rights()
-	if rights == nil {
-		return nil, shard.ErrUnavailable
-	}
-	return s.open(&Stream{session: session, number: number, caller: caller, user: rights.User()})
+	return s.open(&Stream{session: session, number: number, caller: caller, user: caller.Rights().User()})
 }
 
 func (s *Store) open(st *Stream) (*Stream, error) {
