@@ -118,11 +118,15 @@ func TestBadCertificateOptions(t *testing.T) {
 	defer dialer.Close()
 	var invalid *shard.InvalidError
 	for what, o := range map[string]client.Options{
-		"with a dialer":  {CertsDir: dir, Dialer: dialer},
-		"no folder":      {CertsDir: dir + "/absent"},
-		"no such client": {CertsDir: dir, CertName: "eve"},
-		"a path":         {CertsDir: dir, CertName: "../node"},
-		"another place":  {Endpoints: []string{"192.0.2.7:7400"}},
+		"with a dialer":                {CertsDir: dir, Dialer: dialer},
+		"a user and a dialer":          {User: "app", Password: "secret", Dialer: dialer},
+		"no password":                  {User: "app"},
+		"no user":                      {Password: "secret"},
+		"a password that is not UTF-8": {User: "app", Password: "\xff"},
+		"no folder":                    {CertsDir: dir + "/absent"},
+		"no such client":               {CertsDir: dir, CertName: "eve"},
+		"a path":                       {CertsDir: dir, CertName: "../node"},
+		"another place":                {Endpoints: []string{"192.0.2.7:7400"}},
 	} {
 		if len(o.Endpoints) == 0 {
 			o.Endpoints = []string{"127.0.0.1:1"}

@@ -64,6 +64,15 @@
 // `kiloraft cert create-client` makes it; nodes must show a node certificate for the host that was
 // dialled. Without it connections are in plaintext, and only to loopback addresses.
 //
+// # Users
+//
+// While the cluster's authentication is on, the client acts as Options.User, or else as the user with its certificate's common
+// name. It logs in when it needs to, and again when its token has ended. While authentication is off, the user is ignored.
+//
+// A call without the permission fails at once with ErrDenied, and a wrong password with ErrLoginFailed. A revocation holds for
+// open watches, too. A range is checked shard by shard. So a Scan or a large DeleteRange that reaches beyond the user's
+// permissions may do the part within them before it fails.
+//
 // # Load balancers
 //
 // The client connects to each node at the address that the node advertises. If that fails, the node behind an endpoint

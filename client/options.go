@@ -44,6 +44,8 @@ func WithRetries(n int) CallOption {
 //
 // An error is about the attempts of this call, and not about those of other programs. An
 // operation that is older than the retention ends with an OutcomeLostError.
+//
+// Keep the operation from other users. One who has it, and may write the key, can test guesses of the value.
 func WithOperation(op Operation) CallOption {
 	return func(o *callOptions) { o.operation = &op }
 }

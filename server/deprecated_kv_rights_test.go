@@ -1,0 +1,92 @@
+package server
+
+//lint:file-ignore SA1019 This file tests the deprecated service.
+
+import (
+	"fmt"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/auth"
+)
+
+// kvPath is one way to name the key, or the range [key, end), in a request of kiloraft.v1.KV.
+type kvPath struct {
+	access  auth.Access
+	ranged  bool
+	request any
+}
+
+// kvPaths returns the paths of each method. Everybody may read and write the key "own".
+func kvPaths(key, end []byte) map[string][]kvPath {
+	own := []byte("own")
+	getOwn := &pb.BatchOperation{Operation: &pb.BatchOperation_Get{Get: own}}
+	batches := []kvPath{{auth.Read, false, &pb.BatchRequest{Compares: []*pb.Compare{{Key: key, Condition: &pb.Compare_Present{}}}, Then: []*pb.BatchOperation{getOwn}}}}
+	for o, access := range map[*pb.BatchOperation]auth.Access{
+		{Operation: &pb.BatchOperation_Get{Get: key}}:                      auth.Read,
+		{Operation: &pb.BatchOperation_Delete{Delete: key}}:                auth.Write,
+		{Operation: &pb.BatchOperation_Put{Put: &pb.PutRequest{Key: key}}}: auth.Write,
+	} {
+		batches = append(batches, kvPath{access, false, &pb.BatchRequest{Then: []*pb.BatchOperation{getOwn, o}}},
+			kvPath{access, false, &pb.BatchRequest{Then: []*pb.BatchOperation{getOwn}, Otherwise: []*pb.BatchOperation{getOwn, o}}})
+	}
+	return map[string][]kvPath{
+		"Get":         {{auth.Read, false, &pb.GetRequest{Key: key}}},
+		"Put":         {{auth.Write, false, &pb.PutRequest{Key: key}}},
+		"Delete":      {{auth.Write, false, &pb.DeleteRequest{Key: key}}},
+		"Cas":         {{auth.ReadWrite, false, &pb.CasRequest{Key: key, Condition: &pb.CasRequest_IfAbsent{IfAbsent: true}}}},
+		"Scan":        {{auth.Read, true, &pb.ScanRequest{Start: key, End: end}}, {auth.Read, true, &pb.ScanRequest{Start: key, End: end, Reverse: true, Limit: 1}}},
+		"DeleteRange": {{auth.ReadWrite, true, &pb.DeleteRangeRequest{Start: key, End: end}}},
+		"MultiGet":    {{auth.Read, false, &pb.MultiGetRequest{Keys: [][]byte{own, key}}}},
+		"MultiPut":    {{auth.Write, false, &pb.MultiPutRequest{Pairs: []*pb.KeyValue{{Key: own}, {Key: key}}}}},
+		"Batch":       batches,
+	}
+}
+
+func TestEveryDeprecatedKVCallNeedsItsRight(t *testing.T) {
+	t.Parallel()
+	anonymous := startServer(t)
+	admin := nativeAdmin{t, etcdpb.NewAuthClient(loginConn(t, addressOf(anonymous), "root"))}
+	admin.addUser("app")
+	admin.grant("app", authpb.Permission_READWRITE, "own", "")
+	admin.grant("app", authpb.Permission_READ, "a", "b")
+	admin.grant("app", authpb.Permission_WRITE, "c", "d")
+	admin.grant("app", authpb.Permission_READWRITE, "e", "f")
+	admin.enable()
+	app := loginConn(t, addressOf(anonymous), "app")
+	call := func(conn *grpc.ClientConn, method string, request any) error {
+		return api.Error(conn.Invoke(t.Context(), "/"+pb.KV_ServiceDesc.ServiceName+"/"+method, request, &emptypb.Empty{}))
+	}
+	for _, c := range []struct {
+		key, end          string
+		ofKey, ofTheRange auth.Access
+	}{
+		{"a", "b", auth.Read, auth.Read}, {"c", "d", auth.Write, auth.Write}, {"e", "f", auth.ReadWrite, auth.ReadWrite},
+		{"d\xff", "f", 0, 0}, {"e\xff", "f\x00", auth.ReadWrite, 0}, {"f", "g", 0, 0}, {"e", "", auth.ReadWrite, 0},
+	} {
+		paths := kvPaths([]byte(c.key), []byte(c.end))
+		for _, m := range pb.KV_ServiceDesc.Methods {
+			if len(paths[m.MethodName]) == 0 {
+				t.Fatalf("this test does not know the rights of %s", m.MethodName)
+			}
+			for _, p := range paths[m.MethodName] {
+				has, what := c.ofKey, fmt.Sprintf("%s %v", m.MethodName, p.request)
+				if p.ranged {
+					has = c.ofTheRange
+				}
+				if err := call(app, m.MethodName, p.request); has&p.access != p.access {
+					expectDenied(t, what, err, `user "app" has no permission`)
+				} else if err != nil {
+					t.Errorf("%s: %v", what, err)
+				}
+				expectDenied(t, what+" without a user", call(anonymous, m.MethodName, p.request), "needs a user")
+			}
+		}
+	}
+}
