@@ -13,7 +13,7 @@ var ErrClosed = errors.New("the client is closed")
 
 // ErrLoginFailed: the cluster has refused the name or password of the client's user. A Dialer ends streams and calls with an error
 // that wraps it. Nothing was done, and trying again does not help until the password changes.
-var ErrLoginFailed = errors.New("the user or the password is wrong")
+var ErrLoginFailed = fmt.Errorf("%w: the user or the password is wrong", shard.ErrDenied)
 
 // MixedClustersError: endpoints belong to different clusters. Name endpoints of one cluster
 // only.

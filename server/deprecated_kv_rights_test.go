@@ -29,9 +29,9 @@ func kvPaths(key, end []byte) map[string][]kvPath {
 	getOwn := &pb.BatchOperation{Operation: &pb.BatchOperation_Get{Get: own}}
 	batches := []kvPath{{auth.Read, false, &pb.BatchRequest{Compares: []*pb.Compare{{Key: key, Condition: &pb.Compare_Present{}}}, Then: []*pb.BatchOperation{getOwn}}}}
 	for o, access := range map[*pb.BatchOperation]auth.Access{
-		{Operation: &pb.BatchOperation_Get{Get: key}}:                      auth.Read,
-		{Operation: &pb.BatchOperation_Delete{Delete: key}}:                auth.Write,
-		{Operation: &pb.BatchOperation_Put{Put: &pb.PutRequest{Key: key}}}: auth.Write,
+		{Operation: &pb.BatchOperation_Get{Get: key}}:                    auth.Read,
+		{Operation: &pb.BatchOperation_Delete{Delete: key}}:              auth.Write,
+		{Operation: &pb.BatchOperation_Put{Put: &pb.KeyValue{Key: key}}}: auth.Write,
 	} {
 		batches = append(batches, kvPath{access, false, &pb.BatchRequest{Then: []*pb.BatchOperation{getOwn, o}}},
 			kvPath{access, false, &pb.BatchRequest{Then: []*pb.BatchOperation{getOwn}, Otherwise: []*pb.BatchOperation{getOwn, o}}})
