@@ -76,8 +76,6 @@ func expectDenied(t *testing.T, what string, err error, words string) {
 	}
 }
 
-func errorOf[T any](_ T, err error) error { return err }
-
 // The range of the user app lies in three of four shards, and ends within the outer ones.
 const appStart, appEnd = "0", "\x90"
 
