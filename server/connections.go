@@ -18,7 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// connections bounds the open connections to a node's ports, so that they leave file descriptors for
+// connections bounds the open connections to some of a node's ports, so that they leave file descriptors for
 // the store. When there are too many, the one that has been silent for the longest time is closed.
 // That is an idle client: nodes hear from each other all the time. A client that is closed while it
 // rests connects again with its next operation. If new connections were refused instead, idle
@@ -80,6 +80,7 @@ func (c *connection) LocalAddr() net.Addr {
 func (c *connection) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
 	c.heardAt.Store(time.Now().UnixNano())
+	c.countRead(n)
 	return n, err
 }
 

@@ -4,29 +4,33 @@
 //
 // # Ports
 //
-// One port serves all of gRPC: the streams of client operations, the snapshots between nodes, and
-// the protobuf services. It also has the connections between nodes for raft messages, which do not
-// use gRPC (api.PeerProtocol). Callers choose the protocol by ALPN or, in plaintext, by their first
-// line. The optional HTTP port serves /livez, /readyz, /metrics and,
-// to loopback addresses, /debug/pprof/. It is open from the start of the process to its end.
+// A node has up to three ports (ports.go). Each speaks HTTP/1.1 (http.go), and two of them gRPC beside it.
 //
-// Both ports use mutual TLS (package internal/certs), or plaintext on loopback addresses. A table
-// of every RPC and protocol says which role may use it (access.go). What the table does not list is
-// refused, and a server whose services and table differ does not start. The table is asked before a
-// request is read. Connections of callers without a role are closed after 10 seconds (strangers.go). A
-// client may be paused for long, and a node may not (patience.go).
+//   - The cluster port (cluster_port.go) serves all of gRPC: the streams of client operations, the snapshots between nodes, and the
+//     protobuf services. It also has the connections between nodes for raft messages, which do not use gRPC (api.PeerProtocol). Callers
+//     choose the protocol by ALPN or by their first bytes.
+//   - The optional etcd port (etcd_port*.go) has a gRPC server of its own, with etcd's services and health alone. It takes certificates
+//     of a foreign authority, passwords, TLS 1.2 and plaintext. Roles do not exist there.
+//   - The optional HTTP port serves health checks, /metrics and, to loopback addresses, /debug/pprof/. It is open from the start of the
+//     process to its end.
 //
-// Only the health checks of the HTTP port need no certificate (http.go, health.go). The gRPC port
-// has grpc.health.v1 for callers with one: without a certificate nobody gets past the handshake
-// there, and so no stranger reaches the code that decodes frames and messages.
+// The cluster port and the HTTP port use mutual TLS (package internal/certs), or plaintext on loopback addresses. Without a certificate
+// nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
+//
+// A table of every RPC and protocol says which roles and users may use it (access.go). What the table does not list is refused, and a
+// server whose services and table differ does not start. The gate asks the table before a request is read (gate.go), and package
+// server/internal/authn tells it who calls.
+//
+// The connections of a port are bounded (connections.go), and those of the etcd port apart from the others. A connection whose caller has
+// shown no identity is closed after 10 seconds (strangers.go). A client may be paused for long, and a node may not (patience.go).
 //
 // # A client's call
 //
 //	internal/certs   completes the TLS handshake
-//	access.go        checks the caller's role
+//	gate.go          checks the caller's role
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
-// Calls of etcd's API go from access.go to package server/etcdapi (etcd.go). So do those of the service
+// Calls of etcd's API go from gate.go to package server/etcdapi (etcd.go). So do those of the service
 // kiloraft.v1.KV. The files deprecated_*.go have that service, and all else that is kept for programs of earlier releases.
 //
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.

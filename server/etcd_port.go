@@ -8,6 +8,8 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -15,7 +17,9 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -36,17 +40,22 @@ type etcdSocket struct {
 	tls bool
 }
 
-// newEtcdRPC returns the gRPC server of the etcd port, without services.
-func (s *server) newEtcdRPC() *grpc.Server {
+// newEtcdRPC returns a gRPC server for the etcd port, without services. unknown answers the calls of those that it does not get.
+func newEtcdRPC(unknown grpc.StreamHandler) *grpc.Server {
 	return grpc.NewServer(append(api.ServerOptions(), grpc.ConnectionTimeout(certs.HandshakeTimeout), grpc.Creds(certs.ForeignServerCredentials()),
-		grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(refuseOtherService))...)
+		grpc.NumStreamWorkers(callWorkers), grpc.UnknownServiceHandler(unknown))...)
 }
+
+// errNotClusterPort is an error that clients and nodes of all releases take as final.
+var errNotClusterPort = api.Status(&shard.DeniedError{Reason: "this port serves etcd's clients only; Kiloraft's commands, clients and nodes need the node's --advertise address"})
+
+func isKiloraftMethod(method string) bool { return strings.HasPrefix(method, "/kiloraft.") }
 
 // refuseOtherService answers a call of a service that the etcd port does not have. It reads no request.
 func refuseOtherService(_ any, stream grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(stream)
-	if strings.HasPrefix(method, "/kiloraft.") { // clients and nodes of all releases take this error as final
-		return api.Status(&shard.DeniedError{Reason: "this port serves etcd's clients only; Kiloraft's commands, clients and nodes need the node's --advertise address"})
+	if isKiloraftMethod(method) {
+		return errNotClusterPort
 	}
 	return status.Errorf(codes.Unimplemented, "unknown method %.200q", method)
 }
@@ -73,23 +82,72 @@ func (s *server) serveEtcdPort(all *errgroup.Group) {
 	p := s.etcdPort
 	p.control = s.security.gate().control(p.rpc, s.calls.countUnary)
 	s.health.registerWith(p.rpc, p.control, s.signals)
+	if planted.On(planted.PeerOnEtcdPort) {
+		pb.RegisterPeerServer(p.control, &peerService{node: s.node})
+	}
 	for _, socket := range p.sockets {
-		all.Go(func() error { return serveGRPC(p.rpc, http2Listener{s.http.etcd.Divert(s.etcdListener(socket))}) })
+		all.Go(func() error { return serveGRPC(p.rpc, s.etcdListener(socket, socket.boundedListener)) })
 	}
 }
 
-// etcdListener returns the connections of a socket after their handshake.
-func (s *server) etcdListener(socket etcdSocket) net.Listener {
-	var l net.Listener
-	if socket.tls {
-		l = s.etcdPort.certs.Listen(socket, s.log)
-	} else {
-		l = certs.ListenForeignPlaintext(socket, s.log)
+// refuseOnEtcdPort serves the etcd port, if there is one, of a node that has no cluster yet: health checks are answered, and all other
+// calls get Unavailable. Otherwise clients would wait in silence, and a liveness probe would restart the node. stop leaves the sockets open.
+func (s *server) refuseOnEtcdPort() (stop func()) {
+	if s.etcdPort == nil {
+		return func() {}
 	}
-	return s.etcdPort.strangers.bound(patientListener{l}, func(net.Conn) bool {
-		flags := &s.cfg.EtcdPort
-		return socket.tls && flags.TrustedCAFile != "" || flags.AllowAnonymous
-	})
+	rpc, signals := newEtcdRPC(refuseWithoutCluster), newStopSignals()
+	control := s.security.gate().control(rpc, nil)
+	s.health.registerWith(rpc, control, signals)
+	var serving sync.WaitGroup
+	for _, socket := range s.etcdPort.sockets {
+		serving.Go(func() {
+			lent := &lentListener{boundedListener: socket.boundedListener}
+			defer lent.takeBack()
+			l := s.etcdListener(socket, lent)
+			defer l.Close() // waits for its last Accept
+			_ = rpc.Serve(l)
+		})
+	}
+	return func() {
+		close(signals.cut)
+		forced := time.AfterFunc(stopGrace, s.etcdPort.closeConnections)
+		defer forced.Stop()
+		rpc.GracefulStop()
+		serving.Wait()
+		control.Wait()
+	}
+}
+
+func refuseWithoutCluster(_ any, stream grpc.ServerStream) error {
+	if method, _ := grpc.MethodFromServerStream(stream); isKiloraftMethod(method) {
+		return errNotClusterPort
+	}
+	return status.Error(codes.Unavailable, "kiloraft: the node belongs to no cluster yet; its log says what it waits for")
+}
+
+// etcdListener returns the gRPC connections of a socket, which l accepts. Those that speak HTTP/1.1 are served on the way.
+func (s *server) etcdListener(socket etcdSocket, l net.Listener) net.Listener {
+	if socket.tls {
+		l = s.etcdPort.certs.Listen(l, s.log)
+	} else {
+		l = certs.ListenForeignPlaintext(l, s.log)
+	}
+	// A caller with a certificate is no stranger, nor is anybody while the port is open to all.
+	known := func(net.Conn) bool {
+		return socket.tls && s.cfg.EtcdPort.TrustedCAFile != "" || s.cfg.EtcdPort.AllowAnonymous && s.authIsOff()
+	}
+	return http2Listener{s.http.etcd.Divert(s.etcdPort.strangers.bound(patientListener{l}, known))}
+}
+
+// authIsOff returns false if the node cannot tell.
+func (s *server) authIsOff() bool {
+	n := s.health.node.Load()
+	if n == nil {
+		return false
+	}
+	view, valid := n.Policy().View()
+	return valid && !view.Policy().Enabled
 }
 
 // stop asks the port's clients to leave, and returns when their calls have ended.

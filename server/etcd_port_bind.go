@@ -41,6 +41,10 @@ func (s *server) bindEtcdPort(plan *etcdPortPlan, all *connections) (err error) 
 	}
 	plan.logIneffectiveFlags(&s.cfg.EtcdPort, s.log)
 	s.log.Info("the port for etcd's clients is open", "urls", p.urls)
+	if flags := &s.cfg.EtcdPort; !flags.AllowAnonymous && (flags.TrustedCAFile == "" || plan.hasPlaintext()) {
+		s.log.Info("while authentication is off, that port refuses callers without a certificate; " +
+			"add users and run `kiloraft auth enable` on the cluster port, or start the node with --allow-anonymous")
+	}
 	return nil
 }
 

@@ -162,9 +162,13 @@ func (p *etcdPortPlan) planTLS(flags *EtcdPortConfig) (err error) {
 	return nil
 }
 
+func (p *etcdPortPlan) hasPlaintext() bool {
+	return slices.ContainsFunc(p.listen, func(u address.Address) bool { return !u.NeedsTLS() })
+}
+
 // logIneffectiveFlags warns of flags that are harmless, and do not do what their user may expect.
 func (p *etcdPortPlan) logIneffectiveFlags(flags *EtcdPortConfig, log *slog.Logger) {
-	plaintext := slices.ContainsFunc(p.listen, func(u address.Address) bool { return !u.NeedsTLS() })
+	plaintext := p.hasPlaintext()
 	if flags.AllowAnonymous && flags.TrustedCAFile != "" && !plaintext {
 		log.Warn("--allow-anonymous has no effect: with --trusted-ca-file every caller needs a certificate")
 	}

@@ -96,6 +96,9 @@ func (g *gate) admitBy(ctx context.Context, what string, r rule) (authn.Caller, 
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
 	}
 	caller, err := g.authenticator.Identify(ctx)
+	if err == authn.ErrAnonymous {
+		g.refusals.Record(caller.Address(), status.Convert(err).Message())
+	}
 	switch {
 	case err != nil:
 		return authn.Caller{}, refuseUser(ctx, caller, what, err)

@@ -108,6 +108,7 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 			_ = conn.Close()
 			return
 		}
+		connectionAt(conn.LocalAddr()).admit()
 		servePeer(conn)
 	}}
 	if s.source == nil {

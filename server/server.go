@@ -204,7 +204,7 @@ func (s *server) serve(ctx context.Context) error {
 	s.security.authenticator.Follow(s.node.Policy())
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
-		s.etcdPort.rpc = s.newEtcdRPC()
+		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)
 	}
 	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)

@@ -25,6 +25,8 @@ const (
 	// strangerNotice is the part of the timeout that remains when a stranger is asked to leave.
 	strangerNotice = 2 * time.Second
 	strangersMax   = 512
+	// strangerBytesMax bounds what is read from a stranger. gRPC would buffer a window of several MiB for each open call.
+	strangerBytesMax = 128 << 10
 )
 
 // admission says whether a connection has ceased to be a stranger.
@@ -32,6 +34,9 @@ type admission struct {
 	admitted atomic.Bool
 	settled  context.Context    // ends when the connection is admitted or closed
 	settle   context.CancelFunc // of settled
+
+	bounded   atomic.Bool // the connection is past its handshake, and a stranger
+	readBytes int         // while it is bounded; belongs to its reader
 
 	mu    sync.Mutex // held while admitted is set, and while the caller is asked to leave
 	http2 io.Writer  // the connection above TLS; nil unless gRPC serves it
@@ -45,7 +50,26 @@ func (a *admission) admit() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.admitted.Store(true)
+	a.bounded.Store(false)
 	a.settle()
+}
+
+// countRead blocks the reader of a stranger that has sent too much, until the connection is admitted or closed. To close it at once
+// would be wrong: a client's first call may be large, and its token is checked while the request arrives.
+func (a *admission) countRead(bytes int) {
+	if !a.bounded.Load() {
+		return
+	}
+	if a.readBytes += bytes; a.readBytes > strangerBytesMax {
+		<-a.settled.Done()
+	}
+}
+
+// servedByGRPC notes the connection to which askToLeave writes.
+func (a *admission) servedByGRPC(conn io.Writer) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.http2 = conn
 }
 
 // goAwayFrame is HTTP/2's GOAWAY with the highest stream ID and no error: calls on their way are served, and new ones need another connection.
@@ -68,10 +92,7 @@ type http2Listener struct{ net.Listener }
 func (l http2Listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err == nil {
-		a := &connectionAt(conn.LocalAddr()).admission
-		a.mu.Lock()
-		a.http2 = conn
-		a.mu.Unlock()
+		connectionAt(conn.LocalAddr()).servedByGRPC(conn)
 	}
 	return conn, err
 }
@@ -124,6 +145,7 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 
 // add closes a connection after the timeout, or when it is the oldest of too many, unless it is admitted before.
 func (s *strangers) add(conn io.Closer, a *admission) {
+	a.bounded.Store(true)
 	ctx, end := context.WithTimeout(a.settled, s.timeout)
 	notice := time.AfterFunc(s.timeout-strangerNotice, a.askToLeave)
 	s.mu.Lock()

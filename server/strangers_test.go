@@ -5,11 +5,19 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+	grpchealth "google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 )
@@ -63,5 +71,84 @@ func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
 		if stranger := l.open.Len() == 1; stranger != (role == certs.NoRole) {
 			t.Errorf("role %q: a stranger: %v", role, stranger)
 		}
+	}
+}
+
+// A gRPC client that is asked to leave does so by itself, so no call of it meets a connection that is being closed. A call that is
+// open goes on.
+func TestAStrangerIsAskedToLeave(t *testing.T) {
+	s := newStrangers()
+	s.timeout = time.Hour
+	rpc, checks := grpc.NewServer(), grpchealth.NewServer()
+	healthpb.RegisterHealthServer(rpc, checks)
+	all := newConnections(10, slog.New(slog.DiscardHandler))
+	l := http2Listener{s.bound(listenBounded(t, all), func(net.Conn) bool { return false })}
+	go func() { _ = rpc.Serve(l) }()
+	defer rpc.Stop()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	conn := dial(t, l.Addr().String(), insecure.NewCredentials())
+	client := healthpb.NewHealthClient(conn)
+	watch := succeed(client.Watch(ctx, &healthpb.HealthCheckRequest{}))
+	succeed(watch.Recv())
+	all.mu.Lock()
+	stranger := slices.Collect(maps.Keys(all.open))[0]
+	all.mu.Unlock()
+	stranger.askToLeave()
+	if !conn.WaitForStateChange(ctx, connectivity.Ready) {
+		t.Fatal("the client stays")
+	}
+	succeed(client.Check(ctx, &healthpb.HealthCheckRequest{}))
+	checks.Shutdown()
+	if r, err := watch.Recv(); r.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
+		t.Errorf("the open call: %v, %v", r, err)
+	}
+}
+
+func TestStrangersGetNotice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		caller, a := pipeStranger(t, newStrangers())
+		reader, writer := io.Pipe()
+		a.servedByGRPC(writer)
+		if _, err := io.ReadFull(reader, make([]byte, len(goAwayFrame))); err != nil || time.Since(began) != strangerTimeout-strangerNotice {
+			t.Errorf("the notice comes after %v: %v", time.Since(began), err)
+		}
+		if _, err := caller.Read(make([]byte, 1)); err != io.EOF || time.Since(began) != strangerTimeout {
+			t.Errorf("the connection ends after %v with %v", time.Since(began), err)
+		}
+	})
+}
+
+func TestLittleIsReadFromAStranger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a := pipeStranger(t, newStrangers())
+		a.countRead(strangerBytesMax)
+		began := time.Now()
+		time.AfterFunc(time.Second, a.admit)
+		a.countRead(1)
+		if a.countRead(1 << 30); time.Since(began) != time.Second {
+			t.Errorf("the reader has waited for %v", time.Since(began))
+		}
+	})
+}
+
+func TestStrangersDoNotEvictIdleClients(t *testing.T) {
+	const connectionsMax = 8
+	port := listenBounded(t, newConnections(connectionsMax, slog.New(slog.DiscardHandler)))
+	accept := func() *connection {
+		caller := succeed(net.Dial("tcp", port.Addr().String()))
+		t.Cleanup(func() { _ = caller.Close() })
+		conn := succeed(port.Accept())
+		t.Cleanup(func() { _ = conn.Close() })
+		return conn.(*connection)
+	}
+	idle := accept()
+	idle.admit()
+	for range 3 * connectionsMax {
+		accept()
+	}
+	if idle.closed.Err() != nil || len(port.all.open) != connectionsMax {
+		t.Errorf("the idle client: %v; %d connections are open", idle.closed.Err(), len(port.all.open))
 	}
 }

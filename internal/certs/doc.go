@@ -43,7 +43,7 @@
 // A node's certificate names the hosts at which the node is reached, as DNS names or IP addresses.
 // A client checks that it names the host that was dialled, and that the role is node. It does not
 // name a node ID, because nodes get their IDs from the cluster later. So the owner of a node's
-// certificate can act as any node. The common name of a client is only for logs.
+// certificate can act as any node. The common name of a client names its user.
 //
 // # Handshakes
 //
@@ -58,12 +58,18 @@
 // A Source checks its files when a handshake begins, at most every checkEvery, and reloads them if
 // they have changed. If the new files are not valid, that is logged, and the old certificates stay
 // in use. To replace the authority, append the new certificate to every ca.crt, then replace the
-// certificates, then remove the old authority. There are no revocation lists: a certificate is
+// certificates, then remove the old authority. A Source has no revocation lists: a certificate is
 // valid until it expires, or until its authority is removed from ca.crt.
+//
+// # Foreign certificates
+//
+// A ForeignPort is for etcd's clients. Its files have any names and modes, its certificates any authority, and it also speaks TLS 1.2
+// with ECDHE and an AEAD. It reloads like a Source, and may have a revocation list. Its callers never get an Info, and so no role:
+// otherwise a foreign authority could create nodes. ForeignClientConfig is the client's side, for a connection to etcd.
 //
 // # Refusals
 //
 // Both sides get the reason as text: the server logs it with the address, and the client gets a
 // shard.DeniedError. Plaintext on a TLS port and TLS on a plaintext port are recognized.
-// Connections in plaintext are made to loopback addresses only.
+// Kiloraft's clients and nodes connect in plaintext to loopback addresses only.
 package certs

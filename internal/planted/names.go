@@ -139,6 +139,9 @@ const (
 	RecoveryLowersVersion       Bug = "recovery-lowers-version: older record stays"
 	JoinerAtNewest              Bug = "joiner-at-newest: not the cluster's version"
 	OldStoreAccepted            Bug = "old-store-accepted: an image is raised"
+	PeerOnEtcdPort              Bug = "peer-on-etcd-port: it has the service of nodes"
+	ForeignRole                 Bug = "foreign-role: roles of a foreign authority count"
+	DisableOpens                Bug = "disable-opens: with auth off anybody is served"
 	OldStoreAdmitted            Bug = "old-store-admitted: marks are not compared"
 	RevokedRootWrites           Bug = "revoked-root-writes: checked against the copy"
 	LeaseFromAnswer             Bug = "lease-from-answer: not from the start of the read"
@@ -177,6 +180,7 @@ func Bugs() []Bug {
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
+		PeerOnEtcdPort, ForeignRole, DisableOpens,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}

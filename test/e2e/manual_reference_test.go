@@ -47,9 +47,11 @@ func settingsTable() string {
 	return table
 }
 
-// scrapeAllMetrics returns /metrics of a node that has certificates and has served etcd's API. Other nodes lack some metrics.
+// scrapeAllMetrics returns /metrics of a node that has certificates and a port for etcd's clients, and has served etcd's API. Other nodes lack some metrics.
 func scrapeAllMetrics(t *testing.T) string {
-	c := startSecureCluster(t, 1, 1)
+	c := startSecureClusterWith(t, 1, 1, func(dir string) []string {
+		return []string{"--listen-client-urls", "https://127.0.0.1:0", "--cert-file", filepath.Join(dir, "node.crt"), "--key-file", filepath.Join(dir, "node.key")}
+	})
 	file := func(name string) string { return filepath.Join(c.clientCerts, name) }
 	secure, err := transport.TLSInfo{TrustedCAFile: file("ca.crt"), CertFile: file("client.app.crt"), KeyFile: file("client.app.key")}.ClientConfig()
 	if err != nil {

@@ -34,6 +34,12 @@ type secureCluster struct {
 
 func startSecureCluster(t *testing.T, nodes, shards int) *secureCluster {
 	t.Helper()
+	return startSecureClusterWith(t, nodes, shards, func(string) []string { return nil })
+}
+
+// startSecureClusterWith gives each node more flags, which may depend on the folder of its certificates.
+func startSecureClusterWith(t *testing.T, nodes, shards int, flags func(certsDir string) []string) *secureCluster {
+	t.Helper()
 	c := &secureCluster{cluster: newCluster(t)}
 	c.caDir, c.clientCerts = filepath.Join(c.dir, "ca"), filepath.Join(c.dir, "clients")
 	c.auth, c.adminAuth = c.certFlags("app"), c.certFlags("ops")
@@ -42,7 +48,7 @@ func startSecureCluster(t *testing.T, nodes, shards int) *secureCluster {
 	createCerts(t, "create-client", "ops", "--admin", "--certs-dir", c.clientCerts, "--ca-dir", c.caDir)
 	c.startNodes(nodes, shards, func(node int) []string {
 		createCerts(t, "create-node", "127.0.0.1", "--certs-dir", c.nodeCerts(node), "--ca-dir", c.caDir)
-		return []string{"--certs-dir", c.nodeCerts(node)}
+		return append(flags(c.nodeCerts(node)), "--certs-dir", c.nodeCerts(node))
 	})
 	return c
 }

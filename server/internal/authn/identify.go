@@ -19,7 +19,8 @@ import (
 // RoleHeader is the key of the metadata by which a node names its role on an InsecurePort.
 const RoleHeader = "kiloraft-role"
 
-var errAnonymous = status.Error(codes.PermissionDenied, "kiloraft: authentication is off, and this port serves no caller without a certificate: "+
+// ErrAnonymous refuses a caller of an EtcdPort without AllowAnonymous. Only an operator can help it, so the node also logs it.
+var ErrAnonymous = status.Error(codes.PermissionDenied, "kiloraft: authentication is off, and this port serves no caller without a certificate: "+
 	"add users and run `kiloraft auth enable` on the cluster port, or start the node with --allow-anonymous")
 
 // closedPort is the port of a connection that does not name one.
@@ -99,7 +100,7 @@ func shownBy(ctx context.Context) Caller {
 			c.certificate, c.hasCertificate = certs.IdentityOf(chains[0][0]), true
 		}
 	}
-	if c.port.Kind != ClusterPort {
+	if c.port.Kind != ClusterPort && !planted.On(planted.ForeignRole) {
 		c.certificate.Role = certs.NoRole
 	}
 	if c.port.Kind == InsecurePort || planted.On(planted.RoleByHeader) && !c.hasCertificate {
@@ -126,7 +127,7 @@ func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {
 	case c.hasTrustedRole():
 		c.basis = trusted
 	case !enabled && !c.servedWhileOff():
-		return c, errAnonymous
+		return c, ErrAnonymous
 	case !enabled:
 		c.basis = anonymous
 	case c.certificate.Name == "" || c.port.Kind != ClusterPort && !c.port.CommonNameIsUser:
@@ -148,7 +149,7 @@ func (c Caller) hasTrustedRole() bool {
 
 // servedWhileOff reports whether the caller may use its port while authentication is off.
 func (c Caller) servedWhileOff() bool {
-	return c.hasCertificate || c.port.Kind == InsecurePort || c.port.AllowAnonymous
+	return c.hasCertificate || c.port.Kind == InsecurePort || c.port.AllowAnonymous || planted.On(planted.DisableOpens)
 }
 
 // tokenOf returns the token of a call, or "".

@@ -75,7 +75,7 @@ func (a *Authenticator) RecordRefusal(ctx context.Context, e audit.Event) {
 
 func reasonOf(refusal error) string {
 	switch {
-	case errors.Is(refusal, rpctypes.ErrGRPCUserEmpty), refusal == errAnonymous:
+	case errors.Is(refusal, rpctypes.ErrGRPCUserEmpty), refusal == ErrAnonymous:
 		return reasonNoIdentity
 	case errors.Is(refusal, rpctypes.ErrGRPCInvalidAuthToken):
 		return reasonInvalidToken

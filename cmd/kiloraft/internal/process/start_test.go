@@ -129,6 +129,20 @@ func TestBlanksInListsDoNotMatter(t *testing.T) {
 	}
 }
 
+func TestStartTakesTheFlagsOfEtcd(t *testing.T) {
+	env := map[string]string{"KILORAFT_ADVERTISE_CLIENT_URLS": "https://n1:2379", "KILORAFT_KEY_FILE": "\"~/k.pem\"\r", "KILORAFT_ALLOW_PLAINTEXT": "true\r", "HOME": "/home/k"}
+	got, r := startConfig(t, env, "--store", "d", "--certs-dir", "c", "--listen-client-urls=https://[::]:2379/,http://localhost:2381", "--listen-client-urls", "http://[::1]:2381",
+		"--cert-file", "c.pem", "--trusted-ca-file=ca.pem", "--client-cert-auth=true", "--allow-anonymous=false", "--client-crl-file", "crl", "--tls-min-version", "TLS1.2",
+		"--tls-max-version=TLS1.3", "--cipher-suites", "A,B")
+	r.Succeeds(t)
+	want := server.EtcdPortConfig{ListenURLs: []string{"https://[::]:2379/,http://localhost:2381", "http://[::1]:2381"}, AdvertiseURLs: []string{"https://n1:2379"},
+		CertFile: "c.pem", KeyFile: "/home/k/k.pem", TrustedCAFile: "ca.pem", ClientCertAuth: true, ClientCRLFile: "crl", TLSMinVersion: "TLS1.2", TLSMaxVersion: "TLS1.3",
+		CipherSuites: []string{"A,B"}, AllowPlaintext: true}
+	if fmt.Sprintf("%#v", got.EtcdPort) != fmt.Sprintf("%#v", want) {
+		t.Errorf("the port was configured as\n%+v, want\n%+v", got.EtcdPort, want)
+	}
+}
+
 func TestStartEnds(t *testing.T) {
 	args := []string{"start", "--store", "d", "--insecure"}
 	ctx, cancel := context.WithCancel(context.Background())
