@@ -21,23 +21,20 @@ type leaseUser struct {
 	native *client.Client
 }
 
-func succeeds[T any](t *testing.T) func(T, error) T {
-	return func(v T, err error) T {
+// Package shard/lessor tests the rules. Here the user has to reach the lessor, by each protocol.
+func TestForeignLease(t *testing.T) {
+	t.Parallel()
+	ctx, open := t.Context(), startEtcd(t, 4)
+	finalizeSingleNode(ctx, open.ActiveConnection())
+	ok := func(_ any, err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
-		return v
 	}
-}
-
-// Package shard/lessor tests the rules. Here the user has to reach the lessor, by each protocol.
-func TestForeignLease(t *testing.T) {
-	t.Parallel()
-	ctx, open, ok := t.Context(), startEtcd(t, 4), succeeds[any](t)
 	grant := func(c *clientv3.Client, keys ...string) clientv3.LeaseID {
 		t.Helper()
-		id := succeeds[*clientv3.LeaseGrantResponse](t)(c.Grant(ctx, 600)).ID
+		id := succeed(c.Grant(ctx, 600)).ID
 		for _, key := range keys {
 			ok(c.Put(ctx, key, "", clientv3.WithLease(id)))
 		}
@@ -55,8 +52,8 @@ func TestForeignLease(t *testing.T) {
 	ok(open.AuthEnable(ctx))
 	for name := range users {
 		u := leaseUser{
-			succeeds[*clientv3.Client](t)(clientv3.New(clientv3.Config{Endpoints: open.Endpoints(), Username: name, Password: "password", Logger: zap.NewNop()})),
-			succeeds[*client.Client](t)(client.Open(ctx, client.Options{Endpoints: open.Endpoints(), User: name, Password: "password"})),
+			succeed(clientv3.New(clientv3.Config{Endpoints: open.Endpoints(), Username: name, Password: "password", Logger: zap.NewNop()})),
+			succeed(client.Open(ctx, client.Options{Endpoints: open.Endpoints(), User: name, Password: "password"})),
 		}
 		t.Cleanup(func() { _, _ = u.etcd.Close(), u.native.Close() })
 		users[name] = u
@@ -85,11 +82,11 @@ func TestForeignLease(t *testing.T) {
 		return etcdErr, nativeErr
 	}
 
-	lock := succeeds[*concurrencypb.LockResponse](t)(concurrencypb.NewLockClient(alice.etcd.ActiveConnection()).Lock(ctx, &concurrencypb.LockRequest{Name: []byte("app/lock")}))
+	lock := succeed(concurrencypb.NewLockClient(alice.etcd.ActiveConnection()).Lock(ctx, &concurrencypb.LockRequest{Name: []byte("app/lock")}))
 	for grantedBy, id := range map[string]clientv3.LeaseID{
 		"etcd's API":          grant(alice.etcd, "app/key"),
-		"the native protocol": clientv3.LeaseID(succeeds[client.Lease](t)(alice.native.Grant(ctx, time.Hour)).ID),
-		"the service Lock":    clientv3.LeaseID(succeeds[*clientv3.GetResponse](t)(alice.etcd.Get(ctx, string(lock.Key))).Kvs[0].Lease),
+		"the native protocol": clientv3.LeaseID(succeed(alice.native.Grant(ctx, time.Hour)).ID),
+		"the service Lock":    clientv3.LeaseID(succeed(alice.etcd.Get(ctx, string(lock.Key))).Kvs[0].Lease),
 	} {
 		etcdErr, nativeErr := revoke(bob, id)
 		denied(grantedBy+": a foreign revoke", etcdErr, nativeErr)
@@ -122,9 +119,9 @@ func TestForeignLease(t *testing.T) {
 	ok(bob.etcd.Revoke(ctx, earlier))
 	ok(nil, root.native.Revoke(ctx, client.LeaseID(earlierWithSecret)))
 
-	session := succeeds[*concurrency.Session](t)(concurrency.NewSession(bob.etcd))
+	session := succeed(concurrency.NewSession(bob.etcd))
 	ok(nil, errors.Join(concurrency.NewMutex(session, "app/lock").Lock(ctx), concurrency.NewElection(session, "app/leader").Campaign(ctx, "bob"), session.Close()))
-	if left := succeeds[*clientv3.GetResponse](t)(root.etcd.Get(ctx, "", clientv3.WithPrefix())); left.Count != 0 {
+	if left := succeed(root.etcd.Get(ctx, "", clientv3.WithPrefix())); left.Count != 0 {
 		t.Errorf("keys have outlived their leases: %v", left.Kvs)
 	}
 }

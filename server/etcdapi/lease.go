@@ -19,7 +19,6 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
-	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -42,11 +41,10 @@ func forCaller(ctx context.Context) context.Context {
 
 // leaseRefusal returns etcd's error for a refusal of the lessor, and any other error as it is.
 func leaseRefusal(ctx context.Context, method string, q proto.Message, err error) error {
-	if _, denied := errors.AsType[*client.DeniedError](err); !denied {
-		return err
+	if _, denied := errors.AsType[*client.DeniedError](err); denied {
+		return deny(ctx, method, q)
 	}
-	authn.FromContext(ctx).Record(ctx, audit.Event{Kind: audit.Refusal, Action: method, Request: q, Err: err})
-	return rpctypes.ErrGRPCPermissionDenied
+	return err
 }
 
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }

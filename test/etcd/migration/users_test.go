@@ -145,7 +145,7 @@ func TestUsersOfARunningEtcd(t *testing.T) {
 	must(root.UserDelete(t.Context(), "backup"))
 	root.addUser("late", "app")
 	p.signal(os.Interrupt)
-	p.exits(0, `"auth_enabled":true`, `"users":4`)
+	p.exits(0, `"auth_enabled": true`, `"users": 4`)
 	checkSame(t, root.users(), target.as("root").users())
 	checkEnforces(t, target)
 	target.as("late").put("app/1", "")
