@@ -36,6 +36,15 @@ const storageTests = "k8s.io/apiserver/pkg/storage/"
 // needNewStore matches the tests of etcd3 that name absolute revisions. They fail on a used etcd, too.
 const needNewStore = "TestTooLargeResourceVersionErrorForWatchList|TestWatch/RangeStream/WatchSemantics/sendInitialEvents=false,_RV=1"
 
+// unlikeKiloraft names the tests of etcd's tests/common that need what Kiloraft does differently.
+var unlikeKiloraft = []string{
+	"MemberAdd", "MemberRemove", "AuthMemberAdd", "AuthMemberRemove", // it has commands of its own for membership
+	"Alarm", "AuthAlarm", // it has no quota
+	"AuthJWTOnly",     // it accepts only the tokens that it has issued
+	"AuthLeaseLeases", // only root lists its leases; etcd also lets a user who may read all their keys
+	"Authority",       // this reads the log of etcd's HTTP/2 server, and listens on Unix sockets
+}
+
 var suites = []suite{
 	{name: "contract", build: goTests(".", "./contract"), servers: quietCluster},
 	{name: "contract-split", build: goTests(".", "./contract"), args: []string{"-split"}, servers: quietCluster},
@@ -44,8 +53,7 @@ var suites = []suite{
 	{name: "etcd3", build: goTests("kubernetes", storageTests+"etcd3"), args: []string{"-test.parallel=8"}},
 	{name: "cacher", build: goTests("kubernetes", storageTests+"cacher"), args: []string{"-test.parallel=8"}},
 	{name: "factory", build: goTests("kubernetes", storageTests+"storagebackend/factory"), args: []string{"-test.parallel=8"}},
-	// Kiloraft has certificates instead of users, commands of its own for membership, and no quota.
-	{name: "common", build: commonTests, args: []string{"-test.skip=Auth|User|Role|MemberAdd|MemberRemove|Alarm"}},
+	{name: "common", build: commonTests, args: []string{"-test.skip=^Test(" + strings.Join(unlikeKiloraft, "|") + ")$"}},
 	{name: "migration", build: migrationTests},
 	{name: "json", build: jsonTests},
 	{name: "contract-faults", build: goTests(".", "./contract"), args: []string{"-split", "-test.count=2"}, servers: faultyCluster},
@@ -145,7 +153,7 @@ func (c *config) runWithServers(ctx context.Context, s suite, cmd *exec.Cmd) (fa
 	if err != nil {
 		return "", err
 	}
-	cmd.Env = append(os.Environ(), "TMPDIR="+dir, fmt.Sprintf("ETCD_COMMAND='%s' '%s'", script, c.kiloraft))
+	cmd.Env = append(cmd.Env, "TMPDIR="+dir, fmt.Sprintf("ETCD_COMMAND='%s' '%s'", script, c.kiloraft))
 	if s.servers == ownServers {
 		return "", cmd.Run()
 	}

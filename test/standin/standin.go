@@ -6,12 +6,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"syscall"
 	"time"
-
-	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
@@ -51,17 +50,21 @@ func StartTemporary() (addr string, stop func(), err error) {
 	}, nil
 }
 
-// AwaitReady returns when the server answers a read, or with an error after a minute.
-func AwaitReady(c *clientv3.Client) (err error) {
-	for end := time.Now().Add(60 * time.Second); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-		_, err = c.Get(ctx, "ready?")
-		cancel()
-		if err == nil {
+// AwaitReady returns when the server at addr is healthy, or with an error after a minute. It asks /health, which needs no user.
+func AwaitReady(addr string) (err error) {
+	client := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+		var response *http.Response
+		if response, err = client.Get("http://" + addr + "/health"); err != nil {
+			continue
+		}
+		_ = response.Body.Close()
+		if response.StatusCode == http.StatusOK {
 			return nil
 		}
+		err = errors.New(response.Status)
 	}
-	return fmt.Errorf("%v is not ready: %w", c.Endpoints(), err)
+	return fmt.Errorf("%s is not ready: %w", addr, err)
 }
 
 // Forward passes the connections of l on to the address target, until l fails.
