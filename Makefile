@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -18,6 +18,7 @@ FUZZTIME  ?= 10s
 BENCHTIME ?= 20s
 SEEDS     ?= 500
 START     ?= 1
+APPS_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kiloraft/apps
 # One setting for all commands, so that they share the build cache.
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # As in releases. Without cgo Pebble's cache lies on Go's heap, so Go's memory limit covers it.
@@ -78,6 +79,11 @@ upgrade-load: ## measure a cluster's rate for DURATION (20s) with WORKERS (32) p
 etcd-suites: build ## test etcd's API with the suites of etcd, Kubernetes and this project (25 minutes; SUITES=contract,recipes: one)
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites $(if $(SUITES),-suites '$(SUITES)') $(ARGS)
+
+etcd-apps: build ## install Patroni, kubeadm, Vault and other programs into APPS_CACHE, and run them (10 minutes; APPS=patroni: one; ARGS=-etcd: on etcd)
+	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
+	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
+	  -apps '$(abspath $(APPS_CACHE))' -suites '$(APPS)' $(ARGS)
 
 # These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -19,17 +20,33 @@ import (
 
 // config holds the flags, and the environment variables that the suites read, too.
 type config struct {
+	target   target
 	kiloraft string // absolute path of the binary under test
 	bin      string // absolute path of the folder for binaries and logs
 	suites   []suite
 	short    bool
 	only     string // a pattern of tests
+	cache    cache  // of the programs that were installed
+	control  bool   // the programs get etcd instead of Kiloraft
 }
+
+// target is a target of make that runs this command.
+type target struct {
+	name   string
+	noun   string // for one of its suites
+	suites []suite
+	remark string // the heading of the last column
+}
+
+var (
+	etcdSuites = target{name: "etcd-suites", noun: "suite", suites: suites, remark: "faults"}
+	etcdApps   = target{name: "etcd-apps", noun: "program", suites: apps, remark: "version"}
+)
 
 func main() {
 	c, err := readConfig()
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "etcd-suites:", err)
+		fmt.Fprintf(os.Stderr, "%s: %v\n", c.target.name, err)
 		os.Exit(2)
 	}
 	forgetClusters()
@@ -42,50 +59,69 @@ func main() {
 }
 
 func readConfig() (*config, error) {
-	c := &config{kiloraft: os.Getenv("KILORAFT"), bin: os.Getenv("SUITES_BIN")}
-	var all []string
-	for _, s := range suites {
-		all = append(all, s.name)
-	}
-	names := flag.String("suites", strings.Join(all, ","), "run these `SUITES`")
+	c := &config{target: etcdSuites, kiloraft: os.Getenv("KILORAFT"), bin: os.Getenv("SUITES_BIN")}
+	names := flag.String("suites", "", "run these `SUITES` instead of all")
+	cacheDir := flag.String("apps", "", "test real programs, and install them into `DIR`")
+	flag.BoolVar(&c.control, "etcd", false, "with -apps: run the programs against etcd, as a control")
 	flag.BoolVar(&c.short, "short", false, "skip long tests")
 	flag.StringVar(&c.only, "run", "", "run only the Go tests that match `PATTERN`")
 	flag.Parse()
-	if c.kiloraft == "" || c.bin == "" {
-		return nil, errors.New("KILORAFT or SUITES_BIN is not set; run `make etcd-suites`")
+	if *cacheDir != "" {
+		c.target, c.cache = etcdApps, cache(*cacheDir)
+	} else if c.control {
+		return c, errors.New("-etcd is a flag of `make etcd-apps`")
 	}
-	for name := range strings.SplitSeq(strings.ReplaceAll(*names, " ", ","), ",") {
-		i := slices.Index(all, name)
-		if i < 0 {
-			return nil, fmt.Errorf("there is no suite %q; choose from %s", name, strings.Join(all, ","))
-		}
-		c.suites = append(c.suites, suites[i])
+	if c.kiloraft == "" || c.bin == "" {
+		return c, fmt.Errorf("KILORAFT or SUITES_BIN is not set; run `make %s`", c.target.name)
+	}
+	var err error
+	if c.suites, err = c.target.choose(*names); err != nil {
+		return c, err
 	}
 	return c, os.MkdirAll(c.bin, 0o755)
+}
+
+// choose returns the suites of a list of names, or all if that is empty.
+func (t target) choose(names string) (chosen []suite, err error) {
+	var all []string
+	for _, s := range t.suites {
+		all = append(all, s.name)
+	}
+	for name := range strings.FieldsSeq(strings.ReplaceAll(names, ",", " ")) {
+		i := slices.Index(all, name)
+		if i < 0 {
+			return nil, fmt.Errorf("there is no %s %q; choose from %s", t.noun, name, strings.Join(all, ","))
+		}
+		chosen = append(chosen, t.suites[i])
+	}
+	if chosen == nil {
+		return t.suites, nil
+	}
+	return chosen, nil
 }
 
 // runAll runs one suite after the other, and reports whether all passed.
 func (c *config) runAll(ctx context.Context) bool {
 	table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(table, "suite\tpassed\tfailed\tskipped\ttime\tresult\tfaults")
+	fmt.Fprintf(table, "%s\tpassed\tfailed\tskipped\ttime\tresult\t%s\n", c.target.noun, c.target.remark)
 	ok := true
 	for _, s := range c.suites {
 		if ctx.Err() != nil {
 			ok = false
 			break
 		}
-		fmt.Printf("etcd-suites: %s; the log is %s\n", s.name, c.logPath(s))
+		fmt.Printf("%s: %s; the log is %s\n", c.target.name, s.name, c.logPath(s))
 		began := time.Now()
 		r, err := c.run(ctx, s)
 		if err != nil {
 			ok = false
-			fmt.Printf("etcd-suites: %s FAILED: %v\n%s", s.name, err, r.excerpt)
+			fmt.Printf("%s: %s FAILED: %v\n%s", c.target.name, s.name, err, r.excerpt)
 		}
-		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%v\t%s\t%s\n", s.name, r.passed, r.failed, r.skipped, time.Since(began).Round(time.Second), verdict(err == nil), r.faults)
+		fmt.Fprintf(table, "%s\t%d\t%d\t%d\t%v\t%s\t%s\n", s.name, r.passed, r.failed, r.skipped, time.Since(began).Round(time.Second), verdict(err == nil), cmp.Or(r.faults, r.version))
 	}
 	fmt.Println()
 	_ = table.Flush()
-	fmt.Printf("etcd-suites: suites=%d %s\n", len(c.suites), verdict(ok))
+	fmt.Printf("%s: %ss=%d %s\n", c.target.name, c.target.noun, len(c.suites), verdict(ok))
 	return ok
 }
 

@@ -13,6 +13,7 @@ type result struct {
 	passed, failed, skipped int
 	excerpt                 string // the last lines of each failed test
 	faults                  string
+	version                 string // of the program under test, from a line "version: 1.2.3"
 }
 
 var testLine = regexp.MustCompile(`^(?:=== (RUN)|--- (PASS|FAIL|SKIP):) +([^/\s]+)(?:\s|$)`)
@@ -24,6 +25,9 @@ func summarize(log string) (r result) {
 	for line := range strings.Lines(log) {
 		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "---") { // not the logs of libraries
 			recent = append(recent[max(0, len(recent)+1-excerptLines):], line)
+		}
+		if version, ok := strings.CutPrefix(line, "version: "); ok {
+			r.version = strings.TrimSpace(version)
 		}
 		m := testLine.FindStringSubmatch(line)
 		if m == nil {

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+)
+
+// The versions are those that docs/etcd/programs.md names. Debian's come with its release, which is 12 for that page.
+var (
+	kubernetes = conda{spec: "kubernetes-server=1.34.3", command: "kubeadm"}
+	// basics are what all tests need.
+	basics = debian{packages: []string{"curl", "openssl", "iproute2"}, command: "curl"}
+)
+
+// apps are the suites of `make etcd-apps`. Each runs one test of package apps.
+var apps = []suite{
+	app("curl", "TestCurl"),
+	app("etcdctl", "TestEtcdctl", debian{packages: []string{"etcd-client"}, command: "etcdctl"}),
+	app("etcd3gw", "TestEtcd3gw", debian{packages: []string{"python3-etcd3gw"}}),
+	app("python-etcd3", "TestPythonEtcd3", debian{packages: []string{"python3-etcd3"}}),
+	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
+	app("kubeadm", "TestKubeadm", kubernetes),
+	app("patroni", "TestPatroni", debian{packages: []string{"patroni", "python3-etcd", "postgresql"}, command: "patroni"}),
+	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),
+	app("coredns", "TestCoreDNS", conda{spec: "coredns=1.8.4", command: "coredns"}),
+	app("traefik", "TestTraefik", conda{spec: "traefik=3.7.1", command: "traefik"}),
+	app("seaweedfs", "TestSeaweedFS", conda{spec: "seaweedfs=4.18", command: "weed"}),
+	app("apisix-calls", "TestAPISIX"),
+	app("kamaji-calls", "TestKamaji", kubernetes),
+	app("cilium-calls", "TestCilium"),
+}
+
+// isolate runs its arguments in the namespaces that unshare has made. It is their first process, so it reaps orphans, and the kernel
+// kills all that is left when it ends. An empty /run hides the machine's services. 192.0.2.1 stands for the machine's own address.
+const isolate = `
+ip link set lo up
+ip address add 192.0.2.1/32 dev lo
+mount -t tmpfs run /run
+"$@" &
+wait $!
+`
+
+var unshare = []string{"--user", "--map-root-user", "--net", "--pid", "--mount-proc", "--fork", "--kill-child"}
+
+func app(name, test string, sources ...source) suite {
+	return suite{name: name, build: func(ctx context.Context, c *config) (*exec.Cmd, error) {
+		if _, err := output(ctx, "unshare", append(unshare, "true")...); err != nil {
+			return nil, fmt.Errorf("the programs run only in namespaces of their own, which this machine refuses to this user: %w", err)
+		}
+		variables, err := c.cache.install(ctx, append(sources, basics))
+		if err != nil {
+			return nil, err
+		}
+		if c.control {
+			if err := c.buildPrograms(ctx, map[string]string{"etcd": "go.etcd.io/etcd/server/v3"}); err != nil {
+				return nil, err
+			}
+			variables = append(variables, "APPS_CONTROL="+filepath.Join(c.bin, "etcd"))
+		}
+		tests, err := goTests(".", "./apps")(ctx, c)
+		cmd := subprocess.Command(ctx, "unshare", slices.Concat(unshare, []string{"sh", "-ec", isolate, "sh"}, tests.Args)...)
+		cmd.Args = append(cmd.Args, "-test.timeout=15m", "-test.run=^"+test+"$/"+c.only)
+		cmd.Dir, cmd.Env = "apps", append(cmd.Env, variables...)
+		return cmd, err
+	}}
+}
