@@ -21,6 +21,9 @@
 //
 // The part `json` sends gets and puts to the JSON gateways of etcd and of the last Kiloraft, with one connection for each client.
 //
+// The part `users` measures the first Kiloraft alone: the servers' CPU per get and put without and with authentication, and the p99 of
+// a user's calls without and with a flood of wrong passwords.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

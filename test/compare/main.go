@@ -40,6 +40,7 @@ type config struct {
 	kiloraft, etcd string // paths of the binaries under test
 	workloads      []bench.Workload
 	overload, idle bool
+	users          bool
 	guarded        guardedConfig
 	jsonClients    []int    // empty without the part json
 	watchSteps     []string // empty without the part watch
@@ -116,7 +117,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -157,6 +158,8 @@ func readFlags(args []string) (*config, error) {
 		switch w := bench.Workload(name); {
 		case name == overloadPart:
 			c.overload = true
+		case name == usersPart:
+			c.users = true
 		case name == idlePart:
 			c.idle = true
 		case name == kubernetesPart:

@@ -62,6 +62,9 @@ func (c *config) expectedTime() time.Duration {
 	if n := len(c.jsonClients) * len(jsonWorkloads); n > 0 {
 		total += time.Duration(c.rounds*len(c.jsonSystems())) * (startAndStop + time.Duration(n)*(c.warmup()+c.duration))
 	}
+	if c.users {
+		total += c.usersTime()
+	}
 	stores := time.Duration(len(c.pair()))
 	if c.kubernetes {
 		total += time.Duration(c.rounds) * stores * (startAndStop + (searchSteps+2)*(c.kubernetesStep()+c.duration))
@@ -97,6 +100,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	if len(c.jsonClients) > 0 {
 		if err := c.inTurns(c.jsonSystems(), func(s system, round int) error { return c.measureJSON(ctx, r, s, round) }); err != nil {
 			return fmt.Errorf("json, %w", err)
+		}
+	}
+	if c.users {
+		if err := c.measureUsers(ctx, r); err != nil {
+			return fmt.Errorf("users, %w", err)
 		}
 	}
 	if c.kubernetes {
