@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,7 +21,6 @@ func (c etcdCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, value)
 	}
 	oneIf := map[bool]float64{true: 1}
-	refreshStanding(context.Background(), c.node)
 	leader, _ := c.node.MetaLeader()
 	if c.node.CutOff() { // what it believes of the leader may be stale
 		leader = 0

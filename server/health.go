@@ -39,8 +39,11 @@ func (h *health) ready(ctx context.Context) error {
 	if err := h.serving(); err != nil {
 		return err
 	}
+	ctx, cancel := context.WithTimeout(ctx, standingWait)
+	defer cancel()
+	// Without an answer in time, CheckStanding judges by the last one.
 	n := h.node.Load()
-	refreshStanding(ctx, n)
+	_, _ = await.Result(ctx, func(done func(struct{}, error)) { n.RefreshStanding(func() { done(struct{}{}, nil) }) })
 	return n.CheckStanding()
 }
 
@@ -61,13 +64,6 @@ func (h *health) started() error {
 		return &shard.NoClusterError{WaitsFor: initializer.Introduce().WaitsFor}
 	}
 	return errors.New("this node is starting")
-}
-
-// refreshStanding waits for the meta shard, but not long. Without an answer in time, the node judges by the last one.
-func refreshStanding(ctx context.Context, n *node.Node) {
-	ctx, cancel := context.WithTimeout(ctx, standingWait)
-	defer cancel()
-	_, _ = await.Result(ctx, func(done func(struct{}, error)) { n.RefreshStanding(func() { done(struct{}{}, nil) }) })
 }
 
 // healthService implements grpc.health.v1. All services of a node have the same health.

@@ -53,6 +53,8 @@
 // connections do not keep others out. Sessions are not resumed: each connection begins with
 // certificates that are valid then. It stays open when they expire or are replaced.
 //
+// A port for gRPC also returns connections that speak HTTP/1.1. SpeaksHTTP tells them apart (sniff.go).
+//
 // # Reloading
 //
 // A Source checks its files when a handshake begins, at most every checkEvery, and reloads them if

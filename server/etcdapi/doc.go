@@ -25,6 +25,8 @@
 //	errors.go       gives an error etcd's code and text
 //	metrics.go      reports the calls by method and code
 //
+// JSON calls take the same path: package server/internal/gateway is a second transport for the handlers.
+//
 // guest.go lets a service that is not etcd's take the same path. control.go does so for the node's own services, with budgets of
 // their own.
 //

@@ -106,6 +106,25 @@ func TestSlowRequestsEnd(t *testing.T) {
 	}
 }
 
+// A lock waits as long as its client does, and no longer.
+func TestACallOutlastsTheTimeOfItsRequest(t *testing.T) {
+	const body = `{"revision":3600}`
+	for _, request := range []string{head(rangePath, len(body)) + body, head(rangePath, -1) + chunk(body) + chunk("")} {
+		inRig(t, plenty, func(r *rig) {
+			r.write(request)
+			r.expect(200, "kvs")
+			r.write(request)
+			began := time.Now()
+			r.Cleanup(func() {
+				if waited := time.Since(began); waited > time.Minute {
+					t.Errorf("the call ends %v after its connection", waited)
+				}
+			})
+			time.Sleep(time.Second)
+		})
+	}
+}
+
 func TestABodyNeedsARate(t *testing.T) {
 	for pieceBytes, code := range map[int]int{1: 504, 64 << 10: 200} {
 		inRig(t, plenty, func(r *rig) {

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -72,8 +73,8 @@ func send(stream grpc.ServerStream, response proto.Message) error {
 	return stream.SendMsg(mem.SliceBuffer(encoded))
 }
 
-// newTestGateway returns a gateway with three methods. Range answers with a value of Limit bytes, Txn with nothing, and
-// LeaseKeepAlive with each ID, or an error for a negative one.
+// newTestGateway returns a gateway with three methods. Range answers with a value of Limit bytes after Revision seconds,
+// Txn with nothing, and LeaseKeepAlive with each ID, or an error for a negative one.
 func newTestGateway(b *budget) *Gateway {
 	g := New(b.newReservation)
 	g.RegisterService(&grpc.ServiceDesc{ServiceName: "etcdserverpb.KV", Streams: []grpc.StreamDesc{
@@ -81,6 +82,11 @@ func newTestGateway(b *budget) *Gateway {
 			var q pb.RangeRequest
 			if err := receive(stream, &q); err != nil {
 				return err
+			}
+			select {
+			case <-time.After(time.Duration(q.Revision) * time.Second):
+			case <-stream.Context().Done():
+				return stream.Context().Err()
 			}
 			return send(stream, &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, q.Limit)}}})
 		}},

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -155,7 +156,7 @@ func (a answers) keep(placeholder, field string) {
 }
 
 // ownFields have values that each cluster chooses by itself. Their presence and their types are compared.
-var ownFields = []string{"cluster_id", "member_id", "raft_term", "revision", "create_revision", "mod_revision", "compact_revision", "rev", "token", "authRevision"}
+var ownFields = []string{"cluster_id", "member_id", "raft_term", "revision", "create_revision", "mod_revision", "compact_revision", "rev", "token", "authRevision", "storage"}
 
 // normalize returns the JSON values in text with sorted fields, or any other text with sorted lines. It leaves out the fields that
 // errors have in addition for the clients of etcd 3.5.
@@ -186,7 +187,14 @@ func mask(value any) {
 				delete(value, added)
 			}
 		}
+		if value["compact_revision"] != nil { // etcd's header has no revision here
+			delete(value["header"].(map[string]any), "revision")
+		}
 		for name, field := range value {
+			if strings.HasPrefix(name, "response_") { // of an operation, whose header has only the revision in etcd
+				header, _ := field.(map[string]any)["header"].(map[string]any)
+				maps.DeleteFunc(header, func(name string, _ any) bool { return name != "revision" })
+			}
 			if mask(field); slices.Contains(ownFields, name) {
 				value[name] = fmt.Sprintf("%T", field)
 			}

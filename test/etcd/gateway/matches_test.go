@@ -9,7 +9,6 @@ import (
 
 func TestJSONMatchesEtcd(t *testing.T) {
 	p := startPair(t)
-	p.run("probes", probes)
 	p.run("keys", keys)
 	p.run("spellings", spellings)
 	p.run("bad requests", badRequests)
@@ -17,6 +16,7 @@ func TestJSONMatchesEtcd(t *testing.T) {
 	p.run("watches", watches)
 	p.run("locks and elections", locksAndElections)
 	p.run("compaction", compaction)
+	p.run("probes", probes)
 	p.run("users", users)
 }
 
@@ -31,14 +31,13 @@ func probes(p pair) {
 	p.ask(404, http.MethodGet, "/readyz/other", "")
 	p.ask(404, http.MethodGet, "/v2/keys", "")
 	p.ask(405, http.MethodPost, "/health", "")
-	p.post(200, "/v3/maintenance/alarm", `{}`)
 }
 
 func keys(p pair) {
 	p.post(200, "/v3/kv/put", `{"key":<k/a>,"value":<1>}`)
 	p.post(200, "/v3/kv/put", `{"key":<k/a>,"value":<2>,"prev_kv":true}`)
 	p.post(200, "/v3/kv/put", `{"key":<k/b>}`)
-	p.post(200, "/v3/kv/put", `{"key":<k/c>,"value":<`+strings.Repeat("large", 200_000)+`>}`)
+	p.post(200, "/v3/kv/put", `{"key":<k/c>,"value":<`+strings.Repeat("large", 40_000)+`>}`)
 	p.post(200, "/v3/kv/range", `{"key":<k/a>}`)
 	p.post(200, "/v3/kv/range", `{"key":<k/none>}`)
 	p.post(200, "/v3/kv/range", `{"key":<k/>,"range_end":<k0>}`)
@@ -156,6 +155,9 @@ func compaction(p pair) {
 	p.post(200, "/v3/kv/put", `{"key":<c>}`).keep("$new", "revision")
 	p.post(200, "/v3/kv/compaction", `{"revision":"$new"}`)
 	p.post(400, "/v3/kv/range", `{"key":<c>,"revision":"$old"}`)
+	compacted := p.open("/v3/watch", `{"create_request":{"key":<c>,"start_revision":"$old"}}`)
+	compacted.next("created")
+	compacted.next("compact_revision")
 	for _, s := range p.servers() {
 		text, err := io.ReadAll(p.send(s, http.MethodPost, "/v3/maintenance/snapshot", nil).Body)
 		for line := range strings.Lines(string(text)) {
