@@ -49,6 +49,7 @@ func (p *servedForeignPort) connect(config *tls.Config) (tls.ConnectionState, er
 		return tls.ConnectionState{}, err
 	}
 	defer conn.Close()
+	_, _ = io.WriteString(conn, "GET ") // shows the port the protocol; the read tells of a refusal
 	_, err = io.ReadFull(conn, make([]byte, 1))
 	return conn.ConnectionState(), err
 }

@@ -12,7 +12,6 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // jsonClient calls etcd's JSON gateway, at each endpoint in turn.
@@ -29,7 +28,7 @@ type jsonPair struct {
 
 type jsonResponse struct {
 	Header struct {
-		Revision shard.Revision `json:"revision,string"`
+		Revision client.Revision `json:"revision,string"`
 	} `json:"header"`
 	Pairs []jsonPair `json:"kvs"`
 }
@@ -74,19 +73,19 @@ func (c *jsonClient) Get(ctx context.Context, key []byte, _ ...client.CallOption
 	return client.KeyValue{Key: key, Value: r.Pairs[0].Value}, nil
 }
 
-func (c *jsonClient) Put(ctx context.Context, key, value []byte, _ ...client.CallOption) (shard.Revision, error) {
+func (c *jsonClient) Put(ctx context.Context, key, value []byte, _ ...client.CallOption) (client.Revision, error) {
 	r, err := c.post(ctx, "/v3/kv/put", jsonPair{key, value})
 	return r.Header.Revision, err
 }
 
 // MultiPut writes all pairs in one transaction.
-func (c *jsonClient) MultiPut(ctx context.Context, pairs []client.KeyValue, _ ...client.CallOption) ([]shard.Revision, []error) {
+func (c *jsonClient) MultiPut(ctx context.Context, pairs []client.KeyValue, _ ...client.CallOption) ([]client.Revision, []error) {
 	puts := make([]map[string]jsonPair, len(pairs))
 	for i, p := range pairs {
 		puts[i] = map[string]jsonPair{"request_put": {p.Key, p.Value}}
 	}
 	r, err := c.post(ctx, "/v3/kv/txn", map[string]any{"success": puts})
-	revisions, errs := make([]shard.Revision, len(pairs)), make([]error, len(pairs))
+	revisions, errs := make([]client.Revision, len(pairs)), make([]error, len(pairs))
 	for i := range pairs {
 		revisions[i], errs[i] = r.Header.Revision, err
 	}
