@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/authpb"
-	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/emptypb"
 
@@ -52,7 +51,7 @@ func kvPaths(key, end []byte) map[string][]kvPath {
 func TestEveryDeprecatedKVCallNeedsItsRight(t *testing.T) {
 	t.Parallel()
 	anonymous := startServer(t)
-	admin := nativeAdmin{t, etcdpb.NewAuthClient(loginConn(t, addressOf(anonymous), "root"))}
+	admin := newNativeAdmin(t, loginConn(t, addressOf(anonymous), "root"))
 	admin.addUser("app")
 	admin.grant("app", authpb.Permission_READWRITE, "own", "")
 	admin.grant("app", authpb.Permission_READ, "a", "b")

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"encoding/base64"
 	"errors"
 	"log/slog"
 	"os"
@@ -12,6 +13,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
@@ -31,13 +33,19 @@ type nativeAdmin struct {
 	auth etcdpb.AuthClient
 }
 
+func newNativeAdmin(t *testing.T, conn *grpc.ClientConn) nativeAdmin {
+	finalizeSingleNode(t.Context(), conn)
+	return nativeAdmin{t, etcdpb.NewAuthClient(conn)}
+}
+
 // loginConn returns a connection to an insecure node as a user whose password is its name.
 func loginConn(t *testing.T, address, user string) *grpc.ClientConn {
 	return dial(t, address, insecure.NewCredentials(), append(api.DialOptions(), login.New(user, user).DialOptions()...)...)
 }
 
 func (a nativeAdmin) addUser(name string) {
-	succeed(a.auth.UserAdd(a.t.Context(), &etcdpb.AuthUserAddRequest{Name: name, Password: name}))
+	hash := base64.StdEncoding.EncodeToString(succeed(bcrypt.GenerateFromPassword([]byte(name), bcrypt.MinCost)))
+	succeed(a.auth.UserAdd(a.t.Context(), &etcdpb.AuthUserAddRequest{Name: name, HashedPassword: hash}))
 	succeed(a.auth.RoleAdd(a.t.Context(), &etcdpb.AuthRoleAddRequest{Name: name}))
 	succeed(a.auth.UserGrantRole(a.t.Context(), &etcdpb.AuthUserGrantRoleRequest{User: name, Role: name}))
 }
@@ -87,7 +95,7 @@ func TestNativeUsers(t *testing.T) {
 	open := func(user, password string) (*client.Client, error) {
 		return openNative(t, client.Options{Endpoints: []string{address}, User: user, Password: password})
 	}
-	ctx, admin := t.Context(), nativeAdmin{t, etcdpb.NewAuthClient(loginConn(t, address, "root"))}
+	ctx, admin := t.Context(), newNativeAdmin(t, loginConn(t, address, "root"))
 	root, app, nobody := succeed(open("root", "root")), succeed(open("app", "app")), succeed(open("", ""))
 	for _, c := range []*client.Client{root, app, nobody} {
 		succeed(c.Put(ctx, []byte("/secret"), []byte("top-secret")))
@@ -220,7 +228,7 @@ func TestOldClientsUnchanged(t *testing.T) {
 		o.Endpoints, o.CertsDir = []string{n.address}, n.dir
 		return openNative(t, o)
 	}
-	ctx, admin := t.Context(), nativeAdmin{t, etcdpb.NewAuthClient(n.connect(certs.Admin))}
+	ctx, admin := t.Context(), newNativeAdmin(t, n.connect(certs.Admin))
 	old, operator := succeed(open(client.Options{CertName: "client"})), succeed(open(client.Options{CertName: "admin"}))
 	withUser := succeed(open(client.Options{CertName: "client", User: "root", Password: "root"}))
 	succeed(old.Put(ctx, []byte("a"), nil))
