@@ -26,7 +26,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 		return o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
 	})
 	defer caller.OnLoss(info.refuse)()
-	return serveOperations(&checkedStream{s, caller.Check}, info, o.stop)
+	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
 }
 
 // serveNobody serves the stream of a caller that is no user although authentication is on. The stream is accepted, and its requests
@@ -48,7 +48,7 @@ func (o *clientStreams) serveNobody(s *api.RawStream, caller authn.Caller) error
 			return err
 		}
 	}
-	return serveOperations(&checkedStream{s, stillNobody}, info, o.stop)
+	return serveOperations(&checkedStream{ctx, s, stillNobody}, info, o.stop)
 }
 
 // isNoUser reports whether an error of Identify says that the caller has shown no user. A token that is not valid is another error.
@@ -66,7 +66,8 @@ func noUserError(caller authn.Caller) *shard.DeniedError {
 
 // checkedStream calls check before each frame is executed, and before each is sent.
 type checkedStream struct {
-	stream *api.RawStream
+	ctx    context.Context // of the stream
+	stream frameStream
 	check  func(context.Context) error
 }
 
@@ -75,11 +76,11 @@ func (s *checkedStream) Receive(bytesMax int) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return frame, s.check(s.stream.Context())
+	return frame, s.check(s.ctx)
 }
 
 func (s *checkedStream) Send(frame []byte, pool *api.FramePool) error {
-	if err := s.check(s.stream.Context()); err != nil {
+	if err := s.check(s.ctx); err != nil {
 		return err
 	}
 	return s.stream.Send(frame, pool)
