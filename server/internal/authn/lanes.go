@@ -25,8 +25,8 @@ import (
 )
 
 const (
-	// lanesMax bounds the memory. Keys with the same hash share a lane. An evicted lane would be a full bucket for an attacker.
-	lanesMax = 4096
+	// lanesMax bounds a table. Keys with the same hash share a lane. An evicted lane would be a full bucket for an attacker.
+	lanesMax = 2048
 
 	guessBurst    = 100
 	guessInterval = 100 * time.Millisecond
@@ -44,48 +44,43 @@ type lanes struct {
 	failures *bucket
 	seed     maphash.Seed
 
-	mu     sync.Mutex
-	slots  [lanesMax]*lane
-	failed map[context.Context]bool // the open connections on which a login has failed, by Connection.Closed
+	mu            sync.Mutex
+	withToken     laneTable
+	beforeFailure laneTable
+	afterFailure  laneTable
+	failed        map[context.Context]bool // the open connections on which a login has failed, by Connection.Closed
 }
 
 type lane struct{ guesses, failures *bucket }
+
+// laneTable has the lanes of one kind of evidence, by the hash of their laneKey.
+type laneTable [lanesMax]*lane
 
 // laneKey has a network, a user, or both.
 type laneKey struct {
 	network netip.Prefix
 	user    string
-	hasUser bool
 }
 
 func newLanes() *lanes {
 	return &lanes{failures: newBucket(nodeFailureBurst), seed: maphash.MakeSeed(), failed: map[context.Context]bool{}}
 }
 
-func (l *lanes) laneOf(caller Caller, user string, try attempt) *lane {
+func (l *lanes) laneOf(caller Caller, try attempt) *lane {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	key := laneKey{network: networkOf(caller.address), user: user, hasUser: true}
+	table, key := &l.beforeFailure, laneKey{networkOf(caller.address), try.user}
 	switch {
 	case try.hasToken:
-		key = laneKey{user: user, hasUser: true}
+		table, key = &l.withToken, laneKey{user: try.user}
 	case caller.connection == nil || l.failed[caller.connection.Closed()]:
-		key = laneKey{network: key.network}
+		table, key = &l.afterFailure, laneKey{network: key.network}
 	}
-	slot := &l.slots[slotOf(maphash.Comparable(l.seed, key), try)]
+	slot := &table[maphash.Comparable(l.seed, key)%lanesMax]
 	if *slot == nil {
 		*slot = &lane{guesses: newBucket(guessBurst), failures: newBucket(laneFailureBurst)}
 	}
 	return *slot
-}
-
-// slotOf keeps half of the lanes for callers with a token, so that no flood from many networks reaches them.
-func slotOf(hash uint64, try attempt) uint64 {
-	const half = lanesMax / 2
-	if try.hasToken {
-		return half + hash%half
-	}
-	return hash % half
 }
 
 // noteFailure remembers a failed login until its connection ends.

@@ -23,6 +23,7 @@ var errThrottled = status.Error(codes.Unavailable, "kiloraft: too many logins ha
 
 // attempt is one login.
 type attempt struct {
+	user     string
 	password string
 	hash     []byte // the user's; empty if there is no such user, or no password matches
 	hasToken bool   // the caller has shown a token that was issued for this hash
@@ -38,8 +39,8 @@ func (a *Authenticator) LogIn(ctx context.Context, name, password string) (token
 		return "", rpctypes.ErrGRPCAuthNotEnabled
 	}
 	caller := a.shown(ctx)
-	try := attempt{password: password, hash: passwordHashOf(view, name), hasToken: hasTokenOf(ctx, view, name)}
-	try.lane = a.lanes.laneOf(caller, name, try)
+	try := attempt{user: name, password: password, hash: passwordHashOf(view, name), hasToken: hasTokenOf(ctx, view, name)}
+	try.lane = a.lanes.laneOf(caller, try)
 	if err := a.verify(ctx, try); err != nil {
 		a.lanes.noteFailure(caller)
 		a.recordFailedLogin(ctx, view, name, err)

@@ -68,6 +68,9 @@ func TestLoginFlood(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t)
 			runs, flooder := r.countRuns(), r.connect(insecure)
+			for c := r.shown(flooder); r.lanes.laneOf(c, attempt{user: "app"}) == r.lanes.laneOf(c, attempt{user: "other"}); {
+				r.lanes = newLanes() // with another seed
+			}
 			defer r.flood(func(int, int) (context.Context, string) { return flooder, "app" })()
 			r.logsInAtOnce("another user", r.connect(insecure), "other")
 			time.Sleep(duration)
