@@ -23,10 +23,10 @@ import (
 )
 
 // startServer starts the only node of a new cluster, and returns a connection to it.
-func startServer(t *testing.T) *grpc.ClientConn { return startServerWith(t, 1, func(*Config) {}) }
+func startServer(t testing.TB) *grpc.ClientConn { return startServerWith(t, 1, func(*Config) {}) }
 
 // startServerWith is startServer with a number of shards and a changed configuration.
-func startServerWith(t *testing.T, shards int, change func(*Config)) *grpc.ClientConn {
+func startServerWith(t testing.TB, shards int, change func(*Config)) *grpc.ClientConn {
 	ready, config := make(chan struct{}), testConfig(t)
 	config.Ready = func(storage.Identity) { close(ready) }
 	change(&config)
@@ -41,12 +41,12 @@ func startServerWith(t *testing.T, shards int, change func(*Config)) *grpc.Clien
 }
 
 // testConfig returns the configuration of a small node in plaintext, with an empty store.
-func testConfig(t *testing.T, join ...string) Config {
+func testConfig(t testing.TB, join ...string) Config {
 	return Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Join: join, Insecure: true, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)}
 }
 
 // runServer runs a node until the end of the test. Only a node that has not become ready may end as canceled.
-func runServer(t *testing.T, c Config) <-chan struct{} {
+func runServer(t testing.TB, c Config) <-chan struct{} {
 	var wasReady atomic.Bool
 	ready, ended := c.Ready, make(chan struct{})
 	c.Ready = func(id storage.Identity) {
@@ -65,14 +65,14 @@ func runServer(t *testing.T, c Config) <-chan struct{} {
 }
 
 // dial returns a connection that is closed at the end of the test.
-func dial(t *testing.T, address string, creds credentials.TransportCredentials, options ...grpc.DialOption) *grpc.ClientConn {
+func dial(t testing.TB, address string, creds credentials.TransportCredentials, options ...grpc.DialOption) *grpc.ClientConn {
 	conn := succeed(grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(creds))...))
 	t.Cleanup(func() { _ = conn.Close() })
 	return conn
 }
 
 // createCluster makes an empty store the first node of a new cluster.
-func createCluster(t *testing.T, c *Config, shards int) {
+func createCluster(t testing.TB, c *Config, shards int) {
 	t.Helper()
 	environment := prod.New()
 	engine, err := storage.Open(storage.Config{Dir: c.Store, Env: environment, Logger: c.Logger, Fatal: func(err error) { t.Error(err) }})
