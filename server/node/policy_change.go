@@ -28,8 +28,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// policyChangesMax bounds the changes that wait on a node for their commit.
-const policyChangesMax = 1024
+// policyChangesMax bounds the calls of Change that are under way on a node.
+const policyChangesMax = 512
 
 // errAskFirst ends the commit of a change that switches authentication on before the members were asked.
 var errAskFirst = errors.New("the members must be asked first")
@@ -54,15 +54,20 @@ func (c *PolicyCopy) Change(change func(current *auth.View, next *auth.Policy) e
 		done(nil, status.Errorf(codes.FailedPrecondition, "kiloraft: a change of users, roles or authentication %v", err))
 		return
 	}
-	c.queue.Submit(func() { c.enqueue(&policyChange{change: change, done: done}) })
+	if c.changers.Add(1) > policyChangesMax {
+		c.changers.Add(-1)
+		done(nil, shard.ErrBusy)
+		return
+	}
+	p := &policyChange{change: change, done: func(result *auth.Policy, err error) {
+		c.changers.Add(-1)
+		done(result, err)
+	}}
+	c.queue.Submit(func() { c.enqueue(p) })
 }
 
 // enqueue commits a node's changes one by one, because they would only lose races against each other. Their later phases overlap.
 func (c *PolicyCopy) enqueue(p *policyChange) {
-	if len(c.changes) >= policyChangesMax {
-		p.done(nil, shard.ErrBusy)
-		return
-	}
 	p.deadline = c.env.Now() + requestTimeout
 	if c.changes = append(c.changes, p); len(c.changes) == 1 {
 		c.commitNext()

@@ -67,6 +67,7 @@ type PolicyCopy struct {
 	held     atomic.Pointer[heldPolicy]
 	tokenTTL atomic.Int64
 	readers  atomic.Int64 // calls of Read that wait
+	changers atomic.Int64 // calls of Change that are under way
 
 	mu          sync.Mutex
 	subscribers []func()
@@ -75,10 +76,11 @@ type PolicyCopy struct {
 	member  bool                  // a change that commits from now on asks this node
 	stored  *catalog.PolicyRecord // the last that was committed to the store, or nil
 	reading bool
-	waiting []policyWaiter // for the next read
-	polling bool           // a timer will call poll
-	asked   bool           // some node has asked for a refresh, so users are in use
-	changes []*policyChange
+	waiting []policyWaiter  // for the next read
+	polling bool            // a timer will call poll
+	asked   bool            // some node has asked for a refresh, so users are in use
+	warned  bool            // the log says that the copy is stale
+	changes []*policyChange // that wait for their commit; the first is at it
 }
 
 // heldPolicy is immutable.
@@ -258,12 +260,21 @@ func (c *PolicyCopy) read() {
 		}
 		c.pollLater()
 		if err != nil {
-			c.log.Debug("users and roles not read", "err", err)
+			c.logFailedRead(err)
 			c.node.afterOn(c.queue, policyBackoff, next)
 			return
 		}
 		next()
 	})
+}
+
+func (c *PolicyCopy) logFailedRead(err error) {
+	if view, valid := c.View(); valid || !view.Policy().Enabled || c.warned {
+		c.log.Debug("users and roles not read", "err", err)
+		return
+	}
+	c.warned = true
+	c.log.Warn("users are not served until the meta shard confirms this node's copy of their rights", "err", err)
 }
 
 // leaseEnd returns when a copy expires that was read from began on.
@@ -285,6 +296,10 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 		c.log.Info("users and roles applied", "revision", record.Policy.Revision, "authentication", record.Policy.Enabled)
 	}
 	c.held.Store(next)
+	if c.warned && c.env.Now() < expires {
+		c.warned = false
+		c.log.Info("users are served again")
+	}
 	// The clock is read after the store, so whoever has found the old copy stale is told.
 	if next.view == old.view && c.env.Now() < old.expires {
 		return
