@@ -40,7 +40,7 @@ func (c *Client) Grant(ctx context.Context, ttl time.Duration, opts ...CallOptio
 	if err != nil {
 		return Lease{}, leaseError("grant", 0, err)
 	}
-	l, err := c.oneLease(ctx, shard.KindGrant, &shard.LeaseRequest{ID: o.lease, TTL: max(ttl, 0)})
+	l, err := c.oneLease(ctx, shard.KindGrant, &shard.LeaseRequest{ID: o.lease, TTL: max(ttl, 0), Ownerless: auth.IsOwnerless(ctx)})
 	return l, leaseError("grant", o.lease, err)
 }
 

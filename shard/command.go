@@ -63,7 +63,7 @@ const (
 // ClusterVersion returns the cluster version that introduced the command: its kind, and every flag and
 // field that it uses. A leader refuses the command until that version is active. A golden file has them all.
 func (c *Command) ClusterVersion() clusterversion.Version {
-	if c.Leases != nil && c.Leases.User != "" {
+	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
 	}
 	return max(kinds[c.Kind].since, clusterversion.V1)

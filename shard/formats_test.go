@@ -58,6 +58,10 @@ func TestFormatOfLeaseRequestsWithAUser(t *testing.T) {
 	if err := DecodeCommand(s.Bytes("keep alive", AppendCommand(nil, &c)), &got); err != nil || !sameCommand(&got, &c) {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
+	grant := Command{Kind: KindGrant, Leases: &LeaseRequest{ID: 300, Ownerless: true}}
+	if err := DecodeCommand(s.Bytes("grant without an owner", AppendCommand(nil, &grant)), &got); err != nil || !sameCommand(&got, &grant) {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
 	s.Check()
 	for bytes, valid := range map[int]bool{auth.NameBytesMax: true, auth.NameBytesMax + 1: false} {
 		if c.Leases.User = strings.Repeat("u", bytes); (c.Check() == nil) != valid {

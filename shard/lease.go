@@ -83,6 +83,8 @@ type LeaseRequest struct {
 	// User is on whose behalf a node asks, from cluster version 5 on. A client leaves it empty, and the server takes it from the
 	// client's stream. A request without a user may do everything.
 	User string
+	// Ownerless makes a grant give its lease no owner, from cluster version 5 on. It needs root, and is encoded as an empty User.
+	Ownerless bool
 }
 
 // LeaseResult is the result of a command about leases.
@@ -111,6 +113,8 @@ func (c *Command) checkLeases() error {
 		return &InvalidError{Field: "page", Reason: "begins at a position that is longer than any key"}
 	case len(q.User) > leaseUserBytesMax:
 		return &InvalidError{Field: "user", Reason: "is longer than any name"}
+	case q.Ownerless && (c.Kind != KindGrant || q.User != ""):
+		return &InvalidError{Field: "command", Reason: "asks for a lease without an owner, and is no grant or names a user"}
 	case c.Kind == KindFindLeased && q.Closed == 0:
 		return &InvalidError{Field: "revision", Reason: "is missing"}
 	}
@@ -131,7 +135,7 @@ func appendLeaseRequest(b []byte, q *LeaseRequest) []byte {
 	for _, id := range q.IDs {
 		b = binary.BigEndian.AppendUint64(b, uint64(id))
 	}
-	if q.User != "" {
+	if q.User != "" || q.Ownerless {
 		b = codec.AppendBytes(b, q.User)
 	}
 	return b
@@ -141,9 +145,8 @@ func (r *reader) leaseRequest() *LeaseRequest {
 	q := &LeaseRequest{ID: LeaseID(r.Uvarint()), TTL: r.duration(), Closed: r.revision(), From: r.leasedKey(), Start: r.Bytes(),
 		IDs: readList(r, 8, func() LeaseID { return LeaseID(r.Uint64()) })}
 	if r.Len() > 0 {
-		if q.User = string(r.Bytes()); q.User == "" {
-			r.Fail("an empty user")
-		}
+		q.User = string(r.Bytes())
+		q.Ownerless = q.User == ""
 	}
 	return q
 }

@@ -2,7 +2,10 @@ package auth
 
 import "context"
 
-type behalfKey struct{}
+type (
+	behalfKey    struct{}
+	ownerlessKey struct{}
+)
 
 // OnBehalfOf returns a context under which a node's own client sends commands about leases for the user of some rights, which are not
 // nil. For Unrestricted it returns ctx. A cluster refuses such commands from anybody but a node.
@@ -18,3 +21,11 @@ func UserOf(ctx context.Context) string {
 	r, _ := ctx.Value(behalfKey{}).(*Rights)
 	return r.User()
 }
+
+// Ownerless returns a context under which a client grants leases without an owner. That needs root, and cluster version 5.
+func Ownerless(ctx context.Context) context.Context {
+	return context.WithValue(ctx, ownerlessKey{}, true)
+}
+
+// IsOwnerless reports whether a context is one of Ownerless.
+func IsOwnerless(ctx context.Context) bool { return ctx.Value(ownerlessKey{}) != nil }

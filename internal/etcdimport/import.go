@@ -114,9 +114,13 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	if err := m.readUsers(ctx); err != nil {
 		return Result{}, err
 	}
-	m.leases = startLeases(ctx, cfg.Target, s)
+	version, err := cfg.ClusterVersion(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	m.leases = startLeases(ctx, cfg.Target, version, s)
 	defer m.leases.stop()
-	err := transfer(m, ctx)
+	err = transfer(m, ctx)
 	if err == nil {
 		err = m.finish(ctx)
 	}

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 const (
@@ -28,7 +30,9 @@ const (
 type leases struct {
 	target *client.Client
 	source source
-	stop   func() // ends the goroutine and waits for it
+	// ownerless: grants ask for no owner, because etcd does not know who holds a lease. Earlier cluster versions have no owners.
+	ownerless bool
+	stop      func() // ends the goroutine and waits for it
 
 	mu      sync.Mutex
 	granted map[int64]*lease
@@ -45,10 +49,10 @@ func (l *lease) duration() time.Duration {
 	return time.Duration(min(l.ttl, int64(client.LeaseTTLMax/time.Second))) * time.Second
 }
 
-func startLeases(ctx context.Context, target *client.Client, s source) *leases {
+func startLeases(ctx context.Context, target *client.Client, version clusterversion.Version, s source) *leases {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
-	ls := &leases{target: target, source: s, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
+	ls := &leases{target: target, source: s, ownerless: version >= clusterversion.V5, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
 	running.Go(func() {
 		for sleep(ctx, renewInterval) == nil {
 			now := time.Now()
@@ -87,6 +91,9 @@ func (ls *leases) need(ctx context.Context, id int64) error {
 		return err
 	}
 	l := &lease{ttl: cmp.Or(ttl, endedLeaseTTL), renewedAt: time.Now()}
+	if ls.ownerless {
+		ctx = auth.Ownerless(ctx)
+	}
 	if _, err := ls.target.Grant(ctx, l.duration(), client.WithLease(client.LeaseID(id))); err != nil {
 		return err
 	}

@@ -23,10 +23,11 @@ import (
 
 // The refusals name neither the owner nor a key.
 var (
-	errForeignLease  = &shard.DeniedError{Reason: "the lease belongs to another user; only that user and root may revoke it or list its keys"}
-	errUnreadableKey = &shard.DeniedError{Reason: "the lease has a key that the user may not read"}
-	errUnwritableKey = &shard.DeniedError{Reason: "the lease has no owner, and a key that the user may not write; root may revoke it"}
-	errListNeedsRoot = &shard.DeniedError{Reason: "only root lists all leases"}
+	errForeignLease       = &shard.DeniedError{Reason: "the lease belongs to another user; only that user and root may revoke it or list its keys"}
+	errUnreadableKey      = &shard.DeniedError{Reason: "the lease has a key that the user may not read"}
+	errUnwritableKey      = &shard.DeniedError{Reason: "the lease has no owner, and a key that the user may not write; root may revoke it"}
+	errListNeedsRoot      = &shard.DeniedError{Reason: "only root lists all leases"}
+	errOwnerlessNeedsRoot = &shard.DeniedError{Reason: "only root grants a lease without an owner"}
 )
 
 // rights returns the rights of a request's user. It fails with ErrBusy while the node's copy of the policy is stale.
@@ -61,15 +62,18 @@ func (t *term) checkOwner(q *request, l *lease) error {
 	return t.requireRoot(q, errForeignLease)
 }
 
-// ownerOfGrant returns the owner of a new lease. While authentication is on, an admin grants as the user root. But one that names the
-// ID recreates the lease of somebody else, as an import does.
-func (t *term) ownerOfGrant(q *request) string {
-	if q.User == "" && q.ID == 0 {
-		if view, _ := t.cfg.Policy(); view.Policy().Enabled {
-			return auth.Root
-		}
+// ownerOfGrant returns the owner of a new lease. While authentication is on, an admin grants as the user root.
+func (t *term) ownerOfGrant(q *request) (string, error) {
+	switch {
+	case q.Ownerless:
+		return "", t.requireRoot(q, errOwnerlessNeedsRoot)
+	case q.User != "":
+		return q.User, nil
 	}
-	return q.User
+	if view, _ := t.cfg.Policy(); view.Policy().Enabled {
+		return auth.Root, nil
+	}
+	return "", nil
 }
 
 // grantedBy reports whether a lease was granted by an attempt of a request's operation. Clients choose the IDs of their operations. So

@@ -41,7 +41,7 @@ func leasedKey(key string) shard.LeasedKey {
 
 // withLease grants lease 1, with keys in order.
 func (w *userWorld) withLease(owner string, keys ...string) *userWorld {
-	w.as(owner, shard.KindGrant)
+	w.await(shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: 1, TTL: time.Hour, User: owner, Ownerless: owner == ""}})
 	for _, key := range keys {
 		w.keys = append(w.keys, leasedKey(key))
 	}
@@ -169,6 +169,16 @@ func TestOwnerOfAGrantWithoutAUser(t *testing.T) {
 	owners := []string{w.term.leases[1].owner, w.term.leases[byAdmin].owner, w.term.leases[w.grantAny("", 2)].owner}
 	if want := []string{"", auth.Root, ""}; !slices.Equal(owners, want) {
 		t.Errorf("the owners are %q, want %q", owners, want)
+	}
+}
+
+func TestOnlyRootGrantsWithoutAnOwner(t *testing.T) {
+	w := newUserWorld(t)
+	grant := func(user string) error {
+		return w.await(shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: 1, TTL: time.Hour, User: user, Ownerless: true}}).err
+	}
+	if alice, carol := grant("alice"), grant("carol"); alice != errOwnerlessNeedsRoot || carol != nil || w.term.leases[1].owner != "" {
+		t.Errorf("alice: %v; carol: %v", alice, carol)
 	}
 }
 

@@ -30,6 +30,11 @@ func (t *term) serve(q *request) {
 }
 
 func (t *term) grant(q *request) {
+	owner, err := t.ownerOfGrant(q)
+	if err != nil {
+		t.fail(q, err)
+		return
+	}
 	id := q.ID
 	if id == 0 {
 		id = t.chooseID(q)
@@ -40,7 +45,7 @@ func (t *term) grant(q *request) {
 			t.fail(q, shard.ErrTooManyLeases)
 			return
 		}
-		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: t.ownerOfGrant(q)})
+		l = t.add(record{id: id, ttl: max(q.TTL, shard.LeaseTTLMin), clock: t.clock.at(t.cfg.Env.Now()), op: q.op, owner: owner})
 		t.save(l, stateGranting)
 		t.stats.granted.Add(1)
 		q.changed = true
