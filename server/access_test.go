@@ -45,7 +45,7 @@ type secureServer struct {
 	rpc           *grpc.Server
 }
 
-func startSecureServer(t *testing.T) *secureServer {
+func startSecureServer(t *testing.T, changes ...func(*Config)) *secureServer {
 	t.Helper()
 	n := &secureServer{t: t, dir: filepath.Join(t.TempDir(), "certs")}
 	r := certs.Request{Dir: n.dir}
@@ -58,6 +58,9 @@ func startSecureServer(t *testing.T) *secureServer {
 		c.Insecure, c.CertsDir, c.HTTP = false, n.dir, porttest.Reserve(t)
 		c.observe = func(s *grpc.Server) { served <- s }
 		n.address, n.http = c.Listen, c.HTTP
+		for _, change := range changes {
+			change(c)
+		}
 	})
 	n.rpc = <-served
 	return n

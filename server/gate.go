@@ -150,7 +150,7 @@ func refuseUser(ctx context.Context, caller authn.Caller, what string, err error
 	case caller.User() != "":
 		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user with the role root, or an admin's certificate; user %q does not have that role", what, caller.User())}
 	case code == codes.PermissionDenied:
-		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user, because authentication is on; the certificate is of %v, which is no user's name", what, owner)}
+		return &shard.DeniedError{Reason: fmt.Sprintf("%s needs a user, because authentication is on; the certificate is of %v, which is no user's name: add that user, or log in with --user NAME", what, owner)}
 	}
 	return &shard.DeniedError{Reason: what + " needs a user, because authentication is on; log in with --user NAME"}
 }

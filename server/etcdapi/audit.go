@@ -4,10 +4,11 @@ import (
 	"context"
 
 	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// recordCall puts an administrative call into the audit log. Its handler defers it, with a pointer to the error that it returns.
-func recordCall(ctx context.Context, kind audit.Kind, method string, request any, err *error) {
-	authn.FromContext(ctx).Record(ctx, audit.Event{Kind: kind, Action: method, Request: request, Err: *err})
+// recordCall puts the call of a handler's context into the audit log.
+func recordCall(ctx context.Context, kind audit.Kind, request any, err error) {
+	if c, ok := ctx.Value(callKey{}).(*call); ok {
+		c.caller.Record(ctx, audit.Event{Kind: kind, Action: c.method.name, Request: request, Err: err})
+	}
 }

@@ -87,9 +87,9 @@ func (s *authService) change(ctx context.Context, request any, edit func(*auth.P
 		err = errChangeStopped
 	}
 	if err == rpctypes.ErrGRPCPermissionDenied {
-		recordAuthCall(ctx, audit.Refusal, request, err)
+		recordCall(ctx, audit.Refusal, request, err)
 	} else {
-		recordAuthCall(ctx, audit.Change, request, err)
+		recordCall(ctx, audit.Change, request, err)
 	}
 	return err
 }
@@ -105,7 +105,7 @@ func (s *authService) read(ctx context.Context, request any, concerns func(*auth
 		return view.Policy(), nil
 	}
 	err = refusalUnder(view)
-	recordAuthCall(ctx, audit.Refusal, request, err)
+	recordCall(ctx, audit.Refusal, request, err)
 	return nil, err
 }
 
@@ -115,9 +115,4 @@ func refusalUnder(view *auth.View) error {
 		return authn.ErrRightsChanged
 	}
 	return rpctypes.ErrGRPCPermissionDenied
-}
-
-func recordAuthCall(ctx context.Context, kind audit.Kind, request any, err error) {
-	c := ctx.Value(callKey{}).(*call)
-	c.caller.Record(ctx, audit.Event{Kind: kind, Action: c.method.name, Request: request, Err: err})
 }

@@ -30,7 +30,7 @@ func (s *authService) passwordHash(ctx context.Context, q passwordRequest) (hash
 		hash, err = decodeHash(q.GetHashedPassword())
 	}
 	if err != nil {
-		recordAuthCall(ctx, audit.Change, q, err)
+		recordCall(ctx, audit.Change, q, err)
 	}
 	return hash, err
 }

@@ -163,7 +163,7 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 
 // Compact implements pb.KVServer. It answers when the compacted revision is durable, also with r.Physical.
 func (s *kvService) Compact(ctx context.Context, r *pb.CompactionRequest) (_ *pb.CompactionResponse, err error) {
-	defer recordCall(ctx, audit.Compaction, pb.KV_Compact_FullMethodName, r, &err)
+	defer func() { recordCall(ctx, audit.Compaction, r, err) }()
 	if r.Revision < 0 {
 		return nil, rpctypes.ErrGRPCCompacted
 	}

@@ -69,7 +69,7 @@ func (s *maintenanceService) Alarm(_ context.Context, q *pb.AlarmRequest) (*pb.A
 
 // Defragment does nothing. Pebble's compactions give space back.
 func (s *maintenanceService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (_ *pb.DefragmentResponse, err error) {
-	defer recordCall(ctx, audit.Change, pb.Maintenance_Defragment_FullMethodName, nil, &err)
+	defer func() { recordCall(ctx, audit.Change, nil, err) }()
 	return &pb.DefragmentResponse{Header: s.header(0)}, nil
 }
 

@@ -66,7 +66,7 @@ func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*
 // Snapshot sends a file that etcd restores: the newest value of each key, the leases, and the users and roles.
 func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) (err error) {
 	ctx := stream.Context()
-	defer recordCall(ctx, audit.Change, pb.Maintenance_Snapshot_FullMethodName, nil, &err)
+	defer func() { recordCall(ctx, audit.Change, nil, err) }()
 	if err := s.snapshotting.lock(ctx); err != nil {
 		return err
 	}

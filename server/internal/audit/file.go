@@ -11,12 +11,12 @@ package audit
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"syscall"
 )
 
@@ -117,8 +117,8 @@ func (f *file) rotate() error {
 	return f.reopen()
 }
 
-// changeMark is in the line of every change. A caller's text cannot have it, because its quotes are escaped.
-var changeMark = []byte(`"kind":"` + Change + `"`)
+// changeMark matches the lines of changes and compactions. It cannot match a caller's text, whose quotes are escaped.
+var changeMark = regexp.MustCompile(`^\{"time":"[^"]*","kind":"(` + string(Change+"|"+Compaction) + `)"`)
 
 // keepChangesOf appends the changes in another file, and removes that.
 func (f *file) keepChangesOf(path string) error {
@@ -133,7 +133,7 @@ func (f *file) keepChangesOf(path string) error {
 	var changes []byte
 	for lines := bufio.NewReader(dropped); err == nil; {
 		var l []byte
-		if l, err = lines.ReadBytes('\n'); err == nil && bytes.Contains(l, changeMark) {
+		if l, err = lines.ReadBytes('\n'); err == nil && changeMark.Match(l) {
 			changes = append(changes, l...)
 		}
 	}

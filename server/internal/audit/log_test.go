@@ -124,7 +124,7 @@ func TestCallersTextIsEscapedAndCut(t *testing.T) {
 		About: About{User: hostile, Key: []byte(hostile), RangeEnd: []byte(hostile)}}
 	encoded := e.line().encode(1, time.Now())
 	lines := parse(t, encoded)
-	if len(lines) != 1 || len(encoded) > 10<<10 || bytes.Contains(encoded, changeMark) {
+	if len(lines) != 1 || len(encoded) > 10<<10 || changeMark.Match(encoded) {
 		t.Fatalf("%d bytes: %s", len(encoded), encoded)
 	}
 	if user := lines[0].Who.User; strings.ContainsFunc(user, func(r rune) bool { return !unicode.IsPrint(r) }) || !strings.HasSuffix(user, "…") {

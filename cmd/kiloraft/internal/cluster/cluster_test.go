@@ -18,7 +18,7 @@ func TestStatus(t *testing.T) {
 	clitest.Command{}.Run(t, "status", "-o", "json", "--endpoints", address).HasJSON(t, `{"healthy": true, "nodes": 2, "nodes_live": 2, "shards": 9, "under_replicated": 0, "leaderless": 0,
 		"revision": 18204551, "compacted_revision": 17000000, "cluster": "30313233-3435-3637-3839-616263646566", "problems": []}`)
 	r := clitest.Command{Env: map[string]string{"KILORAFT_ENDPOINTS": address}}.Run(t, "status")
-	r.Succeeds(t, "healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)",
+	r.Succeeds(t, "healthy   2 of 2 nodes live, 9 shards, all with a leader", "revision 18204551, compacted 17000000   1.8 GiB in 1,204,113 keys (estimates)\nauth      off\n",
 		"NODE  ADDRESS         LIVE  STATE                    SHARDS  LEADERS  DATA     RAFT LOG  UPTIME  VERSION\n1     127.0.0.1:7400  yes   serving                  9       5        1.0 GiB  61.0 MiB  2m 10s  0.1.0\n2     127.0.0.1:7402  no    not answering for 1m 5s  –")
 	if strings.Contains(r.Stdout, "\x1b") {
 		t.Error("colours where there is no terminal")

@@ -36,6 +36,7 @@ type statusRecord struct {
 	Keys               uint64                 `json:"keys"`
 	Bytes              uint64                 `json:"bytes"`
 	ClusterVersion     clusterversion.Version `json:"cluster_version"` // the active one
+	AuthEnabled        bool                   `json:"auth_enabled"`
 	Problems           []string               `json:"problems"`
 	NodeDetails        []nodeRecord           `json:"node_details"`
 }
@@ -43,7 +44,7 @@ type statusRecord struct {
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
 		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
-		Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
+		AuthEnabled: s.GetAuthEnabled(), Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
@@ -126,7 +127,12 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
 	if r.CompactedRevision != nil {
 		revisions += ", compacted " + output.Decimal(*r.CompactedRevision)
 	}
-	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n\n", r.Cluster, revisions, words.Size(r.Bytes), words.Plural(r.Keys, "key"))
+	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n", r.Cluster, revisions, words.Size(r.Bytes), words.Plural(r.Keys, "key"))
+	if r.AuthEnabled {
+		b.WriteString("auth      on: every call needs a user\n\n")
+	} else {
+		b.WriteString("auth      off\n\n")
+	}
 	_, err := io.WriteString(w, output.Fold(b.String(), output.TerminalWidth(w), output.MessageIndent))
 	return err
 }

@@ -2,7 +2,9 @@ package connection
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -37,6 +39,9 @@ func ChangeAuth[Q, R any](ctx context.Context, c *Conn, method func(etcdpb.AuthC
 		ctx = limited
 	}
 	_, err = method(etcdpb.NewAuthClient(serving), ctx, request)
+	if explained, ok := strings.CutPrefix(status.Convert(err).Message(), "kiloraft: "); ok { // the node says what has happened
+		return errors.New(explained)
+	}
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return fmt.Errorf("%w; the change may have taken effect", api.Error(err))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // BalanceTimeout is how long a command waits for the leaders to spread over the nodes.
@@ -42,7 +44,8 @@ const (
 
 // WaitForStatus asks for the status until ready reports true, also while no endpoint answers.
 // notReady, if not nil, gets every other status, or why there is none. When ctx ends,
-// WaitForStatus returns the last status, if any, and an error that says what is missing.
+// WaitForStatus returns the last status, if any, and an error that says what is missing. It does not wait
+// for a right that the caller lacks.
 func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusResponse) bool, notReady func(*kiloraftpb.StatusResponse, error)) (*kiloraftpb.StatusResponse, error) {
 	var last *kiloraftpb.StatusResponse
 	var lastErr error
@@ -52,6 +55,8 @@ func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusR
 		switch {
 		case err == nil && ready(s):
 			return s, nil
+		case deniesCaller(err):
+			return nil, err
 		case err == nil:
 			last, lastErr = s, nil
 		case last == nil && lastErr == nil || !errors.Is(err, context.DeadlineExceeded):
@@ -75,6 +80,13 @@ func (c *Conn) WaitForStatus(ctx context.Context, ready func(*kiloraftpb.StatusR
 		}
 		return nil, fmt.Errorf("%w: no endpoint answers: %s", ctx.Err(), strings.Join(c.Endpoints, ", "))
 	}
+}
+
+// deniesCaller reports whether a node has answered that the caller may not ask. A refused handshake does not count: certificates
+// may be about to change.
+func deniesCaller(err error) bool {
+	_, answered := err.(*shard.DeniedError)
+	return answered || errors.Is(err, client.ErrLoginFailed)
 }
 
 // ReplicationText returns what is missing until a cluster is fully replicated.
