@@ -16,3 +16,7 @@ func TestFormatOfPolicyCopy(t *testing.T) {
 	}
 	s.Check()
 }
+
+func FuzzPolicyCopy(f *testing.F) {
+	fuzzDecoder(f, decodePolicyCopy, appendPolicyCopy, appendPolicyCopy(nil, []byte("record")))
+}
