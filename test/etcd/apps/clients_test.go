@@ -30,7 +30,10 @@ func TestPythonEtcd3(t *testing.T) {
 
 func TestNodeEtcd3(t *testing.T) {
 	reportVersion(t, `node -p 'require("etcd3/package.json").version'`)
-	onBothClusters(t, func(c cluster) { runWithLibrary(c, "node", "etcd3 for Node.js", "use_etcd3.js") })
+	onBothClusters(t, func(c cluster) {
+		c.shortenTokens()
+		runWithLibrary(c, "node", "etcd3 for Node.js", "use_etcd3.js")
+	})
 }
 
 func TestCurl(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -60,6 +61,12 @@ type cluster struct {
 	users bool // app and root, with passwords
 }
 
+// startNodes runs a script that leaves the nodes in the background.
+func (c cluster) startNodes(script string) {
+	c.Helper()
+	c.run(script + "\njobs -p >nodes.pid")
+}
+
 // onBothClusters runs a scenario without any security, and with TLS and a password.
 func onBothClusters(t *testing.T, scenario func(cluster)) {
 	t.Run("insecure", func(t *testing.T) { scenario(startInsecure(t)) })
@@ -69,9 +76,9 @@ func onBothClusters(t *testing.T, scenario func(cluster)) {
 func startInsecure(t *testing.T) cluster {
 	c := cluster{shell: newShell(t)}
 	if isControl() {
-		c.run(withoutTLS(etcdNodes) + "nodes")
+		c.startNodes(withoutTLS(etcdNodes) + "nodes")
 	} else {
-		c.run(insecureNodes)
+		c.startNodes(insecureNodes)
 	}
 	return c
 }
@@ -82,7 +89,7 @@ func startPlaintext(t *testing.T) cluster {
 		return startInsecure(t)
 	}
 	c := cluster{shell: newShell(t)}
-	c.run(withoutTLS(nodesFunction(t)) + "nodes --allow-plaintext --allow-anonymous")
+	c.startNodes(withoutTLS(nodesFunction(t)) + "nodes --allow-plaintext --allow-anonymous")
 	return c
 }
 
@@ -91,10 +98,10 @@ func startWithPasswords(t *testing.T) cluster {
 	c := cluster{shell: newShell(t), tls: true, users: true}
 	nodes, users := nodesFunction(t)+pageBlock(t, clusterHeading, 1), pageBlock(t, clusterHeading, 2)
 	if !isControl() {
-		c.run(nodes + users)
+		c.startNodes(nodes + users)
 		return c
 	}
-	c.run(nodes)
+	c.startNodes(nodes)
 	root := c.connect(clientv3.Config{}, transport.TLSInfo{TrustedCAFile: "ca.crt"})
 	var permissions []permission
 	for prefix := range strings.FieldsSeq(regexp.MustCompile(`for prefix in (.*);`).FindStringSubmatch(users)[1]) {
@@ -110,11 +117,35 @@ func startWithPasswords(t *testing.T) cluster {
 // startWithCertificates starts nodes that require a client certificate, and creates NAME.crt and NAME.key for each name.
 func startWithCertificates(t *testing.T, names ...string) cluster {
 	c := cluster{shell: newShell(t), tls: true}
-	c.run(nodesFunction(t) + strings.TrimSpace(pageBlock(t, clusterHeading, 1)) + " --trusted-ca-file ca.crt --client-cert-auth")
+	c.startNodes(nodesFunction(t) + strings.TrimSpace(pageBlock(t, clusterHeading, 1)) + " --trusted-ca-file ca.crt --client-cert-auth")
 	for _, name := range names {
 		c.createCertificate(name, "ca")
 	}
 	return c
+}
+
+// shortTokenTTL lets a test see whether a program logs in again. etcd's default tokens do not expire while they are used.
+const shortTokenTTL = 5 * time.Second
+
+// shortenTokens makes the tokens of later logins expire after shortTokenTTL.
+func (c cluster) shortenTokens() {
+	c.Helper()
+	if c.users && !isControl() {
+		c.run(fmt.Sprint("kiloraft settings set auth.token_ttl ", shortTokenTTL, " --certs-dir admin --endpoints 127.0.0.1:7401"))
+	}
+}
+
+// outliveTokens returns when the short tokens of earlier logins have expired.
+func (c cluster) outliveTokens() {
+	if c.users {
+		time.Sleep(shortTokenTTL + time.Second)
+	}
+}
+
+// killFirstNode ends the node at the first endpoint as a crash does.
+func (c cluster) killFirstNode() {
+	c.Helper()
+	c.run("kill -KILL $(head -1 nodes.pid)")
 }
 
 // createCertificate creates NAME.crt and NAME.key with the authority CA.crt and CA.key.

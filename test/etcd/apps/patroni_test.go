@@ -20,8 +20,9 @@ func TestPatroni(t *testing.T) {
 	})
 }
 
-// failOver kills the primary, so that its standby has to wait for the end of the leader's lease.
+// failOver kills the primary, so that its standby has to wait for the end of the leader's lease. A node dies at the same time.
 func failOver(c cluster, settings string) {
+	c.shortenTokens()
 	first := startPatroni(c, 1, settings)
 	first.awaitRole("primary")
 	c.run(first.sql("create table t as select 'replicated' as c"))
@@ -30,6 +31,7 @@ func failOver(c cluster, settings string) {
 	c.awaitOutput("the table", second.sql("select c from t"), "replicated")
 
 	first.crash()
+	c.killFirstNode()
 	second.awaitRole("primary")
 	c.run(second.sql("insert into t values ('after the failover')"))
 }

@@ -24,6 +24,7 @@ disable_mlock = true
 func TestVault(t *testing.T) {
 	reportVersion(t, "vault version")
 	onBothClusters(t, func(c cluster) {
+		c.shortenTokens()
 		start := func(id int) (call string, group int) {
 			name := fmt.Sprint("vault", id)
 			c.write(name+".hcl", c.settings("Vault")+fmt.Sprintf(vaultServer, id))
@@ -68,6 +69,7 @@ func TestCoreDNS(t *testing.T) {
 			}
 			return err
 		}
+		c.shortenTokens()
 		c.write("Corefile", c.settings("CoreDNS"))
 		c.start("coredns.log", "exec coredns")
 		client := c.app()
@@ -92,6 +94,7 @@ ping: {manualRouting: true}
 func TestTraefik(t *testing.T) {
 	reportVersion(t, "traefik version")
 	onBothClusters(t, func(c cluster) {
+		c.shortenTokens()
 		client := c.app()
 		addRouter := func(name string) {
 			router := "traefik/http/routers/" + name
@@ -103,6 +106,7 @@ func TestTraefik(t *testing.T) {
 		c.write("traefik.yml", c.settings("Traefik")+traefikProxy)
 		c.start("traefik.log", "exec traefik --configFile traefik.yml")
 		c.awaitOutput("the first router", status+"listed", "status 200")
+		c.outliveTokens()
 		addRouter("watched")
 		c.awaitOutput("the second router", status+"watched", "status 200")
 		c.must(client.Delete(c.ctx(), "traefik/http/routers/listed/", clientv3.WithPrefix()))
@@ -113,11 +117,13 @@ func TestTraefik(t *testing.T) {
 func TestSeaweedFS(t *testing.T) {
 	reportVersion(t, "weed version")
 	onBothClusters(t, func(c cluster) {
+		c.shortenTokens()
 		c.write("filer.toml", c.settings("SeaweedFS"))
 		c.start("weed.log", "mkdir data; exec weed server -filer -ip 127.0.0.1 -dir data -master.volumeSizeLimitMB 8")
 		const folder = "curl -sS --fail-with-body -m 30 -H 'Accept: application/json' http://127.0.0.1:8888/folder/"
 		c.write("file", "the content")
 		c.awaitOutput("the filer", folder+"first -F file=@file")
+		c.outliveTokens()
 		c.run(folder + "second -F file=@file")
 		c.expect(folder, "/folder/first", "/folder/second")
 		c.expect(folder+"second", "the content")
