@@ -197,3 +197,16 @@ func TestParseTLSOptions(t *testing.T) {
 		t.Errorf("%v, weak %v, %v", suites, weak, err)
 	}
 }
+
+func FuzzParseTLSOptions(f *testing.F) {
+	f.Add("TLS1.2")
+	f.Add("TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305")
+	f.Fuzz(func(t *testing.T, text string) {
+		if version, _ := ParseVersion(text); version != 0 && version < tls.VersionTLS12 {
+			t.Errorf("%q is version %x", text, version)
+		}
+		if suites, _, _ := ParseCipherSuites([]string{text}); len(suites) > 0 && !slices.Contains(strongSuites, suites[0]) {
+			t.Errorf("%q is the suite %x", text, suites[0])
+		}
+	})
+}

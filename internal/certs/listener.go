@@ -268,7 +268,7 @@ func (tlsHandshaker) explain(raw net.Conn, err error) {
 	answer := "\x15\x03\x03\x00\x02\x02\x0a" // fatal, unexpected message
 	switch string(record.RecordHeader[:]) {
 	case "GET /", "HEAD ", "POST ", "PUT /", "OPTIO", "DELET", "PATCH":
-		answer = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port speaks TLS: use https:// and a client certificate.\n"
+		answer = "HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\nConnection: close\r\n\r\nThis port speaks TLS: use https://, with a client certificate if it asks for one.\n"
 	}
 	_, _ = io.WriteString(raw, answer) // if it fails, the caller has left
 }
