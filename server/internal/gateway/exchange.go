@@ -53,6 +53,7 @@ func (x *exchange) end(err error) {
 	if !x.writing.TryLock() {
 		_ = x.control.SetWriteDeadline(time.Now().Add(lingerTimeout))
 		x.writing.Lock()
+		_ = x.control.SetWriteDeadline(time.Time{}) // the last chunk may follow later than that
 	}
 	defer x.writing.Unlock()
 	x.writeStatus(err)

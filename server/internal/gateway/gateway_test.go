@@ -191,6 +191,14 @@ func TestAStreamIsFullDuplex(t *testing.T) {
 	})
 }
 
+func TestAStreamThatEndsDuringAWriteIsComplete(t *testing.T) {
+	inRig(t, plenty, func(r *rig) {
+		r.write(head("/v3/watch", -1))
+		time.Sleep(time.Second)
+		r.expect(200, `xxx"}}`+"\n"+`{"error":{"code":14,`)
+	})
+}
+
 // What is left of a body must never be taken for a request.
 func TestAnUnfinishedBodyEndsItsConnection(t *testing.T) {
 	inRig(t, plenty, func(r *rig) {

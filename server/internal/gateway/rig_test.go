@@ -73,8 +73,8 @@ func send(stream grpc.ServerStream, response proto.Message) error {
 	return stream.SendMsg(mem.SliceBuffer(encoded))
 }
 
-// newTestGateway returns a gateway with three methods. Range answers with a value of Limit bytes after Revision seconds,
-// Txn with nothing, and LeaseKeepAlive with each ID, or an error for a negative one.
+// newTestGateway returns a gateway with four methods. Range answers with a value of Limit bytes after Revision seconds,
+// Txn with nothing, and LeaseKeepAlive with each ID, or an error for a negative one. Watch fails after a second, while it sends 1 MiB.
 func newTestGateway(b *budget) *Gateway {
 	g := New(b.newReservation)
 	g.RegisterService(&grpc.ServiceDesc{ServiceName: "etcdserverpb.KV", Streams: []grpc.StreamDesc{
@@ -113,6 +113,13 @@ func newTestGateway(b *budget) *Gateway {
 					return err
 				}
 			}
+		}},
+	}}, nil)
+	g.RegisterService(&grpc.ServiceDesc{ServiceName: "etcdserverpb.Watch", Streams: []grpc.StreamDesc{
+		{StreamName: "Watch", ClientStreams: true, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
+			go func() { _ = send(stream, &pb.WatchResponse{CancelReason: strings.Repeat("x", 1<<20)}) }()
+			time.Sleep(time.Second)
+			return rpctypes.ErrGRPCStopped
 		}},
 	}}, nil)
 	return g
