@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -125,6 +126,31 @@ func newTestGateway(b *budget) *Gateway {
 	return g
 }
 
+// socketListener makes writes fail after their deadline, as on a socket. Those of bufconn fail only if they have to wait.
+type socketListener struct{ net.Listener }
+
+type socket struct {
+	net.Conn
+	deadline atomic.Pointer[time.Time]
+}
+
+func (l socketListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	return &socket{Conn: conn}, err
+}
+
+func (s *socket) SetWriteDeadline(deadline time.Time) error {
+	s.deadline.Store(&deadline)
+	return s.Conn.SetWriteDeadline(deadline)
+}
+
+func (s *socket) Write(p []byte) (int, error) {
+	if deadline := s.deadline.Load(); deadline != nil && !deadline.IsZero() && !time.Now().Before(*deadline) {
+		return 0, os.ErrDeadlineExceeded
+	}
+	return s.Conn.Write(p)
+}
+
 // rig is one connection to a gateway, in a bubble of package synctest.
 type rig struct {
 	*testing.T
@@ -139,7 +165,7 @@ func inRig(t *testing.T, budgetBytes int64, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r, l := &rig{T: t, budget: &budget{bytesMax: budgetBytes}}, bufconn.Listen(64<<10)
 		server := httpport.New(httpport.Config{Handler: newTestGateway(r.budget), Log: slog.New(slog.DiscardHandler)})
-		server.Serve(l, func(err error) { t.Error(err) })
+		server.Serve(socketListener{l}, func(err error) { t.Error(err) })
 		r.conn, _ = l.Dial()
 		r.reader = bufio.NewReader(r.conn)
 		defer func() {
