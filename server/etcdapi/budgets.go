@@ -72,10 +72,19 @@ func (s *Server) newWatchReservation(ctx context.Context) *admission.EvictableRe
 	return s.watchBudget.NewReservation(c.memory.Connection(), c.cancel)
 }
 
-// reserveScanSlot waits for a slot of the connection of a call. The caller calls release after the cluster's answer.
+// reserveScanSlot waits for a slot of the connection of a call. The caller calls release after the cluster's answer. It fails if the
+// call has lost a right, so that its scans end.
 func reserveScanSlot(ctx context.Context) (release func(), err error) {
-	if c, ok := ctx.Value(callKey{}).(*call); ok {
-		return c.memory.Connection().ReserveScanSlot(ctx)
+	c, ok := ctx.Value(callKey{}).(*call)
+	if !ok {
+		return func() {}, nil
 	}
-	return func() {}, nil
+	if release, err = c.memory.Connection().ReserveScanSlot(ctx); err != nil {
+		return nil, err
+	}
+	if err := c.checkCaller(); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
 }

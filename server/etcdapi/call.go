@@ -146,6 +146,18 @@ func (c *call) checkCaller() error {
 	return c.caller.Check(c)
 }
 
+// checkError withholds the error of a handler from a caller who has lost a right. An error tells of keys like a response, for example
+// by the branch that a transaction has taken. Unavailable does not, and must not wait for a stale node once more.
+func (c *call) checkError(err error) error {
+	if err == nil || c.Err() != nil || status.Code(statusOf(err)) == codes.Unavailable {
+		return err
+	}
+	if why := c.checkCaller(); why != nil {
+		return c.withheld(why)
+	}
+	return err
+}
+
 // serveCall serves a call, and returns its status.
 func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*call, grpc.ServerStream) error) error {
 	ctx := stream.Context()
@@ -189,7 +201,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	if m.waits {
 		defer caller.OnLoss(c.cancel)()
 	}
-	switch err := handle(c, stream); {
+	switch err := c.checkError(handle(c, stream)); {
 	case err == nil || m.guest:
 		return err
 	case ctx.Err() != nil:

@@ -35,6 +35,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -175,8 +176,11 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 	return response, nil
 }
 
-// commit writes what was planned, and moves the view to the state before that.
+// commit writes what was planned, and moves the view to the state before that. It checks the caller again, who decides how long plans take.
 func (t *txn) commit(ctx context.Context) (client.Revision, error) {
+	if err := authn.FromContext(ctx).Check(ctx); err != nil {
+		return 0, err
+	}
 	batch := t.batch()
 	res, err := t.view.s.client.Batch(ctx, batch)
 	switch {
