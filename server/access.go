@@ -10,32 +10,6 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
-// rule says who may call an RPC; gate.go applies it. The zero value admits nobody.
-type rule struct {
-	// roles decides for callers that are no users: admins, nodes, and everybody while authentication is off. It concerns the cluster
-	// port with certificates. On other ports such callers are root.
-	roles access
-	// users decides for the others.
-	users userAccess
-}
-
-// userAccess says which users may call an RPC while authentication is on. The handler checks the keys.
-type userAccess uint8
-
-const (
-	// byRole: the role decides alone. Tokens are ignored, the node's copy of the policy may be stale, and no etcd port admits a caller.
-	byRole userAccess = iota
-	// noIdentity: callers need no identity, and their tokens are ignored. etcd's client sends an expired one along when it logs in.
-	noIdentity
-	anyUser
-	// rootUser: users with the role root.
-	rootUser
-
-	// unlessInsecure is added to make an RPC byRole on the insecure port. Anybody may act as a node there anyway, and
-	// `kiloraft status` must work without the meta shard.
-	unlessInsecure userAccess = 1 << 7
-)
-
 // access says which roles may call an RPC. The zero value is noRole.
 type access uint8
 
@@ -66,115 +40,114 @@ func (a access) admits(r certs.Role) bool {
 	return false
 }
 
-// accessTable lists every RPC of a node with who may call it. An RPC that is not listed is refused.
-var accessTable = map[string]rule{
-	// The handler identifies the user, and each command is checked; see shard/replica/permit.go and rights.go.
-	api.OperationsStreamMethod: {clients, byRole},
+// accessTable lists every RPC of a node with the roles that may call it. An RPC that is not listed is refused. userTable says what
+// holds for users.
+var accessTable = map[string]access{
+	// The system keyspace and some commands are for nodes; see shard/replica/permit.go.
+	api.OperationsStreamMethod: clients,
 	// The target of a relayed connection checks the caller itself, and ends its calls when it loses a right.
-	api.RelayMethod: {clients, anyUser | unlessInsecure},
+	api.RelayMethod: clients,
 
-	pb.Cluster_Info_FullMethodName:         {clients, anyUser | unlessInsecure},
-	pb.Cluster_Status_FullMethodName:       {clients, rootUser | unlessInsecure},
-	pb.Cluster_ListNodes_FullMethodName:    {clients, rootUser | unlessInsecure},
-	pb.Cluster_ListShards_FullMethodName:   {clients, rootUser | unlessInsecure},
-	pb.Cluster_ListSettings_FullMethodName: {clients, rootUser | unlessInsecure},
-	// It shows other keys of transactions, and the IDs of operations.
-	pb.Cluster_InspectKey_FullMethodName: {clients, rootUser},
+	pb.Cluster_Info_FullMethodName:         clients,
+	pb.Cluster_Status_FullMethodName:       clients,
+	pb.Cluster_ListNodes_FullMethodName:    clients,
+	pb.Cluster_ListShards_FullMethodName:   clients,
+	pb.Cluster_ListSettings_FullMethodName: clients,
+	pb.Cluster_InspectKey_FullMethodName:   clients,
 
-	pb.Cluster_ListOperations_FullMethodName:   {clients, rootUser | unlessInsecure},
-	pb.Cluster_ExplainPlacement_FullMethodName: {clients, rootUser | unlessInsecure},
+	pb.Cluster_ListOperations_FullMethodName:   clients,
+	pb.Cluster_ExplainPlacement_FullMethodName: clients,
 
-	healthpb.Health_Check_FullMethodName: {clients, noIdentity},
-	healthpb.Health_List_FullMethodName:  {clients, noIdentity},
-	healthpb.Health_Watch_FullMethodName: {clients, noIdentity},
+	healthpb.Health_Check_FullMethodName: clients,
+	healthpb.Health_List_FullMethodName:  clients,
+	healthpb.Health_Watch_FullMethodName: clients,
 
-	pb.Admin_Init_FullMethodName:             {admins, byRole},
-	pb.Admin_ChangeReplicas_FullMethodName:   {admins, byRole},
-	pb.Admin_DrainNode_FullMethodName:        {admins, byRole},
-	pb.Admin_DecommissionNode_FullMethodName: {admins, byRole},
-	pb.Admin_CancelOperation_FullMethodName:  {admins, byRole},
-	pb.Admin_TransferLeader_FullMethodName:   {admins, byRole},
-	pb.Admin_SetSetting_FullMethodName:       {admins, byRole},
-	pb.Admin_CheckShard_FullMethodName:       {admins, byRole},
-	pb.Admin_SplitShard_FullMethodName:       {admins, byRole},
-	pb.Admin_AdvanceRevision_FullMethodName:  {admins, byRole},
-	pb.Admin_ScatterShards_FullMethodName:    {admins, byRole},
-	pb.Admin_FinalizeUpgrade_FullMethodName:  {admins, byRole},
+	pb.Admin_Init_FullMethodName:             admins,
+	pb.Admin_ChangeReplicas_FullMethodName:   admins,
+	pb.Admin_DrainNode_FullMethodName:        admins,
+	pb.Admin_DecommissionNode_FullMethodName: admins,
+	pb.Admin_CancelOperation_FullMethodName:  admins,
+	pb.Admin_TransferLeader_FullMethodName:   admins,
+	pb.Admin_SetSetting_FullMethodName:       admins,
+	pb.Admin_CheckShard_FullMethodName:       admins,
+	pb.Admin_SplitShard_FullMethodName:       admins,
+	pb.Admin_AdvanceRevision_FullMethodName:  admins,
+	pb.Admin_ScatterShards_FullMethodName:    admins,
+	pb.Admin_FinalizeUpgrade_FullMethodName:  admins,
 
-	etcdpb.KV_Range_FullMethodName:       {clients, anyUser},
-	etcdpb.KV_RangeStream_FullMethodName: {clients, anyUser},
-	etcdpb.KV_Put_FullMethodName:         {clients, anyUser},
-	etcdpb.KV_DeleteRange_FullMethodName: {clients, anyUser},
-	etcdpb.KV_Txn_FullMethodName:         {clients, anyUser},
-	etcdpb.KV_Compact_FullMethodName:     {clients, rootUser},
+	etcdpb.KV_Range_FullMethodName:       clients,
+	etcdpb.KV_RangeStream_FullMethodName: clients,
+	etcdpb.KV_Put_FullMethodName:         clients,
+	etcdpb.KV_DeleteRange_FullMethodName: clients,
+	etcdpb.KV_Txn_FullMethodName:         clients,
+	etcdpb.KV_Compact_FullMethodName:     clients,
 
-	etcdpb.Cluster_MemberList_FullMethodName:    {clients, anyUser},
-	etcdpb.Cluster_MemberAdd_FullMethodName:     {admins, rootUser},
-	etcdpb.Cluster_MemberRemove_FullMethodName:  {admins, rootUser},
-	etcdpb.Cluster_MemberUpdate_FullMethodName:  {admins, rootUser},
-	etcdpb.Cluster_MemberPromote_FullMethodName: {admins, rootUser},
+	etcdpb.Cluster_MemberList_FullMethodName:    clients,
+	etcdpb.Cluster_MemberAdd_FullMethodName:     admins,
+	etcdpb.Cluster_MemberRemove_FullMethodName:  admins,
+	etcdpb.Cluster_MemberUpdate_FullMethodName:  admins,
+	etcdpb.Cluster_MemberPromote_FullMethodName: admins,
 
-	etcdpb.Watch_Watch_FullMethodName:           {clients, anyUser},
-	etcdpb.Lease_LeaseGrant_FullMethodName:      {clients, anyUser},
-	etcdpb.Lease_LeaseRevoke_FullMethodName:     {clients, anyUser},
-	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  {clients, anyUser},
-	etcdpb.Lease_LeaseTimeToLive_FullMethodName: {clients, anyUser},
-	etcdpb.Lease_LeaseLeases_FullMethodName:     {clients, rootUser},
+	etcdpb.Watch_Watch_FullMethodName:           clients,
+	etcdpb.Lease_LeaseGrant_FullMethodName:      clients,
+	etcdpb.Lease_LeaseRevoke_FullMethodName:     clients,
+	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  clients,
+	etcdpb.Lease_LeaseTimeToLive_FullMethodName: clients,
+	etcdpb.Lease_LeaseLeases_FullMethodName:     clients,
 
-	concurrencypb.Lock_Lock_FullMethodName:         {clients, anyUser},
-	concurrencypb.Lock_Unlock_FullMethodName:       {clients, anyUser},
-	concurrencypb.Election_Campaign_FullMethodName: {clients, anyUser},
-	concurrencypb.Election_Proclaim_FullMethodName: {clients, anyUser},
-	concurrencypb.Election_Leader_FullMethodName:   {clients, anyUser},
-	concurrencypb.Election_Observe_FullMethodName:  {clients, anyUser},
-	concurrencypb.Election_Resign_FullMethodName:   {clients, anyUser},
+	concurrencypb.Lock_Lock_FullMethodName:         clients,
+	concurrencypb.Lock_Unlock_FullMethodName:       clients,
+	concurrencypb.Election_Campaign_FullMethodName: clients,
+	concurrencypb.Election_Proclaim_FullMethodName: clients,
+	concurrencypb.Election_Leader_FullMethodName:   clients,
+	concurrencypb.Election_Observe_FullMethodName:  clients,
+	concurrencypb.Election_Resign_FullMethodName:   clients,
 
-	etcdpb.Maintenance_Status_FullMethodName:     {clients, anyUser},
-	etcdpb.Maintenance_Alarm_FullMethodName:      {clients, anyUser},
-	etcdpb.Maintenance_Defragment_FullMethodName: {admins, rootUser},
-	etcdpb.Maintenance_Hash_FullMethodName:       {admins, rootUser},
-	etcdpb.Maintenance_HashKV_FullMethodName:     {admins, rootUser},
-	etcdpb.Maintenance_Snapshot_FullMethodName:   {admins, rootUser},
-	etcdpb.Maintenance_MoveLeader_FullMethodName: {admins, rootUser},
-	etcdpb.Maintenance_Downgrade_FullMethodName:  {admins, rootUser},
+	etcdpb.Maintenance_Status_FullMethodName:     clients,
+	etcdpb.Maintenance_Alarm_FullMethodName:      clients,
+	etcdpb.Maintenance_Defragment_FullMethodName: admins,
+	etcdpb.Maintenance_Hash_FullMethodName:       admins,
+	etcdpb.Maintenance_HashKV_FullMethodName:     admins,
+	etcdpb.Maintenance_Snapshot_FullMethodName:   admins,
+	etcdpb.Maintenance_MoveLeader_FullMethodName: admins,
+	etcdpb.Maintenance_Downgrade_FullMethodName:  admins,
 
-	// A client's certificate cannot change the policy while authentication is off. It could make itself root, and lock the others out.
-	etcdpb.Auth_AuthStatus_FullMethodName:           {clients, noIdentity},
-	etcdpb.Auth_Authenticate_FullMethodName:         {clients, noIdentity},
-	etcdpb.Auth_AuthEnable_FullMethodName:           {admins, rootUser},
-	etcdpb.Auth_AuthDisable_FullMethodName:          {admins, rootUser},
-	etcdpb.Auth_UserAdd_FullMethodName:              {admins, rootUser},
-	etcdpb.Auth_UserGet_FullMethodName:              {clients, anyUser},
-	etcdpb.Auth_UserList_FullMethodName:             {clients, rootUser},
-	etcdpb.Auth_UserDelete_FullMethodName:           {admins, rootUser},
-	etcdpb.Auth_UserChangePassword_FullMethodName:   {admins, rootUser},
-	etcdpb.Auth_UserGrantRole_FullMethodName:        {admins, rootUser},
-	etcdpb.Auth_UserRevokeRole_FullMethodName:       {admins, rootUser},
-	etcdpb.Auth_RoleAdd_FullMethodName:              {admins, rootUser},
-	etcdpb.Auth_RoleGet_FullMethodName:              {clients, anyUser},
-	etcdpb.Auth_RoleList_FullMethodName:             {clients, rootUser},
-	etcdpb.Auth_RoleDelete_FullMethodName:           {admins, rootUser},
-	etcdpb.Auth_RoleGrantPermission_FullMethodName:  {admins, rootUser},
-	etcdpb.Auth_RoleRevokePermission_FullMethodName: {admins, rootUser},
+	etcdpb.Auth_AuthStatus_FullMethodName:           clients,
+	etcdpb.Auth_Authenticate_FullMethodName:         clients,
+	etcdpb.Auth_AuthEnable_FullMethodName:           clients,
+	etcdpb.Auth_AuthDisable_FullMethodName:          clients,
+	etcdpb.Auth_UserAdd_FullMethodName:              clients,
+	etcdpb.Auth_UserGet_FullMethodName:              clients,
+	etcdpb.Auth_UserList_FullMethodName:             clients,
+	etcdpb.Auth_UserDelete_FullMethodName:           clients,
+	etcdpb.Auth_UserChangePassword_FullMethodName:   clients,
+	etcdpb.Auth_UserGrantRole_FullMethodName:        clients,
+	etcdpb.Auth_UserRevokeRole_FullMethodName:       clients,
+	etcdpb.Auth_RoleAdd_FullMethodName:              clients,
+	etcdpb.Auth_RoleGet_FullMethodName:              clients,
+	etcdpb.Auth_RoleList_FullMethodName:             clients,
+	etcdpb.Auth_RoleDelete_FullMethodName:           clients,
+	etcdpb.Auth_RoleGrantPermission_FullMethodName:  clients,
+	etcdpb.Auth_RoleRevokePermission_FullMethodName: clients,
 
-	pb.KV_Get_FullMethodName:         {clients, anyUser},
-	pb.KV_Put_FullMethodName:         {clients, anyUser},
-	pb.KV_Delete_FullMethodName:      {clients, anyUser},
-	pb.KV_Scan_FullMethodName:        {clients, anyUser},
-	pb.KV_Cas_FullMethodName:         {clients, anyUser},
-	pb.KV_Batch_FullMethodName:       {clients, anyUser},
-	pb.KV_DeleteRange_FullMethodName: {clients, anyUser},
-	pb.KV_MultiGet_FullMethodName:    {clients, anyUser},
-	pb.KV_MultiPut_FullMethodName:    {clients, anyUser},
+	pb.KV_Get_FullMethodName:         clients,
+	pb.KV_Put_FullMethodName:         clients,
+	pb.KV_Delete_FullMethodName:      clients,
+	pb.KV_Scan_FullMethodName:        clients,
+	pb.KV_Cas_FullMethodName:         clients,
+	pb.KV_Batch_FullMethodName:       clients,
+	pb.KV_DeleteRange_FullMethodName: clients,
+	pb.KV_MultiGet_FullMethodName:    clients,
+	pb.KV_MultiPut_FullMethodName:    clients,
 
-	pb.Peer_Join_FullMethodName:             {nodes, byRole},
-	pb.Peer_NodeReport_FullMethodName:       {nodes, byRole},
-	pb.Peer_ChangeMembership_FullMethodName: {nodes, byRole},
-	pb.Peer_SplitShard_FullMethodName:       {nodes, byRole},
-	pb.Peer_TransferShard_FullMethodName:    {nodes, byRole},
-	pb.Peer_RefreshPolicy_FullMethodName:    {nodes, byRole},
-	api.RefusedPeerMethod:                   {nodes, byRole},
-	api.PeerSnapshotMethod:                  {nodes, byRole},
+	pb.Peer_Join_FullMethodName:             nodes,
+	pb.Peer_NodeReport_FullMethodName:       nodes,
+	pb.Peer_ChangeMembership_FullMethodName: nodes,
+	pb.Peer_SplitShard_FullMethodName:       nodes,
+	pb.Peer_TransferShard_FullMethodName:    nodes,
+	pb.Peer_RefreshPolicy_FullMethodName:    nodes,
+	api.RefusedPeerMethod:                   nodes,
+	api.PeerSnapshotMethod:                  nodes,
 }
 
 // protocolTable lists the protocols beside gRPC on the same port, like accessTable.

@@ -162,7 +162,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 			if slices.Contains(forClients, method) {
 				allowed = may["Cluster"]
 			}
-			if accessTable[method].roles == noRole {
+			if accessTable[method] == noRole {
 				t.Errorf("%s is not in accessTable", method)
 			}
 			for _, role := range []certs.Role{certs.NoRole, certs.Client, certs.Admin, certs.Node} {

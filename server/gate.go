@@ -22,7 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// gate checks callers against accessTable. On the insecure port, which is on loopback, every
+// gate checks callers against accessTable and userTable. On the insecure port, which is on loopback, every
 // caller has every role.
 type gate struct {
 	secure        bool
@@ -43,7 +43,7 @@ func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) 
 			return owner.Role == certs.Node || owner.Role == certs.Admin
 		},
 		RequestBytesMax: func(method string) int {
-			if accessTable[method].roles == clients {
+			if accessTable[method] == clients {
 				return clientRequestBytesMax
 			}
 			return api.PeerFrameBytesMax
@@ -65,7 +65,7 @@ func (g *gate) options() []grpc.ServerOption {
 			if _, err := g.admit(s.Context(), info.FullMethod); err != nil {
 				return api.Status(err)
 			}
-			if accessTable[info.FullMethod].roles == nodes || info.FullMethod == api.OperationsStreamMethod && fromNode(s.Context()) {
+			if accessTable[info.FullMethod] == nodes || info.FullMethod == api.OperationsStreamMethod && fromNode(s.Context()) {
 				expectNode(s.Context())
 			}
 			return serve(server, s)
@@ -75,7 +75,7 @@ func (g *gate) options() []grpc.ServerOption {
 
 // admit returns the caller of ctx if it may call a method. Its errors are statuses, or a shard.DeniedError.
 func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
-	return g.admitBy(ctx, method, accessTable[method])
+	return g.admitBy(ctx, method, ruleOf(method))
 }
 
 // admitBy is admit under a rule. what is the RPC or the route.
@@ -192,15 +192,18 @@ func roleError(owner certs.Identity, shown bool, what string, need access) *shar
 	return &shard.DeniedError{Reason: fmt.Sprintf("%s %v; %s", what, need, whose)}
 }
 
-// checkTable panics unless the table lists exactly the RPCs of a server. A new RPC needs a
+// checkTable panics unless the tables list exactly the RPCs of a server. A new RPC needs a
 // decision about who may call it.
 func (g *gate) checkTable(rpc *grpc.Server) {
 	stale := maps.Clone(accessTable)
 	for service, info := range rpc.GetServiceInfo() {
 		for _, m := range info.Methods {
 			method := "/" + service + "/" + m.Name
-			if accessTable[method].roles == noRole {
+			if accessTable[method] == noRole {
 				panic("the access table does not list " + method)
+			}
+			if _, listed := userTable[method]; !listed && accessTable[method] == clients {
+				panic("the table of users' access does not list " + method)
 			}
 			delete(stale, method)
 		}

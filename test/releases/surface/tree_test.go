@@ -127,10 +127,10 @@ func (t *tree) addProtos() {
 func (t *tree) addMethods(s sources) {
 	protoPackages := strings.NewReplacer("concurrencypb.Lock", "v3lockpb.Lock", "concurrencypb.", "v3electionpb.",
 		"etcdpb.", "etcdserverpb.", "healthpb.", "grpc.health.v1.", "pb.", "kiloraft.v1.")
-	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +\{?(\w+),`) {
+	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +(\w+),`) {
 		t.add("grpc", protoPackages.Replace(m[1])+"/"+m[2], m[3])
 	}
-	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +\{?(\w+),`) {
+	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +(\w+),`) {
 		t.add("grpc", "raw:"+m[1], m[2])
 	}
 }
