@@ -111,6 +111,7 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	leases := etcdpb.NewLeaseClient(app)
 	_, _ = leases.LeaseRevoke(alice, &etcdpb.LeaseRevokeRequest{ID: succeed(leases.LeaseGrant(root, &etcdpb.LeaseGrantRequest{TTL: 600})).ID})
 	expect(`refusal Lease.LeaseRevoke refused alice/client/client`)
+	//lint:ignore SA1019 Refusals of the deprecated service are recorded, too.
 	_, _ = pb.NewKVClient(app).Put(alice, &pb.PutRequest{Key: put.Key, Value: put.Value})
 	expect(`refusal KV.Put refused alice/client/client`)
 	native := succeed(client.Open(ctx, client.Options{Endpoints: []string{n.address}, CertsDir: n.dir, CertName: "client", User: "alice", Password: "alice-secret"}))

@@ -13,6 +13,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -85,8 +86,13 @@ func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest
 		return nil, err
 	}
 	defer slotDone()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer authn.FromContext(ctx).OnLoss(cancel)()
 	done, err := s.client.DeleteRange(ctx, q.Start, q.End)
-	if err != nil && done.Deleted > 0 {
+	if err != nil && context.Cause(ctx) == authn.ErrRightsChanged {
+		err = fmt.Errorf("%w: the caller's rights have changed during the call", shard.ErrUndetermined)
+	} else if err != nil && done.Deleted > 0 {
 		err = fmt.Errorf("%w; %d keys are deleted, those from \"%s\" on are left; call again", err, done.Deleted, client.FormatKey(done.Next))
 	}
 	return &pb.DeleteRangeResponse{Deleted: done.Deleted, Revision: uint64(done.Revision)}, err

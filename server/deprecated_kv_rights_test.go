@@ -4,15 +4,21 @@ package server
 
 import (
 	"fmt"
+	"math"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // kvPath is one way to name the key, or the range [key, end), in a request of kiloraft.v1.KV.
@@ -87,5 +93,36 @@ func TestEveryDeprecatedKVCallNeedsItsRight(t *testing.T) {
 				expectDenied(t, what+" without a user", call(anonymous, m.MethodName, p.request), "needs a user")
 			}
 		}
+	}
+}
+
+// fixedPolicy is an authn.Policy that is never stale.
+type fixedPolicy struct{ view *auth.View }
+
+func (p *fixedPolicy) View() (*auth.View, bool) { return p.view, true }
+func (*fixedPolicy) Subscribe(func())           {}
+func (*fixedPolicy) TokenTTL() time.Duration    { return time.Hour }
+
+// A delete in steps would go on for as long as its range has keys.
+func TestDeprecatedDeleteRangeEndsWithItsRights(t *testing.T) {
+	t.Parallel()
+	c := succeed(client.Open(t.Context(), client.Options{Endpoints: []string{addressOf(startServer(t))}}))
+	defer c.Close()
+	succeed(c.Put(t.Context(), []byte("key"), nil))
+
+	hash, p := []byte("hash"), &auth.Policy{}
+	succeed(0, p.AddUser(auth.Root, hash, false))
+	succeed(0, p.GrantRole(auth.Root, auth.Root))
+	succeed(0, p.Enable(make([]byte, auth.TokenKeyBytes)))
+	policy, authenticator := &fixedPolicy{auth.NewView(p)}, authn.New(nil)
+	authenticator.Follow(policy)
+	caller := succeed(authenticator.Identify(metadata.NewIncomingContext(t.Context(), metadata.Pairs("token", policy.view.NewToken(auth.Root, hash, math.MaxInt64)))))
+	p = p.Clone()
+	succeed(0, p.SetPassword(auth.Root, []byte("another hash")))
+	policy.view = auth.NewView(p)
+
+	kv := &deprecatedKV{client: c, host: etcdapi.New(etcdapi.Config{})}
+	if r, err := kv.DeleteRange(authn.NewContext(t.Context(), caller), &pb.DeleteRangeRequest{}); err == nil || r.GetDeleted() > 0 {
+		t.Errorf("after a change of the password: %v, %v", r, err)
 	}
 }
