@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -179,7 +180,11 @@ func (l *Login) authenticate(ctx context.Context, conn *grpc.ClientConn) (string
 type refusedError struct{ user string }
 
 func (e *refusedError) denied() error {
-	return &shard.DeniedError{Reason: fmt.Sprintf("user %q cannot log in: the password is wrong, or there is no such user", e.user)}
+	shown, hint := e.user, ""
+	if name, _, joined := strings.Cut(e.user, ":"); joined { // the rest may be meant as a password
+		shown, hint = name+":…", "; the colon is a part of the name, because the password was given separately"
+	}
+	return &shard.DeniedError{Reason: fmt.Sprintf("user %q cannot log in: the password is wrong, or there is no such user%s", shown, hint)}
 }
 
 func (e *refusedError) Error() string   { return e.denied().Error() }

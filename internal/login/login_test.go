@@ -142,6 +142,14 @@ func TestWrongPassword(t *testing.T) {
 	}
 }
 
+// A user who gives NAME:PASSWORD may have forgotten a variable with another password.
+func TestAPasswordInTheNameIsNotShown(t *testing.T) {
+	err := call(t, startNode(t, &node{token: "token"}).connect(t, New("app:secret", "other")))
+	if !errors.Is(err, router.ErrLoginFailed) || strings.Contains(err.Error(), "secret") || !strings.Contains(err.Error(), "colon") {
+		t.Error(err)
+	}
+}
+
 func TestSilentNodeHoldsUpNoOtherLogin(t *testing.T) {
 	l, silent := New("app", "secret"), startNode(t, &node{hold: make(chan struct{})})
 	waiting := silent.connect(t, l)
