@@ -25,7 +25,7 @@ const (
 	// strangerNotice is the part of the timeout that remains when a stranger is asked to leave.
 	strangerNotice = 2 * time.Second
 	strangersMax   = 512
-	// strangerBytesMax bounds what is read from a stranger. gRPC would buffer a window of several MiB for each open call.
+	// strangerBytesMax bounds what is read from a stranger that speaks gRPC, which would buffer a window of several MiB for each open call.
 	strangerBytesMax = 128 << 10
 )
 
@@ -35,7 +35,7 @@ type admission struct {
 	settled  context.Context    // ends when the connection is admitted or closed
 	settle   context.CancelFunc // of settled
 
-	bounded   atomic.Bool // the connection is past its handshake, and a stranger
+	bounded   atomic.Bool // the connection is past its handshake, a stranger, and not for net/http
 	readBytes int         // while it is bounded; belongs to its reader
 
 	mu    sync.Mutex // held while admitted is set, and while the caller is asked to leave
@@ -139,13 +139,15 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 		c.admit()
 	} else {
 		l.add(c, &c.admission)
+		// net/http buffers no body, and the gateway discards that of a refused call for a moment. Many clients read the refusal only
+		// after they have sent all of it.
+		c.bounded.Store(!certs.SpeaksHTTP(conn))
 	}
 	return conn, nil
 }
 
 // add closes a connection after the timeout, or when it is the oldest of too many, unless it is admitted before.
 func (s *strangers) add(conn io.Closer, a *admission) {
-	a.bounded.Store(true)
 	ctx, end := context.WithTimeout(a.settled, s.timeout)
 	notice := time.AfterFunc(s.timeout-strangerNotice, a.askToLeave)
 	s.mu.Lock()

@@ -123,6 +123,7 @@ func TestStrangersGetNotice(t *testing.T) {
 func TestLittleIsReadFromAStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, a := pipeStranger(t, newStrangers())
+		a.bounded.Store(true)
 		a.countRead(strangerBytesMax)
 		began := time.Now()
 		time.AfterFunc(time.Second, a.admit)
@@ -131,6 +132,23 @@ func TestLittleIsReadFromAStranger(t *testing.T) {
 			t.Errorf("the reader has waited for %v", time.Since(began))
 		}
 	})
+}
+
+// A client of HTTP whose token has expired reads that only after it has sent its request.
+func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	l := newStrangers().bound(certs.ListenForeignPlaintext(listenBounded(t, newConnections(10, log)), log), func(net.Conn) bool { return false })
+	defer l.Close()
+	for start, want := range map[string]bool{"POST /v3/kv/put": false, "PRI * HTTP/2.0": true} {
+		caller := succeed(net.Dial("tcp", l.Addr().String()))
+		defer caller.Close()
+		succeed(io.WriteString(caller, start))
+		conn := succeed(l.Accept())
+		defer conn.Close()
+		if bounded := connectionAt(conn.LocalAddr()).bounded.Load(); bounded != want {
+			t.Errorf("%s: bounded: %v", start, bounded)
+		}
+	}
 }
 
 func TestStrangersDoNotEvictIdleClients(t *testing.T) {
