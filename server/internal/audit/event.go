@@ -135,10 +135,10 @@ func (l line) encode(node shard.NodeID, now time.Time) []byte {
 	return append(encoded, '\n')
 }
 
-// shortAction turns "/etcdserverpb.Auth/UserAdd" into "Auth.UserAdd".
+// shortAction turns "/etcdserverpb.Auth/UserAdd" into "Auth.UserAdd". A path of HTTP stays as it is.
 func shortAction(action string) string {
 	service, method, isRPC := strings.Cut(strings.TrimPrefix(action, "/"), "/")
-	if !isRPC || action[0] != '/' {
+	if !isRPC || action[0] != '/' || !strings.Contains(service, ".") {
 		return action
 	}
 	return service[strings.LastIndexByte(service, '.')+1:] + "." + method

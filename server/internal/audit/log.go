@@ -62,11 +62,17 @@ type output interface {
 
 // Open opens or creates the file of a log. Later failures to write it go to logger.
 func Open(path string, logger *slog.Logger) (*Log, error) {
-	f, err := openFile(path, fileBytesMax)
+	var out output
+	var err error
+	if inherited := standardStream(path); inherited != nil {
+		out, err = openStream(inherited)
+	} else {
+		out, err = openFile(path, fileBytesMax)
+	}
 	if err != nil {
 		return nil, err
 	}
-	return start(f, logger), nil
+	return start(out, logger), nil
 }
 
 func start(out output, logger *slog.Logger) *Log {

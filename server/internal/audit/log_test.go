@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -109,6 +110,7 @@ func TestLines(t *testing.T) {
 			`"refusal","node":3,"action":"native put","about":{"key":"k"},"outcome":"refused","error":"no"`},
 		{Event{Kind: Refusal, Request: &etcdpb.AuthenticateRequest{Name: secret, Password: secret}}, `"refusal","node":3,"outcome":"refused"`},
 		{Event{Kind: Refusal, Request: &etcdpb.AuthUserAddRequest{Name: "alice:" + secret}}, `"refusal","node":3,"outcome":"refused"`},
+		{Event{Kind: Refusal, Action: "/debug/pprof/heap"}, `"refusal","node":3,"action":"/debug/pprof/heap","outcome":"refused"`},
 		{Event{Kind: Refusal, Request: &etcdpb.WatchRequest{}}, `"refusal","node":3,"outcome":"refused"`},
 	} {
 		want := `{"time":"1970-01-01T00:00:01.000Z","kind":` + c.want + "}\n"
@@ -306,5 +308,32 @@ func TestRotationDropsRefusalsFirst(t *testing.T) {
 	}
 	if got := strings.Join(changes(), " "); strings.Contains(got, "first") {
 		t.Errorf("later changes displace none: %s", got)
+	}
+}
+
+// Under systemd the standard output of a process is a socket.
+func TestStandardOutputMayBeASocket(t *testing.T) {
+	t.Chdir(t.TempDir())
+	defer func(stdout *os.File) { os.Stdout = stdout }(os.Stdout)
+	for _, path := range []string{"/dev/stdout", "-"} {
+		ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		journal := os.NewFile(uintptr(ends[0]), "journal")
+		defer journal.Close()
+		os.Stdout = os.NewFile(uintptr(ends[1]), "stdout")
+		l, err := Open(path, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.Record(t.Context(), change("r"))
+		l.Close()
+		if err := os.Stdout.Close(); err != nil {
+			t.Errorf("%s: standard output did not stay open: %v", path, err)
+		}
+		if written, err := io.ReadAll(journal); err != nil || len(parse(t, written)) != 1 {
+			t.Errorf("%s: %q, %v", path, written, err)
+		}
 	}
 }
