@@ -143,6 +143,12 @@ func TestStartTakesTheFlagsOfEtcd(t *testing.T) {
 	}
 }
 
+func TestStartNamesWhatReplacesAFlagOfEtcd(t *testing.T) {
+	for flag, says := range map[string]string{"--data-dir=d": "etcd's; --store", "--listen-metrics-urls": "etcd's; --http", "--other": "unknown flag: --other (see"} {
+		clitest.Command{}.Run(t, "start", flag).Fails(t, cli.ExitUsage, says)
+	}
+}
+
 func TestStartEnds(t *testing.T) {
 	args := []string{"start", "--store", "d", "--insecure"}
 	ctx, cancel := context.WithCancel(context.Background())

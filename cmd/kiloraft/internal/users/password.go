@@ -48,7 +48,7 @@ func (p *newPassword) read(cc *cli.Context, cmd *cobra.Command, user string) (pa
 		password, err = askTwice(cc, user)
 	default:
 		if password, err = cc.ReadPassword("-"); err != nil {
-			err = cli.Usagef("standard input: %v", err)
+			err = cli.Usagef("standard input: %v; the new password comes from there or from --new-user-password-file, not from --password", err)
 		}
 	}
 	if len(password) > passwordBytesMax {

@@ -119,6 +119,10 @@ func TestPasswordFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+func TestThePasswordOfTheCallerIsNotTheNewOne(t *testing.T) {
+	serveAuth(t, nil).run(t, clitest.Command{}, "user add a --user root --password secret").Fails(t, cli.ExitUsage, "--new-user-password-file")
+}
+
 func TestNewUserAsEtcdctlTakesIt(t *testing.T) {
 	f := serveAuth(t, nil)
 	for line, want := range map[string]string{
