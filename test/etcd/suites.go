@@ -90,6 +90,7 @@ func commonTests(ctx context.Context, c *config) (*exec.Cmd, error) {
 		return nil, err
 	}
 	cmd.Dir = c.bin
+	cmd.Env = append(cmd.Env, "ETCD_KILORAFT="+c.kiloraft) // the tests pass on only variables that begin like etcd's
 	cmd.Args = append(cmd.Args, "-bin-dir", filepath.Join(c.bin, "common"), "-cert-dir", filepath.Join(strings.TrimSpace(string(source)), "fixtures"))
 	return cmd, c.buildPrograms(ctx, map[string]string{"common/etcd": "./common", "common/etcdctl": "go.etcd.io/etcd/etcdctl/v3"})
 }
