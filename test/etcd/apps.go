@@ -36,16 +36,18 @@ var apps = []suite{
 }
 
 // isolate runs its arguments in the namespaces that unshare has made. It is their first process, so it reaps orphans, and the kernel
-// kills all that is left when it ends. An empty /run hides the machine's services. 192.0.2.1 stands for the machine's own address.
+// kills all that is left when it ends. An empty /run hides the machine's services, and a killed PostgreSQL leaves files in
+// /dev/shm. 192.0.2.1 stands for the machine's own address.
 const isolate = `
 ip link set lo up
 ip address add 192.0.2.1/32 dev lo
 mount -t tmpfs run /run
+mount -t tmpfs shm /dev/shm
 "$@" &
 wait $!
 `
 
-var unshare = []string{"--user", "--map-root-user", "--net", "--pid", "--mount-proc", "--fork", "--kill-child"}
+var unshare = []string{"--user", "--map-root-user", "--net", "--ipc", "--pid", "--mount-proc", "--fork", "--kill-child"}
 
 func app(name, test string, sources ...source) suite {
 	return suite{name: name, build: func(ctx context.Context, c *config) (*exec.Cmd, error) {

@@ -35,8 +35,10 @@ func newShell(t *testing.T) shell {
 		if t.Failed() {
 			logs, _ := filepath.Glob(s.path("*.log"))
 			for _, log := range logs {
-				// The excerpt of a failed test leaves out lines that are not indented, so it keeps the failure itself.
-				fmt.Printf("the end of %s:\n%s\n", filepath.Base(log), subprocess.Tail(log, 25))
+				// The excerpt of a failed test has only indented lines. These are not, so it keeps the failure itself.
+				for line := range strings.SplitSeq(subprocess.Tail(log, 80), "\n") {
+					fmt.Printf("%s: %s\n", filepath.Base(log), line)
+				}
 			}
 		}
 		check(t, os.RemoveAll(dir))
