@@ -27,7 +27,8 @@ type Policy interface {
 const holdMax = 7 * time.Second
 
 // errStale is not one of etcd's errors: after "no leader" its client gives up its watches.
-var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not reach the meta shard to confirm users' rights; try another node")
+var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not reach the meta shard to confirm users' rights; "+
+	"try another node, or ask `kiloraft status` as an admin, without --user")
 
 // Authenticator identifies the callers of one node. It is safe for concurrent use.
 type Authenticator struct {
