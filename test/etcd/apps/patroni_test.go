@@ -16,13 +16,19 @@ func TestPatroni(t *testing.T) {
 	// Without use_proxies Patroni calls the URLs of MemberList, which must be those that accept its certificate.
 	t.Run("certificate", func(t *testing.T) {
 		c := startWithCertificates(t, "app")
+		if !isControl() { // etcd's JSON gateway knows no users by certificate
+			root := c.connectAs("app", "ca")
+			c.addRole(root, "app", onPrefix(readWrite, "/service/"))
+			c.addUser(root, user{name: "app", role: "app"})
+			c.addUser(root, user{name: "root", role: "root"})
+			c.must(root.AuthEnable(c.ctx()))
+		}
 		failOver(c, c.settings("Patroni")+pageBlock(t, "Patroni", 1))
 	})
 }
 
 // failOver kills the primary, so that its standby has to wait for the end of the leader's lease. A node dies at the same time.
 func failOver(c cluster, settings string) {
-	c.shortenTokens()
 	first := startPatroni(c, 1, settings)
 	first.awaitRole("primary")
 	c.run(first.sql("create table t as select 'replicated' as c"))
