@@ -36,6 +36,8 @@ func TestBodiesAreBounded(t *testing.T) {
 		says        string
 	}{
 		"the largest":                   {padded(requestBytesMax), plenty, 200, "{}"},
+		"a file with a byte order mark": {"\uFEFF{\r\n}\r\n", plenty, 200, "{}"},
+		"half of that mark":             {"\xef\xbb", plenty, 400, "invalid character"},
 		"one byte more":                 {padded(requestBytesMax + 1), plenty, 400, tooLarge},
 		"endless whitespace":            {strings.Repeat(" ", requestBytesMax+1), plenty, 400, tooLarge},
 		"an endless rest":               {"{}" + strings.Repeat("x", requestBytesMax), plenty, 400, tooLarge},

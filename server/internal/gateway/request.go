@@ -30,7 +30,11 @@ const (
 	decodedFieldBytes = 128
 )
 
-const whitespace = " \t\r\n"
+const (
+	whitespace = " \t\r\n"
+	// byteOrderMark begins the files of some editors, which `curl -d @FILE` sends as they are.
+	byteOrderMark = "\uFEFF"
+)
 
 // requestReader cuts a body into requests.
 type requestReader struct {
@@ -133,6 +137,11 @@ func (r *requestReader) next(bytesMax int, memory Reservation) (text []byte, fie
 // scan returns the next JSON object, or io.EOF if only whitespace is left. The object is not checked, but its brackets are balanced.
 func (r *requestReader) scan(bytesMax int, memory Reservation) (text []byte, fields int, err error) {
 	var s scanner
+	if r.count == 1 {
+		if err := r.skipByteOrderMark(); err != nil {
+			return nil, 0, err
+		}
+	}
 	for total := 0; ; {
 		if _, err := r.buffered.Peek(1); err == io.EOF && text != nil {
 			return nil, 0, syntaxError(text, errCutShort)
@@ -157,6 +166,21 @@ func (r *requestReader) scan(bytesMax int, memory Reservation) (text []byte, fie
 			return text, s.fields, err
 		}
 	}
+}
+
+func (r *requestReader) skipByteOrderMark() error {
+	if first, err := r.buffered.Peek(1); err != nil || first[0] != byteOrderMark[0] {
+		return err
+	}
+	r.body.beginRequest()
+	start, err := r.buffered.Peek(len(byteOrderMark))
+	if string(start) == byteOrderMark {
+		_, err = r.buffered.Discard(len(start))
+	}
+	if err == io.EOF { // the decoder refuses these bytes
+		return nil
+	}
+	return err
 }
 
 // appendCounted is append, but reserves what it allocates. Memory follows the bytes that arrive, not the length that the client
