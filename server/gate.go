@@ -95,7 +95,7 @@ func (g *gate) admitBy(ctx context.Context, what string, r rule) (authn.Caller, 
 	case !callerHasRole(caller, clients): // a token does not make up for a certificate without a role
 		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
 	}
-	caller, err := g.authenticator.Identify(ctx)
+	caller, err := caller.Identify(ctx)
 	if err == authn.ErrAnonymous {
 		g.refusals.Record(caller.Address(), status.Convert(err).Message())
 	}

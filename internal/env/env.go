@@ -37,6 +37,18 @@ func Stopwatch(e Env) func() time.Duration {
 	return e.Now
 }
 
+// UpperBoundSlack is how far an UpperBound may be ahead of Now.
+const UpperBoundSlack = time.Millisecond
+
+// UpperBound returns a clock that is never behind Now, also after a suspend, and may go back. It shows whether a lease has certainly
+// not ended. That of an Env with a method UpperBound is cheaper than Now.
+func UpperBound(e Env) func() time.Duration {
+	if b, ok := e.(interface{ UpperBound() time.Duration }); ok {
+		return b.UpperBound
+	}
+	return e.Now
+}
+
 // UntilNext returns the time until the clock of e next shows a multiple of interval. Periodic steps that wait for
 // that run at the same moments, and wake an idle process once for all of them. A timer that fires a little early
 // does not make its step run twice.

@@ -60,6 +60,7 @@ const (
 type PolicyCopy struct {
 	node    *Node
 	env     env.Env
+	latest  func() time.Duration // env.UpperBound; every call of a user reads it several times
 	log     *slog.Logger
 	queue   env.Queue // not the node's, whose steps may wait for the disk
 	catalog *catalog.Catalog
@@ -98,7 +99,7 @@ type policyWaiter struct {
 
 // newPolicyCopy loads the copy from the node's store.
 func newPolicyCopy(n *Node) (*PolicyCopy, error) {
-	c := &PolicyCopy{node: n, env: n.cfg.Env, log: n.log, queue: n.cfg.Env.NewQueue("policy")}
+	c := &PolicyCopy{node: n, env: n.cfg.Env, latest: env.UpperBound(n.cfg.Env), log: n.log, queue: n.cfg.Env.NewQueue("policy")}
 	c.catalog = catalog.New(n.router, c.env, c.queue)
 	c.setTokenTTL(firstTokenTTL)
 	value, found, err := n.cfg.Engine.PolicyCopy()
@@ -134,7 +135,7 @@ func (n *Node) Policy() *PolicyCopy { return n.policy }
 // the clock only while authentication is on.
 func (c *PolicyCopy) View() (v *auth.View, valid bool) {
 	h := c.held.Load()
-	return h.view, h.expires == never || c.env.Now() < h.expires || planted.On(planted.StaleServes)
+	return h.view, h.expires == never || c.latest() < h.expires || planted.On(planted.StaleServes)
 }
 
 // Subscribe has f called whenever View has begun to return another view, or a valid one again. A change of the policy waits for f.
@@ -301,7 +302,7 @@ func (c *PolicyCopy) install(record *catalog.PolicyRecord, expires time.Duration
 		c.log.Info("users are served again")
 	}
 	// The clock is read after the store, so whoever has found the old copy stale is told.
-	if next.view == old.view && c.env.Now() < old.expires {
+	if next.view == old.view && c.env.Now()+env.UpperBoundSlack < old.expires {
 		return
 	}
 	c.mu.Lock()

@@ -16,7 +16,7 @@ func BenchmarkPolicyView(b *testing.B) {
 	defer e.Close()
 	for name, expires := range map[string]time.Duration{"off": never, "on": e.Now() + time.Hour} {
 		b.Run(name, func(b *testing.B) {
-			c := &PolicyCopy{env: e}
+			c := &PolicyCopy{latest: e.UpperBound}
 			c.held.Store(&heldPolicy{view: auth.NewView(&auth.Policy{}), expires: expires})
 			for b.Loop() {
 				if _, valid := c.View(); !valid {

@@ -26,7 +26,7 @@ import (
 const (
 	usersPart = "users"
 
-	usersSlice       = 400 * time.Millisecond
+	usersSlice       = 200 * time.Millisecond
 	usersKeys        = 1000
 	usersPermissions = 100 // of the measured user
 	usersClients     = 64

@@ -3,6 +3,7 @@ package prod
 import (
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
@@ -12,6 +13,8 @@ import (
 type Env struct {
 	origin time.Duration // what the clock showed when Now would have been 0
 	began  time.Time     // when New was called
+
+	lastReading atomic.Pointer[reading] // of UpperBound
 
 	mu struct {
 		sync.Mutex

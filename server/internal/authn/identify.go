@@ -57,7 +57,13 @@ func (a *Authenticator) Unidentified(ctx context.Context) Caller {
 // Its errors are statuses: "user name is empty", "invalid auth token", PermissionDenied or Unavailable. With an error the Caller has
 // no rights, and says who was refused.
 func (a *Authenticator) Identify(ctx context.Context) (Caller, error) {
-	shown := a.shown(ctx)
+	return a.shown(ctx).Identify(ctx)
+}
+
+// Identify is Authenticator.Identify for the result of ByCertificate, and does not look at the connection again.
+func (c Caller) Identify(ctx context.Context) (Caller, error) {
+	shown, a := c, c.authenticator
+	shown.basis = unidentified
 	view, valid := a.view()
 	c, err := shown.identify(ctx, view)
 	switch {
