@@ -11,7 +11,7 @@ const (
 	V5 Version = 5
 
 	// Newest is the newest version that this binary supports.
-	Newest = V4
+	Newest = V5
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -67,6 +67,15 @@ var All = []Entry{
 			"the subscriptions of a watch on one node form a bundle, which is asked and answers as one",
 			"a watch is told from which revision on no other shard has written at the revisions of its events",
 			"the oracle's datagrams name the last end of a lease",
+		},
+	},
+	{
+		Version: V5, Release: "0.5.0", PebbleFormat: 24,
+		Changes: []string{
+			"the meta shard has a record with users and roles, and each store a copy of it; the setting auth.token_ttl",
+			"a node may read a record only if it has changed, and ask another to refresh its copy of users and roles",
+			"a command about leases may name a user, the record of a lease has its owner, and a chosen lease ID is a hash",
+			"the meta shard has a record with the URLs of each node's port for etcd's clients",
 		},
 	},
 }

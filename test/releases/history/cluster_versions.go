@@ -15,4 +15,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V1, Release6e50a5b},
 	{clusterversion.V2, "c974d6a"},
 	{clusterversion.V3, "525e59b"},
+	{clusterversion.V4, "4e1633e"},
 }
