@@ -14,6 +14,7 @@ func TestSettledLeaderNeedsNoTurn(t *testing.T) {
 	c := newCluster(t, 5, 3)
 	l, follower, _ := c.startShard()
 	c.until("all sleep", c.allSleep)
+	c.runFor(time.Second) // a group that has just fallen asleep may have one more turn
 	g, turns := l.group(5), l.host.stats.groupsInRounds.Load()
 	if term := g.Term(); !g.IsSettled(term) || g.IsSettled(term-1) || follower.group(5).IsSettled(term) {
 		t.Error("not exactly the leader is settled, in its term")
