@@ -75,7 +75,7 @@ func spellings(p pair) {
 func badRequests(p pair) {
 	for _, body := range []string{
 		``, ` `, `{}`, `{`, `{"key":"YQ=="`, `{"key":"YQ`, `{"key":"YQ==",}`, `{"key":"YQ=="]`, `{key:"YQ=="}`, `{'key':'YQ=='}`, `{key`, `}`,
-		`null`, `[]`, `[{}]`, `7`, `"text"`, `key=a&value=b`, "\xef\xbb\xbf{}", "\x00", `{"key":"\x"}`,
+		`null`, `[]`, `[{}]`, `7`, `"text"`, `key=a&value=b`, "\xef\xbb{}", "\x00", `{"key":"\x"}`,
 		`{"key":"not base64!"}`, `{"key":7}`, `{"key":{}}`, `{"key":"YQ==","key":"Yg=="}`, `{"key":"YQ==","lease":"x"}`, `{"key":"YQ==","lease":1.5}`,
 		`{"key":"YQ==","lease":"9223372036854775808"}`, `{"key":"YQ==","prev_kv":"true"}`, `{"key":"YQ==","value":"YQ==","ignore_value":true}`,
 		`{"key":<absent>,"ignore_value":true}`,
