@@ -5,6 +5,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
@@ -37,6 +38,9 @@ func failOver(c cluster, settings string) {
 	c.awaitOutput("the table", second.sql("select c from t"), "replicated")
 
 	first.crash()
+	if _, err := c.try(first.sql("select 1")); err == nil {
+		c.Fatal("the primary's PostgreSQL has survived")
+	}
 	c.killFirstNode()
 	second.awaitRole("primary")
 	c.run(second.sql("insert into t values ('after the failover')"))
@@ -87,12 +91,14 @@ func (p *patroni) sql(statement string) string {
 	return fmt.Sprintf("psql -h 127.0.0.1 -p 543%d -U postgres -c %q", p.id, statement)
 }
 
-// crash kills Patroni and its PostgreSQL, which has a process group of its own.
+// crash kills Patroni and its PostgreSQL, which is in the process group of a launcher.
 func (p *patroni) crash() {
 	p.kill(p.process.ID())
 	text, _ := os.ReadFile(p.dataDir + "/postmaster.pid")
 	line, _, _ := strings.Cut(string(text), "\n")
 	if postmaster, err := strconv.Atoi(line); err == nil && postmaster > 1 {
-		p.kill(postmaster)
+		if group, err := syscall.Getpgid(postmaster); err == nil {
+			p.kill(group)
+		}
 	}
 }
