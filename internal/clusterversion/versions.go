@@ -9,6 +9,7 @@ const (
 	V3 Version = 3
 	V4 Version = 4
 	V5 Version = 5
+	V6 Version = 6
 
 	// Newest is the newest version that this binary supports.
 	Newest = V5
