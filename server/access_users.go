@@ -61,6 +61,8 @@ var userTable = map[string]userAccess{
 	pb.Cluster_ListOperations_FullMethodName:   rootUser | unlessInsecure,
 	pb.Cluster_ExplainPlacement_FullMethodName: rootUser | unlessInsecure,
 
+	pb.Admin_ExportPolicy_FullMethodName: rootOrAdmin, // it shows the hashes of passwords
+
 	healthpb.Health_Check_FullMethodName: noIdentity,
 	healthpb.Health_List_FullMethodName:  noIdentity,
 	healthpb.Health_Watch_FullMethodName: noIdentity,

@@ -924,6 +924,7 @@ type StatusResponse struct {
 	CompactedRevision  *uint64                `protobuf:"varint,16,opt,name=compacted_revision,json=compactedRevision,proto3,oneof" json:"compacted_revision,omitempty"`  // missing if the meta shard does not answer
 	Joining            []string               `protobuf:"bytes,17,rep,name=joining,proto3" json:"joining,omitempty"`                                                      // addresses of the called node's --join whose nodes are expected, and have not joined yet
 	AuthEnabled        bool                   `protobuf:"varint,18,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`                          // by the called node's copy of the users and roles
+	Backup             *BackupStatus          `protobuf:"bytes,19,opt,name=backup,proto3" json:"backup,omitempty"`                                                        // absent if the meta shard does not answer
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1082,6 +1083,13 @@ func (x *StatusResponse) GetAuthEnabled() bool {
 		return x.AuthEnabled
 	}
 	return false
+}
+
+func (x *StatusResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
 }
 
 type AdvanceRevisionRequest struct {
@@ -5460,6 +5468,1911 @@ func (*TransferShardResponse) Descriptor() ([]byte, []int) {
 	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
 }
 
+type ExportPolicyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportPolicyRequest) Reset() {
+	*x = ExportPolicyRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportPolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportPolicyRequest) ProtoMessage() {}
+
+func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
+func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+}
+
+type ExportPolicyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Policy        []byte                 `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportPolicyResponse) Reset() {
+	*x = ExportPolicyResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportPolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportPolicyResponse) ProtoMessage() {}
+
+func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
+func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *ExportPolicyResponse) GetPolicy() []byte {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type ImportPolicyRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RestoreId     uint64                 `protobuf:"fixed64,1,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	Policy        []byte                 `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"` // of ExportPolicyResponse; empty: no users and roles
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportPolicyRequest) Reset() {
+	*x = ImportPolicyRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportPolicyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportPolicyRequest) ProtoMessage() {}
+
+func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
+func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *ImportPolicyRequest) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+func (x *ImportPolicyRequest) GetPolicy() []byte {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type ImportPolicyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportPolicyResponse) Reset() {
+	*x = ImportPolicyResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportPolicyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportPolicyResponse) ProtoMessage() {}
+
+func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
+func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
+}
+
+// GrantedLease is a lease as it was granted.
+type GrantedLease struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	TtlNanos      int64                  `protobuf:"varint,2,opt,name=ttl_nanos,json=ttlNanos,proto3" json:"ttl_nanos,omitempty"`
+	Owner         string                 `protobuf:"bytes,3,opt,name=owner,proto3" json:"owner,omitempty"` // a user; empty: none
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GrantedLease) Reset() {
+	*x = GrantedLease{}
+	mi := &file_api_kiloraft_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantedLease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantedLease) ProtoMessage() {}
+
+func (x *GrantedLease) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
+func (*GrantedLease) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *GrantedLease) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *GrantedLease) GetTtlNanos() int64 {
+	if x != nil {
+		return x.TtlNanos
+	}
+	return 0
+}
+
+func (x *GrantedLease) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+type ExportLeasesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FirstId       uint64                 `protobuf:"varint,1,opt,name=first_id,json=firstId,proto3" json:"first_id,omitempty"`
+	Ids           []uint64               `protobuf:"varint,2,rep,packed,name=ids,proto3" json:"ids,omitempty"` // instead of a page: those of these leases that are not ending; at most 10,000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportLeasesRequest) Reset() {
+	*x = ExportLeasesRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[83]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportLeasesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportLeasesRequest) ProtoMessage() {}
+
+func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[83]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
+func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
+}
+
+func (x *ExportLeasesRequest) GetFirstId() uint64 {
+	if x != nil {
+		return x.FirstId
+	}
+	return 0
+}
+
+func (x *ExportLeasesRequest) GetIds() []uint64 {
+	if x != nil {
+		return x.Ids
+	}
+	return nil
+}
+
+type ExportLeasesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Leases        []*GrantedLease        `protobuf:"bytes,1,rep,name=leases,proto3" json:"leases,omitempty"`
+	NextId        uint64                 `protobuf:"varint,2,opt,name=next_id,json=nextId,proto3" json:"next_id,omitempty"` // first_id of the next page; 0: this is the last
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExportLeasesResponse) Reset() {
+	*x = ExportLeasesResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExportLeasesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExportLeasesResponse) ProtoMessage() {}
+
+func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
+func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *ExportLeasesResponse) GetNextId() uint64 {
+	if x != nil {
+		return x.NextId
+	}
+	return 0
+}
+
+type ImportLeasesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RestoreId     uint64                 `protobuf:"fixed64,1,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	Leases        []*GrantedLease        `protobuf:"bytes,2,rep,name=leases,proto3" json:"leases,omitempty"` // at most 10,000
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLeasesRequest) Reset() {
+	*x = ImportLeasesRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLeasesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLeasesRequest) ProtoMessage() {}
+
+func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
+func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *ImportLeasesRequest) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+func (x *ImportLeasesRequest) GetLeases() []*GrantedLease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+type ImportLeasesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLeasesResponse) Reset() {
+	*x = ImportLeasesResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLeasesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLeasesResponse) ProtoMessage() {}
+
+func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
+func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
+}
+
+// Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
+type Backup struct {
+	state               protoimpl.MessageState `protogen:"open.v1"`
+	Owner               string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`        // names the process, and differs between any two; empty: it has released the backup
+	Location            string                 `protobuf:"bytes,2,opt,name=location,proto3" json:"location,omitempty"`  // without secrets
+	Chain               string                 `protobuf:"bytes,3,opt,name=chain,proto3" json:"chain,omitempty"`        // empty: none has begun
+	Position            uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"` // garbage collection keeps the events above this revision, within backup.hold; 0: it keeps none
+	RestorableRevision  uint64                 `protobuf:"varint,5,opt,name=restorable_revision,json=restorableRevision,proto3" json:"restorable_revision,omitempty"`
+	RestorableUnixNanos int64                  `protobuf:"varint,6,opt,name=restorable_unix_nanos,json=restorableUnixNanos,proto3" json:"restorable_unix_nanos,omitempty"` // by the process's clock; 0: nothing is restorable yet
+	Trouble             string                 `protobuf:"bytes,7,opt,name=trouble,proto3" json:"trouble,omitempty"`                                                       // why the backup does not advance, or why its last chain broke; empty: nothing
+	Copy                *FullCopy              `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`                                                             // absent: no full backup is being copied
+	// Set by the node that writes the record, by its clock:
+	BeganUnixNanos   int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
+	UpdatedUnixNanos int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Backup) Reset() {
+	*x = Backup{}
+	mi := &file_api_kiloraft_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backup) ProtoMessage() {}
+
+func (x *Backup) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backup.ProtoReflect.Descriptor instead.
+func (*Backup) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *Backup) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *Backup) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *Backup) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *Backup) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *Backup) GetRestorableRevision() uint64 {
+	if x != nil {
+		return x.RestorableRevision
+	}
+	return 0
+}
+
+func (x *Backup) GetRestorableUnixNanos() int64 {
+	if x != nil {
+		return x.RestorableUnixNanos
+	}
+	return 0
+}
+
+func (x *Backup) GetTrouble() string {
+	if x != nil {
+		return x.Trouble
+	}
+	return ""
+}
+
+func (x *Backup) GetCopy() *FullCopy {
+	if x != nil {
+		return x.Copy
+	}
+	return nil
+}
+
+func (x *Backup) GetBeganUnixNanos() int64 {
+	if x != nil {
+		return x.BeganUnixNanos
+	}
+	return 0
+}
+
+func (x *Backup) GetUpdatedUnixNanos() int64 {
+	if x != nil {
+		return x.UpdatedUnixNanos
+	}
+	return 0
+}
+
+// FullCopy is the progress of a full backup.
+type FullCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	BytesDone     uint64                 `protobuf:"varint,1,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
+	BytesTotal    uint64                 `protobuf:"varint,2,opt,name=bytes_total,json=bytesTotal,proto3" json:"bytes_total,omitempty"` // an estimate
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FullCopy) Reset() {
+	*x = FullCopy{}
+	mi := &file_api_kiloraft_proto_msgTypes[88]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FullCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FullCopy) ProtoMessage() {}
+
+func (x *FullCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[88]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
+func (*FullCopy) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
+}
+
+func (x *FullCopy) GetBytesDone() uint64 {
+	if x != nil {
+		return x.BytesDone
+	}
+	return 0
+}
+
+func (x *FullCopy) GetBytesTotal() uint64 {
+	if x != nil {
+		return x.BytesTotal
+	}
+	return 0
+}
+
+// BackupVersion identifies one write of the backup's record. Its removal is a write, too. A cluster that never had one has zeros.
+type BackupVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Counter       uint64                 `protobuf:"varint,1,opt,name=counter,proto3" json:"counter,omitempty"` // grows by one with each write; only a recovery or a disk image takes it back
+	Nonce         uint64                 `protobuf:"fixed64,2,opt,name=nonce,proto3" json:"nonce,omitempty"`    // tells writes apart that have the same counter after that
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupVersion) Reset() {
+	*x = BackupVersion{}
+	mi := &file_api_kiloraft_proto_msgTypes[89]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupVersion) ProtoMessage() {}
+
+func (x *BackupVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[89]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
+func (*BackupVersion) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
+}
+
+func (x *BackupVersion) GetCounter() uint64 {
+	if x != nil {
+		return x.Counter
+	}
+	return 0
+}
+
+func (x *BackupVersion) GetNonce() uint64 {
+	if x != nil {
+		return x.Nonce
+	}
+	return 0
+}
+
+type GetBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupRequest) Reset() {
+	*x = GetBackupRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupRequest) ProtoMessage() {}
+
+func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
+func (*GetBackupRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
+}
+
+type GetBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Backup        *Backup                `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"` // absent: there never was one, or it was stopped
+	Version       *BackupVersion         `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetBackupResponse) Reset() {
+	*x = GetBackupResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetBackupResponse) ProtoMessage() {}
+
+func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
+func (*GetBackupResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *GetBackupResponse) GetBackup() *Backup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *GetBackupResponse) GetVersion() *BackupVersion {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+type UpdateBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Expected      *BackupVersion         `protobuf:"bytes,1,opt,name=expected,proto3" json:"expected,omitempty"`
+	Backup        *Backup                `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateBackupRequest) Reset() {
+	*x = UpdateBackupRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateBackupRequest) ProtoMessage() {}
+
+func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
+func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
+	if x != nil {
+		return x.Expected
+	}
+	return nil
+}
+
+func (x *UpdateBackupRequest) GetBackup() *Backup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+type UpdateBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Updated       bool                   `protobuf:"varint,1,opt,name=updated,proto3" json:"updated,omitempty"` // also if an earlier attempt of the same request has done it
+	Backup        *Backup                `protobuf:"bytes,2,opt,name=backup,proto3" json:"backup,omitempty"`    // the record after the call, as in GetBackupResponse
+	Version       *BackupVersion         `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateBackupResponse) Reset() {
+	*x = UpdateBackupResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateBackupResponse) ProtoMessage() {}
+
+func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
+func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *UpdateBackupResponse) GetUpdated() bool {
+	if x != nil {
+		return x.Updated
+	}
+	return false
+}
+
+func (x *UpdateBackupResponse) GetBackup() *Backup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *UpdateBackupResponse) GetVersion() *BackupVersion {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+type StopBackupRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StopBackupRequest) Reset() {
+	*x = StopBackupRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopBackupRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopBackupRequest) ProtoMessage() {}
+
+func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
+func (*StopBackupRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+}
+
+type StopBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stopped       *Backup                `protobuf:"bytes,1,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StopBackupResponse) Reset() {
+	*x = StopBackupResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StopBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StopBackupResponse) ProtoMessage() {}
+
+func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
+func (*StopBackupResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *StopBackupResponse) GetStopped() *Backup {
+	if x != nil {
+		return x.Stopped
+	}
+	return nil
+}
+
+// Restore is the record of a restore of everything, or of an import. Texts are cut to 1 KiB.
+type Restore struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Id               uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`                 // the shard.RestoreID; 0 in a status
+	Identity         string                 `protobuf:"bytes,2,opt,name=identity,proto3" json:"identity,omitempty"`       // of what is restored, at most 1 KiB
+	Description      string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"` // for people: "revision 1,204 of s3://backups/a"
+	Command          string                 `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`         // that resumes it, without secrets
+	Revision         uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`      // the shards' last revision and GC threshold at the end
+	Phase            string                 `protobuf:"bytes,6,opt,name=phase,proto3" json:"phase,omitempty"`             // "beginning", "refused", "loading", or "ending", after which only EndRestore is left to do
+	Progress         *RestoreProgress       `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
+	BeganUnixNanos   int64                  `protobuf:"varint,8,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"` // by a node's clock, like the next
+	UpdatedUnixNanos int64                  `protobuf:"varint,9,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Restore) Reset() {
+	*x = Restore{}
+	mi := &file_api_kiloraft_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restore) ProtoMessage() {}
+
+func (x *Restore) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restore.ProtoReflect.Descriptor instead.
+func (*Restore) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *Restore) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Restore) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *Restore) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *Restore) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *Restore) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *Restore) GetPhase() string {
+	if x != nil {
+		return x.Phase
+	}
+	return ""
+}
+
+func (x *Restore) GetProgress() *RestoreProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+func (x *Restore) GetBeganUnixNanos() int64 {
+	if x != nil {
+		return x.BeganUnixNanos
+	}
+	return 0
+}
+
+func (x *Restore) GetUpdatedUnixNanos() int64 {
+	if x != nil {
+		return x.UpdatedUnixNanos
+	}
+	return 0
+}
+
+// RestoreProgress belongs to the restoring process. The cluster only stores and shows it.
+type RestoreProgress struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Step            string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`                                              // for people, too; at most 64 bytes; empty at first
+	AcknowledgedKey []byte                 `protobuf:"bytes,2,opt,name=acknowledged_key,json=acknowledgedKey,proto3" json:"acknowledged_key,omitempty"` // all user keys below it are written
+	BytesDone       uint64                 `protobuf:"varint,3,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
+	BytesTotal      uint64                 `protobuf:"varint,4,opt,name=bytes_total,json=bytesTotal,proto3" json:"bytes_total,omitempty"`
+	KeysDone        uint64                 `protobuf:"varint,5,opt,name=keys_done,json=keysDone,proto3" json:"keys_done,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *RestoreProgress) Reset() {
+	*x = RestoreProgress{}
+	mi := &file_api_kiloraft_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestoreProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestoreProgress) ProtoMessage() {}
+
+func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
+func (*RestoreProgress) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *RestoreProgress) GetStep() string {
+	if x != nil {
+		return x.Step
+	}
+	return ""
+}
+
+func (x *RestoreProgress) GetAcknowledgedKey() []byte {
+	if x != nil {
+		return x.AcknowledgedKey
+	}
+	return nil
+}
+
+func (x *RestoreProgress) GetBytesDone() uint64 {
+	if x != nil {
+		return x.BytesDone
+	}
+	return 0
+}
+
+func (x *RestoreProgress) GetBytesTotal() uint64 {
+	if x != nil {
+		return x.BytesTotal
+	}
+	return 0
+}
+
+func (x *RestoreProgress) GetKeysDone() uint64 {
+	if x != nil {
+		return x.KeysDone
+	}
+	return 0
+}
+
+type BeginRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Description   string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
+	Command       string                 `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
+	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // a restore that resumes keeps the one in its record
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRestoreRequest) Reset() {
+	*x = BeginRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRestoreRequest) ProtoMessage() {}
+
+func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
+func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *BeginRestoreRequest) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
+}
+
+func (x *BeginRestoreRequest) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *BeginRestoreRequest) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *BeginRestoreRequest) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+type BeginRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restore       *Restore               `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"` // its phase is "loading" or "ending"
+	Resumed       bool                   `protobuf:"varint,2,opt,name=resumed,proto3" json:"resumed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginRestoreResponse) Reset() {
+	*x = BeginRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginRestoreResponse) ProtoMessage() {}
+
+func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
+func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *BeginRestoreResponse) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+func (x *BeginRestoreResponse) GetResumed() bool {
+	if x != nil {
+		return x.Resumed
+	}
+	return false
+}
+
+type GetRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRestoreRequest) Reset() {
+	*x = GetRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRestoreRequest) ProtoMessage() {}
+
+func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
+func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+}
+
+type GetRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restore       *Restore               `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRestoreResponse) Reset() {
+	*x = GetRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRestoreResponse) ProtoMessage() {}
+
+func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
+func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *GetRestoreResponse) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+type UpdateRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Progress      *RestoreProgress       `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateRestoreRequest) Reset() {
+	*x = UpdateRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateRestoreRequest) ProtoMessage() {}
+
+func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
+func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *UpdateRestoreRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UpdateRestoreRequest) GetProgress() *RestoreProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+type UpdateRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateRestoreResponse) Reset() {
+	*x = UpdateRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateRestoreResponse) ProtoMessage() {}
+
+func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
+func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+}
+
+type EndRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndRestoreRequest) Reset() {
+	*x = EndRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndRestoreRequest) ProtoMessage() {}
+
+func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
+func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *EndRestoreRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+type EndRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndRestoreResponse) Reset() {
+	*x = EndRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[105]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndRestoreResponse) ProtoMessage() {}
+
+func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[105]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
+func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+}
+
+// PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
+type PrefixRestore struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Target           []byte                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`           // the prefix of the user keys that are written
+	Description      string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"` // for people: "revision 1,204 of s3://backups/a"
+	Command          string                 `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`         // that completes it, without secrets
+	KeysDone         uint64                 `protobuf:"varint,4,opt,name=keys_done,json=keysDone,proto3" json:"keys_done,omitempty"`
+	BeganUnixNanos   int64                  `protobuf:"varint,5,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"` // set by the node that writes the record, like the next
+	UpdatedUnixNanos int64                  `protobuf:"varint,6,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *PrefixRestore) Reset() {
+	*x = PrefixRestore{}
+	mi := &file_api_kiloraft_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixRestore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixRestore) ProtoMessage() {}
+
+func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
+func (*PrefixRestore) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *PrefixRestore) GetTarget() []byte {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *PrefixRestore) GetDescription() string {
+	if x != nil {
+		return x.Description
+	}
+	return ""
+}
+
+func (x *PrefixRestore) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *PrefixRestore) GetKeysDone() uint64 {
+	if x != nil {
+		return x.KeysDone
+	}
+	return 0
+}
+
+func (x *PrefixRestore) GetBeganUnixNanos() int64 {
+	if x != nil {
+		return x.BeganUnixNanos
+	}
+	return 0
+}
+
+func (x *PrefixRestore) GetUpdatedUnixNanos() int64 {
+	if x != nil {
+		return x.UpdatedUnixNanos
+	}
+	return 0
+}
+
+type PutPrefixRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restore       *PrefixRestore         `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutPrefixRestoreRequest) Reset() {
+	*x = PutPrefixRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutPrefixRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutPrefixRestoreRequest) ProtoMessage() {}
+
+func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
+func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+type PutPrefixRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PutPrefixRestoreResponse) Reset() {
+	*x = PutPrefixRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PutPrefixRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PutPrefixRestoreResponse) ProtoMessage() {}
+
+func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
+func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+}
+
+type ListPrefixRestoresRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPrefixRestoresRequest) Reset() {
+	*x = ListPrefixRestoresRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[109]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPrefixRestoresRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPrefixRestoresRequest) ProtoMessage() {}
+
+func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[109]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
+func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+}
+
+type ListPrefixRestoresResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restores      []*PrefixRestore       `protobuf:"bytes,1,rep,name=restores,proto3" json:"restores,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListPrefixRestoresResponse) Reset() {
+	*x = ListPrefixRestoresResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListPrefixRestoresResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListPrefixRestoresResponse) ProtoMessage() {}
+
+func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
+func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
+	if x != nil {
+		return x.Restores
+	}
+	return nil
+}
+
+type RemovePrefixRestoreRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        []byte                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"` // instead of target
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovePrefixRestoreRequest) Reset() {
+	*x = RemovePrefixRestoreRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovePrefixRestoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovePrefixRestoreRequest) ProtoMessage() {}
+
+func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
+func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *RemovePrefixRestoreRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type RemovePrefixRestoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       []*PrefixRestore       `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemovePrefixRestoreResponse) Reset() {
+	*x = RemovePrefixRestoreResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemovePrefixRestoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemovePrefixRestoreResponse) ProtoMessage() {}
+
+func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
+func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// BackupStatus says how old the backup is, and which restores are not complete.
+type BackupStatus struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Backup         *Backup                `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`                             // absent: no continuous backup is set up
+	AgeSeconds     float64                `protobuf:"fixed64,2,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // of what is restorable; while nothing is, of the record
+	Alarm          string                 `protobuf:"bytes,3,opt,name=alarm,proto3" json:"alarm,omitempty"`                               // as text: how old, why, what to do; empty: none
+	Restore        *Restore               `protobuf:"bytes,4,opt,name=restore,proto3" json:"restore,omitempty"`                           // absent: none runs
+	PrefixRestores []*PrefixRestore       `protobuf:"bytes,5,rep,name=prefix_restores,json=prefixRestores,proto3" json:"prefix_restores,omitempty"`
+	NowUnixNanos   int64                  `protobuf:"varint,6,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // by the called node's clock
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_api_kiloraft_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *BackupStatus) GetBackup() *Backup {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetAgeSeconds() float64 {
+	if x != nil {
+		return x.AgeSeconds
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetAlarm() string {
+	if x != nil {
+		return x.Alarm
+	}
+	return ""
+}
+
+func (x *BackupStatus) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetPrefixRestores() []*PrefixRestore {
+	if x != nil {
+		return x.PrefixRestores
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetNowUnixNanos() int64 {
+	if x != nil {
+		return x.NowUnixNanos
+	}
+	return 0
+}
+
 // ErrorDetail is a detail of every status that stands for an error of Kiloraft, so that the other
 // side gets the error itself (package api, status.go).
 type ErrorDetail struct {
@@ -5471,7 +7384,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5483,7 +7396,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5496,7 +7409,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -5571,7 +7484,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\x94\x05\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\xc7\x05\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -5597,7 +7510,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x15shards_with_old_parts\x18\x0f \x01(\x04R\x12shardsWithOldParts\x122\n" +
 	"\x12compacted_revision\x18\x10 \x01(\x04H\x00R\x11compactedRevision\x88\x01\x01\x12\x18\n" +
 	"\ajoining\x18\x11 \x03(\tR\ajoining\x12!\n" +
-	"\fauth_enabled\x18\x12 \x01(\bR\vauthEnabledB\x15\n" +
+	"\fauth_enabled\x18\x12 \x01(\bR\vauthEnabled\x121\n" +
+	"\x06backup\x18\x13 \x01(\v2\x19.kiloraft.v1.BackupStatusR\x06backupB\x15\n" +
 	"\x13_compacted_revision\"4\n" +
 	"\x16AdvanceRevisionRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x19\n" +
@@ -5978,7 +7892,126 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x14TransferShardRequest\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12%\n" +
 	"\x0etarget_replica\x18\x02 \x01(\x04R\rtargetReplica\"\x17\n" +
-	"\x15TransferShardResponse\"#\n" +
+	"\x15TransferShardResponse\"\x15\n" +
+	"\x13ExportPolicyRequest\".\n" +
+	"\x14ExportPolicyResponse\x12\x16\n" +
+	"\x06policy\x18\x01 \x01(\fR\x06policy\"L\n" +
+	"\x13ImportPolicyRequest\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x01 \x01(\x06R\trestoreId\x12\x16\n" +
+	"\x06policy\x18\x02 \x01(\fR\x06policy\"\x16\n" +
+	"\x14ImportPolicyResponse\"Q\n" +
+	"\fGrantedLease\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1b\n" +
+	"\tttl_nanos\x18\x02 \x01(\x03R\bttlNanos\x12\x14\n" +
+	"\x05owner\x18\x03 \x01(\tR\x05owner\"B\n" +
+	"\x13ExportLeasesRequest\x12\x19\n" +
+	"\bfirst_id\x18\x01 \x01(\x04R\afirstId\x12\x10\n" +
+	"\x03ids\x18\x02 \x03(\x04R\x03ids\"b\n" +
+	"\x14ExportLeasesResponse\x121\n" +
+	"\x06leases\x18\x01 \x03(\v2\x19.kiloraft.v1.GrantedLeaseR\x06leases\x12\x17\n" +
+	"\anext_id\x18\x02 \x01(\x04R\x06nextId\"g\n" +
+	"\x13ImportLeasesRequest\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x01 \x01(\x06R\trestoreId\x121\n" +
+	"\x06leases\x18\x02 \x03(\v2\x19.kiloraft.v1.GrantedLeaseR\x06leases\"\x16\n" +
+	"\x14ImportLeasesResponse\"\xee\x02\n" +
+	"\x06Backup\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
+	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
+	"\x05chain\x18\x03 \x01(\tR\x05chain\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\x04R\bposition\x12/\n" +
+	"\x13restorable_revision\x18\x05 \x01(\x04R\x12restorableRevision\x122\n" +
+	"\x15restorable_unix_nanos\x18\x06 \x01(\x03R\x13restorableUnixNanos\x12\x18\n" +
+	"\atrouble\x18\a \x01(\tR\atrouble\x12)\n" +
+	"\x04copy\x18\b \x01(\v2\x15.kiloraft.v1.FullCopyR\x04copy\x12(\n" +
+	"\x10began_unix_nanos\x18\t \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
+	"\x12updated_unix_nanos\x18\n" +
+	" \x01(\x03R\x10updatedUnixNanos\"J\n" +
+	"\bFullCopy\x12\x1d\n" +
+	"\n" +
+	"bytes_done\x18\x01 \x01(\x04R\tbytesDone\x12\x1f\n" +
+	"\vbytes_total\x18\x02 \x01(\x04R\n" +
+	"bytesTotal\"?\n" +
+	"\rBackupVersion\x12\x18\n" +
+	"\acounter\x18\x01 \x01(\x04R\acounter\x12\x14\n" +
+	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\"\x12\n" +
+	"\x10GetBackupRequest\"v\n" +
+	"\x11GetBackupResponse\x12+\n" +
+	"\x06backup\x18\x01 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\x124\n" +
+	"\aversion\x18\x02 \x01(\v2\x1a.kiloraft.v1.BackupVersionR\aversion\"z\n" +
+	"\x13UpdateBackupRequest\x126\n" +
+	"\bexpected\x18\x01 \x01(\v2\x1a.kiloraft.v1.BackupVersionR\bexpected\x12+\n" +
+	"\x06backup\x18\x02 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\"\x93\x01\n" +
+	"\x14UpdateBackupResponse\x12\x18\n" +
+	"\aupdated\x18\x01 \x01(\bR\aupdated\x12+\n" +
+	"\x06backup\x18\x02 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\x124\n" +
+	"\aversion\x18\x03 \x01(\v2\x1a.kiloraft.v1.BackupVersionR\aversion\"\x13\n" +
+	"\x11StopBackupRequest\"C\n" +
+	"\x12StopBackupResponse\x12-\n" +
+	"\astopped\x18\x01 \x01(\v2\x13.kiloraft.v1.BackupR\astopped\"\xb5\x02\n" +
+	"\aRestore\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x1a\n" +
+	"\bidentity\x18\x02 \x01(\tR\bidentity\x12 \n" +
+	"\vdescription\x18\x03 \x01(\tR\vdescription\x12\x18\n" +
+	"\acommand\x18\x04 \x01(\tR\acommand\x12\x1a\n" +
+	"\brevision\x18\x05 \x01(\x04R\brevision\x12\x14\n" +
+	"\x05phase\x18\x06 \x01(\tR\x05phase\x128\n" +
+	"\bprogress\x18\a \x01(\v2\x1c.kiloraft.v1.RestoreProgressR\bprogress\x12(\n" +
+	"\x10began_unix_nanos\x18\b \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
+	"\x12updated_unix_nanos\x18\t \x01(\x03R\x10updatedUnixNanos\"\xad\x01\n" +
+	"\x0fRestoreProgress\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\tR\x04step\x12)\n" +
+	"\x10acknowledged_key\x18\x02 \x01(\fR\x0facknowledgedKey\x12\x1d\n" +
+	"\n" +
+	"bytes_done\x18\x03 \x01(\x04R\tbytesDone\x12\x1f\n" +
+	"\vbytes_total\x18\x04 \x01(\x04R\n" +
+	"bytesTotal\x12\x1b\n" +
+	"\tkeys_done\x18\x05 \x01(\x04R\bkeysDone\"\x89\x01\n" +
+	"\x13BeginRestoreRequest\x12\x1a\n" +
+	"\bidentity\x18\x01 \x01(\tR\bidentity\x12 \n" +
+	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
+	"\acommand\x18\x03 \x01(\tR\acommand\x12\x1a\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\"`\n" +
+	"\x14BeginRestoreResponse\x12.\n" +
+	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12\x18\n" +
+	"\aresumed\x18\x02 \x01(\bR\aresumed\"\x13\n" +
+	"\x11GetRestoreRequest\"D\n" +
+	"\x12GetRestoreResponse\x12.\n" +
+	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\"`\n" +
+	"\x14UpdateRestoreRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x128\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1c.kiloraft.v1.RestoreProgressR\bprogress\"\x17\n" +
+	"\x15UpdateRestoreResponse\"#\n" +
+	"\x11EndRestoreRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\"\x14\n" +
+	"\x12EndRestoreResponse\"\xd8\x01\n" +
+	"\rPrefixRestore\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\fR\x06target\x12 \n" +
+	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
+	"\acommand\x18\x03 \x01(\tR\acommand\x12\x1b\n" +
+	"\tkeys_done\x18\x04 \x01(\x04R\bkeysDone\x12(\n" +
+	"\x10began_unix_nanos\x18\x05 \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
+	"\x12updated_unix_nanos\x18\x06 \x01(\x03R\x10updatedUnixNanos\"O\n" +
+	"\x17PutPrefixRestoreRequest\x124\n" +
+	"\arestore\x18\x01 \x01(\v2\x1a.kiloraft.v1.PrefixRestoreR\arestore\"\x1a\n" +
+	"\x18PutPrefixRestoreResponse\"\x1b\n" +
+	"\x19ListPrefixRestoresRequest\"T\n" +
+	"\x1aListPrefixRestoresResponse\x126\n" +
+	"\brestores\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\brestores\"F\n" +
+	"\x1aRemovePrefixRestoreRequest\x12\x16\n" +
+	"\x06target\x18\x01 \x01(\fR\x06target\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"S\n" +
+	"\x1bRemovePrefixRestoreResponse\x124\n" +
+	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\x8d\x02\n" +
+	"\fBackupStatus\x12+\n" +
+	"\x06backup\x18\x01 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\x12\x1f\n" +
+	"\vage_seconds\x18\x02 \x01(\x01R\n" +
+	"ageSeconds\x12\x14\n" +
+	"\x05alarm\x18\x03 \x01(\tR\x05alarm\x12.\n" +
+	"\arestore\x18\x04 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12C\n" +
+	"\x0fprefix_restores\x18\x05 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\x0eprefixRestores\x12$\n" +
+	"\x0enow_unix_nanos\x18\x06 \x01(\x03R\fnowUnixNanos\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\fR\x05error2\x84\x05\n" +
 	"\aCluster\x12;\n" +
@@ -5991,7 +8024,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"InspectKey\x12\x1e.kiloraft.v1.InspectKeyRequest\x1a\x1f.kiloraft.v1.InspectKeyResponse\x12Y\n" +
 	"\x0eListOperations\x12\".kiloraft.v1.ListOperationsRequest\x1a#.kiloraft.v1.ListOperationsResponse\x12_\n" +
-	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\xf4\a\n" +
+	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\xb5\x11\n" +
 	"\x05Admin\x12;\n" +
 	"\x04Init\x12\x18.kiloraft.v1.InitRequest\x1a\x19.kiloraft.v1.InitResponse\x12Y\n" +
 	"\x0eTransferLeader\x12\".kiloraft.v1.TransferLeaderRequest\x1a#.kiloraft.v1.TransferLeaderResponse\x12M\n" +
@@ -6007,7 +8040,24 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"SplitShard\x12\x1e.kiloraft.v1.SplitShardRequest\x1a\x1f.kiloraft.v1.SplitShardResponse\x12\\\n" +
 	"\x0fAdvanceRevision\x12#.kiloraft.v1.AdvanceRevisionRequest\x1a$.kiloraft.v1.AdvanceRevisionResponse\x12\\\n" +
-	"\x0fFinalizeUpgrade\x12#.kiloraft.v1.FinalizeUpgradeRequest\x1a$.kiloraft.v1.FinalizeUpgradeResponse2\xfa\x03\n" +
+	"\x0fFinalizeUpgrade\x12#.kiloraft.v1.FinalizeUpgradeRequest\x1a$.kiloraft.v1.FinalizeUpgradeResponse\x12S\n" +
+	"\fExportPolicy\x12 .kiloraft.v1.ExportPolicyRequest\x1a!.kiloraft.v1.ExportPolicyResponse\x12S\n" +
+	"\fExportLeases\x12 .kiloraft.v1.ExportLeasesRequest\x1a!.kiloraft.v1.ExportLeasesResponse\x12J\n" +
+	"\tGetBackup\x12\x1d.kiloraft.v1.GetBackupRequest\x1a\x1e.kiloraft.v1.GetBackupResponse\x12S\n" +
+	"\fUpdateBackup\x12 .kiloraft.v1.UpdateBackupRequest\x1a!.kiloraft.v1.UpdateBackupResponse\x12M\n" +
+	"\n" +
+	"StopBackup\x12\x1e.kiloraft.v1.StopBackupRequest\x1a\x1f.kiloraft.v1.StopBackupResponse\x12S\n" +
+	"\fBeginRestore\x12 .kiloraft.v1.BeginRestoreRequest\x1a!.kiloraft.v1.BeginRestoreResponse\x12M\n" +
+	"\n" +
+	"GetRestore\x12\x1e.kiloraft.v1.GetRestoreRequest\x1a\x1f.kiloraft.v1.GetRestoreResponse\x12V\n" +
+	"\rUpdateRestore\x12!.kiloraft.v1.UpdateRestoreRequest\x1a\".kiloraft.v1.UpdateRestoreResponse\x12S\n" +
+	"\fImportLeases\x12 .kiloraft.v1.ImportLeasesRequest\x1a!.kiloraft.v1.ImportLeasesResponse\x12S\n" +
+	"\fImportPolicy\x12 .kiloraft.v1.ImportPolicyRequest\x1a!.kiloraft.v1.ImportPolicyResponse\x12M\n" +
+	"\n" +
+	"EndRestore\x12\x1e.kiloraft.v1.EndRestoreRequest\x1a\x1f.kiloraft.v1.EndRestoreResponse\x12_\n" +
+	"\x10PutPrefixRestore\x12$.kiloraft.v1.PutPrefixRestoreRequest\x1a%.kiloraft.v1.PutPrefixRestoreResponse\x12e\n" +
+	"\x12ListPrefixRestores\x12&.kiloraft.v1.ListPrefixRestoresRequest\x1a'.kiloraft.v1.ListPrefixRestoresResponse\x12h\n" +
+	"\x13RemovePrefixRestore\x12'.kiloraft.v1.RemovePrefixRestoreRequest\x1a(.kiloraft.v1.RemovePrefixRestoreResponse2\xfa\x03\n" +
 	"\x04Peer\x12;\n" +
 	"\x04Join\x12\x18.kiloraft.v1.JoinRequest\x1a\x19.kiloraft.v1.JoinResponse\x12M\n" +
 	"\n" +
@@ -6030,200 +8080,285 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 81)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_api_kiloraft_proto_goTypes = []any{
-	(*RefreshPolicyRequest)(nil),     // 0: kiloraft.v1.RefreshPolicyRequest
-	(*RefreshPolicyResponse)(nil),    // 1: kiloraft.v1.RefreshPolicyResponse
-	(*InfoRequest)(nil),              // 2: kiloraft.v1.InfoRequest
-	(*InfoResponse)(nil),             // 3: kiloraft.v1.InfoResponse
-	(*ClusterVersions)(nil),          // 4: kiloraft.v1.ClusterVersions
-	(*NodeAddress)(nil),              // 5: kiloraft.v1.NodeAddress
-	(*Uninitialized)(nil),            // 6: kiloraft.v1.Uninitialized
-	(*InitRequest)(nil),              // 7: kiloraft.v1.InitRequest
-	(*InitResponse)(nil),             // 8: kiloraft.v1.InitResponse
-	(*FinalizeUpgradeRequest)(nil),   // 9: kiloraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),  // 10: kiloraft.v1.FinalizeUpgradeResponse
-	(*Epoch)(nil),                    // 11: kiloraft.v1.Epoch
-	(*Descriptor)(nil),               // 12: kiloraft.v1.Descriptor
-	(*Replica)(nil),                  // 13: kiloraft.v1.Replica
-	(*StatusRequest)(nil),            // 14: kiloraft.v1.StatusRequest
-	(*StatusResponse)(nil),           // 15: kiloraft.v1.StatusResponse
-	(*AdvanceRevisionRequest)(nil),   // 16: kiloraft.v1.AdvanceRevisionRequest
-	(*AdvanceRevisionResponse)(nil),  // 17: kiloraft.v1.AdvanceRevisionResponse
-	(*ListNodesRequest)(nil),         // 18: kiloraft.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 19: kiloraft.v1.ListNodesResponse
-	(*NodeInfo)(nil),                 // 20: kiloraft.v1.NodeInfo
-	(*RefusedStore)(nil),             // 21: kiloraft.v1.RefusedStore
-	(*Processors)(nil),               // 22: kiloraft.v1.Processors
-	(*LargeKey)(nil),                 // 23: kiloraft.v1.LargeKey
-	(*ListShardsRequest)(nil),        // 24: kiloraft.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),       // 25: kiloraft.v1.ListShardsResponse
-	(*ShardInfo)(nil),                // 26: kiloraft.v1.ShardInfo
-	(*ReplicaInfo)(nil),              // 27: kiloraft.v1.ReplicaInfo
-	(*OldParts)(nil),                 // 28: kiloraft.v1.OldParts
-	(*HeldPart)(nil),                 // 29: kiloraft.v1.HeldPart
-	(*BlockedKeys)(nil),              // 30: kiloraft.v1.BlockedKeys
-	(*HotKey)(nil),                   // 31: kiloraft.v1.HotKey
-	(*ReplicaCheck)(nil),             // 32: kiloraft.v1.ReplicaCheck
-	(*MemberProgress)(nil),           // 33: kiloraft.v1.MemberProgress
-	(*ListSettingsRequest)(nil),      // 34: kiloraft.v1.ListSettingsRequest
-	(*ListSettingsResponse)(nil),     // 35: kiloraft.v1.ListSettingsResponse
-	(*Setting)(nil),                  // 36: kiloraft.v1.Setting
-	(*SetSettingRequest)(nil),        // 37: kiloraft.v1.SetSettingRequest
-	(*SetSettingResponse)(nil),       // 38: kiloraft.v1.SetSettingResponse
-	(*CheckShardRequest)(nil),        // 39: kiloraft.v1.CheckShardRequest
-	(*CheckShardResponse)(nil),       // 40: kiloraft.v1.CheckShardResponse
-	(*InspectKeyRequest)(nil),        // 41: kiloraft.v1.InspectKeyRequest
-	(*InspectKeyResponse)(nil),       // 42: kiloraft.v1.InspectKeyResponse
-	(*KeyDecision)(nil),              // 43: kiloraft.v1.KeyDecision
-	(*KeyVersion)(nil),               // 44: kiloraft.v1.KeyVersion
-	(*TransferLeaderRequest)(nil),    // 45: kiloraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 46: kiloraft.v1.TransferLeaderResponse
-	(*Forecast)(nil),                 // 47: kiloraft.v1.Forecast
-	(*ForecastChange)(nil),           // 48: kiloraft.v1.ForecastChange
-	(*JoinRequest)(nil),              // 49: kiloraft.v1.JoinRequest
-	(*JoinResponse)(nil),             // 50: kiloraft.v1.JoinResponse
-	(*NodeReportRequest)(nil),        // 51: kiloraft.v1.NodeReportRequest
-	(*NodeReportResponse)(nil),       // 52: kiloraft.v1.NodeReportResponse
-	(*SlowPeer)(nil),                 // 53: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),          // 54: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),            // 55: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),            // 56: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),    // 57: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),         // 58: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),  // 59: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),   // 60: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),        // 61: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),    // 62: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),   // 63: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                // 64: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),     // 65: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),    // 66: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),  // 67: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil), // 68: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),  // 69: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 70: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),        // 71: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),       // 72: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),               // 73: kiloraft.v1.ShardSplit
-	(*PeerSplitShardRequest)(nil),    // 74: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),   // 75: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),     // 76: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),    // 77: kiloraft.v1.TransferShardResponse
-	(*ErrorDetail)(nil),              // 78: kiloraft.v1.ErrorDetail
-	nil,                              // 79: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                              // 80: kiloraft.v1.NodeInfo.GaugesEntry
+	(*RefreshPolicyRequest)(nil),        // 0: kiloraft.v1.RefreshPolicyRequest
+	(*RefreshPolicyResponse)(nil),       // 1: kiloraft.v1.RefreshPolicyResponse
+	(*InfoRequest)(nil),                 // 2: kiloraft.v1.InfoRequest
+	(*InfoResponse)(nil),                // 3: kiloraft.v1.InfoResponse
+	(*ClusterVersions)(nil),             // 4: kiloraft.v1.ClusterVersions
+	(*NodeAddress)(nil),                 // 5: kiloraft.v1.NodeAddress
+	(*Uninitialized)(nil),               // 6: kiloraft.v1.Uninitialized
+	(*InitRequest)(nil),                 // 7: kiloraft.v1.InitRequest
+	(*InitResponse)(nil),                // 8: kiloraft.v1.InitResponse
+	(*FinalizeUpgradeRequest)(nil),      // 9: kiloraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),     // 10: kiloraft.v1.FinalizeUpgradeResponse
+	(*Epoch)(nil),                       // 11: kiloraft.v1.Epoch
+	(*Descriptor)(nil),                  // 12: kiloraft.v1.Descriptor
+	(*Replica)(nil),                     // 13: kiloraft.v1.Replica
+	(*StatusRequest)(nil),               // 14: kiloraft.v1.StatusRequest
+	(*StatusResponse)(nil),              // 15: kiloraft.v1.StatusResponse
+	(*AdvanceRevisionRequest)(nil),      // 16: kiloraft.v1.AdvanceRevisionRequest
+	(*AdvanceRevisionResponse)(nil),     // 17: kiloraft.v1.AdvanceRevisionResponse
+	(*ListNodesRequest)(nil),            // 18: kiloraft.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),           // 19: kiloraft.v1.ListNodesResponse
+	(*NodeInfo)(nil),                    // 20: kiloraft.v1.NodeInfo
+	(*RefusedStore)(nil),                // 21: kiloraft.v1.RefusedStore
+	(*Processors)(nil),                  // 22: kiloraft.v1.Processors
+	(*LargeKey)(nil),                    // 23: kiloraft.v1.LargeKey
+	(*ListShardsRequest)(nil),           // 24: kiloraft.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),          // 25: kiloraft.v1.ListShardsResponse
+	(*ShardInfo)(nil),                   // 26: kiloraft.v1.ShardInfo
+	(*ReplicaInfo)(nil),                 // 27: kiloraft.v1.ReplicaInfo
+	(*OldParts)(nil),                    // 28: kiloraft.v1.OldParts
+	(*HeldPart)(nil),                    // 29: kiloraft.v1.HeldPart
+	(*BlockedKeys)(nil),                 // 30: kiloraft.v1.BlockedKeys
+	(*HotKey)(nil),                      // 31: kiloraft.v1.HotKey
+	(*ReplicaCheck)(nil),                // 32: kiloraft.v1.ReplicaCheck
+	(*MemberProgress)(nil),              // 33: kiloraft.v1.MemberProgress
+	(*ListSettingsRequest)(nil),         // 34: kiloraft.v1.ListSettingsRequest
+	(*ListSettingsResponse)(nil),        // 35: kiloraft.v1.ListSettingsResponse
+	(*Setting)(nil),                     // 36: kiloraft.v1.Setting
+	(*SetSettingRequest)(nil),           // 37: kiloraft.v1.SetSettingRequest
+	(*SetSettingResponse)(nil),          // 38: kiloraft.v1.SetSettingResponse
+	(*CheckShardRequest)(nil),           // 39: kiloraft.v1.CheckShardRequest
+	(*CheckShardResponse)(nil),          // 40: kiloraft.v1.CheckShardResponse
+	(*InspectKeyRequest)(nil),           // 41: kiloraft.v1.InspectKeyRequest
+	(*InspectKeyResponse)(nil),          // 42: kiloraft.v1.InspectKeyResponse
+	(*KeyDecision)(nil),                 // 43: kiloraft.v1.KeyDecision
+	(*KeyVersion)(nil),                  // 44: kiloraft.v1.KeyVersion
+	(*TransferLeaderRequest)(nil),       // 45: kiloraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),      // 46: kiloraft.v1.TransferLeaderResponse
+	(*Forecast)(nil),                    // 47: kiloraft.v1.Forecast
+	(*ForecastChange)(nil),              // 48: kiloraft.v1.ForecastChange
+	(*JoinRequest)(nil),                 // 49: kiloraft.v1.JoinRequest
+	(*JoinResponse)(nil),                // 50: kiloraft.v1.JoinResponse
+	(*NodeReportRequest)(nil),           // 51: kiloraft.v1.NodeReportRequest
+	(*NodeReportResponse)(nil),          // 52: kiloraft.v1.NodeReportResponse
+	(*SlowPeer)(nil),                    // 53: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 54: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 55: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 56: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 57: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 58: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 59: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 60: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 61: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 62: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 63: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 64: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 65: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 66: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 67: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 68: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 69: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 70: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 71: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 72: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 73: kiloraft.v1.ShardSplit
+	(*PeerSplitShardRequest)(nil),       // 74: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 75: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 76: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 77: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 78: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 79: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 80: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 81: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 82: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 83: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 84: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 85: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 86: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 87: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 88: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 89: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 90: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 91: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 92: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 93: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 94: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 95: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 96: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 97: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 98: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 99: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 100: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 101: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 102: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 103: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 104: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 105: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 106: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 107: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 108: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 109: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 110: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 111: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 112: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 113: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 114: kiloraft.v1.ErrorDetail
+	nil,                                 // 115: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 116: kiloraft.v1.NodeInfo.GaugesEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
-	12, // 0: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
-	5,  // 1: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	6,  // 2: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
-	11, // 3: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
-	13, // 4: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
-	20, // 5: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	26, // 6: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	20, // 7: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	79, // 8: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	80, // 9: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	23, // 10: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	22, // 11: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
-	4,  // 12: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	21, // 13: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	26, // 14: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	12, // 15: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	27, // 16: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	12, // 17: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	33, // 18: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	32, // 19: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	31, // 20: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	28, // 21: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	29, // 22: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	30, // 23: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	36, // 24: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	36, // 25: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	44, // 26: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	29, // 27: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	43, // 28: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	47, // 29: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	48, // 30: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	5,  // 31: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	20, // 32: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	27, // 33: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	54, // 34: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	53, // 35: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	55, // 36: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	56, // 37: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	56, // 38: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	64, // 39: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	47, // 40: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	64, // 41: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	64, // 42: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	56, // 43: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	56, // 44: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	12, // 45: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	73, // 46: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	12, // 47: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	12, // 48: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	11, // 49: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	12, // 50: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	12, // 51: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	2,  // 52: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	14, // 53: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	18, // 54: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	24, // 55: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	34, // 56: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	41, // 57: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	62, // 58: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	67, // 59: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	7,  // 60: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	45, // 61: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	37, // 62: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	57, // 63: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	58, // 64: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	59, // 65: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	60, // 66: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	65, // 67: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	39, // 68: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	71, // 69: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	16, // 70: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	9,  // 71: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	49, // 72: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	51, // 73: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	69, // 74: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	74, // 75: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	76, // 76: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,  // 77: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	3,  // 78: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	15, // 79: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	19, // 80: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	25, // 81: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	35, // 82: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	42, // 83: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	63, // 84: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	68, // 85: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	8,  // 86: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	46, // 87: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	38, // 88: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	61, // 89: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	61, // 90: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	61, // 91: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	61, // 92: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	66, // 93: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	40, // 94: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	72, // 95: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	17, // 96: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	10, // 97: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	50, // 98: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	52, // 99: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	70, // 100: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	75, // 101: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	77, // 102: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,  // 103: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	78, // [78:104] is the sub-list for method output_type
-	52, // [52:78] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	12,  // 0: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
+	5,   // 1: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	6,   // 2: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
+	11,  // 3: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
+	13,  // 4: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
+	20,  // 5: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
+	26,  // 6: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	113, // 7: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	20,  // 8: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
+	115, // 9: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	116, // 10: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	23,  // 11: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	22,  // 12: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	4,   // 13: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
+	21,  // 14: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	26,  // 15: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	12,  // 16: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	27,  // 17: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	12,  // 18: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	33,  // 19: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	32,  // 20: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	31,  // 21: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	28,  // 22: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	29,  // 23: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	30,  // 24: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	36,  // 25: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	36,  // 26: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	44,  // 27: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	29,  // 28: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	43,  // 29: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	47,  // 30: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	48,  // 31: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	5,   // 32: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	20,  // 33: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	27,  // 34: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	54,  // 35: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	53,  // 36: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	55,  // 37: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	56,  // 38: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	56,  // 39: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	64,  // 40: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	47,  // 41: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	64,  // 42: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	64,  // 43: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	56,  // 44: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	56,  // 45: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	12,  // 46: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	73,  // 47: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	12,  // 48: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	12,  // 49: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	11,  // 50: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	12,  // 51: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	12,  // 52: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	82,  // 53: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	82,  // 54: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	88,  // 55: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	87,  // 56: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	89,  // 57: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	89,  // 58: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	87,  // 59: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	87,  // 60: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	89,  // 61: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	87,  // 62: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	97,  // 63: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	96,  // 64: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	96,  // 65: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	97,  // 66: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	106, // 67: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	106, // 68: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	106, // 69: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	87,  // 70: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	96,  // 71: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	106, // 72: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	2,   // 73: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	14,  // 74: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	18,  // 75: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	24,  // 76: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	34,  // 77: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	41,  // 78: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	62,  // 79: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	67,  // 80: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	7,   // 81: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	45,  // 82: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	37,  // 83: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	57,  // 84: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	58,  // 85: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	59,  // 86: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	60,  // 87: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	65,  // 88: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	39,  // 89: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	71,  // 90: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	16,  // 91: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	9,   // 92: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	78,  // 93: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	83,  // 94: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	90,  // 95: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	92,  // 96: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	94,  // 97: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	98,  // 98: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	100, // 99: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	102, // 100: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	85,  // 101: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	80,  // 102: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	104, // 103: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	107, // 104: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	109, // 105: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	111, // 106: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	49,  // 107: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	51,  // 108: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	69,  // 109: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	74,  // 110: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	76,  // 111: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 112: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	3,   // 113: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	15,  // 114: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	19,  // 115: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	25,  // 116: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	35,  // 117: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	42,  // 118: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	63,  // 119: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	68,  // 120: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	8,   // 121: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	46,  // 122: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	38,  // 123: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	61,  // 124: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	61,  // 125: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	61,  // 126: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	61,  // 127: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	66,  // 128: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	40,  // 129: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	72,  // 130: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	17,  // 131: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	10,  // 132: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	79,  // 133: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	84,  // 134: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	91,  // 135: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	93,  // 136: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	95,  // 137: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	99,  // 138: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	101, // 139: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	103, // 140: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	86,  // 141: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	81,  // 142: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	105, // 143: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	108, // 144: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	110, // 145: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	112, // 146: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	50,  // 147: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	52,  // 148: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	70,  // 149: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	75,  // 150: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	77,  // 151: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 152: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	113, // [113:153] is the sub-list for method output_type
+	73,  // [73:113] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -6238,7 +8373,7 @@ func file_api_kiloraft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   81,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

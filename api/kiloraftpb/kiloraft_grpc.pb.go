@@ -409,18 +409,32 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 }
 
 const (
-	Admin_Init_FullMethodName             = "/kiloraft.v1.Admin/Init"
-	Admin_TransferLeader_FullMethodName   = "/kiloraft.v1.Admin/TransferLeader"
-	Admin_SetSetting_FullMethodName       = "/kiloraft.v1.Admin/SetSetting"
-	Admin_ChangeReplicas_FullMethodName   = "/kiloraft.v1.Admin/ChangeReplicas"
-	Admin_DrainNode_FullMethodName        = "/kiloraft.v1.Admin/DrainNode"
-	Admin_DecommissionNode_FullMethodName = "/kiloraft.v1.Admin/DecommissionNode"
-	Admin_CancelOperation_FullMethodName  = "/kiloraft.v1.Admin/CancelOperation"
-	Admin_ScatterShards_FullMethodName    = "/kiloraft.v1.Admin/ScatterShards"
-	Admin_CheckShard_FullMethodName       = "/kiloraft.v1.Admin/CheckShard"
-	Admin_SplitShard_FullMethodName       = "/kiloraft.v1.Admin/SplitShard"
-	Admin_AdvanceRevision_FullMethodName  = "/kiloraft.v1.Admin/AdvanceRevision"
-	Admin_FinalizeUpgrade_FullMethodName  = "/kiloraft.v1.Admin/FinalizeUpgrade"
+	Admin_Init_FullMethodName                = "/kiloraft.v1.Admin/Init"
+	Admin_TransferLeader_FullMethodName      = "/kiloraft.v1.Admin/TransferLeader"
+	Admin_SetSetting_FullMethodName          = "/kiloraft.v1.Admin/SetSetting"
+	Admin_ChangeReplicas_FullMethodName      = "/kiloraft.v1.Admin/ChangeReplicas"
+	Admin_DrainNode_FullMethodName           = "/kiloraft.v1.Admin/DrainNode"
+	Admin_DecommissionNode_FullMethodName    = "/kiloraft.v1.Admin/DecommissionNode"
+	Admin_CancelOperation_FullMethodName     = "/kiloraft.v1.Admin/CancelOperation"
+	Admin_ScatterShards_FullMethodName       = "/kiloraft.v1.Admin/ScatterShards"
+	Admin_CheckShard_FullMethodName          = "/kiloraft.v1.Admin/CheckShard"
+	Admin_SplitShard_FullMethodName          = "/kiloraft.v1.Admin/SplitShard"
+	Admin_AdvanceRevision_FullMethodName     = "/kiloraft.v1.Admin/AdvanceRevision"
+	Admin_FinalizeUpgrade_FullMethodName     = "/kiloraft.v1.Admin/FinalizeUpgrade"
+	Admin_ExportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ExportPolicy"
+	Admin_ExportLeases_FullMethodName        = "/kiloraft.v1.Admin/ExportLeases"
+	Admin_GetBackup_FullMethodName           = "/kiloraft.v1.Admin/GetBackup"
+	Admin_UpdateBackup_FullMethodName        = "/kiloraft.v1.Admin/UpdateBackup"
+	Admin_StopBackup_FullMethodName          = "/kiloraft.v1.Admin/StopBackup"
+	Admin_BeginRestore_FullMethodName        = "/kiloraft.v1.Admin/BeginRestore"
+	Admin_GetRestore_FullMethodName          = "/kiloraft.v1.Admin/GetRestore"
+	Admin_UpdateRestore_FullMethodName       = "/kiloraft.v1.Admin/UpdateRestore"
+	Admin_ImportLeases_FullMethodName        = "/kiloraft.v1.Admin/ImportLeases"
+	Admin_ImportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ImportPolicy"
+	Admin_EndRestore_FullMethodName          = "/kiloraft.v1.Admin/EndRestore"
+	Admin_PutPrefixRestore_FullMethodName    = "/kiloraft.v1.Admin/PutPrefixRestore"
+	Admin_ListPrefixRestores_FullMethodName  = "/kiloraft.v1.Admin/ListPrefixRestores"
+	Admin_RemovePrefixRestore_FullMethodName = "/kiloraft.v1.Admin/RemovePrefixRestore"
 )
 
 // AdminClient is the client API for Admin service.
@@ -464,6 +478,35 @@ type AdminClient interface {
 	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
 	// active by itself; NodeInfo.cluster_versions shows the progress.
 	FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRequest, opts ...grpc.CallOption) (*FinalizeUpgradeResponse, error)
+	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
+	ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error)
+	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
+	ExportLeases(ctx context.Context, in *ExportLeasesRequest, opts ...grpc.CallOption) (*ExportLeasesResponse, error)
+	// GetBackup returns the record of the continuous backup.
+	GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (*GetBackupResponse, error)
+	// UpdateBackup creates or replaces that record, if it still has the expected version.
+	UpdateBackup(ctx context.Context, in *UpdateBackupRequest, opts ...grpc.CallOption) (*UpdateBackupResponse, error)
+	// StopBackup removes that record, which ends the hold on garbage collection and the alarm. It may be repeated.
+	StopBackup(ctx context.Context, in *StopBackupRequest, opts ...grpc.CallOption) (*StopBackupResponse, error)
+	// BeginRestore makes all user shards of an unused cluster restoring, and advances the revision. With the identity of the restore
+	// that runs it resumes that one. Another identity is refused, and so is a cluster with keys, leases or users, which keeps serving.
+	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
+	// GetRestore returns the record of the restore that runs.
+	GetRestore(ctx context.Context, in *GetRestoreRequest, opts ...grpc.CallOption) (*GetRestoreResponse, error)
+	// UpdateRestore records the progress of that restore.
+	UpdateRestore(ctx context.Context, in *UpdateRestoreRequest, opts ...grpc.CallOption) (*UpdateRestoreResponse, error)
+	// ImportLeases grants leases under their IDs and owners. They begin to age when the restore ends. It may be repeated.
+	ImportLeases(ctx context.Context, in *ImportLeasesRequest, opts ...grpc.CallOption) (*ImportLeasesResponse, error)
+	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
+	ImportPolicy(ctx context.Context, in *ImportPolicyRequest, opts ...grpc.CallOption) (*ImportPolicyResponse, error)
+	// EndRestore lets all shards serve, and then removes the record. It may be repeated, also after the record is gone.
+	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
+	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
+	PutPrefixRestore(ctx context.Context, in *PutPrefixRestoreRequest, opts ...grpc.CallOption) (*PutPrefixRestoreResponse, error)
+	// ListPrefixRestores returns these records, in order of target.
+	ListPrefixRestores(ctx context.Context, in *ListPrefixRestoresRequest, opts ...grpc.CallOption) (*ListPrefixRestoresResponse, error)
+	// RemovePrefixRestore removes one of these records, or all. It may be repeated.
+	RemovePrefixRestore(ctx context.Context, in *RemovePrefixRestoreRequest, opts ...grpc.CallOption) (*RemovePrefixRestoreResponse, error)
 }
 
 type adminClient struct {
@@ -594,6 +637,146 @@ func (c *adminClient) FinalizeUpgrade(ctx context.Context, in *FinalizeUpgradeRe
 	return out, nil
 }
 
+func (c *adminClient) ExportPolicy(ctx context.Context, in *ExportPolicyRequest, opts ...grpc.CallOption) (*ExportPolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportPolicyResponse)
+	err := c.cc.Invoke(ctx, Admin_ExportPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ExportLeases(ctx context.Context, in *ExportLeasesRequest, opts ...grpc.CallOption) (*ExportLeasesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExportLeasesResponse)
+	err := c.cc.Invoke(ctx, Admin_ExportLeases_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetBackup(ctx context.Context, in *GetBackupRequest, opts ...grpc.CallOption) (*GetBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetBackupResponse)
+	err := c.cc.Invoke(ctx, Admin_GetBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) UpdateBackup(ctx context.Context, in *UpdateBackupRequest, opts ...grpc.CallOption) (*UpdateBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateBackupResponse)
+	err := c.cc.Invoke(ctx, Admin_UpdateBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) StopBackup(ctx context.Context, in *StopBackupRequest, opts ...grpc.CallOption) (*StopBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(StopBackupResponse)
+	err := c.cc.Invoke(ctx, Admin_StopBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BeginRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_BeginRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetRestore(ctx context.Context, in *GetRestoreRequest, opts ...grpc.CallOption) (*GetRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_GetRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) UpdateRestore(ctx context.Context, in *UpdateRestoreRequest, opts ...grpc.CallOption) (*UpdateRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UpdateRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_UpdateRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ImportLeases(ctx context.Context, in *ImportLeasesRequest, opts ...grpc.CallOption) (*ImportLeasesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportLeasesResponse)
+	err := c.cc.Invoke(ctx, Admin_ImportLeases_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ImportPolicy(ctx context.Context, in *ImportPolicyRequest, opts ...grpc.CallOption) (*ImportPolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportPolicyResponse)
+	err := c.cc.Invoke(ctx, Admin_ImportPolicy_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EndRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_EndRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) PutPrefixRestore(ctx context.Context, in *PutPrefixRestoreRequest, opts ...grpc.CallOption) (*PutPrefixRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PutPrefixRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_PutPrefixRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListPrefixRestores(ctx context.Context, in *ListPrefixRestoresRequest, opts ...grpc.CallOption) (*ListPrefixRestoresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListPrefixRestoresResponse)
+	err := c.cc.Invoke(ctx, Admin_ListPrefixRestores_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RemovePrefixRestore(ctx context.Context, in *RemovePrefixRestoreRequest, opts ...grpc.CallOption) (*RemovePrefixRestoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemovePrefixRestoreResponse)
+	err := c.cc.Invoke(ctx, Admin_RemovePrefixRestore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -635,6 +818,35 @@ type AdminServer interface {
 	// returns when that is durable. It may be repeated, and cannot be undone. The version then becomes
 	// active by itself; NodeInfo.cluster_versions shows the progress.
 	FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error)
+	// ExportPolicy returns the users and roles, with the hashes of passwords and without the key that signs tokens.
+	ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error)
+	// ExportLeases returns a page of the leases that are not ending, or some of them, in order of ID.
+	ExportLeases(context.Context, *ExportLeasesRequest) (*ExportLeasesResponse, error)
+	// GetBackup returns the record of the continuous backup.
+	GetBackup(context.Context, *GetBackupRequest) (*GetBackupResponse, error)
+	// UpdateBackup creates or replaces that record, if it still has the expected version.
+	UpdateBackup(context.Context, *UpdateBackupRequest) (*UpdateBackupResponse, error)
+	// StopBackup removes that record, which ends the hold on garbage collection and the alarm. It may be repeated.
+	StopBackup(context.Context, *StopBackupRequest) (*StopBackupResponse, error)
+	// BeginRestore makes all user shards of an unused cluster restoring, and advances the revision. With the identity of the restore
+	// that runs it resumes that one. Another identity is refused, and so is a cluster with keys, leases or users, which keeps serving.
+	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
+	// GetRestore returns the record of the restore that runs.
+	GetRestore(context.Context, *GetRestoreRequest) (*GetRestoreResponse, error)
+	// UpdateRestore records the progress of that restore.
+	UpdateRestore(context.Context, *UpdateRestoreRequest) (*UpdateRestoreResponse, error)
+	// ImportLeases grants leases under their IDs and owners. They begin to age when the restore ends. It may be repeated.
+	ImportLeases(context.Context, *ImportLeasesRequest) (*ImportLeasesResponse, error)
+	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
+	ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error)
+	// EndRestore lets all shards serve, and then removes the record. It may be repeated, also after the record is gone.
+	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
+	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
+	PutPrefixRestore(context.Context, *PutPrefixRestoreRequest) (*PutPrefixRestoreResponse, error)
+	// ListPrefixRestores returns these records, in order of target.
+	ListPrefixRestores(context.Context, *ListPrefixRestoresRequest) (*ListPrefixRestoresResponse, error)
+	// RemovePrefixRestore removes one of these records, or all. It may be repeated.
+	RemovePrefixRestore(context.Context, *RemovePrefixRestoreRequest) (*RemovePrefixRestoreResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -680,6 +892,48 @@ func (UnimplementedAdminServer) AdvanceRevision(context.Context, *AdvanceRevisio
 }
 func (UnimplementedAdminServer) FinalizeUpgrade(context.Context, *FinalizeUpgradeRequest) (*FinalizeUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinalizeUpgrade not implemented")
+}
+func (UnimplementedAdminServer) ExportPolicy(context.Context, *ExportPolicyRequest) (*ExportPolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportPolicy not implemented")
+}
+func (UnimplementedAdminServer) ExportLeases(context.Context, *ExportLeasesRequest) (*ExportLeasesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExportLeases not implemented")
+}
+func (UnimplementedAdminServer) GetBackup(context.Context, *GetBackupRequest) (*GetBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetBackup not implemented")
+}
+func (UnimplementedAdminServer) UpdateBackup(context.Context, *UpdateBackupRequest) (*UpdateBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateBackup not implemented")
+}
+func (UnimplementedAdminServer) StopBackup(context.Context, *StopBackupRequest) (*StopBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method StopBackup not implemented")
+}
+func (UnimplementedAdminServer) BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
+}
+func (UnimplementedAdminServer) GetRestore(context.Context, *GetRestoreRequest) (*GetRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRestore not implemented")
+}
+func (UnimplementedAdminServer) UpdateRestore(context.Context, *UpdateRestoreRequest) (*UpdateRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpdateRestore not implemented")
+}
+func (UnimplementedAdminServer) ImportLeases(context.Context, *ImportLeasesRequest) (*ImportLeasesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportLeases not implemented")
+}
+func (UnimplementedAdminServer) ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportPolicy not implemented")
+}
+func (UnimplementedAdminServer) EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndRestore not implemented")
+}
+func (UnimplementedAdminServer) PutPrefixRestore(context.Context, *PutPrefixRestoreRequest) (*PutPrefixRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PutPrefixRestore not implemented")
+}
+func (UnimplementedAdminServer) ListPrefixRestores(context.Context, *ListPrefixRestoresRequest) (*ListPrefixRestoresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListPrefixRestores not implemented")
+}
+func (UnimplementedAdminServer) RemovePrefixRestore(context.Context, *RemovePrefixRestoreRequest) (*RemovePrefixRestoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemovePrefixRestore not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -918,6 +1172,258 @@ func _Admin_FinalizeUpgrade_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ExportPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ExportPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ExportPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ExportPolicy(ctx, req.(*ExportPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ExportLeases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExportLeasesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ExportLeases(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ExportLeases_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ExportLeases(ctx, req.(*ExportLeasesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetBackup(ctx, req.(*GetBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_UpdateBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UpdateBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UpdateBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UpdateBackup(ctx, req.(*UpdateBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_StopBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(StopBackupRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).StopBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_StopBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).StopBackup(ctx, req.(*StopBackupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_BeginRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BeginRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).BeginRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_BeginRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).BeginRestore(ctx, req.(*BeginRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetRestore(ctx, req.(*GetRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_UpdateRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpdateRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UpdateRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UpdateRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UpdateRestore(ctx, req.(*UpdateRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ImportLeases_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportLeasesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ImportLeases(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ImportLeases_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ImportLeases(ctx, req.(*ImportLeasesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ImportPolicy_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportPolicyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ImportPolicy(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ImportPolicy_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ImportPolicy(ctx, req.(*ImportPolicyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_EndRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).EndRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_EndRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).EndRestore(ctx, req.(*EndRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_PutPrefixRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PutPrefixRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PutPrefixRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PutPrefixRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PutPrefixRestore(ctx, req.(*PutPrefixRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListPrefixRestores_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListPrefixRestoresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListPrefixRestores(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListPrefixRestores_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListPrefixRestores(ctx, req.(*ListPrefixRestoresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RemovePrefixRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemovePrefixRestoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemovePrefixRestore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemovePrefixRestore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemovePrefixRestore(ctx, req.(*RemovePrefixRestoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -972,6 +1478,62 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinalizeUpgrade",
 			Handler:    _Admin_FinalizeUpgrade_Handler,
+		},
+		{
+			MethodName: "ExportPolicy",
+			Handler:    _Admin_ExportPolicy_Handler,
+		},
+		{
+			MethodName: "ExportLeases",
+			Handler:    _Admin_ExportLeases_Handler,
+		},
+		{
+			MethodName: "GetBackup",
+			Handler:    _Admin_GetBackup_Handler,
+		},
+		{
+			MethodName: "UpdateBackup",
+			Handler:    _Admin_UpdateBackup_Handler,
+		},
+		{
+			MethodName: "StopBackup",
+			Handler:    _Admin_StopBackup_Handler,
+		},
+		{
+			MethodName: "BeginRestore",
+			Handler:    _Admin_BeginRestore_Handler,
+		},
+		{
+			MethodName: "GetRestore",
+			Handler:    _Admin_GetRestore_Handler,
+		},
+		{
+			MethodName: "UpdateRestore",
+			Handler:    _Admin_UpdateRestore_Handler,
+		},
+		{
+			MethodName: "ImportLeases",
+			Handler:    _Admin_ImportLeases_Handler,
+		},
+		{
+			MethodName: "ImportPolicy",
+			Handler:    _Admin_ImportPolicy_Handler,
+		},
+		{
+			MethodName: "EndRestore",
+			Handler:    _Admin_EndRestore_Handler,
+		},
+		{
+			MethodName: "PutPrefixRestore",
+			Handler:    _Admin_PutPrefixRestore_Handler,
+		},
+		{
+			MethodName: "ListPrefixRestores",
+			Handler:    _Admin_ListPrefixRestores_Handler,
+		},
+		{
+			MethodName: "RemovePrefixRestore",
+			Handler:    _Admin_RemovePrefixRestore_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
