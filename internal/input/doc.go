@@ -5,7 +5,9 @@
 //	Split          lists
 //	Digits         whole numbers
 //	ParseSize      512MiB, Docker's 512m, Kubernetes' 512Mi and 2G
+//	ParseRate      50MiB/s
 //	ParseDuration  90s, 1d12h, 5 min
+//	ParseTime      2026-03-01 14:05 UTC, what date(1) prints, @1772373900, 10m ago
 //	ParseBool      true, yes, on, 1
 //	DecodeText     files in UTF-8 or UTF-16
 //
@@ -17,5 +19,5 @@
 // A text that a parser accepts keeps its meaning in all later releases. What is stored or sent to
 // another node is the value in its canonical form, never the text that was typed.
 //
-// Errors begin with "must be". The caller names the flag or setting, and the text.
+// Errors begin with "must". The caller names the flag or setting, and the text.
 package input

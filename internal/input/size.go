@@ -3,6 +3,7 @@ package input
 import (
 	"errors"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"unicode"
@@ -66,3 +67,18 @@ func FormatSize(n int64) string {
 	}
 	return strconv.FormatInt(n, 10)
 }
+
+// ParseRate returns a number of bytes per second: a size, which "/s" may follow. It refuses what reads as bits, like 100Mb/s.
+func ParseRate(text string) (int64, error) {
+	size := perSecond.ReplaceAllString(Clean(text), "")
+	n, err := ParseSize(size)
+	if err != nil || bitUnit.MatchString(size) {
+		return 0, errors.New("must be bytes per second, like 50MiB or 50MiB/s")
+	}
+	return n, nil
+}
+
+var (
+	perSecond = regexp.MustCompile(`(?i)\s*/\s*(s|sec|second)$`)
+	bitUnit   = regexp.MustCompile(`[KMGT]i?b$`)
+)
