@@ -19,7 +19,7 @@ var layers = [][]string{
 	{"shard/replica", "placement/catalog"},
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
-	{"server/node", "server/internal/await", "server/internal/audit", "client"},
+	{"server/node", "server/internal/await", "server/internal/audit", "client", "internal/backup/location"},
 	{"server/internal/authn"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/etcdimport", "internal/format1"},
 	{"server/internal/gateway"},

@@ -1,0 +1,424 @@
+package location
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"iter"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+)
+
+const (
+	// temporaryPrefix begins the name of a file that is being written. All lie directly in the root,
+	// so that one short listing finds those of a killed process.
+	temporaryPrefix = ".kiloraft-tmp-"
+	// abandonedAge is how long a temporary file is left alone after its last write.
+	abandonedAge = time.Minute
+	// putAttemptsMax bounds how often Put loses its temporary file or its empty folder to the cleanup
+	// of another process.
+	putAttemptsMax = 4
+)
+
+// A folder is a Location in the file system.
+//
+// An unmounted disk leaves a missing or an empty folder, and files that are written there land on the
+// wrong disk. So the first Put creates the root but never its parent, and once the root has been seen,
+// every operation requires its anchor. The anchor is the first file directly in the root that was read
+// or written, or else the root itself. Unlike a device number, it is the same after the next mount.
+type folder struct {
+	root string // absolute
+
+	// tree is held while folders are created and while empty ones are removed. So a Put never relies
+	// on a folder that another has not yet synced.
+	tree sync.Mutex
+
+	mu struct {
+		sync.Mutex
+		anchor string // a path; empty until the root has been seen
+		swept  time.Time
+	}
+}
+
+func openFolder(root string) (Location, error) {
+	f := &folder{root: root}
+	info, err := os.Stat(root)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return nil, fmt.Errorf("open %s: %w", root, explainFileError(err))
+	case !info.IsDir():
+		return nil, fmt.Errorf("%s is a file; a backup needs a folder", root)
+	default:
+		f.mu.anchor = root
+	}
+	return f, nil
+}
+
+func (f *folder) String() string { return f.root }
+
+func (f *folder) path(name string) string { return filepath.Join(f.root, filepath.FromSlash(name)) }
+
+func (f *folder) Put(ctx context.Context, name string, content []byte) error {
+	if err := f.put(ctx, name, content); err != nil {
+		return fmt.Errorf("write %s: %w", f.path(name), explainFileError(err))
+	}
+	return nil
+}
+
+func (f *folder) put(ctx context.Context, name string, content []byte) error {
+	if err := checkPut(name, content); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := f.ensureRoot(); err != nil {
+		return err
+	}
+	f.sweep()
+	var err error
+	for range putAttemptsMax {
+		if err = f.write(name, content); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+	}
+	if gone := f.checkAnchor(); gone != nil {
+		return gone
+	}
+	if err == nil {
+		f.saw(name)
+	}
+	return err
+}
+
+// write makes one attempt: write, sync, rename, sync.
+func (f *folder) write(name string, content []byte) error {
+	file, err := os.CreateTemp(f.root, temporaryPrefix)
+	if err != nil {
+		return err
+	}
+	if _, err = file.Write(content); err == nil {
+		err = file.Sync()
+	}
+	if closeErr := file.Close(); err == nil {
+		err = closeErr
+	}
+	if err == nil {
+		err = f.moveIn(file.Name(), name)
+	}
+	if err != nil {
+		_ = os.Remove(file.Name()) // or a later sweep does
+		return err
+	}
+	return syncFolder(f.path(path.Dir(name)))
+}
+
+// moveIn creates the folders of name below the root, and renames a temporary file to it.
+func (f *folder) moveIn(temporary, name string) error {
+	f.tree.Lock()
+	defer f.tree.Unlock()
+	for i := range len(name) {
+		if name[i] != '/' {
+			continue
+		}
+		if err := makeFolder(f.path(name[:i])); err != nil {
+			return err
+		}
+	}
+	return os.Rename(temporary, f.path(name))
+}
+
+// sweep removes the temporary files of killed processes, at most once in abandonedAge. It ignores
+// errors, because a file that stays only takes room.
+func (f *folder) sweep() {
+	f.mu.Lock()
+	due := time.Since(f.mu.swept) >= abandonedAge
+	if due {
+		f.mu.swept = time.Now()
+	}
+	f.mu.Unlock()
+	if !due {
+		return
+	}
+	entries, _ := os.ReadDir(f.root)
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), temporaryPrefix) {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && time.Since(info.ModTime()) >= abandonedAge {
+			_ = os.Remove(f.path(entry.Name()))
+		}
+	}
+}
+
+func (f *folder) Get(ctx context.Context, name string) ([]byte, error) {
+	content, err := f.get(ctx, name)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", f.path(name), explainFileError(err))
+	}
+	return content, nil
+}
+
+func (f *folder) get(ctx context.Context, name string) ([]byte, error) {
+	if err := CheckName(name); err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	content, err := readRegularFile(f.path(name))
+	if err == nil {
+		f.saw(name)
+	}
+	if !isAbsent(err) {
+		return content, err
+	}
+	if err := f.checkAnchor(); err != nil {
+		return nil, err
+	}
+	if _, err := os.Stat(f.root); err != nil {
+		return nil, fmt.Errorf("%w: the folder %s does not exist", ErrNotFound, f.root)
+	}
+	return nil, ErrNotFound
+}
+
+func readRegularFile(path string) ([]byte, error) {
+	// Without O_NONBLOCK, opening a named pipe would wait for a writer.
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	switch {
+	case err != nil:
+		return nil, err
+	case !info.Mode().IsRegular():
+		return nil, fs.ErrNotExist
+	case info.Size() > FileSizeMax:
+		return nil, ErrTooLarge
+	}
+	content := make([]byte, info.Size())
+	if _, err := io.ReadFull(file, content); err != nil {
+		return nil, err
+	}
+	return content, nil
+}
+
+func (f *folder) List(ctx context.Context, prefix string) iter.Seq2[File, error] {
+	return func(yield func(File, error) bool) {
+		err := f.walk(ctx, "", prefix, func(file File) bool { return yield(file, nil) })
+		if err == nil {
+			err = f.checkAnchor() // without it the listing is incomplete
+		}
+		if err != nil && err != errStopped {
+			yield(File{}, fmt.Errorf("list %s: %w", f.root, explainFileError(err)))
+		}
+	}
+}
+
+// errStopped ends a walk whose caller has seen enough.
+var errStopped = errors.New("stopped")
+
+// walk yields the files below dir, which is empty or ends with a slash.
+func (f *folder) walk(ctx context.Context, dir, prefix string, yield func(File) bool) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	files, err := f.entries(dir, prefix)
+	if err != nil {
+		return err
+	}
+	for _, file := range files {
+		if strings.HasSuffix(file.Name, "/") {
+			if err := f.walk(ctx, file.Name, prefix, yield); err != nil {
+				return err
+			}
+		} else if !yield(file) {
+			return errStopped
+		}
+	}
+	return nil
+}
+
+// entries returns the files of dir that match prefix, and the folders that may hold some. The name of
+// a folder ends with a slash, which sorts it where its files belong.
+func (f *folder) entries(dir, prefix string) ([]File, error) {
+	entries, err := os.ReadDir(f.path(dir))
+	if err != nil && !isAbsent(err) {
+		return nil, err
+	}
+	var files []File
+	for _, entry := range entries {
+		name := dir + entry.Name()
+		matches := strings.HasPrefix(name, prefix)
+		// Only root may read the lost+found of a disk that is mounted here.
+		if isHidden(name) || name == "lost+found" || !matches && !strings.HasPrefix(prefix, name+"/") {
+			continue
+		}
+		info, err := os.Stat(f.path(name)) // follows a link, as Get does
+		switch {
+		case isAbsent(err):
+		case err != nil:
+			return nil, err
+		case info.IsDir():
+			files = append(files, File{Name: name + "/"})
+		case info.Mode().IsRegular() && matches:
+			files = append(files, File{Name: name, Size: info.Size()})
+		}
+	}
+	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
+	return files, nil
+}
+
+func (f *folder) Delete(ctx context.Context, name string) error {
+	if err := f.delete(ctx, name); err != nil {
+		return fmt.Errorf("delete %s: %w", f.path(name), explainFileError(err))
+	}
+	return nil
+}
+
+func (f *folder) delete(ctx context.Context, name string) error {
+	if err := CheckName(name); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if err := f.checkAnchor(); err != nil {
+		return err
+	}
+	f.forget(name)
+	if err := syscall.Unlink(f.path(name)); err != nil && !isAbsent(err) {
+		return err
+	}
+	if err := syncFolder(f.path(path.Dir(name))); err != nil && !isAbsent(err) {
+		return err
+	}
+	f.tree.Lock()
+	defer f.tree.Unlock()
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if syscall.Rmdir(f.path(dir)) != nil {
+			break // it is not empty
+		}
+	}
+	return nil
+}
+
+// ensureRoot creates the root if it has never been seen, and otherwise checks its anchor.
+func (f *folder) ensureRoot() error {
+	f.tree.Lock()
+	defer f.tree.Unlock()
+	if f.anchor() != "" {
+		return f.checkAnchor()
+	}
+	err := makeFolder(f.root)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("the folder %s does not exist; mount its disk, or create it", filepath.Dir(f.root))
+	}
+	if err == nil {
+		f.saw("")
+	}
+	return err
+}
+
+func (f *folder) anchor() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.mu.anchor
+}
+
+// checkAnchor returns an error if the root is not the one that has been seen.
+func (f *folder) checkAnchor() error {
+	anchor := f.anchor()
+	if anchor == "" {
+		return nil
+	}
+	_, err := os.Stat(anchor)
+	switch {
+	case !isAbsent(err):
+		return err
+	case f.anchor() != anchor:
+		return f.checkAnchor() // Delete has removed it
+	}
+	return fmt.Errorf("%s has vanished: its disk is unmounted, or it was deleted; bring it back", anchor)
+}
+
+// saw notes that a file exists, or the root if name is empty.
+func (f *folder) saw(name string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.anchor == "" {
+		f.mu.anchor = f.root
+	}
+	if f.mu.anchor == f.root && !strings.Contains(name, "/") {
+		f.mu.anchor = f.path(name)
+	}
+}
+
+// forget notes that a file is about to be deleted.
+func (f *folder) forget(name string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.mu.anchor == f.path(name) {
+		f.mu.anchor = f.root
+	}
+}
+
+// makeFolder durably creates a folder whose parent exists.
+func makeFolder(path string) error {
+	err := os.Mkdir(path, 0o700)
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return syncFolder(filepath.Dir(path))
+}
+
+func syncFolder(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	// SMB and some FUSE file systems cannot sync a folder. Their servers make a rename durable.
+	if err := dir.Sync(); err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	return nil
+}
+
+func isAbsent(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
+}
+
+// explainFileError returns an error of the system with the next step, and without the name of a
+// temporary file.
+func explainFileError(err error) error {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	if !ok {
+		return err
+	}
+	switch errno {
+	case syscall.ENOSPC, syscall.EDQUOT:
+		return fmt.Errorf("the disk is full (%w); make room on it", errno)
+	case syscall.EROFS:
+		return fmt.Errorf("%w; mount it for writing", errno)
+	case syscall.EACCES, syscall.EPERM:
+		return fmt.Errorf("%w: the folder is read-only or closed for user %d; check its owner and mode", errno, os.Geteuid())
+	case syscall.ESTALE, syscall.ENOTCONN, syscall.ENODEV, syscall.EHOSTDOWN, syscall.EIO:
+		return fmt.Errorf("%w; check the disk, and that it is mounted", errno)
+	}
+	return errno
+}
