@@ -49,7 +49,7 @@ const (
 	stateDone
 )
 
-// setTarget sets the replica for the next attempt, and cuts a range to the shard's span. A
+// setTarget sets the replica for the next attempt, and cuts a range or rows to the shard's span. A
 // delete-range keeps its part once it carries the retry mark: all its attempts must be the same
 // operation.
 func (q *Request) setTarget(route *Route, replica shard.ReplicaID) {
@@ -57,6 +57,9 @@ func (q *Request) setTarget(route *Route, replica shard.ReplicaID) {
 	q.target.Replica = replica
 	if q.subscription != nil {
 		q.subscription.resume(route.Descriptor.Span.End)
+	}
+	if q.restore != nil {
+		q.command = q.restore.encode(q.command, route.Descriptor.Span.End)
 	}
 	if q.rangeCommand == nil || q.outcome.marked() {
 		return

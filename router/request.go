@@ -19,7 +19,7 @@ type Request struct {
 
 	// What the caller asked for, fixed by Prepare.
 	kind     shard.Kind
-	mayWrite bool // false for a batch of gets, whose kind is that of a write
+	mayWrite bool // false for a batch of gets and for a restore (restore.go), whose kinds are those of writes
 	// key is the full key that routes the request. For a range, it is the bound at which the
 	// request begins.
 	key []byte
@@ -32,7 +32,8 @@ type Request struct {
 	size         int          // bytes that count against Config.QueueBytesMax; 0: not counted
 	deadline     timer        // set if the caller named a timeout
 	completer    Completer
-	subscription *subscription // of a watch; nil for other requests
+	restore      *restoreProgress // nil for requests that belong to no restore
+	subscription *subscription    // of a watch; nil for other requests
 	// internal is called within the turn, in place of a completer: the router's own request.
 	internal func(shard.Result, error)
 

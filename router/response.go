@@ -80,6 +80,10 @@ func (r *Router) succeeded(conn *connection, q *Request, res shard.Result, frame
 		q.subscription.received(conn, &res)
 		return
 	}
+	if q.restore != nil && q.restore.advance(&res) {
+		r.continueRestore(q)
+		return
+	}
 	r.finish(q, res, nil)
 }
 

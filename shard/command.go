@@ -72,7 +72,7 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 // StoresValue reports whether the command may store a value. Others only delete or read.
 func (c *Command) StoresValue() bool {
 	switch c.Kind {
-	case KindPut:
+	case KindPut, KindRestore:
 		return true
 	case KindBatch, KindPrepare:
 		return c.anyOp(func(o *BatchOp) bool { return o.Kind == KindPut })
@@ -174,6 +174,7 @@ type Command struct {
 	// batches that meet, the older one has priority.
 	Age Revision
 
+	Restore     RestoreID     // of the kinds of a restore (restore.go)
 	Transaction *Transaction  // of KindPrepare to KindForget
 	Leases      *LeaseRequest // of the kinds about leases (lease.go)
 }
@@ -246,6 +247,8 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendTransaction(b, c)
 	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
 		b = appendLeaseRequest(b, c.Leases)
+	case KindBeginRestore, KindRestore, KindEndRestore:
+		b = appendRestore(b, c)
 	case KindAllocate:
 		b = codec.AppendUvarints(b, c.Limit)
 	case KindSetGCThreshold, KindCompact, KindAdvanceRevision:
@@ -325,6 +328,8 @@ func DecodeCommand(b []byte, c *Command) error {
 		r.transaction(c)
 	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
 		c.Leases = r.leaseRequest()
+	case KindBeginRestore, KindRestore, KindEndRestore:
+		r.restore(c)
 	case KindAllocate:
 		c.Limit = r.Uvarint()
 	case KindComputeDigest:

@@ -38,6 +38,10 @@ func (c *Command) Check() error {
 		if err := c.checkLeases(); err != nil {
 			return err
 		}
+	case KindBeginRestore, KindRestore, KindEndRestore:
+		if err := c.checkRestore(); err != nil {
+			return err
+		}
 	case KindCompact:
 	case KindAdvanceRevision:
 		if c.Revision > AdvanceRevisionMax {
@@ -122,6 +126,8 @@ func (c *Command) RoutingKey() []byte {
 		return c.anchor()
 	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans:
 		return SystemSpan().Start
+	case KindRestore:
+		return RestoreRows(c.Value).FirstKey()
 	case KindFindLeased:
 		return c.Start // of its read in one shard; the command itself goes to a node
 	case KindAllocate, KindCompact, KindAdvanceRevision:
@@ -135,6 +141,8 @@ func (c *Command) Within(s Span) bool {
 	switch c.Kind {
 	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget:
 		return true
+	case KindRestore:
+		return RestoreRows(c.Value).within(s)
 	case KindScan, KindDeleteRange, KindWatch:
 		return bytes.Compare(c.Start, c.End) < 0 && s.Covers(Span{Start: c.Start, End: c.End})
 	case KindBatch, KindEvaluate, KindPrepare, KindDecide:

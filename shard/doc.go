@@ -9,6 +9,7 @@
 //     commit over several shards (batch_share.go, transaction.go)
 //   - leases on keys (lease.go), and what a key records beside its value (key_meta.go)
 //   - the flags, positions and events of watches (watch.go)
+//   - the commands and rows of a restore (restore.go)
 //   - the frames of a client stream (frame.go)
 //   - the closed set of errors, each with what the caller does next (errors.go)
 //

@@ -22,6 +22,7 @@ const (
 	aboutLeases
 	changesLease
 	compacts
+	restores
 )
 
 // kinds has an entry for every Kind. A number without an entry is refused in requests and in logs.
@@ -70,6 +71,10 @@ var kinds = [256]struct {
 	KindAllocate:        {"allocate", SenderClient, clusterversion.V1, 0},
 	KindCompact:         {"compact", SenderClient, clusterversion.V1, compacts},
 	KindAdvanceRevision: {"advance-revision", SenderNode, clusterversion.V1, compacts},
+
+	KindBeginRestore: {"begin-restore", SenderNode, clusterversion.V6, logged | restores},
+	KindRestore:      {"restore", SenderClient, clusterversion.V6, logged | restores},
+	KindEndRestore:   {"end-restore", SenderNode, clusterversion.V6, logged | restores},
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.
@@ -97,6 +102,10 @@ func (k Kind) IsAboutLeases() bool { return kinds[k].traits&aboutLeases != 0 }
 // ChangesLease reports whether commands of this kind begin or end a lease. They are repeated like writes: with
 // the retry mark, and each attempt for one term.
 func (k Kind) ChangesLease() bool { return kinds[k].traits&changesLease != 0 }
+
+// IsAboutRestore reports whether commands of this kind belong to a restore. They take no revision, and a second
+// effect changes nothing.
+func (k Kind) IsAboutRestore() bool { return kinds[k].traits&restores != 0 }
 
 // Compacts reports whether commands of this kind may advance the compacted revision. After a lost
 // answer they are repeated with the retry mark. A second effect changes nothing.

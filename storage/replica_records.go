@@ -47,6 +47,14 @@ type ReplicaState struct {
 	Parts     []*shard.Part
 	Decisions []*shard.Decision
 	Fence     shard.AttemptID // no attempt up to it is decided here any more
+
+	// Restore stays after the restore has ended. It belongs to cluster version 6.
+	Restore shard.Restore
+}
+
+// Restoring reports whether a restore has begun in the shard and has not ended.
+func (s *ReplicaState) Restoring() bool {
+	return s.Restore.ID != 0 && s.LastRevision <= s.Restore.Threshold
 }
 
 // ReplicaRecord names a replica that was found in the store.
@@ -199,8 +207,15 @@ func (b *Batch) putCommit(id shard.ID, c commitState) {
 	b.set(recordKey(id, commitRecord), appendCommit(nil, c))
 }
 
+// restoredStateFormat is the format of a state with a restore: its ID and threshold, then as in recordFormat.
+const restoredStateFormat byte = 2
+
 func appendReplicaState(b []byte, s *ReplicaState) []byte {
-	b = append(b, recordFormat)
+	if s.Restore.ID == 0 {
+		b = append(b, recordFormat)
+	} else {
+		b = codec.AppendUvarints(append(b, restoredStateFormat), uint64(s.Restore.ID), uint64(s.Restore.Threshold))
+	}
 	b = codec.AppendUvarints(b, s.Applied, s.AppliedTerm, uint64(s.LastRevision), uint64(s.GCThreshold), s.Versions, s.Bytes)
 	b = codec.AppendUvarints(b, uint64(len(s.Parts)), uint64(len(s.Decisions)))
 	return shard.AppendDescriptor(shard.AppendAttemptID(b, s.Fence), &s.Descriptor)
@@ -210,9 +225,14 @@ func appendReplicaState(b []byte, s *ReplicaState) []byte {
 // their own.
 func decodeReplicaState(b []byte) (ReplicaState, transactionCounts, error) {
 	r := newReader(b)
-	r.Format(recordFormat)
+	var restore shard.Restore
+	if r.Format(recordFormat, restoredStateFormat) == restoredStateFormat {
+		if restore = (shard.Restore{ID: shard.RestoreID(r.Uvarint()), Threshold: r.revision()}); restore.ID == 0 {
+			r.Fail("a restore without an ID")
+		}
+	}
 	s := ReplicaState{Applied: r.Uvarint(), AppliedTerm: r.Uvarint(), LastRevision: r.revision(), GCThreshold: r.revision(),
-		Versions: r.Uvarint(), Bytes: r.Uvarint()}
+		Versions: r.Uvarint(), Bytes: r.Uvarint(), Restore: restore}
 	counts := transactionCounts{parts: r.Uvarint(), decisions: r.Uvarint()}
 	s.Fence = shard.ReadAttemptID(&r.Reader)
 	descriptor := r.Rest()

@@ -125,6 +125,9 @@ const (
 	SystemScan                  Bug = "system-scan: clients read all system records"
 	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
+	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
+	RestoreAfterEnd             Bug = "restore-after-end: late rows are written"
+	ThresholdAtRestored         Bug = "threshold-at-R: old revisions can be read"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
@@ -178,6 +181,7 @@ func Bugs() []Bug {
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
+		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,

@@ -70,6 +70,7 @@ type savedState struct {
 	parts                     []*shard.Part
 	decisions                 []*shard.Decision
 	fence                     shard.AttemptID
+	restore                   shard.Restore
 }
 
 // New returns a machine in the given state, which it copies. A nil state means that the replica
@@ -133,7 +134,7 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 	}
 	if position.Index != m.position.Index {
 		s := &m.state
-		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor, s.Parts, s.Decisions, s.Fence}
+		m.saved = savedState{s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Descriptor, s.Parts, s.Decisions, s.Fence, s.Restore}
 		m.turn.beginEntry()
 	}
 	m.position = position
@@ -146,7 +147,7 @@ func (m *Machine) beginEntry(position raftgroup.Position) error {
 func (m *Machine) rollBackEntry() {
 	m.state.LastRevision, m.state.GCThreshold = m.saved.lastRevision, m.saved.gcThreshold
 	m.state.Versions, m.state.Bytes = m.saved.versions, m.saved.bytes
-	m.state.Descriptor = m.saved.descriptor
+	m.state.Descriptor, m.state.Restore = m.saved.descriptor, m.saved.restore
 	m.state.Parts, m.state.Decisions, m.state.Fence = m.saved.parts, m.saved.decisions, m.saved.fence
 	m.turn.rollBackEntry()
 	m.clearRecent()
@@ -167,6 +168,11 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 	}
 	if !c.Kind.IsWrite() || !c.Kind.IsInternal() && len(c.RoutingKey()) == 0 {
 		return raftgroup.Result{}, fmt.Errorf("%w: a command of kind %d in the log", shard.ErrMalformed, c.Kind)
+	}
+	if c.Kind.IsAboutRestore() {
+		if err := c.Check(); err != nil {
+			return raftgroup.Result{}, fmt.Errorf("%w: a command in the log: %v", shard.ErrMalformed, err)
+		}
 	}
 	if err := m.refuse(&h, &c); err != nil {
 		return raftgroup.Result{Err: err}, nil
@@ -196,6 +202,12 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 		return m.fence(&c), nil
 	case shard.KindForget:
 		return m.forget(b, &c), nil
+	case shard.KindBeginRestore:
+		return m.beginRestore(&c), nil
+	case shard.KindRestore:
+		return m.restore(b, &c), nil
+	case shard.KindEndRestore:
+		return m.endRestore(&c), nil
 	}
 	if c.System() {
 		return m.applyUnversioned(b, &c)
@@ -223,6 +235,12 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	}
 	if d.Span.Start[0] == shard.SystemKeyspace {
 		return refuseUnversioned(h, c)
+	}
+	if c.Kind.IsAboutRestore() {
+		return nil
+	}
+	if m.state.Restoring() {
+		return shard.ErrBusy
 	}
 	switch c.Kind {
 	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget:

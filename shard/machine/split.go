@@ -18,7 +18,7 @@ func SplitOf(id shard.ID, h *Header, c *shard.Command) shard.Split {
 // entry. The state of the child is returned to the group, which may
 // have to discard it (raftgroup/apply_split.go).
 //
-// The child has the parent's last revision and GC threshold. So what was read at a revision
+// The child has the parent's last revision, GC threshold and restore. So what was read at a revision
 // before the split stays true after it, and no later write of either shard gets a revision
 // below one of the parent's.
 func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
@@ -32,7 +32,7 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 		return raftgroup.Result{Err: refusal}
 	}
 	state := &storage.ReplicaState{LastRevision: m.state.LastRevision, GCThreshold: m.state.GCThreshold, Descriptor: child,
-		Versions: min(c.ChildKeys, m.state.Versions), Bytes: min(c.ChildBytes, m.state.Bytes), Fence: m.state.Fence}
+		Versions: min(c.ChildKeys, m.state.Versions), Bytes: min(c.ChildBytes, m.state.Bytes), Fence: m.state.Fence, Restore: m.state.Restore}
 	switch {
 	case planted.On(planted.ChildBelowLastRevision):
 		state.LastRevision = state.GCThreshold
@@ -40,6 +40,8 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 		state.GCThreshold = 0
 	case planted.On(planted.FenceNotCopied):
 		state.Fence = shard.AttemptID{}
+	case planted.On(planted.ChildNotRestoring):
+		state.Restore = shard.Restore{}
 	}
 	m.state.Descriptor = parent
 	return raftgroup.Result{Child: state}

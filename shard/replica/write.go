@@ -74,7 +74,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		return
 	}
 	switch {
-	case c.System():
+	case c.System() || c.Kind.IsAboutRestore():
 		w.proposeWithoutRevision()
 	case c.Kind == shard.KindBatch && !c.Within(r.descriptor.Load().Span):
 		s.beginTransaction(w, c)
