@@ -17,8 +17,8 @@ import (
 // the router of a node may. Shards of this restore stay as they are, also those in which it has ended.
 //
 // timeout is for each shard; 0: the router's. done is called exactly once, from a step. Its error is an
-// InvalidError if a shard was written or belongs to another restore, or one of those of DoWith. After an error
-// some shards may be restoring, and the call may be repeated.
+// InvalidError with Field "cluster" if a shard was written or belongs to another restore, or one of those of DoWith.
+// After an error some shards may be restoring, and the call may be repeated.
 func (r *Router) BeginRestore(restore shard.Restore, span shard.Span, timeout time.Duration, done func(error)) (cancel func()) {
 	c := shard.Command{Kind: shard.KindBeginRestore, Restore: restore.ID, Revision: restore.Threshold, Key: bytes.Clone(span.Start)}
 	return r.submitRestore(&restoreProgress{rest: c, end: bytes.Clone(span.End), timeout: timeout}, done)
@@ -28,6 +28,14 @@ func (r *Router) BeginRestore(restore shard.Restore, span shard.Span, timeout ti
 // InvalidError if a shard does not belong to the restore.
 func (r *Router) EndRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func()) {
 	c := shard.Command{Kind: shard.KindEndRestore, Restore: id, Key: bytes.Clone(span.Start)}
+	return r.submitRestore(&restoreProgress{rest: c, end: bytes.Clone(span.End), timeout: timeout}, done)
+}
+
+// CancelRestore takes a BeginRestore back that may have reached some shards, and bars it from the others. The shards
+// serve as before, and take no other restore. It is otherwise like BeginRestore. Its error is an InvalidError if
+// a shard has rows of the restore.
+func (r *Router) CancelRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func()) {
+	c := shard.Command{Kind: shard.KindEndRestore, Restore: id, Remove: true, Key: bytes.Clone(span.Start)}
 	return r.submitRestore(&restoreProgress{rest: c, end: bytes.Clone(span.End), timeout: timeout}, done)
 }
 

@@ -17,7 +17,8 @@ const (
 	KindBeginRestore Kind = 43
 	// KindRestore writes the RestoreRows in Value to a restoring shard.
 	KindRestore Kind = 44
-	// KindEndRestore lets the shard of Key serve. Resume in the result is the end of the shard.
+	// KindEndRestore lets the shard of Key serve. Resume in the result is the end of the shard. With Remove it
+	// cancels a restore that has written no rows to the shard, whether the begin has arrived or not.
 	KindEndRestore Kind = 45
 )
 
@@ -29,6 +30,7 @@ type Restore struct {
 	ID RestoreID
 	// Threshold is above the revisions of all rows. It becomes the GC threshold, so the history of the restored
 	// cluster begins at the revision after it. The cluster must be advanced to that revision before the restore ends.
+	// It is 0 after the restore was cancelled.
 	Threshold Revision
 }
 

@@ -15,6 +15,9 @@ package machine
 //
 // The shard remembers its restore after the end. So a begin or an end that is repeated, however late, succeeds and changes
 // nothing. Rows that arrive late are refused: their key may have been deleted and collected, and would come back.
+//
+// A client's write may reach one shard before the begin, while others are restoring already. The restore is then cancelled
+// in all of them. That is possible only before the first row.
 
 import (
 	"fmt"
@@ -30,9 +33,9 @@ func (m *Machine) beginRestore(c *shard.Command) raftgroup.Result {
 	switch {
 	case s.Restore == restore:
 	case s.Restore.ID != 0:
-		return m.refuseRestore("belongs to another restore; restore into a new cluster")
+		return m.refuseBegin("belongs to another restore, or to one that was cancelled")
 	case s.LastRevision > shard.InitialRevision || len(s.Parts) > 0 || len(s.Decisions) > 0:
-		return m.refuseRestore("has been written to; restore into a new cluster")
+		return m.refuseBegin("has been written to")
 	}
 	s.Restore = restore
 	return m.shardEnd()
@@ -60,7 +63,10 @@ func (m *Machine) restore(b *storage.Batch, c *shard.Command) raftgroup.Result {
 
 func (m *Machine) endRestore(c *shard.Command) raftgroup.Result {
 	s := &m.state
-	if s.Restore.ID != c.Restore {
+	switch {
+	case c.Remove:
+		return m.cancelRestore(c.Restore)
+	case s.Restore.ID != c.Restore || s.Restore.Threshold == 0:
 		return m.refuseRestore("is not part of this restore")
 	}
 	if s.Restoring() {
@@ -70,6 +76,24 @@ func (m *Machine) endRestore(c *shard.Command) raftgroup.Result {
 		}
 	}
 	return m.shardEnd()
+}
+
+// cancelRestore leaves the ID in the state, so that a late begin is refused. A shard of another restore refuses that anyway.
+func (m *Machine) cancelRestore(id shard.RestoreID) raftgroup.Result {
+	switch s := &m.state; {
+	case s.Restore.ID == 0:
+		s.Restore.ID = id
+	case s.Restore.ID != id || s.Restore.Threshold == 0:
+	case s.Versions > 0 || !s.Restoring():
+		return m.refuseRestore("has rows of the restore, or has ended it, so it cannot be cancelled")
+	default:
+		s.Restore.Threshold = 0
+	}
+	return m.shardEnd()
+}
+
+func (m *Machine) refuseBegin(reason string) raftgroup.Result {
+	return raftgroup.Result{Err: &shard.InvalidError{Field: "cluster", Reason: fmt.Sprintf("is not new: shard %d %s; restore into a new cluster", m.state.Descriptor.ID, reason)}}
 }
 
 func (m *Machine) refuseRestore(reason string) raftgroup.Result {
