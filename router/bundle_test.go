@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -116,4 +117,28 @@ func TestExclusiveRevisionsInARowNeedNoQuestion(t *testing.T) {
 	first.put(56)
 	w.answerQuestions()
 	w.expect(fmt.Sprintf("%s@56 %s@56 closed 56", first.key(), second.key()))
+}
+
+func TestWatchAsksOncePerInterval(t *testing.T) {
+	w := newWatchHarnessWith(t, 6, router.WatchOptions{After: 1, AskInterval: 50 * time.Millisecond})
+	for _, a := range w.attempts {
+		a.member = true
+		a.send(1, 0)
+	}
+	busy := w.attempts[0]
+	busy.put(5)
+	nodes := w.answerQuestions()
+	busy.put(7)
+	if n := w.answerQuestions(); nodes == 0 || n != 0 {
+		t.Fatalf("%d questions, then %d within the interval", nodes, n)
+	}
+	w.env.Advance(50 * time.Millisecond)
+	if n := w.answerQuestions(); n != nodes {
+		t.Fatalf("%d questions after the interval, want %d", n, nodes)
+	}
+	w.watch.RequestProgress(9)
+	w.env.Advance(time.Millisecond)
+	if n := w.answerQuestions(); n != nodes {
+		t.Fatalf("%d questions for progress, want %d", n, nodes)
+	}
 }

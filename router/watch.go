@@ -17,6 +17,9 @@ type WatchOptions struct {
 	Flags shard.WatchFlags
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Each shard may exceed its share by one revision.
 	BufferBytes int
+	// AskInterval is the least time between two rounds of questions to the nodes. Events wait for that much longer, and the nodes
+	// work less. A request for progress does not wait.
+	AskInterval time.Duration
 	// Meter, if not nil, is told by how many bytes the memory of the watch has grown or shrunk. It is called from
 	// steps. An error ends the watch. The sum is 0 after the end.
 	Meter func(bytes int) error
@@ -53,8 +56,9 @@ type Watch struct {
 	loose         []*subscription // in no bundle
 	renewals      []*subscription // may be owed credit
 	merger
-	gapEnds  time.Duration // of the wait for the revision after the frontier; 0: it has not begun
-	gapTimer timer
+	gapEnds  time.Duration    // of the wait for the revision after the frontier; 0: it has not begun
+	askTimer timer            // ends the wait for gapEnds or nextAsk
+	nextAsk  time.Duration    // with WatchOptions.AskInterval
 	wanted   shard.Revision   // the newest event or request for progress
 	progress []shard.Revision // requests without an answer: the oldest and the newest
 	next     nextFunc
@@ -76,7 +80,7 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 		o.BufferBytes = defaultWatchBufferBytes
 	}
 	w := &Watch{router: r, options: o, number: r.watches.Add(1), merger: merger{frontier: o.After}}
-	w.gapTimer.owner = timerFunc(w.serveLater)
+	w.askTimer.owner = timerFunc(w.serveLater)
 	c := w.subscribe(o.Span, o.After).command()
 	if err := c.Check(); err != nil {
 		return nil, err
@@ -171,7 +175,7 @@ func (w *Watch) serve() {
 		for _, s := range w.subscriptions {
 			s.cancel()
 		}
-		w.router.timers.clear(&w.gapTimer)
+		w.router.timers.clear(&w.askTimer)
 		w.subscriptions, w.loose, w.renewals, w.merger, w.bytes = nil, nil, nil, merger{}, 0
 		w.meter()
 		w.answer(nil, 0)
@@ -200,31 +204,43 @@ func (w *Watch) advance() {
 	if w.frontier > before || w.frontier >= w.wanted {
 		w.gapEnds = 0
 	}
-	if w.frontier < w.wanted && !w.waitsForGap() {
+	if w.frontier < w.wanted && (w.owesProgress() || !w.waitsForGap() && !w.waitsUntil(w.nextAsk)) {
 		w.ask()
 	}
 }
 
-// waitsForGap reports whether the watch still gives a missing revision time to arrive. It is served again when that is over. A
-// request for progress does not wait.
+// owesProgress reports whether a request for progress is above the frontier.
+func (w *Watch) owesProgress() bool {
+	n := len(w.progress)
+	return n > 0 && w.progress[n-1] > w.frontier
+}
+
+// waitsForGap reports whether the watch still gives a missing revision time to arrive.
 func (w *Watch) waitsForGap() bool {
-	if n := len(w.progress); !w.expectsGapToFill() || n > 0 && w.progress[n-1] > w.frontier {
+	if !w.expectsGapToFill() {
 		return false
 	}
-	r := w.router
 	if w.gapEnds == 0 {
-		w.gapEnds = r.now + gapPatience
+		w.gapEnds = w.router.now + gapPatience
 	}
-	if r.now >= w.gapEnds {
+	return w.waitsUntil(w.gapEnds)
+}
+
+// waitsUntil reports whether a time is still to come. Then the watch is served again by that time.
+func (w *Watch) waitsUntil(end time.Duration) bool {
+	r := w.router
+	if r.now >= end {
 		return false
 	}
-	if !w.gapTimer.set {
-		r.timers.set(&w.gapTimer, w.gapEnds)
+	if !w.askTimer.set || w.askTimer.at > end {
+		r.timers.clear(&w.askTimer)
+		r.timers.set(&w.askTimer, end)
 	}
 	return true
 }
 
 func (w *Watch) ask() {
+	w.nextAsk = w.router.now + w.options.AskInterval
 	for _, b := range w.bundles {
 		b.ask(w.wanted)
 	}

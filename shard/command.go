@@ -66,6 +66,9 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
 	}
+	if c.Watch&WatchBatched != 0 {
+		return clusterversion.V6
+	}
 	return max(kinds[c.Kind].since, clusterversion.V1)
 }
 

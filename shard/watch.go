@@ -39,6 +39,9 @@ const (
 	WatchPrevious  WatchFlags = 1 << iota // events have the value that they replace
 	WatchNoPuts                           // puts are left out
 	WatchNoDeletes                        // deletes are left out
+	// WatchBatched lets the node hold events back for some tens of milliseconds, and send those of all shards together. It
+	// needs cluster version 6.
+	WatchBatched
 
 	watchFlagsKnown = 1<<iota - 1
 )

@@ -23,6 +23,11 @@
 // gets one answer when all members are closed. An idle leader closes its shard at once, without a turn of its group.
 // Responses also say which events are exclusive to their shard. The client needs no question about their revisions.
 //
+// # A client that can wait
+//
+// Every update normally costs a turn of the hub and a frame to the client. A backup watches all writes, and needs none of them at
+// once. If all subscriptions of a feed have shard.WatchBatched, its updates wait for the hub's next turn, at most 50 ms.
+//
 // # A client that is behind
 //
 // A subscription has no buffer. It has a position, and a credit that its client renews. Without credit it

@@ -60,6 +60,7 @@ type Feed struct {
 	waiting       list.List      // live subscriptions that want a revision above closed
 	touched       []*subscription
 
+	prompt   atomic.Int64 // subscriptions without shard.WatchBatched
 	needed   atomic.Uint64
 	heldBack atomic.Int64 // the length of waiting
 	askedAt  atomic.Int64
@@ -79,6 +80,7 @@ func (f *Feed) Publish(u Update) {
 	bytes := sizeOf(u.Events)
 	h, m := f.hub, &f.mail
 	h.mu.Lock()
+	mayWait := f.published && f.prompt.Load() == 0 && f.heldBack.Load() == 0 && h.mailBytes+bytes < h.cfg.MemoryBytes/4
 	if !f.published || !u.Exclusive {
 		m.shared = u.Last
 	}
@@ -90,7 +92,12 @@ func (f *Feed) Publish(u Update) {
 		h.mailBytes += bytes
 	}
 	m.closed = max(m.closed, u.Closed)
-	f.unlockAndWake()
+	if !mayWait {
+		f.unlockAndWake()
+		return
+	}
+	f.listLocked()
+	h.unlockAndWakeLater()
 }
 
 // PublishClosed is Publish of a closed revision alone. All events up to it were published before the call, as was the first update.
@@ -119,11 +126,15 @@ func (f *Feed) HeldBack() (watches int, since time.Duration) {
 }
 
 func (f *Feed) unlockAndWake() {
+	f.listLocked()
+	f.hub.unlockAndWake()
+}
+
+func (f *Feed) listLocked() {
 	if !f.mail.listed {
 		f.mail.listed = true
 		f.hub.inbox.feeds = append(f.hub.inbox.feeds, f)
 	}
-	f.hub.unlockAndWake()
 }
 
 func (f *Feed) takeMail() {
@@ -240,8 +251,18 @@ func (f *Feed) tick() {
 	f.needed.Store(uint64(needed))
 }
 
+func (f *Feed) add(s *subscription) {
+	if s.flags&shard.WatchBatched == 0 {
+		f.prompt.Add(1)
+	}
+	f.subscriptions.add(s, f.hub.nextSerial())
+}
+
 // remove removes a subscription. The feed ends with the last one.
 func (f *Feed) remove(s *subscription) {
+	if s.flags&shard.WatchBatched == 0 {
+		f.prompt.Add(-1)
+	}
 	if f.subscriptions.remove(s); f.subscriptions.empty() {
 		delete(f.hub.feeds, f.source.Target())
 		f.ring.dropUpTo(shard.MaxRevision)

@@ -223,3 +223,36 @@ func TestSpanIndexAgreesWithAList(t *testing.T) {
 		}
 	}
 }
+
+func TestBatchedEventsWaitOnlyWhileNobodyNeedsThem(t *testing.T) {
+	h := newHarness(t, 1<<20)
+	batched := h.subscribe(shard.UserSpan(), 0, shard.WatchBatched, shard.WatchCreditMax)
+	h.run()
+	expect := func(when string, events int) {
+		t.Helper()
+		if h.run(); batched.events != events {
+			t.Fatalf("%s: %d events, want %d", when, batched.events, events)
+		}
+	}
+	h.put(0)
+	h.put(1)
+	expect("before the delay", 0)
+	h.hub.cfg.Env.(*envtest.Env).Advance(batchDelay)
+	expect("after the delay", 2)
+
+	h.put(2)
+	h.newest++ // in another shard
+	batched.control(0, h.newest)
+	if expect("after a question", 3); batched.closed != h.newest {
+		t.Fatalf("closed up to %d, want %d", batched.closed, h.newest)
+	}
+
+	prompt := h.subscribe(shard.UserSpan(), h.newest, 0, shard.WatchCreditMax)
+	h.run()
+	h.put(3)
+	expect("beside another watch", 4)
+	h.stream.Control(prompt.id, &shard.Command{Remove: true})
+	h.run()
+	h.put(4)
+	expect("after its end", 4)
+}

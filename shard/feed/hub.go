@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
@@ -35,6 +36,7 @@ type Hub struct {
 	mu                sync.Mutex // also guards the mail of feeds and subscriptions, and streams
 	inbox             inbox
 	scheduled         bool // a turn was submitted and has not taken the inbox
+	timerSet          bool // a turn follows within batchDelay
 	mailBytes         int  // of events that feeds have not taken
 	subscriptionBytes int
 
@@ -58,7 +60,7 @@ type inbox struct {
 	bundles       []*bundle
 }
 
-// NewHub returns a hub without subscriptions. It has no timer and need not be closed.
+// NewHub returns a hub without subscriptions. It need not be closed.
 func NewHub(cfg Config) *Hub {
 	cfg.MemoryBytes = cmp.Or(cfg.MemoryBytes, 8<<20)
 	if cfg.Replace == nil {
@@ -105,6 +107,23 @@ func (h *Hub) unlockAndWake() {
 	h.mu.Unlock()
 	if wake {
 		h.queue.Submit(h.turnStep)
+	}
+}
+
+// batchDelay is the longest that events wait for a turn, if all subscriptions of their shard have shard.WatchBatched.
+const batchDelay = 50 * time.Millisecond
+
+// unlockAndWakeLater makes sure that a turn follows within batchDelay.
+func (h *Hub) unlockAndWakeLater() {
+	set := !h.scheduled && !h.timerSet
+	h.timerSet = h.timerSet || set
+	h.mu.Unlock()
+	if set {
+		h.cfg.Env.AfterFunc(batchDelay, h.queue, func() {
+			h.mu.Lock()
+			h.timerSet = false
+			h.unlockAndWake()
+		})
 	}
 }
 

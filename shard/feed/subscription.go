@@ -101,7 +101,7 @@ func (s *subscription) takeMail() {
 		s.end(nil)
 	case s.state == arriving:
 		s.feed, s.source = h.feedOf(s.source), nil
-		s.feed.subscriptions.add(s, h.nextSerial())
+		s.feed.add(s)
 		h.subscriptions.Add(1)
 		s.catchUp()
 	case s.state == stalled && s.maySend():
