@@ -20,10 +20,11 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/audit", "client", "internal/backup/location"},
-	{"server/internal/authn"},
+	{"server/internal/authn", "internal/bulkload"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/etcdimport", "internal/format1"},
 	{"server/internal/gateway"},
 	{"server", "test/sim", "internal/bench"},
+	{"internal/clustertest"},
 	{"cmd", "bench", "node"}, // the last two are former import paths
 }
 
@@ -36,7 +37,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// A login blocks, and reads the wall clock.
-	"internal/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd"}},
+	"internal/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/clustertest"}},
 	// The limits of a container are in real files.
 	"internal/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.
@@ -46,7 +47,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/etcdsnapshot": {imports: []string{"internal/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcdimport"}},
 	"internal/lint":         {},
 	"internal/cputest":      {},
-	"internal/porttest":     {imports: []string{"internal/child"}, importers: []string{"test/releases"}},
+	"internal/porttest":     {imports: []string{"internal/child"}, importers: []string{"test/releases", "internal/clustertest"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
 	// Programs that start nodes as their children.
 	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/chaos", "test/elastic", "test/compare"}},
