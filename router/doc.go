@@ -93,6 +93,11 @@
 // Reads have no effect and are simply sent again. So are the subscriptions of a watch (watch.go,
 // watch_merge.go, bundle.go).
 //
+// # Restores
+//
+// A restoring shard refuses requests with shard.ErrRestoring. They back off until it serves, and a GaveUpError names the
+// restore. The commands of the restore itself go from shard to shard (restore.go).
+//
 // # Nodes that come and go
 //
 // Nodes tell their clients when the cluster's nodes change, and before they stop. A router that has

@@ -117,7 +117,7 @@ func (r *Router) failed(q *Request, err error) {
 	case errors.As(err, &wrongShard):
 		r.stats.retriesWrongShard.Add(1)
 		r.wrongShard(q, wrongShard)
-	case errors.Is(err, shard.ErrBusy):
+	case errors.Is(err, shard.ErrBusy), errors.Is(err, shard.ErrRestoring) && (!r.cfg.RestoringIsFinal || q.subscription != nil):
 		r.stats.retriesBusy.Add(1)
 		r.backOff(q, busyBackoff)
 	case errors.Is(err, shard.ErrNoRevision):

@@ -36,6 +36,9 @@ type Config struct {
 	// DeniedIsFinal closes the router if at first contact every endpoint that is asked answers
 	// with a shard.DeniedError. Otherwise it asks again: certificates may change.
 	DeniedIsFinal bool
+	// RestoringIsFinal ends a request with shard.ErrRestoring. Otherwise it waits for the end of the restore, as watches
+	// always do. Nodes set it, so that etcd's clients learn the cause before their deadlines.
+	RestoringIsFinal bool
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
 	DirectOnly bool

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -54,6 +55,8 @@ type nodeInfo struct {
 	// addressesVersion grows with every change of addresses.
 	addressesVersion func() uint64
 	open             func(session shard.Session, stream uint64) (executor, error)
+	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
+	clientVersion clusterversion.Version
 	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
@@ -82,7 +85,7 @@ type clientStreams struct {
 func nodeInfoOf(n *node.Node, open func(session shard.Session, stream uint64) (executor, error)) *nodeInfo {
 	id := n.Identity()
 	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: n.Store().NewestRevision,
-		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, refused: make(chan error, 1)}
+		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, clientVersion: clusterversion.Newest, refused: make(chan error, 1)}
 }
 
 // trustedNodeInfo returns the nodeInfo for a node's stream, which may read and write the system keyspace.
@@ -265,6 +268,9 @@ func (r *responseQueue) add(p shard.Response) {
 	}
 	if size := p.Result.Bytes(); size > smallResultBytes && r.bytes+size > unreadBytesMax/2 {
 		p = shard.Response{ID: p.ID, Err: unreadError(&p)}
+	}
+	if p.Err != nil {
+		p.Err = shard.ErrorFor(r.info.clientVersion, p.Err)
 	}
 	before := len(r.frame)
 	if before == 0 {

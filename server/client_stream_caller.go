@@ -26,6 +26,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 		return o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
 	})
 	defer caller.OnLoss(info.refuse)()
+	info.clientVersion = api.ClientVersion(ctx)
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -56,6 +57,9 @@ var (
 	ErrLeaseNotFound = errors.New("lease not found: it has expired, was revoked or was never granted; grant a new one")
 	// ErrCompacted: a read at a revision below the GC threshold. Its versions may be gone.
 	ErrCompacted = errors.New("the revision is compacted: it is older than the retention, and its versions may be gone")
+	// ErrRestoring: a restore is filling the shard, which serves nothing until that has ended. Nothing was done. Try
+	// again after a backoff. Clients before cluster version 6 get ErrBusy instead (ErrorFor).
+	ErrRestoring = errors.New("a restore is filling the cluster, and keys are served when it has ended; `kiloraft status` shows its progress")
 	// ErrDenied is what every DeniedError wraps. It is never returned alone.
 	ErrDenied = errors.New("denied")
 )
@@ -237,6 +241,7 @@ const (
 	codeLeaseNotFound  errorCode = 25
 	codeLeaseExists    errorCode = 26
 	codeTooManyLeases  errorCode = 27
+	codeRestoring      errorCode = 28
 )
 
 var codesOfErrors = []struct {
@@ -248,6 +253,15 @@ var codesOfErrors = []struct {
 	{codeCompacted, ErrCompacted}, {codeMalformed, ErrMalformed}, {codeNoRevision, ErrNoRevision},
 	{codeSpansShards, ErrSpansShards}, {codeRangeTooWide, ErrRangeTooWide}, {codeConflict, ErrConflict},
 	{codeLeaseNotFound, ErrLeaseNotFound}, {codeLeaseExists, ErrLeaseExists}, {codeTooManyLeases, ErrTooManyLeases},
+	{codeRestoring, ErrRestoring},
+}
+
+// ErrorFor returns the error that a client gets in place of err, if its newest cluster version is the given one.
+func ErrorFor(client clusterversion.Version, err error) error {
+	if client < clusterversion.V6 && errors.Is(err, ErrRestoring) {
+		return ErrBusy
+	}
+	return err
 }
 
 // AppendError appends the encoding of err, which may be nil. An error outside the closed set

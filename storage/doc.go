@@ -41,7 +41,8 @@
 //	0x01 'l' lease(8) key 0x00 revision(8) 0x09    nothing: this version names the lease (lease_index.go)
 //
 //	0x01 'r' shard(8) 0x01 0x00                replicated state: applied index and term, last
-//	                                           revision, GC threshold, size counters, descriptor
+//	                                           revision, GC threshold, size counters, descriptor;
+//	                                           from version 6 on, the shard's restore
 //	0x01 'r' shard(8) 0x02 0x00                vote: term, vote, and the replica ID that they
 //	                                           belong to
 //	0x01 'r' shard(8) 0x03 0x00                commit: commit index, and the replica ID that it

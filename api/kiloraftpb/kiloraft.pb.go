@@ -1794,7 +1794,8 @@ type ShardInfo struct {
 	// Of the nodes that answered: for one shard all replicas, and in a list of all shards the leader, those
 	// that follow none, and those that have stopped or differ from their leader.
 	Replicas      []*ReplicaInfo `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Lease         bool           `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"` // the leader has a lease: it answers reads without asking its followers
+	Lease         bool           `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`         // the leader has a lease: it answers reads without asking its followers
+	Restoring     bool           `protobuf:"varint,9,opt,name=restoring,proto3" json:"restoring,omitempty"` // as its leader says
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1885,6 +1886,13 @@ func (x *ShardInfo) GetLease() bool {
 	return false
 }
 
+func (x *ShardInfo) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
+}
+
 type ReplicaInfo struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Shard       uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -1920,6 +1928,7 @@ type ReplicaInfo struct {
 	Asleep        bool      `protobuf:"varint,27,opt,name=asleep,proto3" json:"asleep,omitempty"`                            // nothing to do: no ticks, no messages
 	WorkerBusy    float64   `protobuf:"fixed64,28,opt,name=worker_busy,json=workerBusy,proto3" json:"worker_busy,omitempty"` // of a leader: part of the time for which the worker of its group has worked
 	OldParts      *OldParts `protobuf:"bytes,29,opt,name=old_parts,json=oldParts,proto3" json:"old_parts,omitempty"`         // of a leader; absent: there are none
+	Restoring     bool      `protobuf:"varint,30,opt,name=restoring,proto3" json:"restoring,omitempty"`                      // a restore fills it, and it serves nothing
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2155,6 +2164,13 @@ func (x *ReplicaInfo) GetOldParts() *OldParts {
 		return x.OldParts
 	}
 	return nil
+}
+
+func (x *ReplicaInfo) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
 }
 
 // OldParts are parts of transactions that a shard holds without an outcome for 10 seconds or longer.
@@ -7575,7 +7591,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"D\n" +
 	"\x12ListShardsResponse\x12.\n" +
-	"\x06shards\x18\x01 \x03(\v2\x16.kiloraft.v1.ShardInfoR\x06shards\"\x8b\x02\n" +
+	"\x06shards\x18\x01 \x03(\v2\x16.kiloraft.v1.ShardInfoR\x06shards\"\xa9\x02\n" +
 	"\tShardInfo\x127\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x17.kiloraft.v1.DescriptorR\n" +
@@ -7587,7 +7603,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x1a\n" +
 	"\brevision\x18\x06 \x01(\x04R\brevision\x124\n" +
 	"\breplicas\x18\a \x03(\v2\x18.kiloraft.v1.ReplicaInfoR\breplicas\x12\x14\n" +
-	"\x05lease\x18\b \x01(\bR\x05lease\"\xc3\a\n" +
+	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
+	"\trestoring\x18\t \x01(\bR\trestoring\"\xe1\a\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -7622,7 +7639,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06asleep\x18\x1b \x01(\bR\x06asleep\x12\x1f\n" +
 	"\vworker_busy\x18\x1c \x01(\x01R\n" +
 	"workerBusy\x122\n" +
-	"\told_parts\x18\x1d \x01(\v2\x15.kiloraft.v1.OldPartsR\boldParts\"\xb4\x01\n" +
+	"\told_parts\x18\x1d \x01(\v2\x15.kiloraft.v1.OldPartsR\boldParts\x12\x1c\n" +
+	"\trestoring\x18\x1e \x01(\bR\trestoring\"\xb4\x01\n" +
 	"\bOldParts\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12-\n" +
 	"\x06oldest\x18\x02 \x01(\v2\x15.kiloraft.v1.HeldPartR\x06oldest\x12,\n" +

@@ -271,7 +271,7 @@ func describeReplica(r *replica.Replica, s *raftgroup.Status) *pb.ReplicaInfo {
 		if s.Shard == shard.MetaID {
 			info.Keys = 0 // its records are not keys of users
 		}
-		info.Revision = uint64(state.LastRevision)
+		info.Revision, info.Restoring = uint64(state.LastRevision), state.Restoring()
 	}
 	if s.Err != nil && !errors.Is(s.Err, raftgroup.ErrRemoved) { // a removed one is about to be erased
 		info.Stopped = s.Err.Error()

@@ -38,6 +38,11 @@
 // which leases are alive. Both are in the Header, and so in the log: all replicas use the same facts.
 // The Header also has the leader's active cluster version, by which all replicas apply the operation.
 //
+// # Restores
+//
+// A shard that was never written can be filled with rows that keep their revisions (restore.go). Only then do versions
+// arrive in another order than that of their revisions.
+//
 // # Exactly once
 //
 // A client that loses the answer to an operation sends it again. The operation must take

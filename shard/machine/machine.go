@@ -239,8 +239,8 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	if c.Kind.IsAboutRestore() {
 		return nil
 	}
-	if m.state.Restoring() {
-		return shard.ErrBusy
+	if m.state.Restoring() && WaitsForRestore(c.Kind) {
+		return shard.ErrRestoring
 	}
 	switch c.Kind {
 	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget:

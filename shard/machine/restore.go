@@ -8,7 +8,7 @@ package machine
 //
 // Everywhere else versions arrive in the order of their revisions, and none is above the last revision. A restoring shard
 // breaks both rules, so nothing may depend on its data: it refuses writes here, and its replicas refuse reads. Its last
-// revision stays shard.InitialRevision, which is below every row. So a digest covers no row, and garbage collection sees none.
+// revision stays shard.InitialRevision, which is below every row. So a digest covers no row, and garbage collection does not begin.
 //
 // The end raises the GC threshold above all rows, and the last revision above the threshold. From then on the rules hold again:
 // the shard looks like one whose whole history was collected.
@@ -27,6 +27,16 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
+
+// WaitsForRestore reports whether a restoring shard refuses commands of a kind. It takes those that touch no key. Among them
+// are those that end a transaction: the transaction may hold a part in a shard that has refused the begin.
+func WaitsForRestore(kind shard.Kind) bool {
+	switch kind {
+	case shard.KindComputeDigest, shard.KindCompareDigest, shard.KindSplit, shard.KindResolve, shard.KindFence, shard.KindForget:
+		return false
+	}
+	return !kind.IsAboutRestore()
+}
 
 func (m *Machine) beginRestore(c *shard.Command) raftgroup.Result {
 	s, restore := &m.state, shard.Restore{ID: c.Restore, Threshold: c.Revision}

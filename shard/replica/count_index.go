@@ -58,7 +58,7 @@ func (r *Replica) indexIfLarge() {
 // The index trusts version numbers. The log of a converted store may end with puts that say version 1 whatever they replace (package
 // format1). They precede all entries of the current leader's term, so the index waits for one of those.
 func (r *Replica) openCountIndex() {
-	if r.counts.index.Load() != nil || r.shardID == shard.MetaID || !r.machine.Initialized() {
+	if r.counts.index.Load() != nil || r.shardID == shard.MetaID || !r.machine.Initialized() || r.machine.State().Restoring() {
 		return
 	}
 	s, l := r.machine.State(), r.leadership.Load()

@@ -20,8 +20,8 @@ type Cutoffs struct {
 	Restored shard.Revision
 }
 
-// checkRestored refuses a read or a watch at a revision from before an import.
-func (s *Store) checkRestored(r *Replica, c *shard.Command) error {
+// checkCutoff refuses a read or a watch at a revision from before an import or a restore.
+func (s *Store) checkCutoff(r *Replica, c *shard.Command) error {
 	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan) {
 		return nil
 	}
@@ -44,6 +44,10 @@ func (s *Store) checkRestored(r *Replica, c *shard.Command) error {
 
 // checkHistory returns nil if a view has all events of a span from a revision on, although that may be below the GC threshold.
 func (r *Replica) checkHistory(v *storage.View, span shard.Span, start shard.Revision, flags shard.WatchFlags) error {
+	// Deletes and lost writes from before a restore have left no trace. The cutoffs say so too, once this node has read them.
+	if state, _ := r.State(); start <= state.Restore.Threshold {
+		return &shard.CompactedError{Threshold: state.GCThreshold}
+	}
 	// What the view lacks was removed under this threshold, and is in this summary.
 	q := storage.HistoryQuery{Span: span, Start: start, Previous: flags&shard.WatchPrevious != 0, GCThreshold: shard.Revision(r.gcThreshold.Load())}
 	cutoffs, known := r.store.cfg.Cutoffs()

@@ -32,7 +32,7 @@ func TestRevisionsFromBeforeAnImport(t *testing.T) {
 		})
 		r, _ := h.addShard(7, "\x02b", "\x02m")
 		r.lastRevision.Store(last)
-		if err := h.store.checkRestored(r, &shard.Command{Kind: c.kind, Revision: c.revision}); !errors.Is(err, c.want) {
+		if err := h.store.checkCutoff(r, &shard.Command{Kind: c.kind, Revision: c.revision}); !errors.Is(err, c.want) {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}

@@ -72,6 +72,11 @@
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go).
 //
+// # A restore
+//
+// A restoring shard takes rows that keep their revisions, and serves nothing else. restore.go lists what that means for reads,
+// watches, counts and writes.
+//
 // # Background work
 //
 // Package shard/internal/maintenance collects garbage, suggests splits and checks consistency (maintenance.go).

@@ -100,7 +100,7 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	if !matches && (l.Leading || t.EpochVersion <= d.Epoch.Version) {
 		return nil, s.wrongShard(t.Shard, r, c)
 	}
-	if err := s.checkRestored(r, c); err != nil {
+	if err := s.checkCutoff(r, c); err != nil {
 		return nil, err
 	}
 	if matches && c.AnyReplica {
@@ -112,6 +112,9 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 	if err := s.checkGate(c); err != nil {
 		return nil, err
 	}
+	if err := r.checkRestoring(c); err != nil {
+		return nil, err
+	}
 	if !c.Within(d.Span) {
 		if err := s.checkSpan(r, d, c); err != nil {
 			return nil, err
@@ -121,13 +124,14 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 }
 
 // checkSpan refuses a command that begins in the shard's span and must not reach beyond it. The caller
-// cuts a delete-range off at the span's end, which is not possible for an attempt with the retry mark. A
+// cuts rows and a delete-range off at the span's end, which is not possible for an attempt with the retry mark. A
 // coordinator divides a batch anew. A scan needs no error: its page ends at the span's end. A batch becomes
 // a transaction.
 func (s *Store) checkSpan(r *Replica, d *shard.Descriptor, c *shard.Command) error {
 	switch {
 	case c.Kind == shard.KindPrepare || c.Kind == shard.KindEvaluate || c.Kind == shard.KindWatch:
 		return shard.ErrSpansShards
+	case c.Kind == shard.KindRestore:
 	case c.Kind != shard.KindDeleteRange:
 		return nil
 	case c.Retry:

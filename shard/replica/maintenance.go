@@ -134,7 +134,7 @@ func (s maintainedStore) Tick() {
 const endOrphansTimeout = 5 * time.Second
 
 // ReportOrphans names to the lessor the leases of those keys that this node leads and a recovery may have
-// concerned. If that fails, the next pass over the index repeats it.
+// concerned. If that fails, the next pass over the index repeats it. A restore grants its leases after their keys.
 func (s maintainedStore) ReportOrphans(keys []shard.LeasedKey) {
 	if len(keys) == 0 || s.cfg.MetaRecovered == nil {
 		return
@@ -143,7 +143,7 @@ func (s maintainedStore) ReportOrphans(keys []shard.LeasedKey) {
 	metaRecovered := s.cfg.MetaRecovered()
 	for _, k := range keys {
 		r := s.replicas.covering(&shard.Command{Kind: shard.KindGet, Key: k.Key})
-		if r != nil && r.leadership.Load().Leading && (metaRecovered || r.descriptor.Load().WasRecovered()) {
+		if r != nil && r.leadership.Load().Leading && !r.restoring.Load() && (metaRecovered || r.descriptor.Load().WasRecovered()) {
 			ids = append(ids, k.Lease)
 		}
 	}

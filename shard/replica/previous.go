@@ -26,6 +26,7 @@ import (
 //   - A part that was published later. Its decision has a larger revision than the write. So the write is
 //     refused, as blocked or as stale, unless it precedes the part in the log.
 //   - A later leader. Its entries follow the write, or the write is never applied.
+//   - A restore. If it was published, the header says nothing. One that begins later ends above the write's revision.
 //
 // recentKeys stands in for the view where it has the key. So does what was read before the allocation (guard.go), if the
 // replica has published no entry since.
@@ -61,10 +62,11 @@ type previousValue struct {
 
 // previousRead is the state of an allocator's readPrevious.
 type previousRead struct {
-	byKey   []*write // the writes of single keys at the start of batch, by key, and then in the order of batch
-	unread  []*write // those that wait for previousReader
-	applied uint64   // the published index when readPrevious was called
-	parts   []*shard.Part
+	byKey     []*write // the writes of single keys at the start of batch, by key, and then in the order of batch
+	unread    []*write // those that wait for previousReader
+	applied   uint64   // the published index when readPrevious was called
+	parts     []*shard.Part
+	restoring bool
 }
 
 // reset keeps the buffer of a few writes, so that a replica with few does not allocate.
@@ -80,7 +82,7 @@ func (p *previousRead) reset() {
 // taken to write any key.
 func (a *revisionAllocator) readPrevious() {
 	published, _ := a.r.State()
-	a.applied, a.parts, a.unread = published.Applied, published.Parts, nil
+	a.applied, a.parts, a.restoring, a.unread = published.Applied, published.Parts, published.Restoring(), nil
 	singles := a.batch
 	if other := slices.IndexFunc(singles, func(w *write) bool { return w.key == nil }); other >= 0 {
 		singles = singles[:other]
@@ -195,7 +197,7 @@ func (w *write) learn(row shard.Row, applied uint64) {
 func (a *revisionAllocator) setPrevious() {
 	for i, w := range a.byKey {
 		switch {
-		case !w.previous.known:
+		case !w.previous.known || a.restoring:
 		case a.followsSameKey(i) && !(w.isGuarded() && planted.On(planted.GuardIgnoresEarlierWrite)):
 		case len(a.parts) > 0 && anyMayWrite(a.parts, w.key):
 		case w.isGuarded() && (!w.guard.holds || len(w.guard.then) > 1):

@@ -221,6 +221,9 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 	if rd.epochVersion != d.Epoch.Version || !beginsIn(c, d.Span) {
 		return shard.Result{}, rd.r.store.wrongShard(d.ID, rd.r, c)
 	}
+	if rd.r.restoring.Load() {
+		return shard.Result{}, shard.ErrRestoring
+	}
 	at, err := rd.revision()
 	if err != nil {
 		return shard.Result{}, err

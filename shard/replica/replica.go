@@ -41,6 +41,7 @@ type Replica struct {
 	recent       keyCache
 	lastRevision atomic.Uint64 // of the published state, like gcThreshold and parts
 	gcThreshold  atomic.Uint64
+	restoring    atomic.Bool                   // of the published state; changes during a write of seq (restore.go)
 	parts        atomic.Pointer[[]*shard.Part] // nil if there are none
 
 	publishedMu sync.Mutex

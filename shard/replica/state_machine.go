@@ -36,7 +36,11 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if x := m.source.Load(); x != nil {
 		x.applying(machine.KindOf(op))
 	}
+	restoring := m.machine.State().Restoring()
 	res, err := m.machine.Apply(b, position, op)
+	if m.machine.State().Restoring() != restoring {
+		m.restoreChanged()
+	}
 	if detail, ok := res.Detail.(*shard.Result); ok {
 		m.boundResult(&res, detail)
 	}
@@ -223,6 +227,7 @@ func (r *Replica) publish() {
 	r.publishedMu.Unlock()
 	r.publishParts(s.Parts)
 	r.resolver.statePublished(&before, s)
+	r.restoring.Store(s.Restoring())
 	r.gcThreshold.Store(uint64(s.GCThreshold))
 	r.lastRevision.Store(uint64(s.LastRevision))
 	r.store.learnRevision(s.LastRevision)

@@ -113,7 +113,7 @@ func errorKind(err error) int {
 		{shard.ErrFutureRevision, errorRevision}, {shard.ErrCompacted, errorRevision},
 		{shard.ErrSpansShards, errorInvalid}, {shard.ErrNoRevision, errorUnavailable},
 		{shard.ErrLeaseExists, errorInvalid}, {shard.ErrTooManyLeases, errorBusy},
-		{shard.ErrRangeTooWide, errorInvalid},
+		{shard.ErrRangeTooWide, errorInvalid}, {shard.ErrRestoring, errorUnavailable},
 	} {
 		if errors.Is(err, k.err) {
 			return k.kind

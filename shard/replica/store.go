@@ -31,12 +31,13 @@ type Store struct {
 	transactions  transactions
 	feeds         *feed.Hub
 
-	fullNodes   atomic.Pointer[[]shard.NodeID] // nil if no disk is full
-	readBudget  budget
-	writeBudget budget
-	readPool    sync.Pool
-	pagePool    sync.Pool // *storage.PageMemory
-	writePool   sync.Pool
+	fullNodes     atomic.Pointer[[]shard.NodeID] // nil if no disk is full
+	readBudget    budget
+	writeBudget   budget
+	restoreBudget budget // of rows, in place of writeBudget
+	readPool      sync.Pool
+	pagePool      sync.Pool // *storage.PageMemory
+	writePool     sync.Pool
 
 	openView func() view
 
@@ -55,6 +56,7 @@ func NewStore(cfg Config) *Store {
 	s.pagePool.New = func() any { return new(storage.PageMemory) }
 	s.writePool.New = newWrite
 	s.reads.init(s)
+	s.restoreBudget = budget{countMax: cfg.WritesMax, bytesMax: restoreBytesMax}
 	s.rows.init(int(cfg.RowCacheBytes))
 	s.countBuilder.init(s)
 	s.previous.init(s)

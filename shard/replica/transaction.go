@@ -308,12 +308,13 @@ func (t *transaction) isLost() bool {
 		slices.ContainsFunc(t.answers, func(a shareAnswer) bool { return a.known && a.err == nil && !a.result.Held })
 }
 
-// isFinal reports whether the refusal of a share is one of the whole batch, also if it is repeated.
+// isFinal reports whether the refusal of a share is one of the whole batch, also if it is repeated at once.
 func isFinal(err error) bool {
 	var invalid *shard.InvalidError
 	var full *shard.DiskFullError
 	var lost *shard.OutcomeLostError
-	return errors.As(err, &invalid) || errors.As(err, &full) || errors.As(err, &lost) || errors.Is(err, shard.ErrCompacted) || errors.Is(err, shard.ErrRangeTooWide)
+	return errors.As(err, &invalid) || errors.As(err, &full) || errors.As(err, &lost) || errors.Is(err, shard.ErrCompacted) || errors.Is(err, shard.ErrRangeTooWide) ||
+		errors.Is(err, shard.ErrRestoring)
 }
 
 // decide makes the write the decision. It waits for a revision like any other.

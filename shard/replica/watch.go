@@ -229,13 +229,15 @@ func (x *feedSource) publish() {
 	x.withoutParts.Store(len(s.Parts) == 0 || planted.On(planted.SettledInSpiteOfParts))
 }
 
-// endIfOver ends the feed if the replica has another term or span, and reports whether it did.
+// endIfOver ends the feed if the replica has another term or span or is restoring, and reports whether it did.
 func (x *feedSource) endIfOver() bool {
 	switch r, l, d := x.r, x.r.leadership.Load(), x.r.descriptor.Load(); {
 	case !l.Leading || l.Term != x.target.Term:
 		x.end(r.notLeader())
 	case d.Epoch.Version != x.target.EpochVersion && !planted.On(planted.ClosedAfterSplit):
 		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
+	case r.restoring.Load():
+		x.end(shard.ErrRestoring)
 	default:
 		return false
 	}

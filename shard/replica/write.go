@@ -96,7 +96,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 // acceptWrite takes the budget for a request, counts it, and returns its write. It returns nil if the budget is used up.
 func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, reply func(shard.Response)) *write {
 	bytes := budgetBytes(q, c)
-	if bytes > 0 && !s.writeBudget.take(bytes) {
+	if bytes > 0 && !s.budgetOf(c.Kind).take(bytes) {
 		return nil
 	}
 	s.stats.write(c)
@@ -111,6 +111,13 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	w.moveTo(writeArrived, s.slow.now())
 	w.proposal.Cancelled.Store(false)
 	return w
+}
+
+func (s *Store) budgetOf(kind shard.Kind) *budget {
+	if kind == shard.KindRestore {
+		return &s.restoreBudget
+	}
+	return &s.writeBudget
 }
 
 // moveTo sets a state that slowRequests shows.
@@ -316,7 +323,7 @@ func (w *write) finish(p shard.Response) {
 		stage{"revision", at[writeAllocating]}, stage{"quorum", at[writeProposed]}, stage{"apply", at[writeApplied]})
 	w.reply(p)
 	if w.budgetBytes > 0 {
-		s.writeBudget.release(w.budgetBytes)
+		s.budgetOf(kind).release(w.budgetBytes)
 	}
 	w.writeAttempt = writeAttempt{}
 	w.proposal.Header, w.proposal.Body = nil, nil

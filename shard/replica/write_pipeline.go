@@ -37,7 +37,8 @@ package replica
 //	    v
 //	write.finish                        also from every other state, with an error or the result of the read
 //
-// Writes to the system keyspace, and those that begin or end a part, take no revision. They skip writeWaiting and writeAllocating.
+// Writes to the system keyspace, those of a restore, and those that begin or end a part, take no revision. They skip writeWaiting
+// and writeAllocating.
 
 // writeState says where a write is. Only the step that holds the write changes it, before it passes the write on.
 type writeState uint8

@@ -116,6 +116,8 @@ func AccessedKeys(c *shard.Command, resume []byte) (start, end []byte) {
 		return c.Start, c.End
 	case shard.KindBatch, shard.KindPrepare, shard.KindEvaluate:
 		return batchKeys(c)
+	case shard.KindRestore:
+		return c.RoutingKey(), nil
 	}
 	return c.Key, nil
 }

@@ -86,6 +86,7 @@ func (v *clusterView) merge() []*pb.ShardInfo {
 			s.Revision = max(s.Revision, r.Revision)
 			if r.Leading && r.Term > s.Term {
 				s.Term, s.LeaderNode, s.Lease, s.Keys, s.Bytes = r.Term, r.Node, r.Lease, r.Keys, r.Bytes
+				s.Restoring = r.Restoring
 			}
 		}
 	}
