@@ -19,6 +19,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
+		Log:        s.log,
 		Gate:       s.engine.Gate(),
 		MetaLeader: s.node.MetaLeader,
 		Stopping:   s.signals.ending,

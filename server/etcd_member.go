@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -78,3 +80,15 @@ func (m etcdMember) StoreBytes() int64 { return m.engine.Stats().DiskBytes }
 func (m etcdMember) StoreDir() string { return m.cfg.Store }
 
 func (m etcdMember) CanSpareDisk(bytes uint64) bool { return m.node.CanSpareDisk(bytes) }
+
+func (m etcdMember) ClusterSize(ctx context.Context) (keys, bytes uint64, err error) {
+	list, err := m.admin.ListShards(ctx, &pb.ListShardsRequest{})
+	for _, s := range list.GetShards() {
+		if shard.ID(s.GetDescriptor_().GetId()) != shard.MetaID {
+			keys, bytes = keys+s.Keys, bytes+s.Bytes
+		}
+	}
+	return keys, bytes, err
+}
+
+func (m etcdMember) Retention() time.Duration { return m.node.Store().Retention() }

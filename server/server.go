@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
@@ -103,6 +104,7 @@ type server struct {
 	peers     *peerClient
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
+	admin     *admin.Service
 	etcd      *etcdapi.Server
 	control   *etcdapi.Control
 

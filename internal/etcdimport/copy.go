@@ -11,6 +11,7 @@ package etcdimport
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"fmt"
 	"iter"
 
@@ -21,7 +22,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/spool"
 )
 
-// plan has the writes of a copy. The rank of a put is its create revision, that of a delete 0.
+// plan has the writes of a copy. The key of a put is its create revision, that of a delete 0.
 type plan struct {
 	*spool.Spool
 	bytes int64
@@ -33,7 +34,7 @@ func (p *plan) add(kv *mvccpb.KeyValue) error {
 		return err
 	}
 	p.bytes += int64(len(data))
-	return p.Add(kv.CreateRevision, data)
+	return p.Add(binary.BigEndian.AppendUint64(nil, uint64(kv.CreateRevision)), data)
 }
 
 func (m *importer) copy(ctx context.Context) error {
@@ -144,17 +145,21 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 func (m *importer) writePlan(ctx context.Context, p *plan) error {
 	m.batch = batch{}
 	var done int64
-	err := p.Drain(func(created int64, data []byte) error {
+	err := p.Visit(func(r *spool.Record) error {
+		data, err := r.Data()
+		if err != nil {
+			return err
+		}
 		kv := &mvccpb.KeyValue{}
 		if err := proto.Unmarshal(data, kv); err != nil {
 			return err
 		}
 		done += int64(len(data))
 		m.Progress(Progress{Writing, done, p.bytes})
-		if created == 0 {
+		if kv.CreateRevision == 0 {
 			return m.add(ctx, group{{op: client.DeleteOp(kv.Key)}})
 		}
-		return m.add(ctx, group{putOf(kv, created > m.result.SourceRevision)})
+		return m.add(ctx, group{putOf(kv, kv.CreateRevision > m.result.SourceRevision)})
 	})
 	if err != nil {
 		return err

@@ -26,12 +26,7 @@ func FromSnapshot(ctx context.Context, cfg Config, path string) (Result, error) 
 type snapshot struct{ *etcdsnapshot.Reader }
 
 func (s snapshot) keys(ctx context.Context, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
-	return s.Revision, s.Keys(func(kv *mvccpb.KeyValue) error {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		return visit(kv, 0)
-	})
+	return s.Revision, s.Keys(ctx, func(kv *mvccpb.KeyValue) error { return visit(kv, 0) })
 }
 
 func (s snapshot) leaseIDs(context.Context) ([]int64, error) {

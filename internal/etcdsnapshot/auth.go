@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"fmt"
+	"slices"
 
-	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"google.golang.org/protobuf/proto"
 )
@@ -21,21 +20,22 @@ type Auth struct {
 
 // Auth reads the users and roles. The caller owns them.
 func (r *Reader) Auth() (a Auth, err error) {
-	err = guarded(func() error {
-		return r.db.View(func(tx *bbolt.Tx) (err error) {
-			if state := tx.Bucket(authBucket); state != nil {
-				a.Enabled = bytes.Equal(state.Get(authEnabledKey), authEnabled)
-				if revision := state.Get(authRevisionKey); len(revision) == 8 {
-					a.Revision = binary.BigEndian.Uint64(revision)
-				}
-			}
-			if a.Users, err = readNamed[authpb.User](tx.Bucket(userBucket), "user"); err != nil {
-				return err
-			}
-			a.Roles, err = readNamed[authpb.Role](tx.Bucket(roleBucket), "role")
-			return err
-		})
+	err = r.db.walk(r.buckets[authBucket], func(state record) error {
+		switch {
+		case string(state.key) == authEnabledKey:
+			a.Enabled = string(state.value) == authEnabled
+		case string(state.key) == authRevisionKey && len(state.value) == 8:
+			a.Revision = binary.BigEndian.Uint64(state.value)
+		}
+		return nil
 	})
+	if err != nil {
+		return a, err
+	}
+	if a.Users, err = readNamed[authpb.User](r.db, r.buckets[userBucket], "user"); err != nil {
+		return a, err
+	}
+	a.Roles, err = readNamed[authpb.Role](r.db, r.buckets[roleBucket], "role")
 	return a, err
 }
 
@@ -49,16 +49,13 @@ type named interface {
 func readNamed[T any, P interface {
 	*T
 	named
-}](b *bbolt.Bucket, what string) (all []P, err error) {
-	if b == nil {
-		return nil, nil
-	}
-	err = b.ForEach(func(name, value []byte) error {
-		record := P(new(T))
-		if proto.Unmarshal(value, record) != nil || !bytes.Equal(record.GetName(), name) {
-			return fmt.Errorf("%w: the record of the %s %.64q is malformed", ErrDamaged, what, name)
+}](db *database, bucket *tree, what string) (all []P, err error) {
+	err = db.walk(bucket, func(r record) error {
+		decoded := P(new(T))
+		if proto.Unmarshal(r.value, decoded) != nil || !bytes.Equal(decoded.GetName(), r.key) {
+			return damaged("the record of the %s %.64q is malformed", what, r.key)
 		}
-		all = append(all, record)
+		all = append(all, decoded)
 		return nil
 	})
 	return all, err
@@ -67,28 +64,26 @@ func readNamed[T any, P interface {
 // SetAuth sets the users and roles, which the Writer keeps. Without the call there are none, and authentication is off.
 func (w *Writer) SetAuth(a Auth) { w.auth = a }
 
-func (w *Writer) writeAuth(ctx context.Context) error {
+func (w *Writer) fillAuth(_ context.Context, t *treeWriter) error {
 	if w.auth.Enabled {
-		if err := w.put(ctx, authBucket, authEnabledKey, authEnabled); err != nil {
+		if err := t.put([]byte(authEnabledKey), []byte(authEnabled)); err != nil {
 			return err
 		}
 	}
-	if w.auth.Revision > 0 {
-		if err := w.put(ctx, authBucket, authRevisionKey, binary.BigEndian.AppendUint64(nil, w.auth.Revision)); err != nil {
-			return err
-		}
+	if w.auth.Revision == 0 {
+		return nil
 	}
-	if err := writeNamed(ctx, w, userBucket, w.auth.Users); err != nil {
-		return err
-	}
-	return writeNamed(ctx, w, roleBucket, w.auth.Roles)
+	return t.put([]byte(authRevisionKey), binary.BigEndian.AppendUint64(nil, w.auth.Revision))
 }
 
-func writeNamed[P named](ctx context.Context, w *Writer, bucket []byte, records []P) error {
-	for _, record := range records {
-		value, err := proto.Marshal(record)
+func (w *Writer) fillUsers(_ context.Context, t *treeWriter) error { return putNamed(t, w.auth.Users) }
+func (w *Writer) fillRoles(_ context.Context, t *treeWriter) error { return putNamed(t, w.auth.Roles) }
+
+func putNamed[P named](t *treeWriter, records []P) error {
+	for _, r := range slices.SortedFunc(slices.Values(records), func(a, b P) int { return bytes.Compare(a.GetName(), b.GetName()) }) {
+		value, err := proto.Marshal(r)
 		if err == nil {
-			err = w.put(ctx, bucket, record.GetName(), value)
+			err = t.put(r.GetName(), value)
 		}
 		if err != nil {
 			return err

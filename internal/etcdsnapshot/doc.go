@@ -13,4 +13,9 @@
 //
 // Numbers outside messages have 8 bytes, big-endian. The index tells the records of one revision apart. The revision of the store is
 // the highest of all that the file names.
+//
+//	format.go, auth.go             etcd's records
+//	pages.go                       bbolt's pages
+//	write.go, pages_write.go       sort the records in a spool, and stream the database from there
+//	read.go, pages_read.go         walk the buckets, and sort the places of the records by key
 package etcdsnapshot

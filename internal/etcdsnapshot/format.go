@@ -7,28 +7,30 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-var (
-	keyBucket   = []byte("key")
-	leaseBucket = []byte("lease")
-	metaBucket  = []byte("meta")
-	authBucket  = []byte("auth")
-	userBucket  = []byte("authUsers")
-	roleBucket  = []byte("authRoles")
+const (
+	keyBucket   = "key"
+	leaseBucket = "lease"
+	metaBucket  = "meta"
+	authBucket  = "auth"
+	userBucket  = "authUsers"
+	roleBucket  = "authRoles"
 
-	authEnabledKey  = []byte("authEnabled")
-	authEnabled     = []byte{1}
-	authRevisionKey = []byte("authRevision")
+	authEnabledKey  = "authEnabled"
+	authEnabled     = "\x01"
+	authRevisionKey = "authRevision"
 
-	compactionKeys = [][]byte{[]byte("finishedCompactRev"), []byte("scheduledCompactRev")}
+	tombstoneMark = 't'
 )
 
-func encodeRevision(revision, index int64) []byte {
-	b := binary.BigEndian.AppendUint64(make([]byte, 0, 17), uint64(revision))
+var compactionKeys = []string{"finishedCompactRev", "scheduledCompactRev"}
+
+func appendRevision(b []byte, revision, index int64) []byte {
+	b = binary.BigEndian.AppendUint64(b, uint64(revision))
 	return binary.BigEndian.AppendUint64(append(b, '_'), uint64(index))
 }
 
 func decodeRevision(b []byte) (revision int64, tombstone bool, err error) {
-	tombstone = len(b) == 18 && b[17] == 't'
+	tombstone = len(b) == 18 && b[17] == tombstoneMark
 	if len(b) != 17 && !tombstone || b[8] != '_' || b[0] >= 0x80 {
 		return 0, false, fmt.Errorf("%w: %.32x is not a revision", ErrDamaged, b)
 	}

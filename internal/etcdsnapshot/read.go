@@ -1,34 +1,33 @@
 package etcdsnapshot
 
-// Invariant: bbolt sees a file only after its checksum has matched. bbolt trusts its pages, and the checksum does not cover damage
-// that etcd's own disk has done. So its panics and memory faults become errors, too.
-
 import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"runtime/debug"
-	"time"
+	"slices"
 
-	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/internal/spool"
 )
 
 // ErrDamaged is wrapped by all errors about the content of a file. Use another one.
 var ErrDamaged = errors.New("not an intact file of `etcdctl snapshot save`")
 
-// Reader reads a snapshot. It is not safe for concurrent use.
+// Reader reads a snapshot. It holds the leases in memory, and no keys. It is not safe for concurrent use.
 type Reader struct {
 	Revision int64           // of the store
 	Leases   map[int64]int64 // the time to live in seconds, by ID
 
-	file *os.File
-	db   *bbolt.DB
+	file    *os.File
+	db      *database
+	buckets map[string]*tree
 }
 
 // Open verifies the checksum of a file, and opens it. It never changes the file. The caller closes the Reader.
@@ -42,17 +41,11 @@ func Open(ctx context.Context, path string) (*Reader, error) {
 
 // OpenFile is Open for a file that needs no name. The Reader closes the file, and so does a failure.
 func OpenFile(ctx context.Context, f *os.File) (*Reader, error) {
-	r := &Reader{Revision: 1, Leases: map[int64]int64{}, file: f}
-	err := guarded(func() (err error) {
-		if err := verifyChecksum(ctx, f); err != nil {
-			return err
-		}
-		options := &bbolt.Options{ReadOnly: true, Timeout: time.Second, OpenFile: func(string, int, os.FileMode) (*os.File, error) { return f, nil }}
-		if r.db, err = bbolt.Open(f.Name(), 0, options); err != nil {
-			return fmt.Errorf("%w: %w", ErrDamaged, err)
-		}
-		return r.db.View(r.readSummary)
-	})
+	r := &Reader{file: f}
+	size, err := r.verifyChecksum(ctx)
+	if err == nil {
+		err = r.readSummary(f, size)
+	}
 	if err != nil {
 		r.Close()
 		return nil, err
@@ -61,112 +54,164 @@ func OpenFile(ctx context.Context, f *os.File) (*Reader, error) {
 }
 
 // Close closes the file.
-func (r *Reader) Close() {
-	if r.db != nil {
-		_ = r.db.Close()
-	}
-	_ = r.file.Close() // bbolt may have closed it
-}
+func (r *Reader) Close() { _ = r.file.Close() }
 
-func verifyChecksum(ctx context.Context, f *os.File) error {
-	info, err := f.Stat()
+// verifyChecksum returns the size of the database.
+func (r *Reader) verifyChecksum(ctx context.Context) (int64, error) {
+	info, err := r.file.Stat()
 	if err != nil {
-		return err
+		return 0, err
 	}
 	const sectorBytes, chunkBytes = 512, 16 << 20
-	left := info.Size() - sha256.Size
-	if left <= 0 || left%sectorBytes != 0 {
-		return fmt.Errorf("%w: it has no checksum at its end; it may be cut off, or copied from etcd's data directory", ErrDamaged)
+	size := info.Size() - sha256.Size
+	if size <= 0 || size%sectorBytes != 0 {
+		return 0, damaged("it has no checksum at its end; it may be cut off, or copied from etcd's data directory")
 	}
-	sum, content := sha256.New(), io.NewSectionReader(f, 0, info.Size())
-	for ; left > 0; left -= chunkBytes {
+	sum, content := sha256.New(), io.NewSectionReader(r.file, 0, info.Size())
+	for left := size; left > 0; left -= chunkBytes {
 		if err := ctx.Err(); err != nil {
-			return err
+			return 0, err
 		}
 		if _, err := io.CopyN(sum, content, min(left, chunkBytes)); err != nil {
-			return err
+			return 0, err
 		}
 	}
 	stored := make([]byte, sha256.Size)
 	if _, err := io.ReadFull(content, stored); err != nil {
-		return err
+		return 0, err
 	}
 	if !bytes.Equal(stored, sum.Sum(nil)) {
-		return fmt.Errorf("%w: its checksum does not match", ErrDamaged)
+		return 0, damaged("its checksum does not match")
 	}
-	return nil
+	return size, nil
 }
 
-// guarded calls read, and returns a panic as ErrDamaged.
-func guarded(read func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("%w: %v", ErrDamaged, p)
-		}
-	}()
-	return read()
-}
-
-func (r *Reader) readSummary(tx *bbolt.Tx) error {
-	keys, leases, meta := tx.Bucket(keyBucket), tx.Bucket(leaseBucket), tx.Bucket(metaBucket)
-	if keys == nil || leases == nil || meta == nil {
-		return fmt.Errorf("%w: etcd's buckets are missing", ErrDamaged)
+func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
+	if r.db, err = openDatabase(database, size); err != nil {
+		return err
 	}
-	last, _ := keys.Cursor().Last()
-	for _, encoded := range [][]byte{last, meta.Get(compactionKeys[0]), meta.Get(compactionKeys[1])} {
-		if encoded == nil {
-			continue
-		}
-		revision, _, err := decodeRevision(encoded)
-		if err != nil {
-			return err
-		}
-		r.Revision = max(r.Revision, revision)
+	if r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket); err != nil {
+		return err
 	}
-	return leases.ForEach(func(_, value []byte) error {
-		id, ttl, err := decodeLease(value)
+	if r.buckets[keyBucket] == nil || r.buckets[leaseBucket] == nil || r.buckets[metaBucket] == nil {
+		return damaged("etcd's buckets are missing")
+	}
+	if err := r.readRevision(); err != nil {
+		return err
+	}
+	r.Leases = map[int64]int64{}
+	return r.db.walk(r.buckets[leaseBucket], func(lease record) error {
+		id, ttl, err := decodeLease(lease.value)
 		r.Leases[id] = ttl
 		return err
 	})
 }
 
-// Keys passes each key that has a value at the Revision to visit, which owns it. The last written comes first. Keys stops at the
-// first error and returns it. It holds the names of all keys in memory, as etcd does.
-func (r *Reader) Keys(visit func(*mvccpb.KeyValue) error) error {
-	return guarded(func() error {
-		return r.db.View(func(tx *bbolt.Tx) error { return visitNewest(tx.Bucket(keyBucket).Cursor(), visit) })
+func (r *Reader) readRevision() error {
+	r.Revision = 1
+	raise := func(encoded []byte) error {
+		revision, _, err := decodeRevision(encoded)
+		r.Revision = max(r.Revision, revision)
+		return err
+	}
+	last, err := r.db.lastKey(r.buckets[keyBucket])
+	if err == nil && last != nil {
+		err = raise(last)
+	}
+	if err != nil {
+		return err
+	}
+	return r.db.walk(r.buckets[metaBucket], func(m record) error {
+		if !slices.Contains(compactionKeys, string(m.key)) {
+			return nil
+		}
+		return raise(m.value)
 	})
 }
 
-func visitNewest(c *bbolt.Cursor, visit func(*mvccpb.KeyValue) error) error {
-	seen := map[string]bool{}
-	var later []byte
-	for key, value := c.Last(); key != nil; key, value = c.Prev() {
-		revision, tombstone, err := decodeRevision(key)
+// Keys passes each key that has a value at the Revision to visit, which owns it. They come in order, as far as their first
+// 65,000 bytes tell. Keys stops at the first error and returns it. It sorts the keys, without their values, in a temporary file in
+// os.TempDir.
+func (r *Reader) Keys(ctx context.Context, visit func(*mvccpb.KeyValue) error) error {
+	index, err := spool.New("", nil)
+	if err != nil {
+		return fmt.Errorf("a temporary file (TMPDIR): %w", err)
+	}
+	defer index.Close()
+	if err := r.indexWrites(ctx, index); err != nil {
+		return err
+	}
+	var key, place, value []byte // of the last write so far
+	visitLast := func() error {
+		if len(place) == 0 {
+			return nil
+		}
+		length := int(binary.BigEndian.Uint32(place[8:]))
+		value = slices.Grow(value[:0], length)[:length]
+		if _, err := r.db.file.ReadAt(value, int64(binary.BigEndian.Uint64(place))); err != nil {
+			return err
+		}
+		kv := &mvccpb.KeyValue{}
+		if proto.Unmarshal(value, kv) != nil {
+			return damaged("it has changed while it was read")
+		}
+		return visit(kv)
+	}
+	err = index.Visit(func(write *spool.Record) error {
+		if !bytes.Equal(write.Key, key) {
+			if err := visitLast(); err != nil {
+				return err
+			}
+		}
+		data, err := write.Data()
 		if err != nil {
 			return err
 		}
-		if later != nil && bytes.Compare(key, later) >= 0 {
-			return fmt.Errorf("%w: revision %d is out of order", ErrDamaged, revision)
-		}
-		later = key
-		if len(value) == 0 { // left by `etcdutl snapshot restore --bump-revision`
-			continue
-		}
-		kv := &mvccpb.KeyValue{}
-		err = proto.Unmarshal(value, kv)
-		if err != nil || len(kv.Key) == 0 || !tombstone && (kv.ModRevision != revision || kv.CreateRevision <= 0) {
-			return fmt.Errorf("%w: a record of revision %d is malformed", ErrDamaged, revision)
-		}
-		shadowed := seen[string(kv.Key)]
-		seen[string(kv.Key)] = true
-		if shadowed || tombstone {
-			continue
-		}
-		if err := visit(kv); err != nil {
+		key, place = append(key[:0], write.Key...), append(place[:0], data...)
+		return ctx.Err()
+	})
+	if err != nil {
+		return err
+	}
+	return visitLast()
+}
+
+// indexWrites adds each write to index, in order of revision. Its data is the offset and length of a put in the file, and empty for
+// a delete.
+func (r *Reader) indexWrites(ctx context.Context, index *spool.Spool) error {
+	var earlier, place []byte
+	kv := &mvccpb.KeyValue{}
+	return r.db.walk(r.buckets[keyBucket], func(write record) error {
+		revision, tombstone, err := decodeRevision(write.key)
+		if err != nil {
 			return err
 		}
+		if bytes.Compare(write.key, earlier) <= 0 {
+			return damaged("revision %d is out of order", revision)
+		}
+		earlier = append(earlier[:0], write.key...)
+		if len(write.value) == 0 { // left by `etcdutl snapshot restore --bump-revision`
+			return nil
+		}
+		err = proto.Unmarshal(write.value, kv)
+		if err != nil || len(kv.Key) == 0 || !tombstone && (kv.ModRevision != revision || kv.CreateRevision <= 0) {
+			return damaged("a record of revision %d is malformed", revision)
+		}
+		if place = place[:0]; !tombstone {
+			place = binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(place, uint64(write.offset)), uint32(len(write.value)))
+		}
+		if err := index.Add(sortKey(kv.Key), place); err != nil {
+			return fmt.Errorf("a temporary file (TMPDIR): %w", err)
+		}
+		return ctx.Err()
+	})
+}
+
+// sortKey returns the key, or for one that is too long for a spool, its start and its hash.
+func sortKey(key []byte) []byte {
+	if len(key) < spool.KeyBytesMax {
+		return key
 	}
-	return nil
+	sum := sha256.Sum256(key)
+	return slices.Concat(key[:spool.KeyBytesMax-len(sum)], sum[:])
 }

@@ -4,194 +4,182 @@ package etcdsnapshot
 //
 //   - The file is compacted at its revision. So etcd goes on from there, also if the last write was a delete.
 //   - Every lease that a key names is in the file. Otherwise etcd would keep the key forever.
-//   - Records are sorted first, and only appended to their bucket. A transaction of bbolt holds all pages that it changes in
-//     memory, and random inserts would change any number of large ones.
+//   - A record is on the disk once, in a spool, where it is smaller than in the database. The database is never on the disk.
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"io"
-	"os"
 
-	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/spool"
 )
 
-const (
-	transactionBytes = 4 << 20
-	recordOverhead   = 128 // bytes that bbolt needs for a record in memory
-	// endedLeaseTTL is the time to live, in seconds, of a lease that a key names and that was not added.
-	endedLeaseTTL = 1
-)
+// endedLeaseTTL is the time to live, in seconds, of a lease that a key names and that was not added.
+const endedLeaseTTL = 1
 
-// emptyBuckets are those that etcd and etcdutl expect besides.
-var emptyBuckets = []string{"alarm", "cluster", "members", "members_removed"}
-
-// Writer builds a snapshot in temporary files without names. They take two to three times the size of the data. Its memory does
-// not grow with the data. It is not safe for concurrent use. After an error only Close may be called.
+// Writer builds a snapshot. Its temporary files have no names, and are smaller than the snapshot. It is not safe for concurrent use.
+// After an error only Close may be called.
 type Writer struct {
-	keys, leases *spool.Spool
-	auth         Auth
-	file         *os.File
-	db           *bbolt.DB
-	tx           *bbolt.Tx
-	txBytes      int
-	checkSpace   func(bytes int) error
+	// The key of a write is its revision, followed by tombstoneMark if it is a delete. That of a lease is its ID. Its data is empty if a
+	// key has only named it.
+	writes, leases *spool.Spool
+	auth           Auth
+	revision       int64
+	meta           meta
+	key, value     []byte // buffers
 }
 
-// NewWriter returns a Writer whose files are on the disk of dir. checkSpace is called before they grow by about that many bytes.
+// NewWriter returns a Writer whose files are on the disk of dir. checkSpace is called before they grow by that many bytes.
 // Its error is returned by the method that wanted to write.
 func NewWriter(dir string, checkSpace func(bytes int) error) (*Writer, error) {
-	w := &Writer{checkSpace: checkSpace}
-	if err := w.open(dir); err != nil {
-		w.Close()
+	writes, err := spool.New(dir, checkSpace)
+	if err != nil {
 		return nil, err
 	}
-	return w, nil
-}
-
-func (w *Writer) open(dir string) (err error) {
-	if err = w.checkSpace(0); err != nil {
-		return err
-	}
-	if w.keys, err = spool.New(dir, w.checkSpace); err != nil {
-		return err
-	}
-	if w.leases, err = spool.New(dir, w.checkSpace); err != nil {
-		return err
-	}
-	if w.file, err = spool.TempFile(dir); err != nil {
-		return err
-	}
-	w.db, err = bbolt.Open(w.file.Name(), 0o600, &bbolt.Options{NoSync: true, NoGrowSync: true,
-		OpenFile: func(string, int, os.FileMode) (*os.File, error) { return w.file, nil }})
+	leases, err := spool.New(dir, checkSpace)
 	if err != nil {
-		return err
+		writes.Close()
+		return nil, err
 	}
-	w.tx, err = w.db.Begin(true)
-	return err
+	return &Writer{writes: writes, leases: leases}, nil
 }
 
 // Close gives the space of all files back.
 func (w *Writer) Close() {
-	for _, s := range []*spool.Spool{w.keys, w.leases} {
-		if s != nil {
-			s.Close()
-		}
-	}
-	if w.tx != nil {
-		_ = w.tx.Rollback()
-	}
-	if w.db != nil {
-		_ = w.db.Close() // and the file
-	}
+	w.writes.Close()
+	w.leases.Close()
 }
 
-// AddLease adds a lease with a time to live in seconds. All leases are added before the first key.
-func (w *Writer) AddLease(id, ttl int64) error {
-	return w.leases.Add(id, encodeLease(id, ttl))
+// AddLease adds a lease with a time to live in seconds. If it is added again, the last call counts.
+func (w *Writer) AddLease(id, ttl int64) error { return w.addLease(id, encodeLease(id, ttl)) }
+
+func (w *Writer) addLease(id int64, value []byte) error {
+	w.key = binary.BigEndian.AppendUint64(w.key[:0], uint64(id))
+	return w.leases.Add(w.key, value)
 }
 
-// AddKey adds a key. Each is added once, in any order. If its lease was not added, it expires soon after the restore.
+// AddKey adds a put, in any order. Of several writes of a key, the one of the highest revision counts. If the key's lease is never added,
+// it expires soon after the restore.
 func (w *Writer) AddKey(kv *mvccpb.KeyValue) error {
 	if kv.Lease != 0 {
-		if err := w.AddLease(kv.Lease, endedLeaseTTL); err != nil { // the first record of a lease counts
+		if err := w.addLease(kv.Lease, nil); err != nil {
 			return err
 		}
 	}
-	value, err := proto.Marshal(kv)
-	if err != nil {
+	w.key = binary.BigEndian.AppendUint64(w.key[:0], uint64(kv.ModRevision))
+	return w.addWrite(kv)
+}
+
+// AddDelete adds the delete of a key that is added with a lower revision.
+func (w *Writer) AddDelete(key []byte, revision int64) error {
+	w.key = append(binary.BigEndian.AppendUint64(w.key[:0], uint64(revision)), tombstoneMark)
+	return w.addWrite(&mvccpb.KeyValue{Key: key})
+}
+
+func (w *Writer) addWrite(kv *mvccpb.KeyValue) (err error) {
+	if w.value, err = (proto.MarshalOptions{}).MarshalAppend(w.value[:0], kv); err != nil {
 		return err
 	}
-	return w.keys.Add(kv.ModRevision, value)
+	return w.writes.Add(w.key, w.value)
 }
 
-// Finish completes the snapshot of a revision, and returns its database. That can be read until Close. A snapshot file consists
-// of the database and its SHA-256.
-func (w *Writer) Finish(ctx context.Context, revision int64) (*io.SectionReader, error) {
-	if err := w.writeMeta(revision); err != nil {
-		return nil, err
-	}
-	if err := w.writeAuth(ctx); err != nil {
-		return nil, err
-	}
-	if err := w.writeLeases(ctx); err != nil {
-		return nil, err
-	}
-	if err := w.writeKeys(ctx); err != nil {
-		return nil, err
-	}
-	if err := w.commit(ctx); err != nil {
-		return nil, err
-	}
-	return io.NewSectionReader(w.file, 0, w.tx.Size()), nil
+// Finish completes the snapshot of a revision, and returns the size of its database.
+func (w *Writer) Finish(ctx context.Context, revision int64) (bytes int64, err error) {
+	w.revision = revision
+	pages := &pageWriter{next: firstTreePage}
+	w.meta.root, err = w.writeBuckets(ctx, pages)
+	w.meta.pages = pages.next
+	return int64(pages.next) * pageBytes, err
 }
 
-// writeMeta names no storage version. etcd then takes the file for one of 3.5, and upgrades it.
-func (w *Writer) writeMeta(revision int64) error {
-	for _, name := range append([]string{string(keyBucket), string(leaseBucket), string(metaBucket), string(authBucket), string(userBucket), string(roleBucket)}, emptyBuckets...) {
-		if _, err := w.tx.CreateBucket([]byte(name)); err != nil {
-			return err
+// WriteDatabase writes the database of a finished snapshot, in many small pieces. A snapshot file consists of the database and its
+// SHA-256.
+func (w *Writer) WriteDatabase(ctx context.Context, out io.Writer) error {
+	pages := &pageWriter{out: out}
+	pages.writeHead(w.meta)
+	if _, err := w.writeBuckets(ctx, pages); err != nil {
+		return err
+	}
+	return pages.err
+}
+
+// writeBuckets returns the root page of the database.
+func (w *Writer) writeBuckets(ctx context.Context, pages *pageWriter) (uint64, error) {
+	empty := func(context.Context, *treeWriter) error { return nil } // etcd and etcdutl expect these buckets
+	buckets := []struct {
+		name string // in order
+		fill func(context.Context, *treeWriter) error
+	}{
+		{"alarm", empty}, {authBucket, w.fillAuth}, {roleBucket, w.fillRoles}, {userBucket, w.fillUsers}, {"cluster", empty},
+		{keyBucket, w.fillKeys}, {leaseBucket, w.fillLeases}, {"members", empty}, {"members_removed", empty}, {metaBucket, w.fillMeta},
+	}
+	root := &treeWriter{pages: pages, flags: bucketElement}
+	for _, b := range buckets {
+		t := &treeWriter{pages: pages}
+		if err := b.fill(ctx, t); err != nil {
+			return 0, err
+		}
+		if err := root.put([]byte(b.name), native.AppendUint64(native.AppendUint64(nil, t.finish()), 0)); err != nil {
+			return 0, err
 		}
 	}
+	return root.finish(), nil
+}
+
+// fillMeta names no storage version. etcd then takes the file for one of 3.5, and upgrades it.
+func (w *Writer) fillMeta(_ context.Context, t *treeWriter) error {
 	for _, key := range compactionKeys {
-		if err := w.tx.Bucket(metaBucket).Put(key, encodeRevision(revision, 0)); err != nil {
+		if err := t.put([]byte(key), appendRevision(nil, w.revision, 0)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (w *Writer) writeLeases(ctx context.Context) error {
-	defer w.leases.Close()
-	var last int64
-	return w.leases.Drain(func(id int64, value []byte) error {
-		if id == last {
-			return nil
-		}
-		last = id
-		return w.put(ctx, leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(id)), value)
-	})
-}
-
-func (w *Writer) writeKeys(ctx context.Context) error {
-	defer w.keys.Close()
+func (w *Writer) fillKeys(ctx context.Context, t *treeWriter) error {
+	var key []byte
 	var last, index int64
-	return w.keys.Drain(func(revision int64, value []byte) error {
+	return w.writes.Visit(func(r *spool.Record) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		revision := int64(binary.BigEndian.Uint64(r.Key))
 		if index++; revision != last {
 			last, index = revision, 0
 		}
-		return w.put(ctx, keyBucket, encodeRevision(revision, index), value)
+		key = append(appendRevision(key[:0], revision, index), r.Key[8:]...)
+		return t.putLazily(key, r.Length, r.Data)
 	})
 }
 
-func (w *Writer) put(ctx context.Context, bucket, key, value []byte) error {
-	b := w.tx.Bucket(bucket)
-	b.FillPercent = 1
-	if err := b.Put(key, value); err != nil {
+func (w *Writer) fillLeases(ctx context.Context, t *treeWriter) error {
+	var id, value []byte // of the lease whose records are being read
+	put := func() error {
+		if id == nil {
+			return nil
+		}
+		return t.put(id, value)
+	}
+	err := w.leases.Visit(func(r *spool.Record) error {
+		if !bytes.Equal(r.Key, id) {
+			if err := put(); err != nil {
+				return err
+			}
+			id, value = append(id[:0], r.Key...), encodeLease(int64(binary.BigEndian.Uint64(r.Key)), endedLeaseTTL)
+		}
+		if r.Length == 0 {
+			return ctx.Err()
+		}
+		data, err := r.Data()
+		value = append(value[:0], data...)
+		return err
+	})
+	if err != nil {
 		return err
 	}
-	if w.txBytes += recordOverhead + len(value); w.txBytes < transactionBytes {
-		return nil
-	}
-	return w.commit(ctx)
-}
-
-// commit commits the transaction and begins the next one.
-func (w *Writer) commit(ctx context.Context) (err error) {
-	if err = ctx.Err(); err != nil {
-		return err
-	}
-	if err = w.checkSpace(2 * w.txBytes); err != nil { // pages may be half empty
-		return err
-	}
-	if err = w.tx.Commit(); err != nil {
-		return err
-	}
-	w.txBytes = 0
-	w.tx, err = w.db.Begin(true)
-	return err
+	return put()
 }

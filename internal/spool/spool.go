@@ -2,8 +2,8 @@ package spool
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"os"
@@ -11,10 +11,13 @@ import (
 )
 
 const (
-	runBytes    = 8 << 20
-	headerBytes = 12 // of a record in the file: 8 bytes of rank, 4 of length
-	recordBytes = 32 // of a record in memory, without its data
+	runBytes    = 16 << 20
+	headerBytes = 6  // of a record in the file: 2 for the length of its key, 4 for that of its data
+	entryBytes  = 12 // of a record in memory, besides its key and data
 )
+
+// KeyBytesMax bounds the key of a record.
+const KeyBytesMax = 1<<16 - 1
 
 // TempFile returns an empty file without a name on the disk of dir; "" is os.TempDir. The caller closes it.
 func TempFile(dir string) (*os.File, error) {
@@ -28,24 +31,25 @@ func TempFile(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// Spool holds records, and returns them in order of rank. Those of one rank keep the order in which they were added. It is not
+// Spool holds records, and returns them in order of their keys. Those of one key keep the order in which they were added. It is not
 // safe for concurrent use. After an error only Close may be called.
 type Spool struct {
 	file       *os.File
-	fileBytes  int64
 	checkSpace func(bytes int) error
-	runs       runs
+	runs       []extent
 
-	pending      []record // the next run
-	pendingBytes int
+	// The next run.
+	arena   []byte
+	entries []entry
 }
 
-type record struct {
-	rank int64
-	data []byte
-}
+// extent is the place of a run in the file. Its keys are in [start, data), its data in [data, end).
+type extent struct{ start, data, end int64 }
 
-// New returns an empty Spool in a TempFile. checkSpace, unless it is nil, is called before the file grows by at most that many bytes.
+// entry is the place of a record in the arena. Its key is in [start, data), its data in [data, end).
+type entry struct{ start, data, end uint32 }
+
+// New returns an empty Spool in a TempFile. checkSpace, unless it is nil, is called before the file grows by that many bytes.
 // Its error is returned by the method that wanted to write.
 func New(dir string, checkSpace func(bytes int) error) (*Spool, error) {
 	f, err := TempFile(dir)
@@ -58,80 +62,47 @@ func New(dir string, checkSpace func(bytes int) error) (*Spool, error) {
 // Close gives the file's space back.
 func (s *Spool) Close() { _ = s.file.Close() }
 
-// Add adds a record of less than 4 GiB. It keeps data.
-func (s *Spool) Add(rank int64, data []byte) error {
-	s.pending = append(s.pending, record{rank, data})
-	if s.pendingBytes += recordBytes + len(data); s.pendingBytes < runBytes {
-		return nil
-	}
-	return s.writeRun()
-}
-
-func (s *Spool) writeRun() error {
-	if len(s.pending) == 0 {
-		return nil
-	}
-	if s.checkSpace != nil {
-		if err := s.checkSpace(s.pendingBytes); err != nil {
+// Add copies a record. Its key has at most KeyBytesMax bytes, and its data less than 2 GiB.
+func (s *Spool) Add(key, data []byte) error {
+	if len(s.arena)+len(key)+len(data)+entryBytes*len(s.entries) > runBytes {
+		if err := s.writeRun(); err != nil {
 			return err
 		}
 	}
-	slices.SortStableFunc(s.pending, func(a, b record) int { return cmp.Compare(a.rank, b.rank) })
-	start, w := s.fileBytes, bufio.NewWriterSize(s.file, 256<<10)
-	for _, r := range s.pending {
-		header := binary.BigEndian.AppendUint64(w.AvailableBuffer(), uint64(r.rank))
-		_, _ = w.Write(binary.BigEndian.AppendUint32(header, uint32(len(r.data)))) // Flush returns the error
-		_, _ = w.Write(r.data)
-		s.fileBytes += int64(headerBytes + len(r.data))
-	}
-	first := s.pending[0]
-	heap.Push(&s.runs, &run{rank: first.rank, offset: start + headerBytes, length: int64(len(first.data)), end: s.fileBytes})
-	s.pending, s.pendingBytes = nil, 0
-	return w.Flush()
-}
-
-// Drain removes all records and passes them to visit, which owns data. It stops at the first error and returns it.
-func (s *Spool) Drain(visit func(rank int64, data []byte) error) error {
-	if err := s.writeRun(); err != nil {
-		return err
-	}
-	for len(s.runs) > 0 {
-		r := s.runs[0]
-		b := make([]byte, min(r.length+headerBytes, r.end-r.offset))
-		if _, err := s.file.ReadAt(b, r.offset); err != nil {
-			return err
-		}
-		if err := visit(r.rank, b[:r.length:r.length]); err != nil {
-			return err
-		}
-		if next := b[r.length:]; len(next) > 0 {
-			r.offset += int64(len(b))
-			r.rank, r.length = int64(binary.BigEndian.Uint64(next)), int64(binary.BigEndian.Uint32(next[8:]))
-			heap.Fix(&s.runs, 0)
-		} else {
-			heap.Pop(&s.runs)
-		}
-	}
+	start := len(s.arena)
+	s.arena = append(append(s.arena, key...), data...)
+	s.entries = append(s.entries, entry{uint32(start), uint32(start + len(key)), uint32(len(s.arena))})
 	return nil
 }
 
-// run is what is left of a sorted part of the file.
-type run struct {
-	rank, offset, length int64 // of the next record's data
-	end                  int64
-}
-
-// runs implements heap.Interface.
-type runs []*run
-
-func (h runs) Len() int      { return len(h) }
-func (h runs) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h runs) Less(i, j int) bool {
-	return cmp.Or(cmp.Compare(h[i].rank, h[j].rank), cmp.Compare(h[i].offset, h[j].offset)) < 0
-}
-func (h *runs) Push(r any) { *h = append(*h, r.(*run)) }
-func (h *runs) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
+func (s *Spool) writeRun() error {
+	if len(s.entries) == 0 {
+		return nil
+	}
+	size := headerBytes*len(s.entries) + len(s.arena)
+	if s.checkSpace != nil {
+		if err := s.checkSpace(size); err != nil {
+			return err
+		}
+	}
+	slices.SortFunc(s.entries, func(a, b entry) int {
+		return cmp.Or(bytes.Compare(s.arena[a.start:a.data], s.arena[b.start:b.data]), cmp.Compare(a.start, b.start), cmp.Compare(a.end, b.end))
+	})
+	var run extent
+	if len(s.runs) > 0 {
+		run.start = s.runs[len(s.runs)-1].end
+	}
+	run.data, run.end = run.start, run.start+int64(size)
+	w := bufio.NewWriterSize(s.file, 256<<10) // Flush returns its errors
+	for _, e := range s.entries {
+		header := binary.BigEndian.AppendUint16(w.AvailableBuffer(), uint16(e.data-e.start))
+		_, _ = w.Write(binary.BigEndian.AppendUint32(header, e.end-e.data))
+		_, _ = w.Write(s.arena[e.start:e.data])
+		run.data += headerBytes + int64(e.data-e.start)
+	}
+	for _, e := range s.entries {
+		_, _ = w.Write(s.arena[e.data:e.end])
+	}
+	s.runs, s.arena, s.entries = append(s.runs, run), s.arena[:0], s.entries[:0]
+	return w.Flush()
 }

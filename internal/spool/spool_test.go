@@ -4,37 +4,54 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"os"
+	"strings"
 	"testing"
 )
 
 func TestSortsStablyOverRuns(t *testing.T) {
 	dir := t.TempDir()
-	s, err := New(dir, nil)
+	announced := 0
+	s, err := New(dir, func(bytes int) error { announced += bytes; return nil })
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	random := rand.New(rand.NewPCG(1, 2))
-	ranks := make([]int64, 6000)
-	for i := range ranks {
-		ranks[i] = random.Int64N(100)
-		if err := s.Add(ranks[i], binary.BigEndian.AppendUint32(make([]byte, i*2), uint32(i))); err != nil {
+	keys, lengths := make([]string, 6000), make([]int, 6000)
+	for i := range keys {
+		keys[i], lengths[i] = strings.Repeat("k", random.IntN(300)), 2*i+4
+		if i%1000 == 0 {
+			lengths[i] += bufferBytesMax
+		}
+		if err := s.Add([]byte(keys[i]), binary.BigEndian.AppendUint32(make([]byte, lengths[i]-4), uint32(i))); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if names, _ := os.ReadDir(dir); len(names) > 0 || len(s.runs) < 3 {
-		t.Fatalf("%d runs in the files %v", len(s.runs), names)
-	}
-	count, lastRank, last := 0, int64(-1), 0
-	err = s.Drain(func(rank int64, data []byte) error {
-		i := int(binary.BigEndian.Uint32(data[len(data)-4:]))
-		if rank != ranks[i] || len(data) != 2*i+4 || rank < lastRank || rank == lastRank && i <= last {
-			t.Fatalf("record %d of rank %d follows %d of rank %d", i, rank, last, lastRank)
+	for _, every := range []int{1, 7} { // the second pass skips most data
+		count, lastKey, last := 0, "", -1
+		err = s.Visit(func(r *Record) error {
+			if count++; count%every != 0 {
+				return nil
+			}
+			data, err := r.Data()
+			if err != nil {
+				return err
+			}
+			i, key := int(binary.BigEndian.Uint32(data[len(data)-4:])), string(r.Key)
+			if key != keys[i] || len(data) != lengths[i] || r.Length != lengths[i] || key < lastKey || key == lastKey && i <= last {
+				t.Fatalf("record %d with a key of %d bytes follows %d with one of %d", i, len(key), last, len(lastKey))
+			}
+			lastKey, last = key, i
+			return nil
+		})
+		if err != nil || count != len(keys) {
+			t.Errorf("%d records, %v", count, err)
 		}
-		count, lastRank, last = count+1, rank, i
-		return nil
-	})
-	if err != nil || count != len(ranks) {
-		t.Errorf("%d records, %v", count, err)
+	}
+	if names, _ := os.ReadDir(dir); len(names) > 0 || len(s.runs) < 3 {
+		t.Errorf("%d runs in the files %v", len(s.runs), names)
+	}
+	if info, err := s.file.Stat(); err != nil || info.Size() != int64(announced) {
+		t.Errorf("%d bytes were announced for %v, %v", announced, info, err)
 	}
 }

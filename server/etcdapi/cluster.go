@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -26,6 +27,10 @@ type Member interface {
 	StoreDir() string
 	// CanSpareDisk reports whether temporary files may take that many more bytes.
 	CanSpareDisk(bytes uint64) bool
+	// ClusterSize returns about how many keys the cluster has, and their bytes with those of their newest values.
+	ClusterSize(ctx context.Context) (keys, bytes uint64, err error)
+	// Retention returns how long a revision stays readable at present. It does not block.
+	Retention() time.Duration
 }
 
 // MemberURLs says where a node is reached.

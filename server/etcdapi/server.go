@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"encoding/binary"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -23,6 +24,7 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
+	Log     *slog.Logger // for the progress of snapshots
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client

@@ -1,66 +1,40 @@
 package etcdapi
 
-// Snapshot and HashKV read all keys of the cluster at one revision.
+// A snapshot is made in two steps. All keys are read into a temporary file (snapshot_read.go). Then the database is laid out from that
+// file while it is sent. Nothing can be sent earlier, because a database begins with its size.
 //
-// Invariants: a node serves one of each at a time, and others wait. A snapshot is given up before its files make the disk count as full.
+// Invariants: a node serves one snapshot at a time, and others wait. A snapshot is given up before its files make the disk count as full.
 
 import (
 	"context"
 	"crypto/sha256"
-	"hash/crc32"
-	"io"
+	"hash"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
-	"github.com/kiloraft/kiloraft/server/internal/await"
 )
 
 const (
 	snapshotChunkBytes = 256 << 10
 	// snapshotSendTimeout is how long a client may take for one chunk. Other snapshots wait meanwhile.
 	snapshotSendTimeout = time.Minute
+	// snapshotKeyBytes is about what a key takes in a snapshot besides itself and its value.
+	snapshotKeyBytes = 48
+	// sizeTimeout is how long a snapshot waits for the estimate of its size.
+	sizeTimeout = 5 * time.Second
 )
 
-var (
-	errSnapshotNoSpace = status.Error(codes.ResourceExhausted, "kiloraft: this node's disk has no room for a snapshot, which needs up to three times the size of all keys and values; free some space, or ask another node")
-	errSnapshotNotRead = status.Error(codes.DeadlineExceeded, "kiloraft: the client has stopped reading its snapshot")
-)
+var errSnapshotNotRead = status.Error(codes.DeadlineExceeded, "kiloraft: the client has stopped reading its snapshot")
 
-// HashKV hashes the keys as they are at a revision, without their history. So a compaction does not change the hash.
-func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*pb.HashKVResponse, error) {
-	if err := s.hashing.lock(ctx); err != nil {
-		return nil, err
-	}
-	defer s.hashing.unlock()
-	revisions, err := s.client.Revisions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	revision, err := revisionToRead(q.Revision, revisions)
-	if err != nil {
-		return nil, err
-	}
-	hash := crc32.New(crc32.MakeTable(crc32.Castagnoli))
-	var head []byte
-	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Revision: revision}) {
-		if err != nil {
-			return nil, err
-		}
-		head = codec.AppendUvarints(head[:0], uint64(len(kv.Key)), uint64(len(kv.Value)), uint64(kv.Revision), uint64(kv.CreateRevision), kv.Version, uint64(kv.Lease))
-		hash.Write(head)
-		hash.Write(kv.Key)
-		hash.Write(kv.Value)
-	}
-	return &pb.HashKVResponse{Header: s.header(revisions.Newest), Hash: hash.Sum32(), HashRevision: int64(revision), CompactRevision: int64(revisions.Compacted)}, nil
+func errSnapshotNoSpace(bytes uint64) error {
+	return status.Errorf(codes.ResourceExhausted, "kiloraft: this node's disk has no room for a snapshot of about %s; "+
+		"free some space, ask another node, or use `kiloraft backup run --once`", words.Size(bytes))
 }
 
 // Snapshot sends a file that etcd restores: the newest value of each key, the leases, and the users and roles.
@@ -71,88 +45,95 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenan
 		return err
 	}
 	defer s.snapshotting.unlock()
-	w, err := etcdsnapshot.NewWriter(s.cfg.Member.StoreDir(), func(bytes int) error {
-		if !s.cfg.Member.CanSpareDisk(uint64(bytes)) {
-			return errSnapshotNoSpace
-		}
-		return nil
-	})
+	progress := startSnapshotProgress(s.cfg.Log)
+	defer func() { progress.end(err) }()
+	estimate := s.estimateSnapshot(ctx)
+	w, err := s.newSnapshotWriter(estimate)
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	revision, err := s.fillSnapshot(ctx, w)
+	progress.begin("reading", estimate)
+	reader := &snapshotReader{client: s.client, policy: s.cfg.Policy, retention: s.cfg.Member.Retention, writer: w, progress: progress}
+	if err := reader.read(ctx); err != nil {
+		return err
+	}
+	size, err := w.Finish(ctx, int64(reader.revision))
 	if err != nil {
 		return err
 	}
-	database, err := w.Finish(ctx, int64(revision))
-	if err != nil {
-		return err
-	}
-	return sendSnapshot(stream, s.header(revision), database)
+	progress.begin("sending", uint64(size))
+	return sendSnapshot(stream, s.header(reader.revision), w, uint64(size), progress)
 }
 
-// fillSnapshot lists the leases after it has chosen the revision. So a lease that a key names is listed, unless it has ended.
-func (s *maintenanceService) fillSnapshot(ctx context.Context, w *etcdsnapshot.Writer) (client.Revision, error) {
-	revision, err := s.client.Revision(ctx)
+// estimateSnapshot returns about the size of a snapshot, or 0 if the shards do not tell in time.
+func (s *maintenanceService) estimateSnapshot(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, sizeTimeout)
+	defer cancel()
+	keys, bytes, err := s.cfg.Member.ClusterSize(ctx)
 	if err != nil {
-		return 0, err
+		return 0
 	}
-	view, err := await.Result(ctx, s.cfg.Policy.Read)
-	if err != nil {
-		return 0, err
+	// The estimates of the shards lag behind deletes, and may take overwrites for new keys. The count does neither.
+	if count, err := s.client.Count(ctx, nil, nil, 0); err == nil && keys > 0 {
+		keys, bytes = uint64(count), uint64(float64(bytes)*float64(count)/float64(keys))
 	}
-	w.SetAuth(toSnapshotAuth(view.Policy()))
-	for l, err := range s.client.Leases(ctx) {
-		if err == nil && !l.Ending {
-			err = w.AddLease(int64(l.ID), int64((l.TTL+time.Second-1)/time.Second))
-		}
-		if err != nil {
-			return 0, err
-		}
-	}
-	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Revision: revision}) {
-		if err == nil {
-			err = w.AddKey(toKeyValue(kv))
-		}
-		if err != nil {
-			return 0, err
-		}
-	}
-	return revision, nil
+	return bytes + keys*snapshotKeyBytes
 }
 
-// toSnapshotAuth leaves out the token key, with which a reader of the file could act as any user of the running cluster.
-func toSnapshotAuth(p *auth.Policy) etcdsnapshot.Auth {
-	a := etcdsnapshot.Auth{Enabled: p.Enabled, Revision: p.Revision + 1} // etcd counts from 1
-	for _, u := range p.Users {
-		a.Users = append(a.Users, &authpb.User{Name: []byte(u.Name), Password: u.PasswordHash, Roles: u.Roles, Options: &authpb.UserAddOptions{NoPassword: u.NoPassword}})
+// newSnapshotWriter fails at once if the disk has no room for the estimate. The writer fails when it has none for what is really there.
+func (s *maintenanceService) newSnapshotWriter(estimate uint64) (*etcdsnapshot.Writer, error) {
+	if !s.cfg.Member.CanSpareDisk(estimate) {
+		return nil, errSnapshotNoSpace(estimate)
 	}
-	for _, r := range p.Roles {
-		role := &authpb.Role{Name: []byte(r.Name)}
-		for _, permission := range r.Permissions {
-			role.KeyPermission = append(role.KeyPermission, permission.Proto())
+	var taken uint64
+	return etcdsnapshot.NewWriter(s.cfg.Member.StoreDir(), func(bytes int) error {
+		if taken += uint64(bytes); !s.cfg.Member.CanSpareDisk(uint64(bytes)) {
+			return errSnapshotNoSpace(max(estimate, taken))
 		}
-		a.Roles = append(a.Roles, role)
-	}
-	return a
+		return nil
+	})
 }
 
 // sendSnapshot sends a database in chunks, and then its checksum.
-func sendSnapshot(stream pb.Maintenance_SnapshotServer, header *pb.ResponseHeader, database *io.SectionReader) error {
+func sendSnapshot(stream pb.Maintenance_SnapshotServer, header *pb.ResponseHeader, w *etcdsnapshot.Writer, size uint64, progress *snapshotProgress) error {
 	stalled := time.AfterFunc(snapshotSendTimeout, func() { stream.Context().Value(callKey{}).(*call).cancel(errSnapshotNotRead) })
 	defer stalled.Stop()
-	sum := sha256.New()
-	for left := database.Size(); left > 0; stalled.Reset(snapshotSendTimeout) {
-		chunk := make([]byte, min(left, snapshotChunkBytes))
-		if _, err := io.ReadFull(database, chunk); err != nil {
-			return err
-		}
-		sum.Write(chunk)
-		left -= int64(len(chunk))
-		if err := stream.Send(&pb.SnapshotResponse{Header: header, RemainingBytes: uint64(left), Blob: chunk}); err != nil {
-			return err
-		}
+	chunks := &chunkWriter{left: size, sum: sha256.New(), send: func(chunk []byte, left uint64) error {
+		defer stalled.Reset(snapshotSendTimeout)
+		progress.add(len(chunk))
+		return stream.Send(&pb.SnapshotResponse{Header: header, RemainingBytes: left, Blob: chunk})
+	}}
+	if err := w.WriteDatabase(stream.Context(), chunks); err != nil {
+		return err
 	}
-	return stream.Send(&pb.SnapshotResponse{Header: header, Blob: sum.Sum(nil)})
+	return stream.Send(&pb.SnapshotResponse{Header: header, Blob: chunks.sum.Sum(nil)})
+}
+
+// chunkWriter cuts a known number of bytes into chunks, and hashes them.
+type chunkWriter struct {
+	left  uint64 // with those of chunk
+	sum   hash.Hash
+	send  func(chunk []byte, left uint64) error // owns chunk
+	chunk []byte
+}
+
+func (w *chunkWriter) Write(b []byte) (int, error) {
+	for rest := b; len(rest) > 0; {
+		if w.chunk == nil {
+			w.chunk = make([]byte, 0, snapshotChunkBytes)
+		}
+		n := min(len(rest), snapshotChunkBytes-len(w.chunk))
+		w.chunk, rest = append(w.chunk, rest[:n]...), rest[n:]
+		if uint64(len(w.chunk)) < min(w.left, snapshotChunkBytes) {
+			break
+		}
+		w.sum.Write(w.chunk)
+		w.left -= uint64(len(w.chunk))
+		if err := w.send(w.chunk, w.left); err != nil {
+			return 0, err
+		}
+		w.chunk = nil
+	}
+	return len(b), nil
 }

@@ -1,12 +1,19 @@
 package migration
 
 import (
+	"bytes"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 )
 
 func restore(t *testing.T, file string, flags ...string) *store {
@@ -39,6 +46,39 @@ func TestEtcdRestoresOurSnapshot(t *testing.T) {
 	another := startKiloraft(t, 2)
 	another.importEtcd("--snapshot", file).exits(0)
 	checkImported(t, source, another)
+}
+
+// A snapshot that has moved on to a later revision has replaced values and deletes.
+func TestEtcdRestoresASnapshotWithHistory(t *testing.T) {
+	t.Parallel()
+	const count = 30_000 // three levels of pages
+	w := must(etcdsnapshot.NewWriter(t.TempDir(), nil))
+	defer w.Close()
+	for i := range int64(count) {
+		kv := &mvccpb.KeyValue{Key: fmt.Append(nil, i), Value: make([]byte, i%10*20), CreateRevision: 2 + i, ModRevision: 2 + i, Version: 1}
+		must(0, w.AddKey(kv))
+		switch kv.ModRevision += count; i % 3 {
+		case 0:
+			must(0, w.AddDelete(kv.Key, kv.ModRevision))
+		case 1:
+			kv.Version++
+			must(0, w.AddKey(kv))
+		}
+	}
+	must(w.Finish(t.Context(), 3*count))
+	var database bytes.Buffer
+	must(0, w.WriteDatabase(t.Context(), &database))
+	file, sum := filepath.Join(t.TempDir(), "snapshot.db"), sha256.Sum256(database.Bytes())
+	must(0, os.WriteFile(file, append(database.Bytes(), sum[:]...), 0o600))
+	target := restore(t, file)
+	restored := target.content(true)
+	if keys := target.keys("10"); len(restored) != 2*count*2/3 || keys[0].Version != 2 || keys[0].ModRevision != count+12 || target.has("9") {
+		t.Fatalf("%d lines, with %v", len(restored), keys[0])
+	}
+	target.put("9", "")
+	target.delete("9")
+	must(target.Compact(t.Context(), target.revision(), clientv3.WithCompactPhysical()))
+	checkSame(t, restored, restore(t, target.saveSnapshot()).content(true))
 }
 
 func TestMakeMirror(t *testing.T) {

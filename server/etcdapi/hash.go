@@ -1,0 +1,40 @@
+package etcdapi
+
+import (
+	"context"
+	"hash/crc32"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/codec"
+)
+
+// HashKV hashes the keys as they are at a revision, without their history. So a compaction does not change the hash.
+// A node serves one call at a time, and others wait.
+func (s *maintenanceService) HashKV(ctx context.Context, q *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+	if err := s.hashing.lock(ctx); err != nil {
+		return nil, err
+	}
+	defer s.hashing.unlock()
+	revisions, err := s.client.Revisions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	revision, err := revisionToRead(q.Revision, revisions)
+	if err != nil {
+		return nil, err
+	}
+	hash := crc32.New(crc32.MakeTable(crc32.Castagnoli))
+	var head []byte
+	for kv, err := range s.client.Scan(ctx, client.ScanOptions{Revision: revision}) {
+		if err != nil {
+			return nil, err
+		}
+		head = codec.AppendUvarints(head[:0], uint64(len(kv.Key)), uint64(len(kv.Value)), uint64(kv.Revision), uint64(kv.CreateRevision), kv.Version, uint64(kv.Lease))
+		hash.Write(head)
+		hash.Write(kv.Key)
+		hash.Write(kv.Value)
+	}
+	return &pb.HashKVResponse{Header: s.header(revisions.Newest), Hash: hash.Sum32(), HashRevision: int64(revision), CompactRevision: int64(revisions.Compacted)}, nil
+}
