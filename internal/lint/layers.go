@@ -33,7 +33,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/httpport", "client", "cmd", "test/chaos"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// A login blocks, and reads the wall clock.

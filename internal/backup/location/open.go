@@ -26,10 +26,12 @@ type Options struct {
 	CredentialsFile string
 	// InstanceRole takes the credentials from the metadata address of the machine or container.
 	InstanceRole bool
-	// CAFile has certificates in PEM that are trusted besides the system's. The default is AWS_CA_BUNDLE.
+	// CAFile has certificates in PEM that are trusted instead of the system's. The default is AWS_CA_BUNDLE.
 	CAFile string
 	// Getenv returns a variable of the environment. The default is os.Getenv.
 	Getenv func(name string) string
+
+	timing *timing // nil, except in tests
 }
 
 // variable returns the first of the named variables that is set.
@@ -51,12 +53,18 @@ const forms = "a folder, or s3://BUCKET/PREFIX"
 // schemePattern also matches a URL with too few slashes, which would otherwise become a folder.
 var schemePattern = regexp.MustCompile(`^(?i)([a-z][a-z0-9+.-]*:/|s3:|s3//|file:)`)
 
+// remotePattern matches USER@HOST:PATH, as scp and rsync take it.
+var remotePattern = regexp.MustCompile(`^[\w.-]+@[\w.-]+:`)
+
 // Open returns the location that text names: a path, file:///path or s3://bucket/prefix. It creates
-// nothing. The first Put creates a missing folder, if its parent exists.
-func Open(ctx context.Context, text string, options Options) (Location, error) {
+// nothing, and sends no request. The first Put creates a missing folder, if its parent exists.
+func Open(_ context.Context, text string, options Options) (Location, error) {
 	text = input.Clean(text)
 	if text == "" {
 		return nil, errors.New("the location is empty; name " + forms)
+	}
+	if remotePattern.MatchString(text) {
+		return nil, errors.New("a location cannot be a folder on another machine; mount it, or name s3://BUCKET/PREFIX")
 	}
 	path := text
 	if match := schemePattern.FindString(text); match != "" {
@@ -65,7 +73,7 @@ func Open(ctx context.Context, text string, options Options) (Location, error) {
 		var err error
 		switch scheme {
 		case "s3":
-			return openS3(ctx, rest, options)
+			return openS3(rest, options)
 		case "file":
 			if path, err = fileURLPath(rest); err != nil {
 				return nil, err

@@ -2,9 +2,268 @@ package location
 
 import (
 	"context"
+	"crypto/md5"
+	"encoding/base64"
 	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
 )
 
-func openS3(context.Context, string, Options) (Location, error) {
-	return nil, errors.New("this build cannot reach S3")
+// timing says how long a bucket waits for its server.
+type timing struct {
+	stall     time.Duration // a request fails after this long without a byte in either direction
+	patience  time.Duration // no further attempt begins this long after the first
+	unreached time.Duration // the patience until the server has answered once, so that a mistyped address fails soon
+	pause     time.Duration // before the second attempt; it doubles up to pauseFactorMax times this
+}
+
+var defaultTiming = timing{stall: 20 * time.Second, patience: 30 * time.Second, unreached: 2 * time.Second, pause: 50 * time.Millisecond}
+
+const (
+	pauseFactorMax = 64
+	// attemptsMin holds whatever the patience, because one attempt with a large file may outlast it.
+	attemptsMin = 3
+)
+
+// A bucket is a Location below a prefix of an S3 bucket. It needs the rights to put, get, list and delete objects.
+//
+// It repeats requests itself. The library would not repeat an answer that is cut, and has no limit for one that stalls.
+type bucket struct {
+	address   s3Address
+	client    minio.Core
+	transport *s3Transport
+	timing    timing
+	// credentials says where the credentials come from, for errors.
+	credentials string
+}
+
+func openS3(text string, options Options) (Location, error) {
+	address, err := resolveS3Address(text, options)
+	if err != nil {
+		return nil, err
+	}
+	b := &bucket{address: address, timing: defaultTiming}
+	if options.timing != nil {
+		b.timing = *options.timing
+	}
+	if b.transport, err = newS3Transport(options, b.timing.stall); err != nil {
+		return nil, err
+	}
+	source, err := findCredentials(options)
+	if err != nil {
+		return nil, err
+	}
+	b.credentials = source.name
+	b.client.Client, err = minio.New(address.server(), &minio.Options{
+		Creds:        source.credentials,
+		Secure:       strings.HasPrefix(address.server(), "https:"),
+		Transport:    b.transport,
+		Region:       address.region,
+		BucketLookup: address.lookup,
+		MaxRetries:   1, // counts the first attempt
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the endpoint %s: %w", address.server(), err)
+	}
+	return b, nil
+}
+
+func (b *bucket) String() string { return b.address.url("") }
+
+func (b *bucket) Put(ctx context.Context, name string, content []byte) error {
+	if err := checkPut(name, content); err != nil {
+		return b.failed("write", name, err)
+	}
+	// Content-MD5 is the checksum that all servers verify, and buckets with Object Lock require one. The
+	// signature covers it, so the content is hashed once, and not again for the signature.
+	sum := md5.Sum(content)
+	checksum := base64.StdEncoding.EncodeToString(sum[:])
+	return b.failed("write", name, b.repeat(ctx, func() error {
+		body := &lentReader{rest: content}
+		defer body.revoke()
+		info, err := b.client.PutObject(ctx, b.address.bucket, b.address.prefix+name, body, int64(len(content)), checksum, "",
+			minio.PutObjectOptions{DisableContentSha256: true})
+		if err == nil && info.ETag == "" {
+			return notS3Error{status: http.StatusOK}
+		}
+		return err
+	}))
+}
+
+// A lentReader reads bytes until their owner takes them back. Package http may still read the body of a request that has failed.
+type lentReader struct {
+	mu   sync.Mutex
+	rest []byte
+}
+
+func (r *lentReader) Read(p []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if len(r.rest) == 0 {
+		return 0, io.EOF
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
+
+func (r *lentReader) revoke() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.rest = nil
+}
+
+func (b *bucket) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := CheckName(name); err != nil {
+		return nil, b.failed("read", name, err)
+	}
+	var content []byte
+	err := b.repeat(ctx, func() error {
+		body, info, _, err := b.client.GetObject(ctx, b.address.bucket, b.address.prefix+name, minio.GetObjectOptions{})
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		content, err = readBody(body, info.Size)
+		return err
+	})
+	if err != nil {
+		return nil, b.failed("read", name, err)
+	}
+	return content, nil
+}
+
+// readBody reads an object. Its size is negative if a proxy sends it in chunks.
+func readBody(body io.Reader, size int64) ([]byte, error) {
+	if size > FileSizeMax {
+		return nil, ErrTooLarge
+	}
+	if size >= 0 {
+		content := make([]byte, size)
+		_, err := io.ReadFull(body, content)
+		return content, err
+	}
+	content, err := io.ReadAll(io.LimitReader(body, FileSizeMax+1))
+	if len(content) > FileSizeMax {
+		return nil, ErrTooLarge
+	}
+	return content, err
+}
+
+func (b *bucket) Delete(ctx context.Context, name string) error {
+	if err := CheckName(name); err != nil {
+		return b.failed("delete", name, err)
+	}
+	return b.failed("delete", name, b.repeat(ctx, func() error {
+		err := b.client.RemoveObject(ctx, b.address.bucket, b.address.prefix+name, minio.RemoveObjectOptions{})
+		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+			return nil // Google's answer for a missing object
+		}
+		return err
+	}))
+}
+
+// errUnsorted is the answer to servers whose listings callers would misread, like Amazon's directory buckets.
+var errUnsorted = errors.New("the server does not list names in order, which a backup needs; use a general purpose bucket")
+
+func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[File, error] {
+	return func(yield func(File, error) bool) {
+		l := listing{bucket: b, prefix: b.address.prefix + prefix, yield: yield}
+		for !l.done {
+			// An attempt that has made progress counts as a success, so the patience begins anew. A lasting error comes again.
+			err := b.repeat(ctx, func() error {
+				before := l.last
+				if err := l.resume(ctx); l.last == before || err == errUnsorted {
+					return err
+				}
+				return nil
+			})
+			if err != nil {
+				yield(File{}, b.failed("list", prefix, err))
+				return
+			}
+		}
+	}
+}
+
+// A listing is one call of List.
+type listing struct {
+	*bucket
+	prefix string // in the bucket
+	yield  func(File, error) bool
+	last   string // the key that was handled last
+	done   bool
+}
+
+// resume lists the keys after the last one, until the end or an error.
+func (l *listing) resume(ctx context.Context) error {
+	options := minio.ListObjectsOptions{Prefix: l.prefix, StartAfter: l.last, Recursive: true, FetchOwner: new(false)}
+	for object := range l.client.ListObjectsIter(ctx, l.address.bucket, options) {
+		if object.Err != nil {
+			return object.Err
+		}
+		name, inside := strings.CutPrefix(object.Key, l.address.prefix)
+		if !inside || CheckName(name) != nil {
+			continue // hidden, or the empty object with which a console marks a folder
+		}
+		if object.Key <= l.last {
+			return errUnsorted
+		}
+		l.last = object.Key
+		if !l.yield(File{Name: name, Size: object.Size}, nil) {
+			l.done = true
+			return nil
+		}
+	}
+	// When the context ends, the library ends the listing as if it were complete.
+	l.done = ctx.Err() == nil
+	return ctx.Err()
+}
+
+// repeat calls attempt until it succeeds, fails for good, or the patience is over.
+func (b *bucket) repeat(ctx context.Context, attempt func() error) error {
+	began, pause := time.Now(), b.timing.pause
+	for attempts := 1; ctx.Err() == nil; attempts++ {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		if ctx.Err() != nil {
+			break
+		}
+		transient, err := b.explain(err)
+		if !transient {
+			return err
+		}
+		patience := b.timing.patience
+		if !b.transport.answered.Load() {
+			patience = b.timing.unreached
+		}
+		if elapsed := time.Since(began); attempts >= attemptsMin && elapsed >= patience {
+			return fmt.Errorf("%w (%d attempts in %v)", err, attempts, elapsed.Round(time.Second))
+		}
+		select {
+		case <-time.After(pause/2 + rand.N(pause)):
+		case <-ctx.Done():
+			return fmt.Errorf("%w, after: %v", ctx.Err(), err)
+		}
+		pause = min(2*pause, pauseFactorMax*b.timing.pause)
+	}
+	return ctx.Err()
+}
+
+// failed adds the operation and the file to an error. It returns nil for nil.
+func (b *bucket) failed(verb, name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s %s: %w", verb, b.address.url(name), err)
 }

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
@@ -41,22 +39,17 @@ type Hook func(ctx context.Context, op Operation) error
 // Memory is a location in memory. Its methods without a context bypass all faults. It is safe for
 // concurrent use.
 type Memory struct {
-	*store // its lock also guards the fields below
+	store *store
 
+	mu         sync.Mutex
 	hook       Hook
 	operations []Operation
 	writesLeft int // until the kill; 0 if none is planned
 	killed     chan struct{}
 }
 
-// A store holds the files that several Memories share. No content is changed in place.
-type store struct {
-	mu    sync.Mutex
-	files map[string][]byte
-}
-
 // NewMemory returns an empty location.
-func NewMemory() *Memory { return newMemory(&store{files: map[string][]byte{}}) }
+func NewMemory() *Memory { return newMemory(&store{}) }
 
 func newMemory(s *store) *Memory { return &Memory{store: s, killed: make(chan struct{})} }
 
@@ -64,11 +57,7 @@ func newMemory(s *store) *Memory { return &Memory{store: s, killed: make(chan st
 func (m *Memory) Share() *Memory { return newMemory(m.store) }
 
 // Clone returns a location with a copy of the files, and no faults.
-func (m *Memory) Clone() *Memory {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return newMemory(&store{files: maps.Clone(m.files)})
-}
+func (m *Memory) Clone() *Memory { return newMemory(m.store.clone()) }
 
 // Intercept sets the hook of all later operations. Nil removes it.
 func (m *Memory) Intercept(hook Hook) {
@@ -109,31 +98,20 @@ func (m *Memory) Operations() []Operation {
 
 // Names returns the sorted names that begin with prefix.
 func (m *Memory) Names(prefix string) []string {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.names(prefix)
-}
-
-func (s *store) names(prefix string) []string {
 	var names []string
-	for name := range s.files {
-		if strings.HasPrefix(name, prefix) {
-			names = append(names, name)
-		}
+	for _, file := range m.store.list(prefix) {
+		names = append(names, file.Name)
 	}
-	slices.Sort(names)
 	return names
 }
 
 // Damage replaces a file by what change makes of a copy. It panics if the file is missing.
 func (m *Memory) Damage(name string, change func(content []byte) []byte) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	content, found := m.files[name]
+	content, found := m.store.get(name)
 	if !found {
 		panic("locationtest: no file " + name)
 	}
-	m.files[name] = change(bytes.Clone(content))
+	m.store.set(name, change(bytes.Clone(content)))
 }
 
 // Flip inverts one bit of the byte at offset, modulo the size of the file.
@@ -150,11 +128,7 @@ func (m *Memory) Cut(name string, size int) {
 }
 
 // Remove loses a file.
-func (m *Memory) Remove(name string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.files, name)
-}
+func (m *Memory) Remove(name string) { m.store.remove(name) }
 
 // execute runs effect under the lock, unless a fault prevents it.
 func (m *Memory) execute(ctx context.Context, op Operation, effect func() error) error {
@@ -208,7 +182,7 @@ func (m *Memory) Put(ctx context.Context, name string, content []byte) error {
 		if len(content) > location.FileSizeMax {
 			return location.ErrTooLarge
 		}
-		m.files[name] = bytes.Clone(content)
+		m.store.set(name, bytes.Clone(content))
 		return nil
 	})
 }
@@ -218,7 +192,7 @@ func (m *Memory) Get(ctx context.Context, name string) ([]byte, error) {
 	var content []byte
 	err := m.execute(ctx, Operation{Kind: Get, Name: name}, func() error {
 		var found bool
-		if content, found = m.files[name]; !found {
+		if content, found = m.store.get(name); !found {
 			return location.ErrNotFound
 		}
 		return nil
@@ -231,9 +205,7 @@ func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[location.Fil
 	return func(yield func(location.File, error) bool) {
 		var files []location.File
 		err := m.execute(ctx, Operation{Kind: List, Name: prefix}, func() error {
-			for _, name := range m.names(prefix) {
-				files = append(files, location.File{Name: name, Size: int64(len(m.files[name]))})
-			}
+			files = m.store.list(prefix)
 			return nil
 		})
 		if err != nil {
@@ -251,7 +223,7 @@ func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[location.Fil
 // Delete implements location.Location.
 func (m *Memory) Delete(ctx context.Context, name string) error {
 	return m.execute(ctx, Operation{Kind: Delete, Name: name}, func() error {
-		delete(m.files, name)
+		m.store.remove(name)
 		return nil
 	})
 }

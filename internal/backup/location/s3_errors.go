@@ -1,0 +1,89 @@
+package location
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// A notS3Error is an answer of something else than S3: a console, or a proxy that lacks its backend.
+type notS3Error struct{ status int }
+
+func (e notS3Error) Error() string {
+	return fmt.Sprintf("the server answers %d %s, but not as S3 does; check the endpoint's port", e.status, http.StatusText(e.status))
+}
+
+// explain returns whether another attempt may succeed, and the error as a user should read it.
+func (b *bucket) explain(err error) (transient bool, _ error) {
+	if response, ok := errors.AsType[minio.ErrorResponse](err); ok {
+		return b.explainResponse(response)
+	}
+	if failed, ok := errors.AsType[*url.Error](err); ok && failed == err {
+		err = failed.Err // without the URL, which the caller names
+	}
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, foreign := errors.AsType[notS3Error](err)
+	switch {
+	case foreign, errors.Is(err, ErrTooLarge), errors.Is(err, errUnsorted):
+		return false, err
+	case untrusted:
+		return false, fmt.Errorf("%w; if a private authority has signed it, name that authority's certificate in AWS_CA_BUNDLE", err)
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return false, errors.New("the server speaks no TLS; begin the endpoint with http://")
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		return true, fmt.Errorf("the server has been silent for %v", b.timing.stall)
+	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
+		return true, errors.New("the server's answer was cut")
+	}
+	return true, err
+}
+
+// answerRunesMax bounds what an error quotes of a server's text.
+const answerRunesMax = 200
+
+func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, _ error) {
+	answer := fmt.Sprintf("the server answers %d %.*q", response.StatusCode, answerRunesMax, response.Code+": "+response.Error())
+	advise := func(format string, args ...any) error {
+		return errors.New(answer + "; " + fmt.Sprintf(format, args...))
+	}
+	switch response.Code {
+	case minio.NoSuchKey:
+		return false, ErrNotFound
+	case minio.NoSuchBucket:
+		return false, fmt.Errorf("the bucket %s does not exist; create it, or check its name and the endpoint", b.address.bucket)
+	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId", "ExpiredToken":
+		return false, advise("check the credentials from %s", b.credentials)
+	case minio.AccessDenied, "AllAccessDisabled":
+		return false, advise("the credentials from %s lack that right; a backup puts, gets, lists and deletes objects", b.credentials)
+	case "RequestTimeTooSkewed":
+		return false, advise("set this machine's clock")
+	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":
+		return false, advise("the bucket is full; make room in it")
+	case "InvalidObjectState":
+		return false, advise("the file is archived; bring it back to a storage class that can be read")
+	case "PermanentRedirect", minio.AuthorizationHeaderMalformed, minio.InvalidRegion, "IllegalLocationConstraintException":
+		if response.Region == "" {
+			return false, advise("check the bucket's region")
+		}
+		// If no region was named, the library has taken this one for the next attempt.
+		return b.address.region == "", advise("the bucket's region is %.*q", answerRunesMax, response.Region)
+	case "BadDigest", "IncompleteBody", "RequestTimeout", "OperationAborted", "SlowDown", "Throttling":
+		return true, errors.New(answer)
+	}
+	switch status := response.StatusCode; status {
+	case 0: // the library has refused the answer
+		return false, fmt.Errorf("the server does not answer as S3 does (%.*q); check the endpoint", answerRunesMax, response.Error())
+	case http.StatusInsufficientStorage:
+		return false, advise("the bucket is full; make room in it")
+	case http.StatusRequestTimeout, http.StatusTooManyRequests:
+		return true, errors.New(answer)
+	default:
+		return status >= http.StatusInternalServerError && status != http.StatusNotImplemented, errors.New(answer)
+	}
+}
