@@ -18,9 +18,10 @@ func (s *server) newClusterRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
 	s.admin = admin.New(admin.Config{
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
-		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers,
+		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
 	})
+	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
 	pb.RegisterClusterServer(s.control, s.admin)
 	pb.RegisterAdminServer(s.control, s.admin)

@@ -38,7 +38,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Admit:       s.security.gate().admit,
 
 		Authenticator: s.security.authenticator,
-		Policy:        s.node.Policy(),
+		Policy:        restoreGuard{s.node.Policy(), s.node.Catalog()},
 	})
 }
 

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -93,6 +94,7 @@ type server struct {
 	health  health
 	metrics *prometheus.Registry
 	signals *stopSignals
+	admin   atomic.Pointer[admin.Service] // nil until the node serves
 	calls   openCalls
 
 	env      *prod.Env
@@ -154,7 +156,7 @@ func (s *server) startNode(ctx context.Context) error {
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
-		Dialer: s.dialer, Peers: s.peers,
+		Dialer: s.dialer, Peers: s.peers, ContinueRestore: s.continueRestore,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.certificateGauges, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,

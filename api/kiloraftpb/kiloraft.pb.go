@@ -6417,7 +6417,7 @@ type Restore struct {
 	Description      string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"` // for people: "revision 1,204 of s3://backups/a"
 	Command          string                 `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`         // that resumes it, without secrets
 	Revision         uint64                 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`      // the shards' last revision and GC threshold at the end
-	Phase            string                 `protobuf:"bytes,6,opt,name=phase,proto3" json:"phase,omitempty"`             // "beginning", "refused", "loading", or "ending", after which only EndRestore is left to do
+	Phase            string                 `protobuf:"bytes,6,opt,name=phase,proto3" json:"phase,omitempty"`             // "beginning", "refused", "loading", "ending" or "finished"
 	Progress         *RestoreProgress       `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
 	BeganUnixNanos   int64                  `protobuf:"varint,8,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"` // by a node's clock, like the next
 	UpdatedUnixNanos int64                  `protobuf:"varint,9,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
@@ -6521,11 +6521,12 @@ func (x *Restore) GetUpdatedUnixNanos() int64 {
 // RestoreProgress belongs to the restoring process. The cluster only stores and shows it.
 type RestoreProgress struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Step            string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`                                              // for people, too; at most 64 bytes; empty at first
+	Step            string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"`                                              // for people, too; empty at first
 	AcknowledgedKey []byte                 `protobuf:"bytes,2,opt,name=acknowledged_key,json=acknowledgedKey,proto3" json:"acknowledged_key,omitempty"` // all user keys below it are written
 	BytesDone       uint64                 `protobuf:"varint,3,opt,name=bytes_done,json=bytesDone,proto3" json:"bytes_done,omitempty"`
 	BytesTotal      uint64                 `protobuf:"varint,4,opt,name=bytes_total,json=bytesTotal,proto3" json:"bytes_total,omitempty"`
 	KeysDone        uint64                 `protobuf:"varint,5,opt,name=keys_done,json=keysDone,proto3" json:"keys_done,omitempty"`
+	StepNumber      uint32                 `protobuf:"varint,6,opt,name=step_number,json=stepNumber,proto3" json:"step_number,omitempty"` // progress is ordered by this, and then by acknowledged_key
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6595,12 +6596,20 @@ func (x *RestoreProgress) GetKeysDone() uint64 {
 	return 0
 }
 
+func (x *RestoreProgress) GetStepNumber() uint32 {
+	if x != nil {
+		return x.StepNumber
+	}
+	return 0
+}
+
 type BeginRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Identity      string                 `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
 	Description   string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	Command       string                 `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`
-	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"` // a restore that resumes keeps the one in its record
+	Revision      uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`           // a restore that resumes keeps the one in its record
+	DryRun        bool                   `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only the checks; the response has the record that would be resumed, if there is one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6663,9 +6672,16 @@ func (x *BeginRestoreRequest) GetRevision() uint64 {
 	return 0
 }
 
+func (x *BeginRestoreRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
 type BeginRestoreResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Restore       *Restore               `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"` // its phase is "loading" or "ending"
+	Restore       *Restore               `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"` // its phase is "loading", or a later one if only EndRestore is left to do
 	Resumed       bool                   `protobuf:"varint,2,opt,name=resumed,proto3" json:"resumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6849,6 +6865,7 @@ func (x *UpdateRestoreRequest) GetProgress() *RestoreProgress {
 
 type UpdateRestoreResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Restore       *Restore               `protobuf:"bytes,1,opt,name=restore,proto3" json:"restore,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6881,6 +6898,13 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
 	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *UpdateRestoreResponse) GetRestore() *Restore {
+	if x != nil {
+		return x.Restore
+	}
+	return nil
 }
 
 type EndRestoreRequest struct {
@@ -7977,7 +8001,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05phase\x18\x06 \x01(\tR\x05phase\x128\n" +
 	"\bprogress\x18\a \x01(\v2\x1c.kiloraft.v1.RestoreProgressR\bprogress\x12(\n" +
 	"\x10began_unix_nanos\x18\b \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
-	"\x12updated_unix_nanos\x18\t \x01(\x03R\x10updatedUnixNanos\"\xad\x01\n" +
+	"\x12updated_unix_nanos\x18\t \x01(\x03R\x10updatedUnixNanos\"\xce\x01\n" +
 	"\x0fRestoreProgress\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12)\n" +
 	"\x10acknowledged_key\x18\x02 \x01(\fR\x0facknowledgedKey\x12\x1d\n" +
@@ -7985,12 +8009,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"bytes_done\x18\x03 \x01(\x04R\tbytesDone\x12\x1f\n" +
 	"\vbytes_total\x18\x04 \x01(\x04R\n" +
 	"bytesTotal\x12\x1b\n" +
-	"\tkeys_done\x18\x05 \x01(\x04R\bkeysDone\"\x89\x01\n" +
+	"\tkeys_done\x18\x05 \x01(\x04R\bkeysDone\x12\x1f\n" +
+	"\vstep_number\x18\x06 \x01(\rR\n" +
+	"stepNumber\"\xa2\x01\n" +
 	"\x13BeginRestoreRequest\x12\x1a\n" +
 	"\bidentity\x18\x01 \x01(\tR\bidentity\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
 	"\acommand\x18\x03 \x01(\tR\acommand\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x04R\brevision\"`\n" +
+	"\brevision\x18\x04 \x01(\x04R\brevision\x12\x17\n" +
+	"\adry_run\x18\x05 \x01(\bR\x06dryRun\"`\n" +
 	"\x14BeginRestoreResponse\x12.\n" +
 	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12\x18\n" +
 	"\aresumed\x18\x02 \x01(\bR\aresumed\"\x13\n" +
@@ -7999,8 +8026,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\"`\n" +
 	"\x14UpdateRestoreRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x128\n" +
-	"\bprogress\x18\x02 \x01(\v2\x1c.kiloraft.v1.RestoreProgressR\bprogress\"\x17\n" +
-	"\x15UpdateRestoreResponse\"#\n" +
+	"\bprogress\x18\x02 \x01(\v2\x1c.kiloraft.v1.RestoreProgressR\bprogress\"G\n" +
+	"\x15UpdateRestoreResponse\x12.\n" +
+	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\"#\n" +
 	"\x11EndRestoreRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\"\x14\n" +
 	"\x12EndRestoreResponse\"\xd8\x01\n" +
@@ -8286,97 +8314,98 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	96,  // 64: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
 	96,  // 65: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
 	97,  // 66: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	106, // 67: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	106, // 68: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	106, // 69: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	87,  // 70: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	96,  // 71: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	106, // 72: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	2,   // 73: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	14,  // 74: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	18,  // 75: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	24,  // 76: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	34,  // 77: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	41,  // 78: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	62,  // 79: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	67,  // 80: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	7,   // 81: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	45,  // 82: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	37,  // 83: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	57,  // 84: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	58,  // 85: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	59,  // 86: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	60,  // 87: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	65,  // 88: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	39,  // 89: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	71,  // 90: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	16,  // 91: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	9,   // 92: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	78,  // 93: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	83,  // 94: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	90,  // 95: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	92,  // 96: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	94,  // 97: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	98,  // 98: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	100, // 99: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	102, // 100: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	85,  // 101: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	80,  // 102: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	104, // 103: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	107, // 104: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	109, // 105: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	111, // 106: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	49,  // 107: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	51,  // 108: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	69,  // 109: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	74,  // 110: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	76,  // 111: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 112: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	3,   // 113: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	15,  // 114: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	19,  // 115: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	25,  // 116: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	35,  // 117: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	42,  // 118: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	63,  // 119: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	68,  // 120: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	8,   // 121: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	46,  // 122: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	38,  // 123: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	61,  // 124: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	61,  // 125: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	61,  // 126: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	61,  // 127: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	66,  // 128: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	40,  // 129: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	72,  // 130: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	17,  // 131: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	10,  // 132: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	79,  // 133: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	84,  // 134: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	91,  // 135: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	93,  // 136: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	95,  // 137: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	99,  // 138: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	101, // 139: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	103, // 140: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	86,  // 141: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	81,  // 142: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	105, // 143: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	108, // 144: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	110, // 145: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	112, // 146: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	50,  // 147: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	52,  // 148: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	70,  // 149: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	75,  // 150: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	77,  // 151: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 152: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	113, // [113:153] is the sub-list for method output_type
-	73,  // [73:113] is the sub-list for method input_type
-	73,  // [73:73] is the sub-list for extension type_name
-	73,  // [73:73] is the sub-list for extension extendee
-	0,   // [0:73] is the sub-list for field type_name
+	96,  // 67: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	106, // 68: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	106, // 69: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	106, // 70: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	87,  // 71: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	96,  // 72: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	106, // 73: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	2,   // 74: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	14,  // 75: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	18,  // 76: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	24,  // 77: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	34,  // 78: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	41,  // 79: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	62,  // 80: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	67,  // 81: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	7,   // 82: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	45,  // 83: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	37,  // 84: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	57,  // 85: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	58,  // 86: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	59,  // 87: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	60,  // 88: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	65,  // 89: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	39,  // 90: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	71,  // 91: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	16,  // 92: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	9,   // 93: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	78,  // 94: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	83,  // 95: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	90,  // 96: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	92,  // 97: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	94,  // 98: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	98,  // 99: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	100, // 100: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	102, // 101: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	85,  // 102: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	80,  // 103: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	104, // 104: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	107, // 105: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	109, // 106: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	111, // 107: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	49,  // 108: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	51,  // 109: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	69,  // 110: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	74,  // 111: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	76,  // 112: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 113: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	3,   // 114: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	15,  // 115: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	19,  // 116: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	25,  // 117: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	35,  // 118: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	42,  // 119: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	63,  // 120: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	68,  // 121: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	8,   // 122: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	46,  // 123: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	38,  // 124: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	61,  // 125: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	61,  // 126: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	61,  // 127: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	61,  // 128: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	66,  // 129: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	40,  // 130: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	72,  // 131: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	17,  // 132: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	10,  // 133: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	79,  // 134: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	84,  // 135: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	91,  // 136: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	93,  // 137: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	95,  // 138: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	99,  // 139: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	101, // 140: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	103, // 141: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	86,  // 142: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	81,  // 143: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	105, // 144: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	108, // 145: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	110, // 146: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	112, // 147: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	50,  // 148: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	52,  // 149: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	70,  // 150: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	75,  // 151: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	77,  // 152: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 153: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	114, // [114:154] is the sub-list for method output_type
+	74,  // [74:114] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

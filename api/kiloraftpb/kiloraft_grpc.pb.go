@@ -491,15 +491,15 @@ type AdminClient interface {
 	// BeginRestore makes all user shards of an unused cluster restoring, and advances the revision. With the identity of the restore
 	// that runs it resumes that one. Another identity is refused, and so is a cluster with keys, leases or users, which keeps serving.
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
-	// GetRestore returns the record of the restore that runs.
+	// GetRestore returns the record of the restore that runs or has finished.
 	GetRestore(ctx context.Context, in *GetRestoreRequest, opts ...grpc.CallOption) (*GetRestoreResponse, error)
-	// UpdateRestore records the progress of that restore.
+	// UpdateRestore records the progress of that restore, unless the record has more.
 	UpdateRestore(ctx context.Context, in *UpdateRestoreRequest, opts ...grpc.CallOption) (*UpdateRestoreResponse, error)
 	// ImportLeases grants leases under their IDs and owners. They begin to age when the restore ends. It may be repeated.
 	ImportLeases(ctx context.Context, in *ImportLeasesRequest, opts ...grpc.CallOption) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(ctx context.Context, in *ImportPolicyRequest, opts ...grpc.CallOption) (*ImportPolicyResponse, error)
-	// EndRestore lets all shards serve, and then removes the record. It may be repeated, also after the record is gone.
+	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
 	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
 	PutPrefixRestore(ctx context.Context, in *PutPrefixRestoreRequest, opts ...grpc.CallOption) (*PutPrefixRestoreResponse, error)
@@ -831,15 +831,15 @@ type AdminServer interface {
 	// BeginRestore makes all user shards of an unused cluster restoring, and advances the revision. With the identity of the restore
 	// that runs it resumes that one. Another identity is refused, and so is a cluster with keys, leases or users, which keeps serving.
 	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
-	// GetRestore returns the record of the restore that runs.
+	// GetRestore returns the record of the restore that runs or has finished.
 	GetRestore(context.Context, *GetRestoreRequest) (*GetRestoreResponse, error)
-	// UpdateRestore records the progress of that restore.
+	// UpdateRestore records the progress of that restore, unless the record has more.
 	UpdateRestore(context.Context, *UpdateRestoreRequest) (*UpdateRestoreResponse, error)
 	// ImportLeases grants leases under their IDs and owners. They begin to age when the restore ends. It may be repeated.
 	ImportLeases(context.Context, *ImportLeasesRequest) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error)
-	// EndRestore lets all shards serve, and then removes the record. It may be repeated, also after the record is gone.
+	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
 	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
 	PutPrefixRestore(context.Context, *PutPrefixRestoreRequest) (*PutPrefixRestoreResponse, error)

@@ -20,6 +20,14 @@ var ErrTooLarge = status.Error(codes.FailedPrecondition,
 
 // Encode returns the policy's record, or ErrTooLarge.
 func (p *Policy) Encode() ([]byte, error) {
+	b := p.encode()
+	if len(b) > RecordBytesMax {
+		return nil, ErrTooLarge
+	}
+	return b, nil
+}
+
+func (p *Policy) encode() []byte {
 	b := codec.AppendUvarints([]byte{recordFormat}, p.Revision)
 	b = codec.AppendBytes(b, p.TokenKey)
 	b = codec.AppendUvarints(b, uint64(len(p.Roles)))
@@ -41,10 +49,7 @@ func (p *Policy) Encode() ([]byte, error) {
 			b = codec.AppendBytes(b, role)
 		}
 	}
-	if len(b) > RecordBytesMax {
-		return nil, ErrTooLarge
-	}
-	return b, nil
+	return b
 }
 
 const flagNoPassword = 1

@@ -125,6 +125,8 @@ const (
 	SystemScan                  Bug = "system-scan: clients read all system records"
 	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
+	LeaseEndsInRestore          Bug = "lease-ends-in-restore: a new leader lets imported leases age"
+	HoldUnbounded               Bug = "hold-unbounded: a dead backup stops garbage collection"
 	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
 	RestoreAfterEnd             Bug = "restore-after-end: late rows are written"
 	ThresholdAtRestored         Bug = "threshold-at-R: old revisions can be read"
@@ -182,6 +184,7 @@ func Bugs() []Bug {
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
+		LeaseEndsInRestore, HoldUnbounded,
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,

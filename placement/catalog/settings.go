@@ -1,6 +1,8 @@
 package catalog
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -17,6 +19,7 @@ import (
 // meta shard.
 const (
 	AuthTokenTTL       = "auth.token_ttl"
+	BackupHold         = "backup.hold"
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
 	LogSlowRequests    = "log.slow_requests"
@@ -58,6 +61,8 @@ type Setting struct {
 var settings = []Setting{
 	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
 		Doc: "how long the token of a login is valid; tokens that exist keep their expiry"},
+	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true, Since: clusterversion.V6,
+		Doc: "how long beyond kv.retention old versions are kept for a continuous backup that is behind; 0s turns it off"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,
 		Doc: "old versions that garbage collection removes per second on each node; 0 pauses it"},
 	{Name: KVRetention, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day),
@@ -231,20 +236,30 @@ type SettingValue struct {
 // ListSettings lists all settings that this version of Kiloraft knows, in order of name. It
 // ignores records of other settings, which a newer version wrote.
 func (c *Catalog) ListSettings(done func([]SettingValue, error)) {
+	c.ListSettingsAndBackup(func(values []SettingValue, _ BackupState, err error) { done(values, err) })
+}
+
+// BackupState has the records that every node follows besides the settings.
+type BackupState struct {
+	Backup  *Backup // nil: there is none
+	Restore RestoreRecord
+	Err     error // a record does not decode, and is missing here
+}
+
+// ListSettingsAndBackup is ListSettings for a node. The same read brings the records of the backup and the restore, so a cluster
+// without them sends nothing more.
+func (c *Catalog) ListSettingsAndBackup(done func([]SettingValue, BackupState, error)) {
 	list(c, "listing settings", settingSpan(), func(r shard.Row) (shard.Row, error) { return r, nil }, func(records []shard.Row, err error) {
 		if err != nil {
-			done(nil, err)
+			done(nil, BackupState{}, err)
 			return
 		}
 		values := make([]SettingValue, 0, len(settings))
 		for _, s := range settings {
 			v := SettingValue{Setting: s, Value: s.Default}
-			for _, r := range records {
-				if string(r.Key[1+len(settingPrefix):]) != s.Name {
-					continue
-				}
+			if record, found := findValue(records, settingKey(s.Name)); found {
 				v.Set = true
-				if value, err := s.decode(r.Value); err != nil {
+				if value, err := s.decode(record); err != nil {
 					v.Err = err
 				} else {
 					v.Value = value
@@ -252,8 +267,23 @@ func (c *Catalog) ListSettings(done func([]SettingValue, error)) {
 			}
 			values = append(values, v)
 		}
-		done(values, nil)
+		done(values, findBackupState(records), nil)
 	})
+}
+
+func findBackupState(records []shard.Row) BackupState {
+	value, _ := findValue(records, backupKey())
+	backup, backupErr := decodeBackupRecord(value)
+	value, _ = findValue(records, RestoreKey())
+	restore, restoreErr := DecodeRestoreRecord(value)
+	return BackupState{Backup: backup.Backup, Restore: restore, Err: errors.Join(backupErr, restoreErr)}
+}
+
+func findValue(records []shard.Row, key []byte) (value []byte, found bool) {
+	if i := slices.IndexFunc(records, func(r shard.Row) bool { return bytes.Equal(r.Key, key) }); i >= 0 {
+		return records[i].Value, true
+	}
+	return nil, false
 }
 
 // SetSetting writes the value of a setting. If the name or the value is not allowed it returns an

@@ -22,6 +22,7 @@ import (
 //     all replicas of a shard would fill up, and nobody could delete anything any more.
 //   - The retention gets shorter as the highest pressure rises, down to retentionFullMax. It is the
 //     same for all shards, so that a scan over several shards has one limit.
+//   - The hold for a backup that is behind shrinks in the same way, down to nothing.
 //
 // A node that is low on space itself also leaves less garbage in its replicas.
 //
@@ -37,8 +38,8 @@ import (
 type disks struct {
 	node   *Node
 	limits placement.Limits // LowSpace and FullSpace are settings
-	// retention is the setting. The one that applies may be shorter.
-	retention time.Duration
+	// retention and backupHold are the settings. Those that apply may be shorter.
+	retention, backupHold time.Duration
 
 	own       atomic.Int32  // this node's pressure
 	fullSpace atomic.Int64  // that of limits
@@ -88,6 +89,12 @@ func newDisks(n *Node) disks {
 // SetRetention sets the retention that applies while all disks have free space.
 func (d *disks) SetRetention(retention time.Duration) {
 	d.retention = retention
+	d.apply()
+}
+
+// SetBackupHold sets the hold that applies while all disks have free space.
+func (d *disks) SetBackupHold(hold time.Duration) {
+	d.backupHold = hold
 	d.apply()
 }
 
@@ -249,7 +256,13 @@ func (d *disks) apply() {
 		}
 	}
 	d.node.store.SetFullNodes(full)
+	d.node.store.SetBackupHold(holdUnder(d.backupHold, highest))
 	d.node.store.SetRetention(retentionUnder(d.retention, highest))
+}
+
+// holdUnder returns the backup's hold that applies under a pressure, for the one that is set.
+func holdUnder(set time.Duration, pressure int) time.Duration {
+	return set * time.Duration(diskFull-pressure) / diskFull
 }
 
 // retentionUnder returns the retention that applies under a pressure, for the one that is set. It

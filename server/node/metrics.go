@@ -58,6 +58,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 	}
 	all = append(all, n.watchGauges()...)
 	all = append(all, n.policyGauges()...)
+	all = append(all, n.backupGauges()...)
 	if n.cfg.Gauges != nil {
 		all = append(all, n.cfg.Gauges()...)
 	}

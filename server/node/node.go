@@ -28,7 +28,7 @@ const readWorkers = 2
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
-// Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow,
+// Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
@@ -49,6 +49,9 @@ type Config struct {
 	ProcessorTime func() ProcessorTime
 	Gauges        func() []Gauge // more metrics of the process
 	UnixNow       func() uint64  // wall clock in seconds, for records that operators read; nil: 0
+	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that
+	// nodes can end by themselves.
+	ContinueRestore func()
 	// Stop ends the process, because the cluster refuses this store. It is called from a step,
 	// perhaps more than once.
 	Stop func(reason error)
@@ -134,7 +137,8 @@ type Node struct {
 	policy           *PolicyCopy
 	disks            disks
 	processors       processors
-	stopping         atomic.Bool // HandOver was called
+	backup           atomic.Pointer[catalog.BackupState] // as last read; nil before
+	stopping         atomic.Bool                         // HandOver was called
 }
 
 // New wires a node and starts all replicas of its store. The node registers with the
@@ -169,7 +173,7 @@ func New(cfg Config) (*Node, error) {
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
-		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View})
+		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,

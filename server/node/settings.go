@@ -22,9 +22,10 @@ type replicaSettings interface {
 	SetSplitSize(bytes int64)
 }
 
-// diskSettings is implemented by *disks, which shortens the retention while a disk is nearly full.
+// diskSettings is implemented by *disks, which shortens the retention and the hold while a disk is nearly full.
 type diskSettings interface {
 	SetRetention(d time.Duration)
+	SetBackupHold(d time.Duration)
 	SetLowSpace(percent int64)
 	SetFullSpace(percent int64)
 }
@@ -76,6 +77,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 		list: list, after: after, log: log,
 		setters: map[string]func(int64){
 			catalog.AuthTokenTTL:    func(v int64) { parts.policy.setTokenTTL(time.Duration(v)) },
+			catalog.BackupHold:      func(v int64) { disks.SetBackupHold(time.Duration(v)) },
 			catalog.KVRetention:     func(v int64) { disks.SetRetention(time.Duration(v)) },
 			catalog.KVDropRate:      replicas.SetGCRate,
 			catalog.LogSlowRequests: func(v int64) { replicas.SetSlowRequests(time.Duration(v)) },
@@ -103,14 +105,19 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 	}
 }
 
-// listSettings also renews the node's copy of the cutoffs, which change with the meta shard as settings do.
+// listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
 func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
 	n.cutoffs.Read(func(_ replica.Cutoffs, err error) {
 		if err != nil {
 			n.log.Debug("cutoffs not read", "err", err)
 		}
 	})
-	n.maintenance.catalog.ListSettings(done)
+	n.maintenance.catalog.ListSettingsAndBackup(func(values []catalog.SettingValue, backup catalog.BackupState, err error) {
+		if err == nil {
+			n.followBackup(backup)
+		}
+		done(values, err)
+	})
 }
 
 // settingsReader reads the cluster's settings, unless this node knows that they have not changed.

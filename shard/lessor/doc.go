@@ -57,6 +57,10 @@
 // A record names the user who granted the lease. The lessor checks the rights for all commands about leases, whichever
 // protocol has brought them (owner.go). Puts attach keys to any lease.
 //
+// # Restores
+//
+// While a cluster is restored the lessor is suspended, and no lease ages. Afterwards each has its whole TTL (restore.go).
+//
 // # Repeated commands
 //
 // A record names the operation that granted it, and a chosen ID follows from the operation's ID (id.go). So a repeated
@@ -77,5 +81,5 @@
 //     passed record.clock.
 //   - A lease that was reported dead is not alive again without a grant.
 //   - A lease is renewed, revoked or listed for its owner and for root only, unless it has no owner. Its owner never changes.
-//   - Without leases there is no timer.
+//   - Without leases and without a restore there is no timer.
 package lessor

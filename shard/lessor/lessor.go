@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -33,6 +34,8 @@ type Config struct {
 	LeasesMax int // 0: shard.LeasesMax
 	// BeforeEnd is called before a lease counts as dead; revision.Oracle.NoteLeaseEnd. It may be nil only if no Client has Revisions.
 	BeforeEnd func()
+	// Restore returns the phase of the restore that this node's replica of the meta shard has applied. If it is nil, there is none.
+	Restore func() catalog.RestorePhase
 }
 
 // Lessor keeps the leases while its node leads the meta shard. Otherwise it answers with a NotLeaderError. It is safe
@@ -119,7 +122,7 @@ func (l *Lessor) Serve(term uint64, c shard.Command, done func(shard.LeaseResult
 
 var errNotLeader = &shard.NotLeaderError{Shard: shard.MetaID}
 
-// currentTerm ends a term that is over, and begins one if this node leads. Every step calls it first.
+// currentTerm ends a term that is over, or whose suspension is, and begins one if this node leads. Every step calls it first.
 func (l *Lessor) currentTerm() *term {
 	var number uint64
 	meta, here := l.cfg.Meta()
@@ -128,7 +131,7 @@ func (l *Lessor) currentTerm() *term {
 			number = leadership.Term
 		}
 	}
-	if l.term != nil && l.term.number != number {
+	if l.term != nil && (l.term.number != number || l.term.suspended && !l.term.restorePhase().Running()) {
 		l.term.close()
 		l.term = nil
 	}
@@ -149,6 +152,7 @@ type term struct {
 	number uint64
 
 	recovered bool // Meta.Recovered at the beginning
+	suspended bool // by a restore (restore.go)
 
 	leases map[shard.LeaseID]*lease
 
@@ -183,10 +187,16 @@ const loadPause = time.Second
 
 // load reads all records. Requests wait until then.
 func (t *term) load(first shard.LeaseID, records []record) {
+	phase := t.restorePhase()
 	t.readRecords(first, func(page []record, next shard.LeaseID, err error) {
 		if err != nil {
 			t.cfg.Logger.Warn("the records of leases could not be read; trying again", "error", err)
 			t.after(loadPause, func() { t.load(first, records) })
+			return
+		}
+		if !t.mayLoad(phase) {
+			t.mayConfirm = true
+			t.confirm()
 			return
 		}
 		t.renewIfRecovered(page, func() {

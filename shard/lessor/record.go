@@ -88,18 +88,27 @@ func decodeRecord(key, value []byte) (record, error) {
 
 // readRecords reads a page of records, from an ID on. next is the first ID of the next page, or 0.
 func (t *term) readRecords(first shard.LeaseID, done func(page []record, next shard.LeaseID, err error)) {
-	scan := &shard.Command{Kind: shard.KindScan, Start: recordKey(first), End: recordKey(shard.MaxLeaseID + 1)}
-	t.meta.Execute(t.number, scan, func(res shard.Result, err error) {
-		page := make([]record, len(res.Rows))
-		for i := 0; i < len(page) && err == nil; i++ {
-			page[i], err = decodeRecord(res.Rows[i].Key, res.Rows[i].Value)
-		}
+	t.meta.Execute(t.number, new(ScanGrants(first, shard.MaxLeaseID)), func(res shard.Result, err error) {
+		var page []record
 		var next shard.LeaseID
-		if n := len(page); res.Resume != nil && n > 0 && page[n-1].id < shard.MaxLeaseID {
-			next = page[n-1].id + 1
+		if err == nil {
+			page, next, err = decodePage(res)
 		}
 		t.submit(func() { done(page, next, err) })
 	})
+}
+
+func decodePage(res shard.Result) (page []record, next shard.LeaseID, err error) {
+	page = make([]record, len(res.Rows))
+	for i := range page {
+		if page[i], err = decodeRecord(res.Rows[i].Key, res.Rows[i].Value); err != nil {
+			return nil, 0, err
+		}
+	}
+	if n := len(page); res.Resume != nil && n > 0 && page[n-1].id < shard.MaxLeaseID {
+		next = page[n-1].id + 1
+	}
+	return page, next, nil
 }
 
 // write repeats a put or delete of a record until it is applied, or the term ends. An attempt whose outcome is

@@ -7,6 +7,10 @@ import (
 // serve carries out a request after the leadership was confirmed for it. A request that has to wait for the write of a
 // record is served again afterwards.
 func (t *term) serve(q *request) {
+	if !t.mayServe() {
+		t.fail(q, errSuspended)
+		return
+	}
 	switch q.kind {
 	case shard.KindGrant:
 		t.grant(q)

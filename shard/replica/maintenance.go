@@ -38,6 +38,15 @@ func (s *Store) SetRetention(d time.Duration) { s.maintenance.SetRetention(d) }
 // Retention returns what SetRetention has set.
 func (s *Store) Retention() time.Duration { return s.maintenance.Retention() }
 
+// SetBackupPosition sets the revision up to which the continuous backup has saved the events; 0: there is no backup.
+func (s *Store) SetBackupPosition(position shard.Revision) { s.maintenance.SetBackupPosition(position) }
+
+// SetBackupHold sets how long beyond the retention the versions above that position are kept, at most.
+func (s *Store) SetBackupHold(d time.Duration) { s.maintenance.SetBackupHold(d) }
+
+// BackupHold returns what SetBackupHold has set.
+func (s *Store) BackupHold() time.Duration { return s.maintenance.BackupHold() }
+
 // SetGCRate bounds how many versions of keys GC removes per second on this node, in all replicas together. 0 or less pauses GC.
 func (s *Store) SetGCRate(versions int64) { s.maintenance.SetGCRate(versions) }
 

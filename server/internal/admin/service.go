@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -23,6 +25,7 @@ type Config struct {
 	Router    Router
 	Catalog   *catalog.Catalog
 	Peers     Peers
+	Logger    *slog.Logger
 	// Info returns what the node says of itself.
 	Info func() *pb.InfoResponse
 	// SupportedBy reports whether another node is heard at present.
@@ -53,6 +56,9 @@ type Store interface {
 // Router sends commands with the role of a node, as the node's *router.Router does.
 type Router interface {
 	Do(cmd shard.Command, timeout time.Duration, done func(shard.Result, error)) (cancel func())
+	BeginRestore(restore shard.Restore, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
+	CancelRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
+	EndRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
 }
 
 // Peers is the part of node.Peers that the service uses.
@@ -67,7 +73,8 @@ type Peers interface {
 type Service struct {
 	pb.UnimplementedClusterServer
 	pb.UnimplementedAdminServer
-	cfg Config
+	cfg      Config
+	settling atomic.Int32 // goroutines that do the work of a restore's phase
 }
 
 // New returns the service of a node that has a cluster.

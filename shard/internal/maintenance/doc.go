@@ -11,6 +11,9 @@
 // node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
 // removed, too (lease_sweep.go).
 //
+// Watches that are behind, and the position of the continuous backup, hold a threshold back for a bounded time. They do not
+// hold the compacted revision back, which native watches and scans ignore.
+//
 // The GC threshold is published before anything below it is removed. All garbage of a key is removed together, or the
 // oldest first: a key's tombstone never before the versions that it hides.
 //

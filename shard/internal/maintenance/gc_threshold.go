@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -110,12 +111,26 @@ func (h *revisionHistory) revisionAt(at time.Duration, limit shard.Revision) (re
 // would be none: its client could subscribe again.
 const watchHoldMax = time.Minute
 
+// allowedByBackup returns the highest threshold that the continuous backup allows. Its watch does not say that: no shard has one
+// while the process restarts or a standby takes over. A backup that stays away must not fill the disks, so the hold is bounded,
+// and the backup begins a new chain if it returns later.
+func (t *Tracker) allowedByBackup(until time.Duration, compacted shard.Revision) shard.Revision {
+	position := shard.Revision(t.m.backupPosition.Load())
+	switch {
+	case position == 0:
+		return shard.MaxRevision
+	case planted.On(planted.HoldUnbounded):
+		return position
+	}
+	return max(position, t.history.revisionAt(until-t.m.BackupHold(), compacted))
+}
+
 // proposeThreshold proposes as the GC threshold the newest sample that was taken at or before
 // until, if this replica leads and the threshold is lower. It stays below compacted.
 func (t *Tracker) proposeThreshold(until time.Duration, compacted shard.Revision) {
 	h, status := &t.history, t.replica.Status()
 	threshold := max(min(h.revisionAt(until, compacted), status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
-	threshold = min(threshold, max(compacted, 1)-1)
+	threshold = min(threshold, t.allowedByBackup(until, compacted), max(compacted, 1)-1)
 	if !status.Leading || status.Descriptor == nil || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}

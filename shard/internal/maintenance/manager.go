@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -34,6 +35,9 @@ type Manager struct {
 	retention atomic.Int64 // nanoseconds
 	gcRate    atomic.Int64 // versions per second; 0: paused
 	closed    atomic.Bool
+	// The versions above backupPosition outlive the retention by up to backupHold nanoseconds; 0: there is no backup.
+	backupPosition atomic.Uint64
+	backupHold     atomic.Int64
 	// diskPressure says how far the disk is from low on space, 0, to full, 100.
 	diskPressure atomic.Int32
 
@@ -109,6 +113,17 @@ func (m *Manager) SetRetention(d time.Duration) {
 
 // Retention returns what SetRetention has set.
 func (m *Manager) Retention() time.Duration { return time.Duration(m.retention.Load()) }
+
+// SetBackupPosition sets the revision up to which the continuous backup has saved the events; 0: there is no backup.
+func (m *Manager) SetBackupPosition(position shard.Revision) {
+	m.backupPosition.Store(uint64(position))
+}
+
+// SetBackupHold sets how long beyond the retention the versions above that position are kept, at most. A negative d counts as 0.
+func (m *Manager) SetBackupHold(d time.Duration) { m.backupHold.Store(int64(max(d, 0))) }
+
+// BackupHold returns what SetBackupHold has set.
+func (m *Manager) BackupHold() time.Duration { return time.Duration(m.backupHold.Load()) }
 
 // SetGCRate bounds the versions that GC removes per second. 0 or less pauses GC.
 func (m *Manager) SetGCRate(versions int64) {

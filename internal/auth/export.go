@@ -1,0 +1,42 @@
+package auth
+
+import "bytes"
+
+// Export returns the policy's record with a token key of zeros, or nil for the zero Policy. Whoever has the real key can sign
+// tokens, so it stays in the cluster.
+func (p *Policy) Export() ([]byte, error) {
+	if p.Revision == 0 {
+		return nil, nil
+	}
+	exported := *p
+	exported.TokenKey = make([]byte, len(p.TokenKey))
+	return exported.Encode()
+}
+
+// DecodeExport decodes what Export returned. The result is for Replace: its token key is known to everybody.
+func DecodeExport(exported []byte) (*Policy, error) {
+	if len(exported) == 0 {
+		return &Policy{}, nil
+	}
+	return DecodePolicy(exported)
+}
+
+// Replace gives p the users, the roles and the state of authentication of another policy, unless it has them. tokenKey is
+// TokenKeyBytes random bytes.
+func (p *Policy) Replace(source *Policy, tokenKey []byte) {
+	if bytes.Equal(p.content(), source.content()) {
+		return
+	}
+	revision := max(p.Revision+1, source.Revision)
+	*p = *source.Clone()
+	if p.Revision = revision; p.Enabled {
+		p.TokenKey = tokenKey
+	}
+}
+
+// content returns bytes that are equal for policies that differ only in their revisions and token keys.
+func (p *Policy) content() []byte {
+	c := *p
+	c.Revision, c.TokenKey = 0, make([]byte, len(p.TokenKey))
+	return c.encode()
+}

@@ -1,0 +1,54 @@
+package admin
+
+import (
+	"context"
+	"crypto/rand"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// ExportPolicy returns the users and roles, without the token key.
+func (s *Service) ExportPolicy(ctx context.Context, _ *pb.ExportPolicyRequest) (*pb.ExportPolicyResponse, error) {
+	view, err := await.Meta(ctx, s.cfg.Node.Policy().Read)
+	if err != nil {
+		return nil, err
+	}
+	exported, err := view.Policy().Export()
+	return &pb.ExportPolicyResponse{Policy: exported}, err
+}
+
+// ImportPolicy replaces the users and roles during a restore.
+//
+// A call that is slow must not undo what users change after the restore's end. So it replaces only the policy that it has read
+// before it found the restore running.
+func (s *Service) ImportPolicy(ctx context.Context, q *pb.ImportPolicyRequest) (*pb.ImportPolicyResponse, error) {
+	if len(q.Policy) > auth.RecordBytesMax {
+		return nil, auth.ErrTooLarge
+	}
+	imported, err := auth.DecodeExport(q.Policy)
+	if err != nil {
+		return nil, invalidf("policy", "is not an export: %v", err)
+	}
+	before, err := await.Meta(ctx, s.cfg.Node.Policy().Read)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.requireLoading(ctx, q.RestoreId); err != nil {
+		return nil, err
+	}
+	tokenKey := make([]byte, auth.TokenKeyBytes)
+	rand.Read(tokenKey)
+	_, err = await.MetaWrite(ctx, func(done func(*auth.Policy, error)) {
+		s.cfg.Node.Policy().Change(func(current *auth.View, next *auth.Policy) error {
+			if current.Policy().Revision != before.Policy().Revision {
+				return shard.ErrBusy
+			}
+			next.Replace(imported, tokenKey)
+			return nil
+		}, done)
+	})
+	return &pb.ImportPolicyResponse{}, err
+}

@@ -1,0 +1,102 @@
+package lessor
+
+// While a cluster is restored, its keys name leases that do not exist yet, and no holder can reach it. So the lessor is
+// suspended: it knows no lease, and refuses every command. The restore writes the records itself (Grant.Import). When it is
+// over, the lessor reads them as a new leader does.
+//
+// Nobody tells the lessor of a restore: a message could be late, or lost with its sender. It looks at its replica of the meta
+// shard when it has read its records, and before each command that finds it without leases.
+//
+// Invariant: a lessor that has refused a command for a restore has no leases, and neither it nor a successor grants one
+// until the restore is over. A lessor with leases is never suspended, so a restore that is refused does not disturb it.
+
+import (
+	"errors"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var errSuspended = &shard.NotReadyError{Reason: "the cluster is being restored, and serves no leases until that has ended; see `kiloraft status`"}
+
+// IsSuspended reports whether a command about leases was refused because of a restore. Nothing else makes the lessor not ready.
+func IsSuspended(err error) bool {
+	_, notReady := errors.AsType[*shard.NotReadyError](err)
+	return notReady
+}
+
+// restorePoll is the time between two looks of a suspended lessor whether the restore is over.
+const restorePoll = 100 * time.Millisecond
+
+// restorePhase returns the phase that the node's replica has applied.
+func (t *term) restorePhase() catalog.RestorePhase {
+	if t.cfg.Restore == nil {
+		return catalog.RestoreNone
+	}
+	return t.cfg.Restore()
+}
+
+// mayLoad reports whether the records, whose read began in a phase, are the leases of this term. Otherwise the term is suspended.
+func (t *term) mayLoad(before catalog.RestorePhase) bool {
+	phase := t.restorePhase()
+	imported := phase == catalog.RestoreLoading || phase == catalog.RestoreEnding
+	if phase != before && phase == catalog.RestoreFinished || imported && !planted.On(planted.LeaseEndsInRestore) {
+		t.suspend() // a restore that has just finished may have written records that the read has missed
+	}
+	return !t.suspended
+}
+
+// mayServe reports whether commands are served, and suspends the term if a restore has begun.
+func (t *term) mayServe() bool {
+	if !t.suspended && len(t.leases) == 0 && t.restorePhase().Running() {
+		t.suspend()
+	}
+	return !t.suspended
+}
+
+// suspend lasts until Lessor.currentTerm replaces the term, which every step may do.
+func (t *term) suspend() {
+	t.suspended = true
+	t.after(restorePoll, t.suspend)
+}
+
+// Grant is a lease as it was granted: what a backup keeps of it.
+type Grant struct {
+	ID    shard.LeaseID
+	TTL   time.Duration
+	Owner string // "": none
+}
+
+// Import returns the command that writes the lease's record while the lessor is suspended. It changes no record that exists.
+// The record says "renewed", so that the lease has its whole TTL whenever a leader first reads it.
+func (g Grant) Import() (shard.Command, error) {
+	request := shard.Command{Kind: shard.KindGrant, Leases: &shard.LeaseRequest{ID: g.ID, TTL: g.TTL, User: g.Owner}}
+	if g.ID == clockID {
+		return shard.Command{}, &shard.InvalidError{Field: "lease", Reason: "has no ID"}
+	}
+	if err := request.Check(); err != nil {
+		return shard.Command{}, err
+	}
+	c := (&record{id: g.ID, ttl: max(g.TTL, shard.LeaseTTLMin), owner: g.Owner, renewed: true}).put()
+	c.Kind, c.ExpectAbsent = shard.KindCompareAndPut, true
+	return *c, nil
+}
+
+// ScanGrants returns the command that reads a page of the records from the ID first to the ID last, which is at most
+// shard.MaxLeaseID. Only nodes may send it.
+func ScanGrants(first, last shard.LeaseID) shard.Command {
+	return shard.Command{Kind: shard.KindScan, Start: recordKey(first), End: recordKey(last + 1)}
+}
+
+// DecodeGrants returns the leases in the result of ScanGrants that are not ending. next is the first ID of the next page, or 0.
+func DecodeGrants(res shard.Result) (grants []Grant, next shard.LeaseID, err error) {
+	page, next, err := decodePage(res)
+	for _, r := range page {
+		if r.id != clockID && !r.ending {
+			grants = append(grants, Grant{ID: r.id, TTL: r.ttl, Owner: r.owner})
+		}
+	}
+	return grants, next, err
+}
