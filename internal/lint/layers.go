@@ -20,7 +20,7 @@ var layers = [][]string{
 	{"shard/revision", "shard/lessor"},
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/audit", "client", "internal/backup/location"},
-	{"server/internal/authn", "internal/bulkload"},
+	{"server/internal/authn", "internal/bulkload", "internal/backup/repository"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/etcdimport", "internal/format1"},
 	{"server/internal/gateway"},
 	{"server", "test/sim", "internal/bench"},

@@ -119,6 +119,11 @@ const (
 	LatePartNotCounted          Bug = "count: a part below the last revision is not recorded"
 	SnapshotKeepsCounts         Bug = "count: a snapshot leaves the index as it is"
 	BuildForgetsChanges         Bug = "count: changes during a build are lost"
+	SharedName                  Bug = "shared-name: files of a backup have no random ID"
+	RestoreInsideCopy           Bug = "restore-inside-copy: a range is above the revision"
+	ForeignCluster              Bug = "foreign-cluster: it writes to another's repository"
+	ExpireToEnd                 Bug = "expire-to-end: events during the copy are deleted"
+	LeaseSinceListing           Bug = "lease-since-listing: only listed leases are known"
 	GatewayAsNode               Bug = "gateway-as-node: JSON calls have the node's identity"
 	CrossSitePut                Bug = "cross-site-put: the Origin is not checked"
 	ReboundHost                 Bug = "rebound-host: a browser's Host is not checked"
@@ -188,6 +193,7 @@ func Bugs() []Bug {
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
+		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}

@@ -1,0 +1,236 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// fullBackupsMin is how many full backups stay, whatever the clock says.
+	fullBackupsMin = 2
+	// copyGrace is how long after its last sign of life a full backup counts as under way, if Keep is shorter.
+	copyGrace = 10 * time.Minute
+	// deletesMax bounds the deletes that are under way.
+	deletesMax = 16
+)
+
+// ExpireOptions say what Expire keeps.
+type ExpireOptions struct {
+	Chain ChainID       // the one that has just got a full backup
+	Spare ChainID       // another one that is still written and stays whole, or ""
+	Keep  time.Duration // every moment of this long before Now stays restorable
+	Now   time.Time
+}
+
+// Expired is what Expire has deleted.
+type Expired struct {
+	FullBackups, Chains int
+	Files, Bytes        int64
+}
+
+// Expire deletes old files. Call it only after a new full backup, so that the backups of a dead cluster stay.
+//
+// It finds the chain's newest full backup that ended before Keep, and deletes what precedes its start. Other chains go
+// whole when their last timestamp is that old. The two newest full backups stay with their events, and so does one that is
+// under way. It first reads back the full backup that takes the place of the deleted ones. If that is damaged, it deletes
+// nothing and fails with ErrDamaged. An interrupted Expire leaves files that the next one deletes.
+func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, error) {
+	s, err := r.Survey(ctx)
+	if err != nil {
+		return Expired{}, err
+	}
+	c := s.Chain(o.Chain)
+	if c == nil || len(c.usable()) == 0 {
+		return Expired{}, refuse(ErrNothingRestorable, "nothing expires: chain %s has no complete full backup", o.Chain)
+	}
+	horizon, copyHorizon := instantOf(o.Now.Add(-o.Keep)), instantOf(o.Now.Add(-max(o.Keep, copyGrace)))
+	base, trim := c.oldestToKeep(horizon, copyHorizon)
+	obsolete := s.obsoleteChains(c, o.Spare, horizon, copyHorizon)
+
+	var expired Expired
+	if !trim {
+		base = c.usable()[0]
+	}
+	if len(obsolete) > 0 || trim && base.name != c.FullBackups[0].name {
+		if err := c.readBack(ctx, base); err != nil {
+			return expired, fmt.Errorf("nothing expires, because the full backup that would remain is unreadable: %w", err)
+		}
+	}
+	if trim {
+		precedes, err := c.precedes(ctx, base)
+		if err == nil {
+			err = c.delete(ctx, precedes, &expired)
+		}
+		if err != nil {
+			return expired, err
+		}
+	}
+	for _, other := range obsolete {
+		if err := other.delete(ctx, func(fileName) bool { return true }, &expired); err != nil {
+			return expired, err
+		}
+		expired.Chains++
+	}
+	return expired, nil
+}
+
+// oldestToKeep returns the full backup before which the chain is deleted, if there is one.
+func (c *Chain) oldestToKeep(horizon, copyHorizon instant) (FullBackup, bool) {
+	limit := c.oldestCopy(copyHorizon)
+	usable := c.usable()
+	for _, f := range usable[min(fullBackupsMin, len(usable))-1:] {
+		if f.name.time < horizon && f.Start <= limit {
+			return f, true
+		}
+	}
+	return FullBackup{}, false
+}
+
+// oldestCopy returns the start of the oldest full backup that is under way, or shard.MaxRevision.
+func (c *Chain) oldestCopy(horizon instant) shard.Revision {
+	for _, m := range c.manifests {
+		finished := slices.ContainsFunc(c.FullBackups, func(f FullBackup) bool { return f.Start == m.start && f.name.time >= m.time })
+		if m.partial && m.time >= horizon && !finished {
+			return m.start
+		}
+	}
+	return shard.MaxRevision
+}
+
+func (s *Survey) obsoleteChains(current *Chain, spare ChainID, horizon, copyHorizon instant) (obsolete []*Chain) {
+	kept := len(current.usable())
+	for _, c := range slices.Backward(s.Chains) {
+		if c == current {
+			continue
+		}
+		needed := kept < fullBackupsMin && len(c.usable()) > 0
+		copying := c.oldestCopy(copyHorizon) != shard.MaxRevision || len(c.FullBackups) == 0 && c.lastActive >= copyHorizon
+		if needed || copying || c.ID == spare || c.lastActive >= horizon {
+			kept += len(c.usable())
+		} else {
+			obsolete = append(obsolete, c)
+		}
+	}
+	return obsolete
+}
+
+// readBack reads all that a restore of the first revision of a full backup needs.
+func (c *Chain) readBack(ctx context.Context, f FullBackup) error {
+	s, _ := c.stretchAt(f.Start)
+	events, _ := s.cover(f.Start, f.End, nil)
+	files := slices.Collect(listedEvents(events))
+	for _, r := range f.ranges {
+		files = append(files, listedFile{rangeName{f.Start, r.id}, r.fileBytes})
+	}
+	for _, state := range c.stateAt(f.End, lastInstant) {
+		files = append(files, listedFile{name: state})
+	}
+	for len(files) > 0 {
+		var overflow []listedFile
+		for file := range c.prefetch(ctx, slices.Values(files)) {
+			named, err := c.checkFile(file)
+			if err != nil {
+				return err
+			}
+			for _, name := range named {
+				if n, ok := name.(overflowName); ok && n.upTo > f.Start {
+					overflow = append(overflow, listedFile{n, c.overflow[n]})
+				}
+			}
+		}
+		files = overflow
+	}
+	return nil
+}
+
+// precedes returns a test for the files that neither base nor a later full backup needs.
+//
+// While a cluster is idle, its full backups have the same start, and its timestamps the same revision. Then times decide.
+func (c *Chain) precedes(ctx context.Context, base FullBackup) (func(fileName) bool, error) {
+	start, ended := base.Start, base.name.time
+	if planted.On(planted.ExpireToEnd) {
+		start = base.End
+	}
+	replaced, err := c.replacedRanges(ctx, base)
+	if err != nil {
+		return nil, err
+	}
+	// Of the files that end at the start, the last one with a timestamp before the end of base stays.
+	var lastAtStart eventsName
+	for _, e := range c.events {
+		if e.upTo == start && e.time <= ended && e.time >= lastAtStart.time {
+			lastAtStart = e.eventsName
+		}
+	}
+	if lastAtStart.time != 0 {
+		ended = lastAtStart.time
+	}
+	state := c.stateAt(start, ended)
+	return func(name fileName) bool {
+		switch n := name.(type) {
+		case manifestName:
+			return n.compare(base.name) < 0
+		case rangeName:
+			return n.start < base.Start || replaced[n]
+		case eventsName:
+			return n.upTo < start || n.upTo == start && n.time < lastAtStart.time
+		case overflowName:
+			return n.upTo <= start
+		case stateName:
+			kept, found := state[n.section]
+			return found && n.compare(kept) < 0
+		}
+		return false
+	}, nil
+}
+
+// replacedRanges returns the range files that have the start of base, and that only earlier manifests name.
+func (c *Chain) replacedRanges(ctx context.Context, base FullBackup) (map[rangeName]bool, error) {
+	replaced := map[rangeName]bool{}
+	for _, m := range c.manifests { // the later ones overwrite
+		if m.start != base.Start {
+			continue
+		}
+		rs, err := c.readManifest(ctx, m.manifestName)
+		if err != nil && !isUnreadable(err) {
+			return nil, err
+		}
+		for _, r := range rs {
+			replaced[rangeName{m.start, r.id}] = !m.partial && m.compare(base.name) < 0
+		}
+	}
+	return replaced, nil
+}
+
+// delete deletes the chosen files. The manifests are gone before anything else, so that no window shows what is half deleted.
+func (c *Chain) delete(ctx context.Context, chosen func(fileName) bool, expired *Expired) error {
+	l := c.repository.location
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(deletesMax)
+	for file := range c.files() {
+		if groupCtx.Err() != nil {
+			break
+		}
+		if !chosen(file.name) {
+			continue
+		}
+		if m, ok := file.name.(manifestName); !ok {
+			group.Go(func() error { return l.Delete(groupCtx, fullName(c.ID, file.name)) })
+		} else if err := l.Delete(ctx, fullName(c.ID, m)); err != nil {
+			return err
+		} else if !m.partial {
+			expired.FullBackups++
+		}
+		expired.Files++
+		expired.Bytes += file.size
+	}
+	return cmp.Or(group.Wait(), ctx.Err())
+}
