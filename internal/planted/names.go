@@ -167,6 +167,8 @@ const (
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
+	EndedEarly                  Bug = "ended-early: a restored cluster serves before it has its users"
+	UndoOverwrites              Bug = "undo-overwrites: a prefix is restored by blind puts"
 )
 
 // Bugs lists all names.
@@ -196,5 +198,6 @@ func Bugs() []Bug {
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
+		EndedEarly, UndoOverwrites,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }

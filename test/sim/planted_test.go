@@ -145,6 +145,8 @@ var pendingBugs = map[planted.Bug]string{
 	planted.PeerOnEtcdPort:              "runs have no ports; package server's tests cover it",
 	planted.ForeignRole:                 "likewise",
 	planted.DisableOpens:                "likewise",
+	planted.EndedEarly:                  "runs have no restoring process; internal/bulkload's tests cover it",
+	planted.UndoOverwrites:              "runs have no restoring process; internal/restore's tests cover it",
 	planted.ChildIDNotReserved:          "a round is one step of a run, and a node has one worker; raftgroup's tests cover it",
 	planted.ChildSpanNotReserved:        "from one round to the next; shard/replica's tests cover it",
 	planted.SystemScan:                  nativeRightsTests,

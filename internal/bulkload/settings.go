@@ -1,0 +1,88 @@
+package bulkload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// pauses are values that stop work which a cluster needs. Somebody has set them for a while, and for a reason that has ended with
+// the old cluster.
+var pauses = map[string]struct{ value, effect string }{
+	catalog.PlacementPaused: {"true", "no new replicas, splits or repairs"},
+	catalog.KVDropRate:      {"0", "no garbage collection"},
+}
+
+// whyNotSet returns why a setting of the source is left out, or "". has is the target's setting; nil: it has no such setting.
+func whyNotSet(name, value string, has *pb.Setting) string {
+	switch pause, known := pauses[name]; {
+	case has == nil:
+		return "this cluster has no such setting"
+	case has.Set && has.Value != value: // whoever has prepared the new cluster knows its machines
+		return "it is set to " + has.Value + " in this cluster"
+	case known && value == pause.value:
+		return "the cluster would have " + pause.effect
+	}
+	return ""
+}
+
+func (l *loader) targetSettings(ctx context.Context) (map[string]*pb.Setting, error) {
+	listed, err := Call(ctx, l.target, l.target.Cluster.ListSettings, &pb.ListSettingsRequest{})
+	settings := map[string]*pb.Setting{}
+	for _, s := range listed.GetSettings() {
+		settings[s.Name] = s
+	}
+	return settings, err
+}
+
+// writeSetting gives the target a setting of the source. If it leaves the setting out, it says why.
+func (l *loader) writeSetting(ctx context.Context, name string, has *pb.Setting) (whyNot string, err error) {
+	value := l.source.Settings[name]
+	if whyNot = whyNotSet(name, value, has); whyNot != "" || has.Set {
+		return whyNot, nil
+	}
+	_, err = Call(ctx, l.target, l.target.Admin.SetSetting, &pb.SetSettingRequest{Name: name, Value: value})
+	if _, refused := errors.AsType[*shard.InvalidError](err); refused {
+		return err.Error(), nil
+	}
+	return "", err
+}
+
+// writeSplitSize writes split.size ahead of the other settings, and returns its value in the target. With the default, placement
+// might make more shards than the source allows.
+func (l *loader) writeSplitSize(ctx context.Context) (int64, error) {
+	has, err := l.targetSettings(ctx)
+	if _, set := l.source.Settings[catalog.SplitSize]; set && err == nil {
+		if _, err = l.writeSetting(ctx, catalog.SplitSize, has[catalog.SplitSize]); err == nil { // writeSettings warns
+			has, err = l.targetSettings(ctx)
+		}
+	}
+	if err != nil {
+		return 0, err
+	}
+	return input.ParseSize(has[catalog.SplitSize].GetValue())
+}
+
+// writeSettings writes the source's settings. One that is left out causes a warning: it must not keep the data from being served.
+func (l *loader) writeSettings(ctx context.Context) error {
+	has, err := l.targetSettings(ctx)
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {
+		switch whyNot, err := l.writeSetting(ctx, name, has[name]); {
+		case err != nil:
+			return err
+		case whyNot != "":
+			l.options.Warn(fmt.Sprintf("warning: the setting %q was %q, and is left out: %s", name, l.source.Settings[name], whyNot))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,130 @@
+package bulkload
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const pollInterval = 100 * time.Millisecond
+
+// splitKeys returns the user keys at which shards begin, in order: the source's borders, and starts of spans. A shard ends before
+// the span with which it would exceed shardBytes; 0: no limit. A span that has a border inside counts for the shards at both ends.
+func splitKeys(borders [][]byte, spans []Span, shardBytes int64) [][]byte {
+	unfit := func(key []byte) bool { return len(key) == 0 || len(shard.UserKey(key)) > shard.StartKeyBytesMax }
+	borders = slices.DeleteFunc(slices.SortedFunc(slices.Values(borders), bytes.Compare), unfit)
+	keys := slices.Clone(borders)
+	var filled int64
+	for _, s := range spans {
+		for ; len(borders) > 0 && bytes.Compare(borders[0], s.Start) <= 0; borders = borders[1:] {
+			filled = 0
+		}
+		if shardBytes > 0 && filled > 0 && filled+s.Bytes > shardBytes && !unfit(s.Start) {
+			keys, filled = append(keys, s.Start), 0
+		}
+		for ; len(borders) > 0 && (len(s.End) == 0 || bytes.Compare(borders[0], s.End) < 0); borders = borders[1:] {
+			filled = 0
+		}
+		filled += s.Bytes
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	return slices.CompactFunc(keys, bytes.Equal)
+}
+
+// split creates the shards while they are empty.
+func (l *loader) split(ctx context.Context) error {
+	splitSize, err := l.writeSplitSize(ctx)
+	if err != nil {
+		return err
+	}
+	if err := l.awaitReplicas(ctx); err != nil {
+		return err
+	}
+	keys := splitKeys(l.source.Borders, l.source.Spans, splitSize/2) // as a split by size leaves them
+	done := 0
+	for some := range slices.Chunk(keys, shard.SplitKeysMax) {
+		l.options.Progress(Progress{Phase: Splitting, Done: int64(done), Total: int64(len(keys))})
+		if err := l.target.Repeat(ctx, func(ctx context.Context) error { return l.splitAt(ctx, some) }); err != nil {
+			return err
+		}
+		done += len(some)
+	}
+	return nil
+}
+
+// splitAt splits at those of the keys at which no shard begins.
+func (l *loader) splitAt(ctx context.Context, keys [][]byte) error {
+	listed, err := l.target.Cluster.ListShards(ctx, &pb.ListShardsRequest{})
+	if err != nil {
+		return err
+	}
+	starts := make(map[string]bool, len(listed.Shards))
+	for _, s := range listed.Shards {
+		starts[string(s.Descriptor_.GetStart())] = true
+	}
+	keys = slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return starts[string(shard.UserKey(key))] })
+	if len(keys) == 0 {
+		return nil
+	}
+	_, err = l.target.Admin.SplitShard(ctx, &pb.SplitShardRequest{Keys: keys})
+	if shard.RefusedInput(err) == shard.InputSplitKeys { // somebody else has split at one of them since the listing
+		return &shard.NotReadyError{Reason: err.Error()}
+	}
+	return err
+}
+
+// awaitReplicas waits until a cluster that was founded a moment ago has its nodes, shards and replicas. Children inherit the
+// replicas, and one that is added later needs a snapshot.
+func (l *loader) awaitReplicas(ctx context.Context) error {
+	return l.awaitPlacement(ctx, func() (int, error) {
+		s, err := Call(ctx, l.target, l.target.Cluster.Status, &pb.StatusRequest{})
+		return len(s.GetJoining()) + int(s.GetUnderReplicated()+s.GetInitialShards()), err
+	})
+}
+
+// scatter spreads the shards while they are empty. Placement takes care of those that do not move now.
+func (l *loader) scatter(ctx context.Context) error {
+	s, err := Call(ctx, l.target, l.target.Cluster.Status, &pb.StatusRequest{})
+	if err != nil || s.NodesLive <= placement.ReplicationFactor {
+		return err
+	}
+	if _, err := Call(ctx, l.target, l.target.Admin.ScatterShards, &pb.ScatterShardsRequest{}); err != nil {
+		return err
+	}
+	total := 0
+	return l.awaitPlacement(ctx, func() (int, error) {
+		listed, err := Call(ctx, l.target, l.target.Cluster.ListOperations, &pb.ListOperationsRequest{})
+		running := 0
+		for _, op := range listed.GetOperations() {
+			if op.Kind == "scatter" && op.State == "running" {
+				running++
+			}
+		}
+		total = max(total, running)
+		l.options.Progress(Progress{Phase: Scattering, Done: int64(total - running), Total: int64(total)})
+		return running, err
+	})
+}
+
+// awaitPlacement waits until nothing is left of some work of placement, or until that has not changed for a while. The work
+// only makes the load faster.
+func (l *loader) awaitPlacement(ctx context.Context, left func() (int, error)) error {
+	before, changed := 0, time.Now()
+	for {
+		n, err := left()
+		if n != before {
+			before, changed = n, time.Now()
+		}
+		if err != nil || n == 0 || time.Since(changed) > l.target.patience()/8 {
+			return err
+		}
+		if err := sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+}

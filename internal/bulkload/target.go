@@ -1,0 +1,112 @@
+package bulkload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	defaultPatience = 2 * time.Minute
+	// attemptTimeout leaves time to ask other nodes if one is silent.
+	attemptTimeout     = 30 * time.Second
+	pauseMin, pauseMax = 20 * time.Millisecond, time.Second // between attempts
+)
+
+var (
+	// ErrStalled wraps the cause for which a request has failed for Target.Patience. Repair the cluster, and load again.
+	ErrStalled = errors.New("the cluster has made no progress")
+	// ErrOldCluster: nothing was changed. Upgrade the cluster, and finalize that.
+	ErrOldCluster = fmt.Errorf("the cluster is below cluster version %d", clusterversion.V6)
+)
+
+// Target is the cluster that is written.
+type Target struct {
+	Client *client.Client
+	// Admin and Cluster should go to another node if one is unavailable. Their errors are those of api.Error.
+	Admin   pb.AdminClient
+	Cluster pb.ClusterClient
+	// Patience is how long one request is repeated before that ends with ErrStalled; 0: two minutes.
+	Patience time.Duration
+}
+
+func (t Target) patience() time.Duration { return cmp.Or(t.Patience, defaultPatience) }
+
+// Repeat calls attempt until it succeeds, until its error is one that waiting does not cure, or until the target's patience ends.
+// A second effect of attempt must be harmless.
+func (t Target) Repeat(ctx context.Context, attempt func(context.Context) error) error {
+	deadline := time.Now().Add(t.patience())
+	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		limited, cancel := context.WithTimeout(ctx, min(attemptTimeout, t.patience()))
+		err := attempt(limited)
+		cancel()
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case status.Code(err) == codes.Unimplemented:
+			return ErrOldCluster
+		case isFinal(err):
+			return err
+		case time.Now().After(deadline):
+			return fmt.Errorf("%w for %s: %w", ErrStalled, words.Duration(t.patience()), err)
+		}
+		if err := sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// isFinal reports whether a person must act before a request can succeed.
+func isFinal(err error) bool {
+	_, invalid := errors.AsType[*shard.InvalidError](err)
+	_, diskFull := errors.AsType[*shard.DiskFullError](err)
+	code := status.Code(err)
+	return invalid || diskFull || errors.Is(err, shard.ErrDenied) || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrTooManyLeases) ||
+		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated
+}
+
+// Call is Target.Repeat for a method of the target's Admin or Cluster.
+func Call[Q, R any](ctx context.Context, t Target, method func(context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (response *R, err error) {
+	err = t.Repeat(ctx, func(ctx context.Context) (err error) {
+		response, err = method(ctx, request)
+		return err
+	})
+	return response, err
+}
+
+// CheckVersion returns ErrOldCluster unless the cluster has the records of restores.
+func (t Target) CheckVersion(ctx context.Context) error {
+	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
+	if err != nil {
+		return err
+	}
+	for _, node := range listed.Nodes {
+		if clusterversion.Version(node.ClusterVersions.GetActive()) >= clusterversion.V6 {
+			return nil
+		}
+	}
+	return ErrOldCluster
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
