@@ -148,8 +148,10 @@ func TestForeignFilesInAFolder(t *testing.T) {
 	check(t, syscall.Mkfifo(root+"/pipe", 0o600))
 	check(t, os.Symlink("nowhere", root+"/dangling"))
 	l := openFolder(t, root)
-	expectNames(t, l, "huge")
-	for name, want := range map[string]error{"huge": location.ErrTooLarge, "pipe": location.ErrNotFound, "dangling": location.ErrNotFound} {
+	put(t, l, "chain/file", "chain.txt")
+	expectNames(t, l, "chain.txt chain/file huge")
+	missing := location.ErrNotFound
+	for name, want := range map[string]error{"huge": location.ErrTooLarge, "pipe": missing, "dangling": missing, "chain": missing} {
 		if _, err := l.Get(t.Context(), name); !errors.Is(err, want) {
 			t.Errorf("%s: %v", name, err)
 		}

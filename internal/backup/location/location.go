@@ -30,7 +30,9 @@ type Location interface {
 	// Get returns a file, ErrNotFound or ErrTooLarge. The caller owns the result.
 	Get(ctx context.Context, name string) ([]byte, error)
 	// List yields the files whose names begin with prefix, at any depth, in bytewise order of their
-	// names. It ends after an error. It may miss a file that is put or deleted meanwhile, but no other.
+	// names. Some servers, like SeaweedFS, sort a folder without its slash: a/b before a-b. Either way
+	// the files of a folder come together. The listing ends after an error. It may miss a file that is
+	// put or deleted meanwhile, but no other.
 	List(ctx context.Context, prefix string) iter.Seq2[File, error]
 	// Delete removes a file. A missing file is no error.
 	Delete(ctx context.Context, name string) error

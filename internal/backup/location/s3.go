@@ -10,6 +10,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -214,7 +215,7 @@ func (l *listing) resume(ctx context.Context) error {
 		if !inside || CheckName(name) != nil {
 			continue // hidden, or the empty object with which a console marks a folder
 		}
-		if object.Key <= l.last {
+		if !isInOrder(l.last, object.Key) {
 			return errUnsorted
 		}
 		l.last = object.Key
@@ -226,6 +227,11 @@ func (l *listing) resume(ctx context.Context) error {
 	// When the context ends, the library ends the listing as if it were complete.
 	l.done = ctx.Err() == nil
 	return ctx.Err()
+}
+
+// isInOrder reports whether a key may follow another: as bytes, or element by element.
+func isInOrder(previous, key string) bool {
+	return previous < key || slices.Compare(strings.Split(previous, "/"), strings.Split(key, "/")) < 0
 }
 
 // repeat calls attempt until it succeeds, fails for good, or the patience is over.

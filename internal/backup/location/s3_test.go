@@ -162,6 +162,7 @@ func listOnly(keys ...string) http.HandlerFunc {
 func TestS3Listings(t *testing.T) {
 	t.Parallel()
 	expectNames(t, openBucket(t, listOnly("prod/", "prod/.DS_Store", "prod/a/", "prod/a/b", "production")), "a/b")
+	expectNames(t, openBucket(t, listOnly("prod/a/b", "prod/a-b")), "a/b a-b")
 	_, err := names(t, openBucket(t, listOnly("prod/b", "prod/a")))
 	expectError(t, err, "in order")
 }
