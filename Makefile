@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -84,6 +84,11 @@ etcd-apps: build ## install Patroni, kubeadm, Vault and other programs into APPS
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -suites '$(APPS)' $(ARGS)
+
+backup-drill: build ## back up and restore with a real S3 server, a failing disk and a real kube-apiserver (2 minutes; DRILLS=s3: one)
+	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
+	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
+	  -apps '$(abspath $(APPS_CACHE))' -drill -suites '$(DRILLS)' $(ARGS)
 
 # These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)

@@ -13,6 +13,7 @@ import (
 // The versions are those that docs/etcd/programs.md names. Debian's come with its release, which is 12 for that page.
 var (
 	kubernetes = conda{spec: "kubernetes-server=1.34.3", command: "kubeadm"}
+	seaweedfs  = conda{spec: "seaweedfs=4.18", command: "weed"}
 	// basics are what all tests need.
 	basics = debian{packages: []string{"curl", "openssl", "iproute2"}, command: "curl"}
 )
@@ -29,10 +30,17 @@ var apps = []suite{
 	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),
 	app("coredns", "TestCoreDNS", conda{spec: "coredns=1.8.4", command: "coredns"}),
 	app("traefik", "TestTraefik", conda{spec: "traefik=3.7.1", command: "traefik"}),
-	app("seaweedfs", "TestSeaweedFS", conda{spec: "seaweedfs=4.18", command: "weed"}),
+	app("seaweedfs", "TestSeaweedFS", seaweedfs),
 	app("apisix-calls", "TestAPISIX"),
 	app("kamaji-calls", "TestKamaji", kubernetes),
 	app("cilium-calls", "TestCilium"),
+}
+
+// drills are the suites of `make backup-drill`, which are tests of package apps, too.
+var drills = []suite{
+	app("s3", "TestBackupToS3", seaweedfs),
+	app("disk", "TestBackupToDisk"),
+	app("kubernetes", "TestKubernetesDrill", kubernetes),
 }
 
 // isolate runs its arguments in the namespaces that unshare has made. It is their first process, so it reaps orphans, and the kernel

@@ -3,9 +3,11 @@
 //	make etcd-suites
 //	make etcd-suites SUITES=etcd3,cacher ARGS='-run TestWatch'
 //	make etcd-apps APPS=patroni,kubeadm
+//	make backup-drill DRILLS=s3
 //
 // suites.go lists the suites, and docs/internals/testing.md describes them. With -apps the suites are the real programs of apps.go,
-// which install.go installs. Binaries and logs go to $SUITES_BIN. The command runs in its own folder, and needs Linux.
+// which install.go installs; with -drill too, they are its drills of backup and restore. Binaries and logs go to $SUITES_BIN. The
+// command runs in its own folder, and needs Linux.
 //
 // This is a module of its own, so that Kiloraft does not depend on etcd's server. The folder kubernetes is another one,
 // because it replaces etcd's server with a stand-in. Both require the main module and use its versions of shared packages,

@@ -75,10 +75,10 @@ func installOnce(ctx context.Context, s source, dir string) error {
 	if err := errors.Join(os.RemoveAll(dir), os.MkdirAll(filepath.Dir(dir), 0o755)); err != nil {
 		return err
 	}
-	fmt.Println("etcd-apps: installing", dir)
+	fmt.Println("installing", dir)
 	switch err := s.install(ctx, dir); {
 	case errors.Is(err, errInPath):
-		fmt.Println("etcd-apps:", err)
+		fmt.Println(err)
 		return nil
 	case err != nil:
 		return err

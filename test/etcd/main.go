@@ -39,8 +39,9 @@ type target struct {
 }
 
 var (
-	etcdSuites = target{name: "etcd-suites", noun: "suite", suites: suites, remark: "faults"}
-	etcdApps   = target{name: "etcd-apps", noun: "program", suites: apps, remark: "version"}
+	etcdSuites  = target{name: "etcd-suites", noun: "suite", suites: suites, remark: "faults"}
+	etcdApps    = target{name: "etcd-apps", noun: "program", suites: apps, remark: "version"}
+	backupDrill = target{name: "backup-drill", noun: "drill", suites: drills, remark: "version"}
 )
 
 func main() {
@@ -63,12 +64,17 @@ func readConfig() (*config, error) {
 	names := flag.String("suites", "", "run these `SUITES` instead of all")
 	cacheDir := flag.String("apps", "", "test real programs, and install them into `DIR`")
 	flag.BoolVar(&c.control, "etcd", false, "with -apps: run the programs against etcd, as a control")
+	drill := flag.Bool("drill", false, "with -apps: run the drills of backup and restore")
 	flag.BoolVar(&c.short, "short", false, "skip long tests")
 	flag.StringVar(&c.only, "run", "", "run only the Go tests that match `PATTERN`")
 	flag.Parse()
 	if *cacheDir != "" {
 		c.target, c.cache = etcdApps, cache(*cacheDir)
-	} else if c.control {
+	}
+	if *drill {
+		c.target = backupDrill
+	}
+	if c.control && c.target.name != etcdApps.name {
 		return c, errors.New("-etcd is a flag of `make etcd-apps`")
 	}
 	if c.kiloraft == "" || c.bin == "" {

@@ -6,6 +6,8 @@
 // The tests read the code blocks of that page by their headings, so a change of the page changes what they do. Each test has a fresh
 // cluster. With APPS_CONTROL, the path of etcd, that is a cluster of etcd: a test that fails there, too, is wrong.
 //
+// `make backup-drill` runs the tests of backup*_test.go, which back up and restore with some of these programs.
+//
 // The page names fixed ports, and the programs must reach no other host. So the tests run one at a time, and only in a network
 // namespace with nothing but a loopback interface. The command in the folder above installs the programs and makes the namespace.
 package apps
