@@ -14,4 +14,8 @@
 //  4. Reading changes nothing, so it works on a read-only location.
 //
 // An error names the file, the location and the cause, and never a secret.
+//
+// A folder refuses to work while its disk is unmounted (folder_mount.go). A bucket repeats failed requests
+// for half a minute (s3.go); s3_errors.go tells which failures are transient. It never sends a request
+// without credentials, and asks a metadata address only with Options.InstanceRole (s3_credentials.go).
 package location

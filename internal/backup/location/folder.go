@@ -1,6 +1,7 @@
 package location
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 )
 
 const (
+	// folderMode keeps other users out, as the mode of os.CreateTemp does: a backup has all keys.
+	folderMode = 0o700
 	// temporaryPrefix begins the name of a file that is being written. All lie directly in the root,
 	// so that one short listing finds those of a killed process.
 	temporaryPrefix = ".kiloraft-tmp-"
@@ -25,15 +28,10 @@ const (
 	abandonedAge = time.Minute
 	// putAttemptsMax bounds how often Put loses its temporary file or its empty folder to the cleanup
 	// of another process.
-	putAttemptsMax = 4
+	putAttemptsMax = 8
 )
 
 // A folder is a Location in the file system.
-//
-// An unmounted disk leaves a missing or an empty folder, and files that are written there land on the
-// wrong disk. So the first Put creates the root but never its parent, and once the root has been seen,
-// every operation requires its anchor. The anchor is the first file directly in the root that was read
-// or written, or else the root itself. Unlike a device number, it is the same after the next mount.
 type folder struct {
 	root string // absolute
 
@@ -43,7 +41,7 @@ type folder struct {
 
 	mu struct {
 		sync.Mutex
-		anchor string // a path; empty until the root has been seen
+		anchor string // a path, empty until the root has been seen: see folder_mount.go
 		swept  time.Time
 	}
 }
@@ -59,6 +57,9 @@ func openFolder(root string) (Location, error) {
 		return nil, fmt.Errorf("%s is a file; a backup needs a folder", root)
 	default:
 		f.mu.anchor = root
+	}
+	if err := systemMounts.checkMounted(root); err != nil {
+		return nil, err
 	}
 	return f, nil
 }
@@ -122,19 +123,30 @@ func (f *folder) write(name string, content []byte) error {
 	return syncFolder(f.path(path.Dir(name)))
 }
 
-// moveIn creates the folders of name below the root, and renames a temporary file to it.
-func (f *folder) moveIn(temporary, name string) error {
+// moveIn creates the folders of name below the root, and renames a temporary file to it. It syncs
+// new folders last, because another process may remove them while they are empty.
+func (f *folder) moveIn(temporary, name string) (err error) {
 	f.tree.Lock()
 	defer f.tree.Unlock()
-	for i := range len(name) {
+	var created []string
+	for i := 0; i < len(name) && err == nil; i++ {
 		if name[i] != '/' {
 			continue
 		}
-		if err := makeFolder(f.path(name[:i])); err != nil {
-			return err
+		dir := f.path(name[:i])
+		if err = os.Mkdir(dir, folderMode); err == nil {
+			created = append(created, dir)
+		} else if errors.Is(err, fs.ErrExist) {
+			err = nil
 		}
 	}
-	return os.Rename(temporary, f.path(name))
+	if err == nil {
+		err = os.Rename(temporary, f.path(name))
+	}
+	for _, dir := range created {
+		err = cmp.Or(err, syncFolder(filepath.Dir(dir)))
+	}
+	return err
 }
 
 // sweep removes the temporary files of killed processes, at most once in abandonedAge. It ignores
@@ -312,78 +324,6 @@ func (f *folder) delete(ctx context.Context, name string) error {
 		}
 	}
 	return nil
-}
-
-// ensureRoot creates the root if it has never been seen, and otherwise checks its anchor.
-func (f *folder) ensureRoot() error {
-	f.tree.Lock()
-	defer f.tree.Unlock()
-	if f.anchor() != "" {
-		return f.checkAnchor()
-	}
-	err := makeFolder(f.root)
-	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("the folder %s does not exist; mount its disk, or create it", filepath.Dir(f.root))
-	}
-	if err == nil {
-		f.saw("")
-	}
-	return err
-}
-
-func (f *folder) anchor() string {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.mu.anchor
-}
-
-// checkAnchor returns an error if the root is not the one that has been seen.
-func (f *folder) checkAnchor() error {
-	anchor := f.anchor()
-	if anchor == "" {
-		return nil
-	}
-	_, err := os.Stat(anchor)
-	switch {
-	case !isAbsent(err):
-		return err
-	case f.anchor() != anchor:
-		return f.checkAnchor() // Delete has removed it
-	}
-	return fmt.Errorf("%s has vanished: its disk is unmounted, or it was deleted; bring it back", anchor)
-}
-
-// saw notes that a file exists, or the root if name is empty.
-func (f *folder) saw(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.mu.anchor == "" {
-		f.mu.anchor = f.root
-	}
-	if f.mu.anchor == f.root && !strings.Contains(name, "/") {
-		f.mu.anchor = f.path(name)
-	}
-}
-
-// forget notes that a file is about to be deleted.
-func (f *folder) forget(name string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.mu.anchor == f.path(name) {
-		f.mu.anchor = f.root
-	}
-}
-
-// makeFolder durably creates a folder whose parent exists.
-func makeFolder(path string) error {
-	err := os.Mkdir(path, 0o700)
-	if errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	return syncFolder(filepath.Dir(path))
 }
 
 func syncFolder(path string) error {

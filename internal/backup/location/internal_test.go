@@ -3,6 +3,8 @@ package location
 import (
 	"errors"
 	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +21,29 @@ func TestFileErrorsNameTheCause(t *testing.T) {
 		err := explainFileError(&fs.PathError{Op: "write", Path: temporaryPrefix + "1", Err: errno})
 		if text := err.Error(); !strings.Contains(text, phrase) || strings.Contains(text, temporaryPrefix) || !errors.Is(err, errno) {
 			t.Errorf("%v: %v", errno, err)
+		}
+	}
+}
+
+func TestUnmountedAtTheStart(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	tables := mountTables{configured: dir + "/fstab", mounted: dir + "/mounts"}
+	const fstab = "server:/a DIR/not\\040mounted/ nfs defaults 0 0\n/dev/b DIR/mounted ext4\n#/dev/c DIR/retired ext4\n/dev/d DIR/used ext4\n"
+	err = errors.Join(err,
+		os.WriteFile(tables.configured, []byte(strings.ReplaceAll(fstab, "DIR", dir)), 0o600),
+		os.WriteFile(tables.mounted, []byte("/dev/b "+dir+"/mounted ext4 rw 0 0\n"), 0o600),
+		os.Symlink("not mounted", dir+"/link"))
+	for _, name := range []string{"not mounted", "mounted", "retired", "used/other"} {
+		err = errors.Join(err, os.MkdirAll(dir+"/"+name, 0o700))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, refused := range map[string]bool{"not mounted": true, "link": true, "mounted": false, "retired": false, "used": false} {
+		for _, root := range []string{dir + "/" + name, dir + "/" + name + "/backup"} {
+			if err := tables.checkMounted(root); (err != nil) != refused {
+				t.Errorf("%s: %v", root, err)
+			}
 		}
 	}
 }
