@@ -16,15 +16,15 @@ const callWorkers = 512
 // newClusterRPC returns the gRPC server of the cluster port, which has all services.
 func (s *server) newClusterRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
-	s.admin = admin.New(admin.Config{
+	service := admin.New(admin.Config{
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
-	pb.RegisterClusterServer(s.control, s.admin)
-	pb.RegisterAdminServer(s.control, s.admin)
+	pb.RegisterClusterServer(s.control, service)
+	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	s.registerDeprecatedKV(rpc)

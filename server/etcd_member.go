@@ -82,7 +82,7 @@ func (m etcdMember) StoreDir() string { return m.cfg.Store }
 func (m etcdMember) CanSpareDisk(bytes uint64) bool { return m.node.CanSpareDisk(bytes) }
 
 func (m etcdMember) ClusterSize(ctx context.Context) (keys, bytes uint64, err error) {
-	list, err := m.admin.ListShards(ctx, &pb.ListShardsRequest{})
+	list, err := m.admin.Load().ListShards(ctx, &pb.ListShardsRequest{})
 	for _, s := range list.GetShards() {
 		if shard.ID(s.GetDescriptor_().GetId()) != shard.MetaID {
 			keys, bytes = keys+s.Keys, bytes+s.Bytes

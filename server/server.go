@@ -106,7 +106,6 @@ type server struct {
 	peers     *peerClient
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
-	admin     *admin.Service
 	etcd      *etcdapi.Server
 	control   *etcdapi.Control
 
