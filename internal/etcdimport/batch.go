@@ -7,6 +7,7 @@ package etcdimport
 //   - A put must not replace the delete of its key. The key would keep its old create revision.
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -46,16 +47,23 @@ type batch struct {
 
 // accepts reports whether a group may share the batch.
 func (b *batch) accepts(g group, strictOrder bool) bool {
-	bytes := b.bytes
+	size := b.bytes
 	for _, w := range g {
-		bytes += len(w.op.Key) + len(w.op.Value)
+		size += len(w.op.Key) + len(w.op.Value)
 		otherLease := len(b.leases) > 1 || len(b.leases) == 1 && !b.leases[w.op.Lease]
 		ties := strictOrder && b.creates || w.op.Lease != 0 && otherLease
 		if w.creates && ties || b.deleted[string(w.op.Key)] {
 			return false
 		}
 	}
-	return b.writes+len(g) <= shard.BatchOpsMax && bytes <= batchBytes
+	return b.writes+len(g) <= shard.BatchOpsMax && size <= batchBytes
+}
+
+// overlaps reports whether the batch writes a key of a group.
+func (b *batch) overlaps(g group) bool {
+	return slices.ContainsFunc(slices.Concat(b.groups...), func(waiting write) bool {
+		return slices.ContainsFunc(g, func(w write) bool { return bytes.Equal(w.op.Key, waiting.op.Key) })
+	})
 }
 
 func (b *batch) add(g group) {
@@ -104,7 +112,7 @@ func (m *importer) write(ctx context.Context, groups []group) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	_, err := m.Target.Batch(ctx, client.BatchRequest{Then: ops})
+	_, err := m.Target.Client.Batch(ctx, client.BatchRequest{Then: ops})
 	if errors.Is(err, client.ErrLeaseNotFound) {
 		return ErrLeaseLost
 	}

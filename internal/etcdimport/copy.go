@@ -1,6 +1,6 @@
 package etcdimport
 
-// The target has the source's state at revision P, which is 0 at first. A copy brings it to the source's present:
+// The target has the source's state at revision P, which is 0 at first. A copy by puts brings it to the source's present:
 //
 //	a key of the source, created up to P     stays; it is put if it was modified after P
 //	every other key of the target            is deleted
@@ -12,7 +12,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"fmt"
 	"iter"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -40,7 +39,7 @@ func (p *plan) add(kv *mvccpb.KeyValue) error {
 func (m *importer) copy(ctx context.Context) error {
 	s, err := spool.New("", nil)
 	if err != nil {
-		return fmt.Errorf("a temporary file (TMPDIR): %w", err)
+		return temporaryFileError(err)
 	}
 	defer s.Close()
 	p := &plan{Spool: s}
@@ -48,7 +47,7 @@ func (m *importer) copy(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !m.result.TargetChanged {
+	if !m.prepared {
 		if err := m.prepareTarget(ctx, revision); err != nil {
 			return err
 		}
@@ -56,7 +55,7 @@ func (m *importer) copy(ctx context.Context) error {
 	if err := m.writeUsers(ctx); err != nil {
 		return err
 	}
-	m.Progress(Progress{Writing, 0, p.bytes})
+	m.Progress(Progress{Phase: Writing, Done: 0, Total: p.bytes})
 	if err := m.leases.sync(ctx); err != nil {
 		return err
 	}
@@ -67,18 +66,16 @@ func (m *importer) copy(ctx context.Context) error {
 	return nil
 }
 
-// read fills a plan, and returns the revision that it leads to. Unless P is 0, the source's keys must come in their order.
+// read fills a plan, and returns the revision that it leads to.
 func (m *importer) read(ctx context.Context, p *plan) (int64, error) {
-	next, stop := iter.Pull2(m.Target.Scan(ctx, client.ScanOptions{KeysOnly: true}))
+	next, stop := iter.Pull2(m.Target.Client.Scan(ctx, client.ScanOptions{KeysOnly: true}))
 	defer stop()
 	target := &targetKeys{next: next}
 	m.result.Keys = 0
-	revision, err := m.source.keys(ctx, func(kv *mvccpb.KeyValue, total int64) error {
-		if ok, err := m.admit(kv); !ok {
+	revision, err := m.source.keys(ctx, 0, func(kv *mvccpb.KeyValue, total int64) error {
+		if ok, err := m.count(kv, total); !ok {
 			return err
 		}
-		m.result.Keys++
-		m.Progress(Progress{Reading, m.result.Keys, total})
 		if kv.CreateRevision <= m.result.SourceRevision {
 			found, err := target.deleteBefore(kv.Key, p)
 			if err != nil || found && kv.ModRevision <= m.result.SourceRevision {
@@ -87,6 +84,9 @@ func (m *importer) read(ctx context.Context, p *plan) (int64, error) {
 		}
 		return p.add(kv)
 	})
+	if err == nil {
+		err = m.abandonLoad(ctx) // P is 0, so the target has not been read yet
+	}
 	if err == nil {
 		_, err = target.deleteBefore(nil, p)
 	}
@@ -128,12 +128,13 @@ func (m *importer) prepareTarget(ctx context.Context, revision int64) error {
 	if err := m.checkEmpty(ctx); err != nil { // again: reading may have taken long
 		return err
 	}
+	m.Chosen(m.result.Way)
 	if _, err := m.advance(ctx, revision); err != nil {
 		return err
 	}
-	m.result.TargetChanged = true
+	m.result.TargetChanged, m.prepared = true, true
 	var old []int64
-	for l, err := range m.Target.Leases(ctx) {
+	for l, err := range m.Target.Client.Leases(ctx) {
 		if err != nil {
 			return err
 		}
@@ -155,7 +156,7 @@ func (m *importer) writePlan(ctx context.Context, p *plan) error {
 			return err
 		}
 		done += int64(len(data))
-		m.Progress(Progress{Writing, done, p.bytes})
+		m.Progress(Progress{Phase: Writing, Done: done, Total: p.bytes})
 		if kv.CreateRevision == 0 {
 			return m.add(ctx, group{{op: client.DeleteOp(kv.Key)}})
 		}

@@ -1,6 +1,7 @@
 package etcdimport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // Etcd says how to reach a running etcd.
@@ -35,8 +37,9 @@ type Etcd struct {
 var ErrSourceIsKiloraft = errors.New("the source is a Kiloraft cluster, not etcd")
 
 var (
-	errUnavailable = errors.New("etcd does not answer")
-	errCompacted   = errors.New("etcd has compacted revisions that were not copied yet")
+	errUnavailable    = errors.New("etcd does not answer")
+	errCompacted      = errors.New("etcd has compacted revisions that were not copied yet")
+	errNoSuchRevision = errors.New("this source lacks that revision")
 )
 
 const (
@@ -147,11 +150,15 @@ func (s *running) revision(ctx context.Context) (int64, error) {
 	return r.GetHeader().GetRevision(), nil
 }
 
-func (s *running) keys(ctx context.Context, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
-	revision, err := s.revision(ctx)
+func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
+	newest, err := s.revision(ctx)
 	if err != nil {
 		return 0, err
 	}
+	if at > newest {
+		return 0, fmt.Errorf("%w: it has only reached %s", errNoSuchRevision, words.Count(newest))
+	}
+	revision := cmp.Or(at, newest)
 	q := &pb.RangeRequest{Key: allKeys, RangeEnd: allKeys, Revision: revision, Limit: pageKeysFirst}
 	for total := int64(0); ; {
 		page, err := call(ctx, s.timeout, pb.NewKVClient(s.conn).Range, q)

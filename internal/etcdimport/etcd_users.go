@@ -62,7 +62,7 @@ func (s *running) hasUsers(ctx context.Context) (bool, error) {
 func (s *running) downloadAuth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error) {
 	f, err := spool.TempFile("")
 	if err != nil {
-		return etcdsnapshot.Auth{}, fmt.Errorf("a temporary file (TMPDIR): %w", err)
+		return etcdsnapshot.Auth{}, temporaryFileError(err)
 	}
 	if err := s.download(ctx, f, progress); err != nil {
 		return etcdsnapshot.Auth{}, errors.Join(err, f.Close())
@@ -94,9 +94,9 @@ func (s *running) download(ctx context.Context, file io.Writer, progress func(Pr
 			return sourceError(ctx, err)
 		}
 		if _, err := file.Write(chunk.Blob); err != nil {
-			return fmt.Errorf("a temporary file (TMPDIR): %w", err)
+			return temporaryFileError(err)
 		}
 		done += int64(len(chunk.Blob))
-		progress(Progress{ReadingUsers, done, done + int64(chunk.RemainingBytes)})
+		progress(Progress{Phase: ReadingUsers, Done: done, Total: done + int64(chunk.RemainingBytes)})
 	}
 }

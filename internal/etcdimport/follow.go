@@ -28,6 +28,9 @@ const (
 	pollInterval = time.Second
 	// copiesMax bounds the copies in a row after which the import does not catch up.
 	copiesMax = 5
+	// While at most exactEventsMax events wait, each write of a key is repeated, so its version stays that of the source. Beyond that
+	// the writes of a key may share a batch and count as one: a round trip for each could not keep up with etcd.
+	exactEventsMax = 100
 	// Bounds of the responses of a watch that wait. A larger one waits alone.
 	feedResponsesMax = 4096
 	feedBytesMax     = 32 << 20
@@ -75,15 +78,17 @@ func (f *follower) run(ctx context.Context) error {
 	for needsCopy := true; ; {
 		var err error
 		lastTry := f.finishing() || f.result.SourceRevision == 0
-		if needsCopy {
-			if err = f.copy(ctx); err == nil {
-				needsCopy = false
-				continue
-			}
-		} else {
+		switch {
+		case !needsCopy:
 			err = f.follow(ctx)
+		case f.result.SourceRevision == 0:
+			err = f.firstCopy(ctx)
+		default:
+			err = f.copy(ctx)
 		}
 		switch {
+		case err == nil && needsCopy:
+			needsCopy = false
 		case errors.Is(err, errCompacted):
 			if f.copies++; f.copies == copiesMax {
 				return fmt.Errorf("%w, %d times in a row; make it compact less often", err, copiesMax)
@@ -144,12 +149,12 @@ func (f *follower) catchUp(ctx context.Context, events *feed) error {
 		}
 		if time.Since(began) > pollInterval {
 			phase = CatchingUp
-			f.Progress(Progress{phase, min(f.result.SourceRevision, newest), newest})
+			f.Progress(Progress{Phase: phase, Done: min(f.result.SourceRevision, newest), Total: newest})
 		}
 	}
 	f.copies = 0
 	if phase == CaughtUp {
-		f.Progress(Progress{phase, newest, newest})
+		f.Progress(Progress{Phase: phase, Done: newest, Total: newest})
 	}
 	return nil
 }
@@ -217,6 +222,11 @@ func (f *follower) writeEvents(ctx context.Context, events []*mvccpb.Event) erro
 		}
 		if i+1 < len(events) && events[i+1].Kv.ModRevision == e.Kv.ModRevision {
 			continue
+		}
+		if len(events) <= exactEventsMax && f.batch.overlaps(g) {
+			if err := f.flush(ctx); err != nil {
+				return err
+			}
 		}
 		if err := f.add(ctx, g); err != nil {
 			return err

@@ -10,13 +10,11 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-// RevisionGap is how far above the source's revision that of the target begins, at least. See firstRevision.
-const RevisionGap = 1_000_000_000
 
 var (
 	// ErrNotEmpty: nothing was changed. Use another cluster, or Config.Replace.
@@ -27,14 +25,18 @@ var (
 	ErrLeaseLost = errors.New("a lease has ended in the target only: the import was held up for too long, or a client has revoked it")
 )
 
-// Config configures an import. Its functions are required, and are called on the goroutine of the import.
+// Config configures an import. Its functions are required, and are never called concurrently.
 type Config struct {
-	Target *client.Client
+	Target bulkload.Target
 	Auth   pb.AuthClient // of the target
 	// ClusterVersion returns the version that is active in the target.
 	ClusterVersion func(context.Context) (clusterversion.Version, error)
 	// AdvanceRevision makes the target's newest and compacted revision at least the given one.
 	AdvanceRevision func(context.Context, client.Revision) error
+
+	// SourceName and Command are for the target's record of a load, which status shows: "the etcd at 10.0.0.1:2379", and the command line
+	// that resumes the import, without secrets.
+	SourceName, Command string
 
 	MinRevision client.Revision // at which the target begins at least
 
@@ -43,6 +45,7 @@ type Config struct {
 	SkipUnsupported bool // warn of an ErrUnsupported, and leave the key out
 	StrictOrder     bool // keys with different create revisions never get the same one; each costs a round trip
 
+	Chosen   func(Way)      // is called before the first copy is written
 	Progress func(Progress) // is called often, and must be fast
 	Warn     func(text string)
 }
@@ -57,6 +60,7 @@ const (
 	CaughtUp                  // and following
 	ReadingUsers              // before Reading, and perhaps at the end
 	WritingUsers              // before Writing, and perhaps at the end
+	Loading                   // in bulk, before and after Writing
 )
 
 // Progress says how far an import has come.
@@ -65,11 +69,15 @@ type Progress struct {
 	// Done and Total are keys while Reading, bytes while Writing and ReadingUsers, changes while WritingUsers, and else revisions of the
 	// source. A Total of 0 is unknown.
 	Done, Total int64
+	Step        string // of Loading
 }
 
 // Result describes an import, also one that has failed.
 type Result struct {
+	Way            Way  // 0: none was chosen
+	Resumed        bool // an earlier import had begun the load
 	TargetChanged  bool
+	Unserved       bool            // the target has an interrupted load, of this import or an earlier one
 	SourceRevision int64           // whose state the target has
 	Revision       client.Revision // of the target at the end
 	Keys           int64           // that the source had when it was last read whole, without the skipped
@@ -85,8 +93,9 @@ type Result struct {
 
 // source is a running etcd or a snapshot.
 type source interface {
-	// keys passes all keys of one revision to visit, with their number if that is known. It returns the revision.
-	keys(ctx context.Context, visit func(kv *mvccpb.KeyValue, total int64) error) (revision int64, err error)
+	// keys passes all keys of one revision to visit, with their number if that is known. They come in order, and
+	// belong to visit. at is the revision, or 0 for the newest. keys returns it, or errCompacted, or errNoSuchRevision.
+	keys(ctx context.Context, at int64, visit func(kv *mvccpb.KeyValue, total int64) error) (revision int64, err error)
 	// leaseIDs may be stale.
 	leaseIDs(ctx context.Context) ([]int64, error)
 	// leaseTTL returns the granted time to live in seconds, or 0 if there is no such lease. It is called concurrently.
@@ -103,22 +112,28 @@ type importer struct {
 	users  users
 	batch  batch
 	result Result
+
+	interrupted *interrupted // nil: the target serves
+	prepared    bool         // for puts: its revision is advanced, and it has no leases of its own
 }
 
 // run carries out the beginning and the end of an import, and calls transfer in between.
 func run(ctx context.Context, cfg Config, s source, transfer func(*importer, context.Context) error) (Result, error) {
 	m := &importer{Config: cfg, source: s, result: Result{UsersSkipped: cfg.SkipUsers}}
+	if err := m.chooseWay(ctx); err != nil {
+		return m.result, err
+	}
 	if err := m.checkEmpty(ctx); err != nil {
-		return Result{}, err
+		return m.result, err
 	}
 	if err := m.readUsers(ctx); err != nil {
-		return Result{}, err
+		return m.result, err
 	}
 	version, err := cfg.ClusterVersion(ctx)
 	if err != nil {
-		return Result{}, err
+		return m.result, err
 	}
-	m.leases = startLeases(ctx, cfg.Target, version, s)
+	m.leases = startLeases(ctx, cfg.Target.Client, version, s)
 	defer m.leases.stop()
 	err = transfer(m, ctx)
 	if err == nil {
@@ -131,13 +146,13 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 }
 
 func (m *importer) checkEmpty(ctx context.Context) error {
-	if m.Replace {
+	if m.Replace || m.interrupted != nil {
 		return nil
 	}
-	for kv, err := range m.Target.Scan(ctx, client.ScanOptions{Limit: 1, KeysOnly: true}) {
+	for kv, err := range m.Target.Client.Scan(ctx, client.ScanOptions{Limit: 1, KeysOnly: true}) {
 		return cmp.Or(err, fmt.Errorf("%w: it has the key %s", ErrNotEmpty, quoted(kv.Key)))
 	}
-	for l, err := range m.Target.Leases(ctx) {
+	for l, err := range m.Target.Client.Leases(ctx) {
 		return cmp.Or(err, fmt.Errorf("%w: it has the lease %v", ErrNotEmpty, l.ID))
 	}
 	return nil
@@ -156,11 +171,21 @@ func (m *importer) finish(ctx context.Context) (err error) {
 	if m.result.Leases, err = m.leases.handOver(ctx, m.Warn); err != nil {
 		return err
 	}
-	m.result.Revision, err = m.Target.Revision(ctx)
+	m.result.Revision, err = m.Target.Client.Revision(ctx)
 	if err == nil && int64(m.result.Revision) <= m.result.SourceRevision { // the source has used up the gap
 		m.result.Revision, err = m.advance(ctx, m.result.SourceRevision)
 	}
 	return err
+}
+
+// count is admit for a key of a copy.
+func (m *importer) count(kv *mvccpb.KeyValue, total int64) (bool, error) {
+	ok, err := m.admit(kv)
+	if ok {
+		m.result.Keys++
+		m.Progress(Progress{Phase: Reading, Done: m.result.Keys, Total: total})
+	}
+	return ok, err
 }
 
 // admit reports whether a key can be stored. If it cannot and may not be skipped, the error is an ErrUnsupported.

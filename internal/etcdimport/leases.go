@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
@@ -100,6 +102,63 @@ func (ls *leases) need(ctx context.Context, id int64) error {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.granted[id] = l
+	return nil
+}
+
+// leasePlan has the leases that a load grants.
+type leasePlan struct {
+	all   map[int64]*lease
+	named map[int64]bool // by keys
+}
+
+// plan returns the leases that the source lists, and those that keys name. It is to a load what need is to a put.
+func (ls *leases) plan(ctx context.Context, named map[int64]bool) (*leasePlan, error) {
+	listed, err := ls.source.leaseIDs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &leasePlan{all: map[int64]*lease{}, named: named}
+	for _, id := range slices.AppendSeq(listed, maps.Keys(named)) {
+		if id > 0 {
+			p.all[id] = &lease{}
+		}
+	}
+	return p, forEach(ctx, slices.Collect(maps.Keys(p.all)), func(ctx context.Context, id int64) error {
+		ttl, err := ls.source.leaseTTL(ctx, id)
+		p.all[id].ttl = cmp.Or(ttl, endedLeaseTTL)
+		return err
+	})
+}
+
+// list is bulkload.Source.Leases.
+func (p *leasePlan) list(context.Context) (all []bulkload.Lease, err error) {
+	for _, id := range slices.Sorted(maps.Keys(p.all)) {
+		all = append(all, bulkload.Lease{ID: client.LeaseID(id), TTL: max(p.all[id].duration(), client.LeaseTTLMin)})
+	}
+	return all, nil
+}
+
+// adopt keeps the leases of a load alive, which has just ended. If the load has resumed after its grants, the target has the leases that
+// the source had then. The next sync grants and revokes the difference.
+func (ls *leases) adopt(ctx context.Context, p *leasePlan) error {
+	now := time.Now()
+	for has, err := range ls.target.Leases(ctx) {
+		if err != nil {
+			return err
+		}
+		l := &lease{ttl: int64(has.TTL / time.Second), renewedAt: now}
+		if planned := p.all[int64(has.ID)]; planned != nil && max(planned.duration(), client.LeaseTTLMin) == has.TTL {
+			l.ttl = planned.ttl
+		}
+		ls.mu.Lock()
+		ls.granted[int64(has.ID)] = l
+		ls.mu.Unlock()
+	}
+	for id := range p.named {
+		if ls.find(id) == nil {
+			return ErrLeaseLost
+		}
+	}
 	return nil
 }
 

@@ -57,6 +57,12 @@ func reason(err error) string {
 
 func (p *policy) isEmpty() bool { return len(p.Users)+len(p.Roles) == 0 }
 
+// hasAll reports whether there are users and roles of all these names.
+func (p *policy) hasAll(users, roles []string) bool {
+	return !slices.ContainsFunc(users, func(name string) bool { return p.User(name) == nil }) &&
+		!slices.ContainsFunc(roles, func(name string) bool { return p.Role(name) == nil })
+}
+
 var errNameNotText = errors.New("the name is not UTF-8")
 
 // addRole unites permissions for the same range, of which etcd may have several. Older versions of etcd also store ranges without keys.

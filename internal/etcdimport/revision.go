@@ -11,41 +11,41 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 )
-
-// exactRevisionMax is the largest revision that a JSON number holds in JavaScript, Lua or jq.
-const exactRevisionMax = 1 << 53
-
-// clockOrigin is recent, so that revisions stay small. The clock alone reaches exactRevisionMax 285 years after it.
-var clockOrigin = time.Date(2025, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // ErrClock: nothing was changed. Set the clock, or Config.MinRevision.
 var ErrClock = errors.New("this machine's clock is in the past, so the import might reuse revisions")
 
-// firstRevision returns the revision at which a target begins: the source's, plus RevisionGap, plus a million for each second since
-// clockOrigin. That is above all revisions of an earlier import of the same or an older state, unless its cluster has allocated more
-// than a million per second.
+// firstRevision returns the revision at which a target begins: the source's, plus bulkload.RevisionGap, plus a million for each second
+// since bulkload.ClockOrigin. That is above all revisions of an earlier import of the same or an older state, unless its cluster has
+// allocated more than a million per second.
 //
 // The larger one of revision and clock would not do. The snapshot of an imported cluster may be ahead of the clock.
 func firstRevision(source int64, now time.Time, least client.Revision) (client.Revision, error) {
-	elapsed := now.Sub(clockOrigin)
+	elapsed := now.Sub(bulkload.ClockOrigin)
 	if elapsed < 0 && least == 0 {
 		return 0, fmt.Errorf("%w: it shows %s", ErrClock, now.Format(time.DateOnly))
 	}
-	return max(client.Revision(source)+RevisionGap+client.Revision(max(elapsed.Microseconds(), 0)), least), nil
+	return max(client.Revision(source)+bulkload.RevisionGap+bulkload.RevisionsIn(elapsed), least), nil
+}
+
+func (m *importer) firstRevision(source int64) (client.Revision, error) {
+	first, err := firstRevision(source, time.Now(), m.MinRevision)
+	if first >= bulkload.ExactRevisionMax {
+		m.Warn("warning: the revisions are above 2^53; programs that read them as floating-point numbers will round them")
+	}
+	return first, err
 }
 
 // advance moves the target's revision above all that clients of a source's revision may have seen.
 func (m *importer) advance(ctx context.Context, source int64) (client.Revision, error) {
-	first, err := firstRevision(source, time.Now(), m.MinRevision)
+	first, err := m.firstRevision(source)
 	if err != nil {
 		return 0, err
 	}
 	if err := m.AdvanceRevision(ctx, first); err != nil {
 		return 0, fmt.Errorf("advance the target's revision: %w", err)
-	}
-	if first >= exactRevisionMax {
-		m.Warn("warning: the revisions are above 2^53; programs that read them as floating-point numbers will round them")
 	}
 	return first, nil
 }

@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // FromSnapshot imports a file of `etcdctl snapshot save`. It fails with the errors of this package, those of the target, and
@@ -19,13 +20,16 @@ func FromSnapshot(ctx context.Context, cfg Config, path string) (Result, error) 
 		return Result{}, fmt.Errorf("snapshot %s: %w", path, err)
 	}
 	defer r.Close()
-	return run(ctx, cfg, snapshot{r}, (*importer).copy)
+	return run(ctx, cfg, snapshot{r}, (*importer).firstCopy)
 }
 
 // snapshot implements source.
 type snapshot struct{ *etcdsnapshot.Reader }
 
-func (s snapshot) keys(ctx context.Context, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
+func (s snapshot) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValue, int64) error) (int64, error) {
+	if at != 0 && at != s.Revision {
+		return 0, fmt.Errorf("%w: it is a snapshot of revision %s", errNoSuchRevision, words.Count(s.Revision))
+	}
 	return s.Revision, s.Keys(ctx, func(kv *mvccpb.KeyValue) error { return visit(kv, 0) })
 }
 

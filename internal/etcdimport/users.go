@@ -1,6 +1,6 @@
 package etcdimport
 
-// Users and roles are written by etcd's Auth service, one change at a time.
+// A load writes all users and roles at once. Otherwise they are written by etcd's Auth service, one change at a time.
 //
 // Invariants:
 //
@@ -43,6 +43,14 @@ var (
 type users struct {
 	wanted  *policy // nil until the source has a user or a role
 	written *policy
+}
+
+// toLoad returns the users and roles for a load, with authentication off, or nil if those of the target stay.
+func (u *users) toLoad() *auth.Policy {
+	if u.wanted == nil {
+		return nil
+	}
+	return &auth.Policy{Users: u.wanted.Users, Roles: u.wanted.Roles}
 }
 
 // readUsers reads the source's users and roles, and checks that the target can take them. It changes nothing.
@@ -99,6 +107,7 @@ func (m *importer) targetUsers(ctx context.Context) (users, roles []string, err 
 	case err != nil:
 		return nil, nil, err
 	case m.Replace || m.users.written != nil:
+	case m.interrupted != nil && m.users.wanted.hasAll(userList.Users, roleList.Roles): // its load has written them
 	case len(userList.Users) > 0:
 		return nil, nil, fmt.Errorf("%w, such as the user %s", ErrTargetHasUsers, quoted([]byte(userList.Users[0])))
 	case len(roleList.Roles) > 0:
@@ -119,13 +128,20 @@ func (m *importer) writeUsers(ctx context.Context) error {
 	}
 	changes := append(deletions(m.Auth, users, roles), additions(m.Auth, &p.Policy)...)
 	for i, change := range changes {
-		m.Progress(Progress{WritingUsers, int64(i), int64(len(changes))})
+		m.Progress(Progress{Phase: WritingUsers, Done: int64(i), Total: int64(len(changes))})
 		if err := change(ctx); err != nil {
 			return fmt.Errorf("write users and roles: %w", err)
 		}
 	}
-	m.users.written, m.result.Users, m.result.Roles = p, len(p.Users), len(p.Roles)
+	m.usersWritten()
 	return nil
+}
+
+// usersWritten notes that the target has the users and roles that were read last.
+func (m *importer) usersWritten() {
+	if p := m.users.wanted; p != nil {
+		m.users.written, m.result.Users, m.result.Roles = p, len(p.Users), len(p.Roles)
+	}
 }
 
 // enableAuth switches authentication on, if it is on in the source.

@@ -45,7 +45,7 @@ func TestEtcdRestoresOurSnapshot(t *testing.T) {
 	}
 	another := startKiloraft(t, 2)
 	another.importEtcd("--snapshot", file).exits(0)
-	checkImported(t, source, another)
+	checkSame(t, source.content(true), another.content(true))
 }
 
 // A snapshot that has moved on to a later revision has replaced values and deletes.

@@ -35,7 +35,7 @@ func (p *process) finish(texts ...string) {
 
 func TestImportFollowsAndDrains(t *testing.T) {
 	source, target, p := following(t, 100) // more than a batch may have
-	checkImported(t, source, target)
+	checkSame(t, source.content(true), target.content(true))
 	if _, err := target.Get(t.Context(), "a", clientv3.WithRev(source.revision()+1e9-1)); !errors.Is(err, rpctypes.ErrCompacted) {
 		t.Errorf("a read before the import: %v", err)
 	}
@@ -75,6 +75,81 @@ func TestImportFollowsAndDrains(t *testing.T) {
 			t.Fatalf("half a transaction at revision %d: %q", r, pair)
 		}
 	}
+}
+
+func TestFollowedKeysGoOnCounting(t *testing.T) {
+	source, target, p := following(t, 2)
+	p.signal(syscall.SIGSTOP) // so the writes wait together
+	for range 20 {
+		source.put("changed", "again")
+	}
+	p.signal(syscall.SIGCONT)
+	p.finish("loading in bulk")
+	if want, got := source.keys("changed")[0], target.keys("changed")[0]; got.Version != want.Version || got.CreateRevision != want.CreateRevision || got.ModRevision <= 1e9 {
+		t.Errorf("etcd has %v, Kiloraft %v", want, got)
+	}
+}
+
+func TestImportByPuts(t *testing.T) {
+	t.Parallel()
+	source, used, older := startEtcd(t), startKiloraft(t, 4), startKiloraft(t, 4, "--cluster-version=5")
+	source.fill()
+	used.put("gone", "")
+	used.delete("gone")
+	for target, reason := range map[*store]string{used: "written before", older: "below cluster version 6"} {
+		target.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, reason, `"revisions_kept": false`)
+		checkImported(t, source, target)
+		for _, kv := range target.keys("") {
+			if kv.CreateRevision <= 1e9 || kv.Version != 1 {
+				t.Fatalf("%q was created at %d, and has version %d", kv.Key, kv.CreateRevision, kv.Version)
+			}
+		}
+	}
+}
+
+// killWhileLoading leaves a load in the target that has not ended.
+func killWhileLoading(t *testing.T, source, target *store) {
+	for i := range 20 {
+		source.put(fmt.Sprint("large", i), strings.Repeat("v", 4<<20))
+	}
+	p := target.importEtcd("--endpoints", source.address, "--once")
+	p.says("loading in bulk")
+	eventually(t, "the begin of the load", func() bool {
+		p.signal(syscall.SIGSTOP)
+		status := start(t, "kiloraft", "status", "--endpoints", target.address)
+		if status.State(); strings.Contains(status.Log(), "kiloraft import etcd") {
+			return true
+		}
+		p.signal(syscall.SIGCONT)
+		return false
+	})
+	p.Kill()
+}
+
+func TestAKilledLoadResumes(t *testing.T) {
+	t.Parallel()
+	source, target := startEtcd(t), startKiloraft(t, 2)
+	source.fill()
+	killWhileLoading(t, source, target)
+	source.delete("large1", clientv3.WithPrefix())
+	source.queueUp("election/")
+	target.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, "resuming", `"resumed": true`)
+	checkImported(t, source, target)
+	if want, got := source.keys("changed")[0], target.keys("changed")[0]; got.ModRevision != want.ModRevision || got.Version != want.Version {
+		t.Errorf("modified at %d in version %d", got.ModRevision, got.Version)
+	}
+}
+
+func TestAKilledLoadWhoseRevisionIsCompacted(t *testing.T) {
+	t.Parallel()
+	source, target := startEtcd(t), startKiloraft(t, 2)
+	source.fill()
+	killWhileLoading(t, source, target)
+	source.delete("large", clientv3.WithPrefix())
+	must(source.Compact(t.Context(), source.revision()))
+	target.importEtcd("--endpoints", source.address, "--once").exits(1, "cannot resume", "has compacted", "--replace")
+	target.importEtcd("--endpoints", source.address, "--once", "--replace").exits(0)
+	checkImported(t, source, target)
 }
 
 func TestLeasesLiveAsLongAsInTheSource(t *testing.T) {
@@ -135,7 +210,7 @@ func TestImportAfterACrash(t *testing.T) {
 	target.importEtcd("--endpoints", source.address).exits(1, "not empty", "--replace", "no key was changed")
 	target.importEtcd("--endpoints", target.address, "--replace").exits(1, "is a Kiloraft cluster", "no key was changed")
 	source.importEtcd("--endpoints", target.address, "--replace", "--timeout=1s").exits(1, "(--into)")
-	target.importEtcd("--endpoints", source.address, "--replace", "--once").exits(0)
+	target.importEtcd("--endpoints", source.address, "--replace", "--once").exits(0, "by puts, because of --replace")
 	checkImported(t, source, target)
 }
 
@@ -199,10 +274,10 @@ func TestImportSnapshot(t *testing.T) {
 	source.put("again", "third value")
 	source.delete("changed")
 	file := source.saveSnapshot()
-	target.importEtcd("--snapshot", file, "-o", "json").exits(0, fmt.Sprint(source.revision(), ","))
+	target.importEtcd("--snapshot", file, "-o", "json").exits(0, fmt.Sprint(source.revision(), ","), `"revisions_kept": true`)
 	damaged := must(os.ReadFile(file))
 	damaged[len(damaged)/2] ^= 1
 	must(0, os.WriteFile(file, damaged, 0o600))
 	target.importEtcd("--snapshot", file, "--replace").exits(1, "checksum does not match", "no key was changed")
-	checkImported(t, source, target)
+	checkSame(t, source.content(true), target.content(true))
 }

@@ -206,8 +206,8 @@ func checkImported(t *testing.T, source, target *store) {
 	checkSame(t, source.content(false), target.content(false))
 	before, after := source.keys(""), target.keys("")
 	for i, a := range before {
-		if after[i].CreateRevision <= 1e9 {
-			t.Fatalf("%q was created at %d", a.Key, after[i].CreateRevision)
+		if b := after[i]; b.CreateRevision <= 1e9 && b.CreateRevision != a.CreateRevision || b.ModRevision <= 1e9 && b.ModRevision != a.ModRevision {
+			t.Fatalf("%q has revisions that are neither new nor etcd's: created at %d, modified at %d", a.Key, b.CreateRevision, b.ModRevision)
 		}
 		for j, b := range before {
 			order := cmp.Compare(after[i].CreateRevision, after[j].CreateRevision)

@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
@@ -54,7 +55,9 @@ Here --endpoints names etcd, which is only read, and --into names Kiloraft. --ce
 
 A running etcd is followed after the copy. When the import says that it is caught up, stop etcd's clients and press Ctrl-C, or send SIGTERM. It applies the last writes and exits with 0. Then start the clients on Kiloraft.
 
-Revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Keys get new revisions in the order of their creation. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
+A new cluster is loaded in bulk: keys keep their revisions and versions, nothing is served before all are there, and the same command resumes an interrupted load. With --replace, and in a cluster that was written before, keys get new revisions in the order of their creation.
+
+New revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
 
 Users keep their passwords. If authentication is on in etcd, the import switches it on in Kiloraft at the very end. A running etcd reveals its users to root only, in a snapshot, for which TMPDIR needs space, too.`,
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
@@ -85,7 +88,7 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 	f.BoolVar(&m.once, "once", false, "finish after the copy, without waiting for Ctrl-C")
 	f.BoolVar(&m.config.SkipUnsupported, "skip-unsupported", false, "name and leave out keys that are outside Kiloraft's limits, instead of failing")
 	f.BoolVar(&m.config.SkipUsers, "skip-users", false, "copy no users and roles; leave those of Kiloraft, and its authentication, as they are")
-	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower")
+	f.BoolVar(&m.config.StrictOrder, "strict-order", false, "never give one create revision to keys that had different ones; much slower, unless the cluster is new")
 	return cmd
 }
 
@@ -128,6 +131,14 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 	return nil
 }
 
+// resumeCommand returns a command that resumes the import. It lacks passwords, and the certificates and the user for the target.
+func (m *etcdImport) resumeCommand() string {
+	return cli.CommandLine{"import", "etcd"}.With("endpoints", strings.Join(m.etcd.Endpoints, ",")).With("snapshot", m.snapshot).
+		With("etcd-cacert", m.tls.ca).With("etcd-cert", m.tls.cert).With("etcd-key", m.tls.key).With("etcd-user", m.etcd.User).
+		With("into", strings.Join(m.into, ",")).WithSwitch("once", m.once).
+		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).String()
+}
+
 func (m *etcdImport) destination() (connection.Target, error) {
 	if len(m.into) > 0 {
 		return m.TargetAt("--into", m.into)
@@ -158,6 +169,16 @@ func (m *etcdImport) run(ctx context.Context) error {
 		return err
 	}
 	defer admin.Close()
+	lasting, err := connection.DialWithSpares(t, c)
+	if err != nil {
+		return err
+	}
+	defer lasting.Close()
+	m.config.Target = bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(lasting.Repeating()), Cluster: kiloraftpb.NewClusterClient(lasting.Repeating())}
+	m.config.SourceName, m.config.Command = "the etcd at "+source, m.resumeCommand()
+	if m.snapshot != "" {
+		m.config.SourceName = "the snapshot " + source
+	}
 	m.config.AdvanceRevision = func(ctx context.Context, r client.Revision) error {
 		_, err := connection.CallAdmin(ctx, admin, kiloraftpb.AdminClient.AdvanceRevision, &kiloraftpb.AdvanceRevisionRequest{Revision: uint64(r)})
 		return err
@@ -168,14 +189,14 @@ func (m *etcdImport) run(ctx context.Context) error {
 		return upgrade.Of(list.GetNodes()).Cluster.Active, err
 	}
 	m.progress = m.NewProgress()
-	m.config.Target, m.config.Progress, m.config.Warn = c, m.show, m.say
+	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.say
 	result, err := m.transfer(ctx)
 	m.progress.Clear()
 	switch {
 	case errors.Is(err, etcdimport.ErrNotEnabled):
 		return fmt.Errorf("%w; all else is imported: run `kiloraft auth enable` before you start the clients", err)
 	case err != nil:
-		return explainImportError(err, result.TargetChanged)
+		return explainImportError(err, &result)
 	}
 	return m.printResult(result)
 }
@@ -208,6 +229,22 @@ func (m *etcdImport) say(text string) {
 	m.PrintMessage("%s", connection.PlainText(text))
 }
 
+func (m *etcdImport) sayWay(way etcdimport.Way) {
+	var reason string
+	switch way {
+	case etcdimport.InBulk:
+		m.say("loading in bulk: keys keep their revisions and versions, and the cluster serves nothing until all are there")
+		return
+	case etcdimport.PutsToReplace:
+		reason = "of --replace"
+	case etcdimport.PutsIntoUsed:
+		reason = "the cluster was written before"
+	case etcdimport.PutsIntoOlder:
+		reason = fmt.Sprintf("the cluster is below cluster version %d", etcdimport.BulkVersion)
+	}
+	m.say("writing by puts, because " + reason + ": keys get new revisions and their versions count from 1; a new cluster would keep both")
+}
+
 func (m *etcdImport) show(p etcdimport.Progress) {
 	if p.Phase == m.phase && time.Since(m.shownAt) < 100*time.Millisecond {
 		return
@@ -221,6 +258,8 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 		m.progress.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
 	case p.Phase == etcdimport.Writing:
 		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
+	case p.Phase == etcdimport.Loading:
+		m.progress.Show(output.ProgressUpdate{Text: p.Step})
 	case p.Phase == etcdimport.ReadingUsers:
 		m.progress.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.WritingUsers:
@@ -236,8 +275,13 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 }
 
 // explainImportError adds what to do, and in which state the target is.
-func explainImportError(err error, targetChanged bool) error {
+func explainImportError(err error, r *etcdimport.Result) error {
+	if _, ok := errors.AsType[*bulkload.OtherLoadError](err); ok {
+		return err
+	}
 	switch {
+	case errors.Is(err, etcdimport.ErrCannotResume):
+		return fmt.Errorf("%w; the cluster serves nothing: import into a new one, with empty stores, or go on with --replace, which gives the keys new revisions", err)
 	case errors.Is(err, etcdimport.ErrNotEmpty):
 		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
 	case errors.Is(err, etcdimport.ErrUnsupported):
@@ -255,7 +299,10 @@ func explainImportError(err error, targetChanged bool) error {
 	case errors.Is(err, etcdimport.ErrUsers):
 		err = fmt.Errorf("%w; --skip-users leaves them out", err)
 	}
-	if targetChanged {
+	switch {
+	case r.Unserved:
+		return fmt.Errorf("%w; the cluster is half loaded and serves nothing: run the command again to resume", err)
+	case r.TargetChanged:
 		return fmt.Errorf("%w; the copy is incomplete: import again with --replace", err)
 	}
 	return fmt.Errorf("%w; no key was changed", err)
@@ -280,7 +327,10 @@ func (m *etcdImport) printResult(r etcdimport.Result) error {
 		Roles          int    `json:"roles"`
 		UsersSkipped   bool   `json:"users_skipped"`
 		AuthEnabled    bool   `json:"auth_enabled"`
-	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision), r.Users, r.Roles, r.UsersSkipped, r.AuthEnabled}
+		RevisionsKept  bool   `json:"revisions_kept"`
+		Resumed        bool   `json:"resumed"`
+	}{r.Keys, r.Changes, r.Leases, r.Skipped, r.Missed, r.SourceRevision, uint64(r.Revision), r.Users, r.Roles, r.UsersSkipped, r.AuthEnabled,
+		r.Way == etcdimport.InBulk, r.Resumed}
 	return m.PrintLine(record, "imported %s, %s and %s, up to etcd's revision %s; Kiloraft is at %s%s", words.Plural(uint64(r.Keys), "key"),
 		words.Plural(uint64(r.Changes), "later change"), words.Plural(uint64(r.Leases), "lease"), words.Count(uint64(r.SourceRevision)), words.Count(uint64(r.Revision)), describeUsers(r))
 }
