@@ -7332,11 +7332,10 @@ func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
 type BackupStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Backup         *Backup                `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`                             // absent: no continuous backup is set up
-	AgeSeconds     float64                `protobuf:"fixed64,2,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // of what is restorable; while nothing is, of the record
-	Alarm          string                 `protobuf:"bytes,3,opt,name=alarm,proto3" json:"alarm,omitempty"`                               // as text: how old, why, what to do; empty: none
-	Restore        *Restore               `protobuf:"bytes,4,opt,name=restore,proto3" json:"restore,omitempty"`                           // absent: none runs
-	PrefixRestores []*PrefixRestore       `protobuf:"bytes,5,rep,name=prefix_restores,json=prefixRestores,proto3" json:"prefix_restores,omitempty"`
-	NowUnixNanos   int64                  `protobuf:"varint,6,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // by the called node's clock
+	AgeSeconds     float64                `protobuf:"fixed64,2,opt,name=age_seconds,json=ageSeconds,proto3" json:"age_seconds,omitempty"` // of what is restorable; while nothing is, of the first copy's last progress
+	Restore        *Restore               `protobuf:"bytes,3,opt,name=restore,proto3" json:"restore,omitempty"`                           // absent: none runs
+	PrefixRestores []*PrefixRestore       `protobuf:"bytes,4,rep,name=prefix_restores,json=prefixRestores,proto3" json:"prefix_restores,omitempty"`
+	NowUnixNanos   int64                  `protobuf:"varint,5,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // by the called node's clock
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7383,13 +7382,6 @@ func (x *BackupStatus) GetAgeSeconds() float64 {
 		return x.AgeSeconds
 	}
 	return 0
-}
-
-func (x *BackupStatus) GetAlarm() string {
-	if x != nil {
-		return x.Alarm
-	}
-	return ""
 }
 
 func (x *BackupStatus) GetRestore() *Restore {
@@ -8049,15 +8041,14 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"S\n" +
 	"\x1bRemovePrefixRestoreResponse\x124\n" +
-	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\x8d\x02\n" +
+	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\xf7\x01\n" +
 	"\fBackupStatus\x12+\n" +
 	"\x06backup\x18\x01 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\x12\x1f\n" +
 	"\vage_seconds\x18\x02 \x01(\x01R\n" +
-	"ageSeconds\x12\x14\n" +
-	"\x05alarm\x18\x03 \x01(\tR\x05alarm\x12.\n" +
-	"\arestore\x18\x04 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12C\n" +
-	"\x0fprefix_restores\x18\x05 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\x0eprefixRestores\x12$\n" +
-	"\x0enow_unix_nanos\x18\x06 \x01(\x03R\fnowUnixNanos\"#\n" +
+	"ageSeconds\x12.\n" +
+	"\arestore\x18\x03 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12C\n" +
+	"\x0fprefix_restores\x18\x04 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\x0eprefixRestores\x12$\n" +
+	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\fR\x05error2\x84\x05\n" +
 	"\aCluster\x12;\n" +

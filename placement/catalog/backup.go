@@ -38,7 +38,7 @@ type Backup struct {
 	// By the clocks of the nodes that wrote the record:
 	Began    int64
 	Updated  int64
-	Advanced int64 // when RestorableAt last changed
+	Advanced int64 // when RestorableAt last changed; while that is 0, when CopiedBytes last grew
 }
 
 // BackupReport is what the backup's process says about itself.
@@ -89,7 +89,7 @@ func succeedBackup(old *Backup, report BackupReport, now int64) *Backup {
 	b := &Backup{BackupReport: report, Began: now, Updated: now, Advanced: now}
 	if old != nil {
 		b.Began = old.Began
-		if old.RestorableAt == report.RestorableAt {
+		if old.RestorableAt == report.RestorableAt && (report.RestorableAt != 0 || old.CopiedBytes >= report.CopiedBytes) {
 			b.Advanced = old.Advanced
 		}
 	}

@@ -16,6 +16,7 @@ var rules = []rule{
 	checkOverlaps,
 	checkLeaders,
 	checkOldParts,
+	checkRestores,
 	checkVoters,
 	eachNode(checkNodesAnswer),
 	eachLiveNode(checkCopiedStores),
@@ -25,6 +26,7 @@ var rules = []rule{
 	eachLiveNode(checkDiskStall),
 	eachLiveNode(checkDiskSpace),
 	wholeCluster(checkShortRetention),
+	checkBackup,
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),
 	eachLiveNode(checkEtcdCertificate),
@@ -55,7 +57,7 @@ type rule func(*clusterState) []Finding
 // Finding is a problem of the cluster, or a hint.
 type Finding struct {
 	Severity     Severity
-	About        string // "node 3", "shard 7", "operation 4", "cluster"
+	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "cluster"
 	What         string
 	SinceSeconds uint64 // 0: unknown
 	Doing        string // what happens automatically

@@ -19,6 +19,9 @@ type recordedTuning struct{ calls []string }
 func (t *recordedTuning) SetRetention(d time.Duration) {
 	t.calls = append(t.calls, fmt.Sprint("retention ", d))
 }
+func (t *recordedTuning) SetBackupHold(d time.Duration) {
+	t.calls = append(t.calls, fmt.Sprint("backup hold ", d))
+}
 func (t *recordedTuning) SetLowSpace(percent int64) {
 	t.calls = append(t.calls, fmt.Sprint("low space ", percent))
 }

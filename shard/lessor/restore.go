@@ -7,25 +7,16 @@ package lessor
 // Nobody tells the lessor of a restore: a message could be late, or lost with its sender. It looks at its replica of the meta
 // shard when it has read its records, and before each command that finds it without leases.
 //
-// Invariant: a lessor that has refused a command for a restore has no leases, and neither it nor a successor grants one
+// Invariant: a lessor that has refused a command with shard.ErrRestoring has no leases, and neither it nor a successor grants one
 // until the restore is over. A lessor with leases is never suspended, so a restore that is refused does not disturb it.
 
 import (
-	"errors"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
-
-var errSuspended = &shard.NotReadyError{Reason: "the cluster is being restored, and serves no leases until that has ended; see `kiloraft status`"}
-
-// IsSuspended reports whether a command about leases was refused because of a restore. Nothing else makes the lessor not ready.
-func IsSuspended(err error) bool {
-	_, notReady := errors.AsType[*shard.NotReadyError](err)
-	return notReady
-}
 
 // restorePoll is the time between two looks of a suspended lessor whether the restore is over.
 const restorePoll = 100 * time.Millisecond

@@ -8,7 +8,7 @@ import (
 // record is served again afterwards.
 func (t *term) serve(q *request) {
 	if !t.mayServe() {
-		t.fail(q, errSuspended)
+		t.fail(q, shard.ErrRestoring)
 		return
 	}
 	switch q.kind {

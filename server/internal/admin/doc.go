@@ -12,6 +12,9 @@
 // A request that passes is recorded for placement to execute (operations.go, scatter.go), or is sent to the shard's leader
 // (split.go, transfer_leader.go).
 //
+// The calls for backups and restores need no view. They keep the meta shard's records (backup.go, restore.go), export and import what
+// has no revisions (leases.go, policy.go), and take all shards through the phases of a restore (restore_phases.go).
+//
 // # Errors
 //
 // Methods return the errors of package shard, and whoever registers the service makes statuses of them (api.Status). An error names

@@ -5,11 +5,11 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/backupstatus"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
@@ -71,18 +71,9 @@ func checkResumable(r *catalog.RestoreRecord, identity string) error {
 	case r.Phase == catalog.RestoreFinished:
 		return usedError("it was restored from " + r.Description)
 	case r.Identity != identity && r.Phase != catalog.RestoreRefused:
-		return invalidf("restore", "is refused: the cluster is being restored from %s; %s", r.Description, resumeAdvice(r.Command))
+		return invalidf("restore", "is refused: the cluster is being restored from %s; %s", r.Description, backupstatus.ResumeAdvice(r.Command))
 	}
 	return nil
-}
-
-// resumeAdvice says what to do about a restore of everything that has stopped.
-func resumeAdvice(command string) string {
-	advice := "run the same command again"
-	if command != "" {
-		advice = fmt.Sprintf("run `%s`", command)
-	}
-	return advice + " to resume that, or discard the cluster's stores and start a new one"
 }
 
 // usedError refuses a cluster that is not new.

@@ -24,7 +24,6 @@ import (
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/shard/lessor"
 )
 
 const (
@@ -174,7 +173,7 @@ func (s *Service) beginEverywhere(ctx context.Context, restore shard.Restore) (r
 	if err == nil {
 		return hasLeases, nil
 	}
-	if !lessor.IsSuspended(err) {
+	if !errors.Is(err, shard.ErrRestoring) {
 		return "", err
 	}
 	if refusal, err = s.findUsers(ctx); refusal != "" || err != nil {

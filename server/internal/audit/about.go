@@ -35,6 +35,8 @@ type about struct {
 	Revision   uint64 `json:"revision,omitempty"`
 	Setting    string `json:"setting,omitempty"`
 	SetTo      string `json:"set_to,omitempty"`
+	Location   string `json:"location,omitempty"` // of a backup
+	Source     string `json:"source,omitempty"`   // of a restore
 	Undo       bool   `json:"undo,omitempty"`
 	DryRun     bool   `json:"dry_run,omitempty"`
 }
@@ -119,6 +121,14 @@ func (a *about) takeCluster(request any) {
 		a.Setting = text(q.Name)
 	case *pb.AdvanceRevisionRequest:
 		a.Revision = q.Revision
+	case *pb.BeginRestoreRequest:
+		a.Source, a.Revision = text(q.Description), q.Revision
+	case *pb.PutPrefixRestoreRequest:
+		a.Source, a.Key = text(q.Restore.GetDescription()), text(q.Restore.GetTarget())
+	case *pb.RemovePrefixRestoreRequest:
+		a.Key = text(q.Target)
+	case *pb.UpdateBackupRequest:
+		a.Location = text(q.Backup.GetLocation())
 	case *pb.SplitShardRequest:
 		if len(q.Keys) > 0 {
 			a.Key = text(q.Keys[0])

@@ -24,6 +24,9 @@ const (
 	Change Kind = "change"
 	// Compaction is a change that programs make on a timer. After a caller's first ones, one in each hour is recorded.
 	Compaction Kind = "compaction"
+	// Routine is a call that a backup or a restore repeats every few seconds. It is limited like a Compaction, for each action. Those
+	// beyond the limit are not counted: a line about them every few seconds would be no less.
+	Routine Kind = "routine"
 	// Refusal is a call, login or handshake of a caller who may not make it.
 	Refusal Kind = "refusal"
 	// omission is a line that counts the events that the file lacks.

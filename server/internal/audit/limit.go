@@ -16,7 +16,7 @@ const (
 	callersMax                                   = 1024
 )
 
-// limiter decides which refusals and compactions are recorded. It is not safe for concurrent use.
+// limiter decides which refusals, compactions and routine calls are recorded. It is not safe for concurrent use.
 type limiter struct {
 	refusals *rate.Limiter
 	callers  *simplelru.LRU[source, *rate.Limiter]
@@ -26,6 +26,7 @@ type limiter struct {
 type source struct {
 	kind                    Kind
 	host, user, certificate string
+	action                  string // of a Routine
 }
 
 func newLimiter() *limiter {
@@ -35,13 +36,16 @@ func newLimiter() *limiter {
 
 func (l *limiter) allows(e *Event, now time.Time) bool {
 	s := source{kind: e.Kind, user: e.User, certificate: e.Certificate.Name}
+	if e.Kind == Routine {
+		s.action = e.Action
+	}
 	if address, ok := e.From.(*net.TCPAddr); ok {
 		s.host = string(address.IP)
 	}
 	own, ok := l.callers.Get(s)
 	if !ok {
 		own = rate.NewLimiter(callerRefusalsPerSecond, callerRefusalsBurst)
-		if e.Kind == Compaction {
+		if e.Kind != Refusal {
 			own = rate.NewLimiter(rate.Every(compactionsEvery), compactionsBurst)
 		}
 		l.callers.Add(s, own)

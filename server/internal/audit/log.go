@@ -119,12 +119,12 @@ func (l *Log) encode(content line) []byte {
 	return content.encode(shard.NodeID(l.node.Load()), time.Now())
 }
 
-// admit reports whether a refusal or compaction is within its limits, and counts it otherwise.
+// admit reports whether an event that is no Change is within its limits. It counts the other refusals and compactions.
 func (l *Log) admit(e *Event) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.limiter.allows(e, time.Now()) {
-		return true
+	if allowed := l.limiter.allows(e, time.Now()); allowed || e.Kind == Routine {
+		return allowed
 	}
 	l.omitted.count(e.Kind)
 	l.metrics.omitted.Add(1)

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/backupstatus"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
 	"github.com/kiloraft/kiloraft/internal/words"
@@ -39,12 +40,17 @@ type statusRecord struct {
 	AuthEnabled        bool                   `json:"auth_enabled"`
 	Problems           []string               `json:"problems"`
 	NodeDetails        []nodeRecord           `json:"node_details"`
+	Backup             *backupRecord          `json:"backup"`  // null if the meta shard does not answer, or the node is too old to tell
+	Restore            *restoreRecord         `json:"restore"` // null if none runs
+	PrefixRestores     []prefixRestoreRecord  `json:"prefix_restores"`
 }
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r := statusRecord{Healthy: s.GetHealthy(), Nodes: s.GetNodes(), NodesLive: s.GetNodesLive(), Shards: s.GetShards(),
 		UnderReplicated: s.GetUnderReplicated(), Leaderless: s.GetLeaderless(), ShardsWithOldParts: s.GetShardsWithOldParts(), Revision: s.GetRevision(), CompactedRevision: s.CompactedRevision, Keys: s.GetKeys(), Bytes: s.GetBytes(),
 		AuthEnabled: s.GetAuthEnabled(), Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
+	r.Backup, r.Restore = newBackupRecord(s.GetBackup()), newRestoreRecord(s.GetBackup().GetRestore())
+	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
@@ -57,7 +63,7 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the cluster's health on one screen",
-		Long: "Show the cluster's health on one screen: what is wrong, since when, and what to do. " +
+		Long: "Show the cluster's health on one screen: what is wrong, since when, what to do, and up to when the backup can restore it. " +
 			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and three caught-up voters, or as many as there are live nodes. " +
 			"The exit code is 1 if a shard has no leader and cannot serve. `kiloraft doctor` finds more problems.",
 		Example: `  kiloraft status
@@ -97,12 +103,12 @@ func waitAndPrintStatus(ctx context.Context, cc *cli.Context, c *connection.Conn
 func printStatus(cc *cli.Context, s *kiloraftpb.StatusResponse) error {
 	r := newStatusRecord(s)
 	return cc.Print(r, func(w io.Writer) error {
-		return errors.Join(writeHealth(cc, w, &r), writeNodeTable(w, r.NodeDetails))
+		return errors.Join(writeHealth(cc, w, &r, s.GetBackup()), writeNodeTable(w, r.NodeDetails))
 	})
 }
 
-// writeHealth writes the cluster's health, its problems, and its size.
-func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
+// writeHealth writes the cluster's health, its problems, its size and its backup.
+func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraftpb.BackupStatus) error {
 	var b strings.Builder
 	nodes := fmt.Sprintf("%d of %d nodes live", r.NodesLive, r.Nodes)
 	if len(r.Joining) > 0 {
@@ -113,6 +119,8 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
 		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
 	case r.Leaderless > 0:
 		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(r.Leaderless), words.Count(r.Shards))
+	case r.Restore != nil:
+		fmt.Fprintf(&b, "%s %s, no keys are served\n", cc.Emphasis(w, false, "restoring"), nodes)
 	default:
 		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, words.Count(r.Shards))
 		if r.UnderReplicated > 0 {
@@ -128,6 +136,9 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord) error {
 		revisions += ", compacted " + output.Decimal(*r.CompactedRevision)
 	}
 	fmt.Fprintf(&b, "cluster   %s   revision %s   %s in %s (estimates)\n", r.Cluster, revisions, words.Size(r.Bytes), words.Plural(r.Keys, "key"))
+	if backup != nil {
+		fmt.Fprintf(&b, "backup    %s\n", backupstatus.Summary(backup))
+	}
 	if r.AuthEnabled {
 		b.WriteString("auth      on: every call needs a user\n\n")
 	} else {
