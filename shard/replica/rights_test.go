@@ -156,13 +156,16 @@ func TestEveryKindNeedsItsRight(t *testing.T) {
 		if kind != shard.KindFindLeased {
 			c.Leases.Closed = 0
 		}
+		if kind.IsAboutRestore() {
+			c.Restore, c.Revision, c.Value = 1, restoreThreshold, restoreKeys(0, 1, 1).Value
+		}
 		switch {
 		case byKeys[kind]:
 		case everybody[kind]:
 			if err := h.answerTo(rightsOf("app"), c); err != nil {
 				t.Errorf("%s, which every user may send: %v", kind.Name(), err)
 			}
-		case kind == shard.KindCompact:
+		case kind == shard.KindCompact, kind == shard.KindRestore:
 			if user, root := h.answerTo(allKeys, c), h.answerTo(rootRights(), c); !errors.Is(user, shard.ErrDenied) || root != nil {
 				t.Errorf("%s: a user gets %v, root %v", kind.Name(), user, root)
 			}

@@ -33,7 +33,7 @@ func (ck *Checker) checkContent(node string, e *storage.Engine) {
 		case first.text != mark.text:
 			ck.Fail("shard %d has different content at index %d: %s: %s; %s: %s", r.Shard, s.Applied, first.by, first.text, node, mark.text)
 		}
-		if s.Descriptor.Span.Start[0] == shard.UserKeyspace {
+		if s.Descriptor.Span.Start[0] == shard.UserKeyspace && !s.Restoring() {
 			ck.checkVersions(node, v, s)
 		}
 	})

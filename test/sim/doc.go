@@ -28,7 +28,7 @@
 // all keys are read once more; and the history is checked. faults.go lists the faults.
 //
 // A Scenario replaces the random faults where an interleaving is too rare (scenario_test.go). A Script
-// is one that is written from top to bottom (upgrade_test.go, policy_test.go).
+// is one that is written from top to bottom (upgrade_test.go, policy_test.go, restore_test.go).
 //
 // # What is checked
 //
@@ -49,6 +49,7 @@
 //     keys with it (check_leases.go).
 //   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go),
 //     and the directory finally agrees (check_directory.go).
+//   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,

@@ -31,7 +31,7 @@ func classify(err error) Outcome {
 	case errors.Is(err, shard.ErrUndetermined): // takes precedence over wrapped errors
 		return undetermined
 	case errors.Is(err, shard.ErrBusy), errors.Is(err, shard.ErrDropped), errors.Is(err, shard.ErrUnavailable),
-		errors.Is(err, shard.ErrNoRevision), errors.Is(err, shard.ErrSpansShards), errors.Is(err, shard.ErrRangeTooWide),
+		errors.Is(err, shard.ErrNoRevision), errors.Is(err, shard.ErrRestoring), errors.Is(err, shard.ErrSpansShards), errors.Is(err, shard.ErrRangeTooWide),
 		errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision), errors.Is(err, shard.ErrLeaseNotFound),
 		errors.As(err, new(*shard.InvalidError)), errors.As(err, new(*shard.DiskFullError)), errors.As(err, new(*shard.NotLeaderError)), errors.As(err, new(*shard.WrongShardError)),
 		errors.As(err, &gaveUp) && !gaveUp.Undetermined:

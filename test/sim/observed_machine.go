@@ -134,6 +134,7 @@ func (m *observedMachine) Published() {
 	}
 	m.lastRevision = s.LastRevision
 	m.checkGCThreshold(s.GCThreshold)
+	m.checkRestored(&s)
 	m.checker.recordDescriptor(m.node, &s.Descriptor)
 	m.recordChildren()
 	m.checker.checkState(m.node, &s, formatState(&s))
@@ -204,8 +205,8 @@ func (m *observedMachine) Stopped(err error) {
 }
 
 func formatState(s *storage.ReplicaState) string {
-	return fmt.Sprintf("applied %d/%d revision %d GC threshold %d versions %d bytes %d descriptor %x",
-		s.Applied, s.AppliedTerm, s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, shard.AppendDescriptor(nil, &s.Descriptor))
+	return fmt.Sprintf("applied %d/%d revision %d GC threshold %d versions %d bytes %d restore %v descriptor %x",
+		s.Applied, s.AppliedTerm, s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Restore, shard.AppendDescriptor(nil, &s.Descriptor))
 }
 
 // withPlantedBug returns a logged operation as the replica gets it. With planted.ApplyReadsGate it has the node's active

@@ -57,6 +57,9 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 	if cfg, ok := policyConfig(t, seed, scenario); ok {
 		return cfg
 	}
+	if cfg, ok := restoreConfig(t, seed, scenario); ok {
+		return cfg
+	}
 	cfg := config(t, seed)
 	cfg.Nodes = bootstrapNodes[scenario]
 	cfg.Bootstrap = new(cfg.Nodes > 0)

@@ -179,7 +179,7 @@ func (wc *workloadClient) recordPage(cmd *shard.Command, res *shard.Result, call
 		wc.workload.history.AddRead(s)
 	}
 	for i := range res.Rows {
-		if rows[string(res.Rows[i].Key)] != nil {
+		if key := string(res.Rows[i].Key); rows[key] != nil && !cluster.checker.writes.isRestored(key) {
 			cluster.checker.Fail("a scan found key %q, which was never written", res.Rows[i].Key)
 		}
 	}

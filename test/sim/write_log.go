@@ -33,6 +33,7 @@ type writeLog struct {
 	answers      map[loggedOpPosition]string     // result on the first replica, where results could differ
 	transactions loggedTransactions
 	leases       leaseLog
+	restored     []shard.Span // in which a restore has ended
 }
 
 func newWriteLog() writeLog {
@@ -132,6 +133,10 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 	}
 	if d := o.Machine.Descriptor(); h.EpochVersion != d.Epoch.Version || !c.Within(d.Span) {
 		ck.Fail("shard %d: at index %d an operation for version %d is applied to version %d, which covers %v: %+v", o.shard, position.Index, h.EpochVersion, d.Epoch.Version, d.Span, c)
+		return
+	}
+	if c.Kind.IsAboutRestore() {
+		ck.check(ck.writes.applyRestore(here, &c, o.Machine.Descriptor().Span))
 		return
 	}
 	if c.System() {
