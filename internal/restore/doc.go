@@ -1,0 +1,24 @@
+// Package restore brings the state of a backup back: all of it into a new cluster, or the keys of a prefix into one that serves.
+//
+//	result, err := restore.Everything(ctx, restore.Config{Target: target, Repository: r}, restore.EverythingOptions{})
+//
+// # Everything
+//
+// Everything checks the cluster, chooses the revision, reads the events up to it into a temporary store, and only then hands the
+// keys to package bulkload. They keep their revisions and versions. The cluster's revisions begin above all that clients may have
+// seen (revision.go), and it has no history.
+//
+// A range file is read when its keys are written. Its absence or a wrong size is found before the cluster is changed, a flipped bit
+// only then. A dry run reads them all.
+//
+// # A prefix
+//
+// Prefix writes ordinary puts, so the keys get new revisions and watches see them. It is not atomic. From its first write to its
+// end the cluster has a record of it, which status and doctor show.
+//
+// # Invariants
+//
+//   - An interrupted restore resumes at the revision that it began with, however the repository has grown (point.go).
+//   - Prefix deletes nothing. It replaces only a value that it has seen, and only with Overwrite (prefix_batch.go).
+//   - Prefix grants no lease, and never writes a key without its lease.
+package restore

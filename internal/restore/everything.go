@@ -1,0 +1,150 @@
+package restore
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+)
+
+// EverythingOptions are what only a restore of everything takes.
+type EverythingOptions struct {
+	MinRevision client.Revision // at which the cluster begins at least
+}
+
+// Result describes a restore of everything, also one that has failed.
+type Result struct {
+	Point
+	TargetChanged bool            // by this call or an earlier one; after an error, repeat the restore
+	AlreadyDone   bool            // the restore had finished before, and nothing was done; only Keys and Bytes are counted
+	FirstRevision client.Revision // the cluster's revisions are above it
+
+	Keys, Bytes          int64
+	Leases, Users, Roles int
+	AuthEnabled          bool
+}
+
+// Everything gives a new cluster the state of a backup, or resumes doing that. Its errors are ErrClock, those of bulkload.Load, and
+// those of package repository.
+func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, error) {
+	c = c.withDefaults()
+	record, err := bulkload.Inspect(ctx, c.Target)
+	if err != nil {
+		return Result{}, err
+	}
+	var earlier *identity
+	if record != nil {
+		if earlier = c.recorded(record.Identity); earlier == nil {
+			return Result{}, record.Admit("")
+		}
+		if record.Finished && earlier.meets(c.Goal) { // the backup may have expired since
+			return alreadyDone(earlier, record, o)
+		}
+	}
+	plan, id, err := c.plan(ctx, earlier)
+	if err != nil {
+		return Result{}, err
+	}
+	result := Result{Point: id.Point, Users: len(plan.Policy.Users), Roles: len(plan.Policy.Roles), AuthEnabled: plan.Policy.Enabled}
+	switch {
+	case record == nil:
+		result.FirstRevision, err = firstRevision(history{highest: plan.HighestRevision, created: plan.Created, restored: plan.Time}, time.Now(), o.MinRevision)
+	case !id.Resumed:
+		err = record.Admit(id.String())
+	case record.Finished:
+		return alreadyDone(earlier, record, o)
+	default:
+		result.FirstRevision, err = record.FirstRevision, checkMinRevision(record, o)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	result.TargetChanged = id.Resumed
+	c.announce(plan, id.Point)
+	if result.FirstRevision >= bulkload.ExactRevisionMax {
+		c.Warn("warning: the revisions are above 2^53; programs that read them as floating-point numbers will round them")
+	}
+	err = c.load(ctx, plan, id, &result)
+	return result, err
+}
+
+func alreadyDone(id *identity, record *bulkload.Record, o EverythingOptions) (Result, error) {
+	return Result{Point: id.Point, AlreadyDone: true, FirstRevision: record.FirstRevision, Keys: record.Keys, Bytes: record.Bytes}, checkMinRevision(record, o)
+}
+
+func checkMinRevision(record *bulkload.Record, o EverythingOptions) error {
+	if o.MinRevision <= record.FirstRevision {
+		return nil
+	}
+	return fmt.Errorf("the cluster cannot begin at revision %d: its restore has chosen %d already; leave the least revision out, or restore into a new cluster",
+		o.MinRevision, record.FirstRevision)
+}
+
+// load reads the events, and then fills the cluster. It completes a result that has its first revision.
+func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, result *Result) error {
+	// Also a restore that resumes opens all keys: it must grant the leases of those that are written already.
+	reader, spans, err := c.open(ctx, plan, nil, nil)
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	result.Leases = len(plan.Leases)
+	source := bulkload.Source{
+		Identity: id.String(), Description: c.describe(id.Point), Command: c.Command, FirstRevision: result.FirstRevision,
+		Borders: keptBorders(plan.Shards), Spans: spans, Keys: reader.Keys, Settings: plan.Settings, Policy: &plan.Policy.Policy,
+		Leases: func(ctx context.Context) (leases []bulkload.Lease, err error) {
+			saved, err := reader.Leases(ctx)
+			for _, l := range saved {
+				leases = append(leases, bulkload.Lease(l))
+			}
+			result.Leases = len(leases)
+			return leases, err
+		},
+	}
+	if c.DryRun {
+		return c.readAll(ctx, source, result)
+	}
+	loaded, err := bulkload.Load(ctx, c.Target, source, bulkload.Options{Warn: c.Warn, Progress: func(p bulkload.Progress) {
+		if p.Phase != bulkload.WritingKeys { // its figures are no bytes
+			p = bulkload.Progress{Phase: p.Phase}
+		}
+		c.Progress(Progress{Phase: p.Phase.String(), Done: p.Done, Total: p.Total, Earlier: p.Earlier})
+	}})
+	result.TargetChanged = result.TargetChanged || loaded.TargetChanged
+	result.AlreadyDone, result.FirstRevision, result.Keys, result.Bytes = loaded.AlreadyDone, loaded.FirstRevision, loaded.Keys, loaded.Bytes
+	return err
+}
+
+func keptBorders(shards repository.Shards) (borders [][]byte) {
+	for _, s := range shards {
+		if s.Kept {
+			borders = append(borders, s.Start)
+		}
+	}
+	return borders
+}
+
+// readAll counts what a source has, and so finds any damage that would fail its load.
+func (c *Config) readAll(ctx context.Context, source bulkload.Source, result *Result) error {
+	total := bytesOf(source.Spans)
+	for kv, err := range source.Keys(ctx, nil, nil) {
+		if err != nil {
+			return err
+		}
+		result.Keys++
+		result.Bytes += int64(len(kv.Key) + len(kv.Value))
+		c.reportKey(phaseChecking, result.Keys, result.Bytes, total)
+	}
+	_, err := source.Leases(ctx)
+	return err
+}
+
+// reportKey reports the progress after some of the keys that are read.
+func (c *Config) reportKey(phase string, keys, bytes, total int64) {
+	if keys%64 == 1 {
+		c.Progress(Progress{Phase: phase, Done: bytes, Total: max(bytes, total)})
+	}
+}

@@ -1,0 +1,208 @@
+package restore
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// batchesMax bounds the batches that are under way. Each holds its own keys and values, and a page of the cluster's.
+const batchesMax = 8
+
+// ErrKeyLength: a key would be empty or too long under PrefixOptions.As. Nothing was written. Choose another prefix.
+var ErrKeyLength = errors.New("a key cannot be renamed")
+
+// PrefixOptions say which keys are restored into a cluster that serves.
+type PrefixOptions struct {
+	Prefix    []byte // empty: all keys
+	As        []byte // replaces Prefix in each key; nil: the keys keep their names
+	Overwrite bool   // replace values that differ
+}
+
+// target returns the prefix of the keys that are written.
+func (o PrefixOptions) target() []byte {
+	if o.As == nil {
+		return o.Prefix
+	}
+	return o.As
+}
+
+// PrefixResult describes a restore of a prefix, also one that has failed.
+type PrefixResult struct {
+	Point
+	TargetChanged bool  // by this call, perhaps; after an error, repeat the restore or Cancel it
+	Keys, Bytes   int64 // of the backup that were dealt with; Counts divides the keys
+	Counts
+}
+
+// prefixRestore is one call of Prefix.
+type prefixRestore struct {
+	Config
+	options PrefixOptions
+	record  *prefixRecord
+	writer  batchWriter
+	total   int64 // bytes, an estimate
+
+	mu     sync.Mutex
+	result PrefixResult
+}
+
+// Prefix puts the keys of a prefix back into a cluster, which need not be the backup's. A repetition finishes one that was
+// interrupted. Its errors are ErrKeyLength, a bulkload.OtherLoadError, those of bulkload.Target.Repeat, and those of package repository.
+func Prefix(ctx context.Context, c Config, o PrefixOptions) (PrefixResult, error) {
+	p := &prefixRestore{Config: c.withDefaults(), options: o}
+	err := p.run(ctx)
+	return p.result, err
+}
+
+func (p *prefixRestore) run(ctx context.Context) error {
+	foreignLeases, err := p.inspect(ctx)
+	if err != nil {
+		return err
+	}
+	if p.record, err = readPrefixRecord(ctx, p.Target, p.options.target()); err != nil {
+		return err
+	}
+	plan, id, err := p.plan(ctx, p.recorded(p.record.identity()))
+	if err != nil {
+		return err
+	}
+	p.result.Point = id.Point
+	p.record.describe(id.String(), p.describe(id.Point), p.Command)
+	p.announce(plan, id.Point)
+
+	reader, spans, err := p.open(ctx, plan, p.options.Prefix, client.PrefixEnd(p.options.Prefix))
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	p.total = bytesOf(spans)
+	if err := p.checkNames(reader.Keys(ctx, nil, nil)); err != nil {
+		return err
+	}
+	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}
+	if err := p.writeAll(ctx, reader.Keys); err != nil || p.DryRun {
+		return err
+	}
+	if foreignLeases && p.result.LeaseEnded > 0 {
+		p.Warn(fmt.Sprintf("warning: the backup is of another cluster, whose leases this one does not have; left out: %s with a lease", words.Plural(p.result.LeaseEnded, "key")))
+	}
+	return p.record.remove(ctx)
+}
+
+// inspect refuses a cluster that does not serve. It reports whether the IDs of the backup's leases are foreign to the cluster: they
+// are not to the backup's own, nor to one that was restored from it.
+func (p *prefixRestore) inspect(ctx context.Context) (foreignLeases bool, err error) {
+	load, err := bulkload.ReadRecord(ctx, p.Target)
+	switch {
+	case err != nil:
+		return false, err
+	case load != nil && !load.Finished:
+		return false, &bulkload.OtherLoadError{Record: *load}
+	case load != nil && p.recorded(load.Identity) != nil:
+		return false, nil
+	}
+	return p.Target.Client.Cluster() != p.Repository.ClusterID(), nil
+}
+
+// checkNames refuses the keys if one of them cannot be renamed. It reads them only if that is possible.
+func (p *prefixRestore) checkNames(keys iter.Seq2[client.KeyValue, error]) error {
+	growth := len(p.options.target()) - len(p.options.Prefix)
+	if growth == 0 || growth < 0 && len(p.options.target()) > 0 {
+		return nil
+	}
+	var count, size int64
+	for kv, err := range keys {
+		if err != nil {
+			return err
+		}
+		if length := len(kv.Key) + growth; length == 0 || length > client.KeyBytesMax {
+			return fmt.Errorf("%w: \"%s\" would have %s, and the limits are 1 and %s", ErrKeyLength,
+				shard.AbbreviateUserKey(kv.Key, 200), words.Plural(length, "byte"), words.Count(client.KeyBytesMax))
+		}
+		if growth < 0 { // only the first key can become empty
+			return nil
+		}
+		count, size = count+1, size+int64(len(kv.Key)+len(kv.Value))
+		p.reportKey(phaseChecking, count, size, p.total)
+	}
+	p.total = size
+	return nil
+}
+
+// writeAll reads the keys, and writes them in batches.
+func (p *prefixRestore) writeAll(ctx context.Context, keys func(ctx context.Context, start, end []byte) iter.Seq2[client.KeyValue, error]) error {
+	batches, ctx := errgroup.WithContext(ctx)
+	batches.SetLimit(batchesMax + 1)
+	batches.Go(func() error {
+		var batch []entry
+		var size, renamedSize int
+		start := func() {
+			entries, size := batch, int64(size)
+			batches.Go(func() error { return p.writeBatch(ctx, entries, size) })
+		}
+		for kv, err := range keys(ctx, nil, nil) {
+			if err != nil {
+				return err
+			}
+			e := entry{key: slices.Concat(p.options.target(), kv.Key[len(p.options.Prefix):]), value: bytes.Clone(kv.Value), lease: kv.Lease}
+			if len(batch) == batchKeysMax || len(batch) > 0 && renamedSize+len(e.key)+len(e.value) > batchBytesMax {
+				if err := context.Cause(ctx); err != nil {
+					return err
+				}
+				start()
+				batch, size, renamedSize = nil, 0, 0
+			}
+			batch, size, renamedSize = append(batch, e), size+len(kv.Key)+len(kv.Value), renamedSize+len(e.key)+len(e.value)
+		}
+		if len(batch) > 0 {
+			start()
+		}
+		return nil
+	})
+	return batches.Wait()
+}
+
+// writeBatch writes entries that have size bytes in the backup.
+func (p *prefixRestore) writeBatch(ctx context.Context, entries []entry, size int64) error {
+	counts, err := p.writer.write(ctx, entries)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := &p.result
+	r.add(counts)
+	if r.Keys = r.Written + r.Replaced + r.Unchanged + r.Kept + r.LeaseEnded; err != nil {
+		return err
+	}
+	r.Bytes += size
+	phase := bulkload.WritingKeys.String()
+	if p.DryRun {
+		phase = phaseComparing
+	}
+	p.Progress(Progress{Phase: phase, Done: r.Bytes, Total: max(r.Bytes, p.total)})
+	return nil
+}
+
+// beforeWrite makes sure that the cluster has the record.
+func (p *prefixRestore) beforeWrite(ctx context.Context) error {
+	p.mu.Lock()
+	keys := p.result.Keys
+	p.mu.Unlock()
+	if err := p.record.put(ctx, keys); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.result.TargetChanged = true
+	return nil
+}
