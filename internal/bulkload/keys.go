@@ -115,7 +115,7 @@ func (w *keyWriter) start(ctx context.Context, span int, rows shard.RestoreRows,
 	w.ledger.add(span, c)
 	w.tasks.Go(func() error {
 		if len(rows) > 0 {
-			if err := w.target.Repeat(ctx, func(ctx context.Context) error { return w.send(ctx, rows) }); err != nil {
+			if err := w.target.Repeat(ctx, func(context.Context) error { return w.send(ctx, rows) }); err != nil {
 				return err
 			}
 		}
@@ -125,12 +125,11 @@ func (w *keyWriter) start(ctx context.Context, span int, rows shard.RestoreRows,
 	})
 }
 
-// send makes one attempt to write rows. It returns when the router has let go of them.
+// send makes one attempt to write rows. It returns when the router has let go of them. The timeout is for each shard, because the
+// rows may lie in thousands.
 func (w *keyWriter) send(ctx context.Context, rows shard.RestoreRows) error {
 	outcome := make(chan error, 1)
-	// The router's own timeout ends a slow attempt, because its error says what the request was waiting for.
-	deadline, _ := ctx.Deadline()
-	cancel := w.target.Client.Router().Restore(w.id, rows, max(time.Until(deadline)*9/10, time.Millisecond), func(err error) { outcome <- err })
+	cancel := w.target.Client.Router().Restore(w.id, rows, w.target.attemptTimeout(), func(err error) { outcome <- err })
 	defer context.AfterFunc(ctx, cancel)()
 	return <-outcome
 }
@@ -153,7 +152,7 @@ func (w *keyWriter) recordUntilDone(ctx context.Context) error {
 	for {
 		select {
 		case <-time.After(recordInterval):
-			record(ctx, min(attemptTimeout, w.target.patience()))
+			record(ctx, w.target.attemptTimeout())
 		case err := <-done:
 			if err != nil {
 				record(context.WithoutCancel(ctx), lastRecordTimeout)

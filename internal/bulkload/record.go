@@ -165,7 +165,7 @@ func (l *loader) enterPhase(ctx context.Context) error {
 // overtaken reports whether another process has completed the phase. That may be why it has failed here: rows are refused once
 // authentication is on, and everything is after the end.
 func (l *loader) overtaken(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, min(attemptTimeout, l.target.patience()))
+	ctx, cancel := context.WithTimeout(ctx, l.target.attemptTimeout())
 	defer cancel()
 	got, err := l.target.Admin.GetRestore(ctx, &pb.GetRestoreRequest{})
 	if err != nil || got.Restore.GetId() != uint64(l.id) || phaseOf(got.Restore) <= l.phase {

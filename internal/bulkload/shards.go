@@ -11,7 +11,11 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const pollInterval = 100 * time.Millisecond
+const (
+	pollInterval = 100 * time.Millisecond
+	// placementWait is how long a load waits for work of placement that does not advance.
+	placementWait = 15 * time.Second
+)
 
 // splitKeys returns the user keys at which shards begin, in order: the source's borders, and starts of spans. A shard ends before
 // the span with which it would exceed shardBytes; 0: no limit. A span that has a border inside counts for the shards at both ends.
@@ -120,7 +124,7 @@ func (l *loader) awaitPlacement(ctx context.Context, left func() (int, error)) e
 		if n != before {
 			before, changed = n, time.Now()
 		}
-		if err != nil || n == 0 || time.Since(changed) > l.target.patience()/8 {
+		if err != nil || n == 0 || time.Since(changed) > min(placementWait, l.target.patience()) {
 			return err
 		}
 		if err := sleep(ctx, pollInterval); err != nil {

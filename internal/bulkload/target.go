@@ -20,8 +20,8 @@ import (
 
 const (
 	defaultPatience = 2 * time.Minute
-	// attemptTimeout leaves time to ask other nodes if one is silent.
-	attemptTimeout     = 30 * time.Second
+	// attemptMax leaves time to ask other nodes if one is silent.
+	attemptMax         = 30 * time.Second
 	pauseMin, pauseMax = 20 * time.Millisecond, time.Second // between attempts
 )
 
@@ -44,12 +44,14 @@ type Target struct {
 
 func (t Target) patience() time.Duration { return cmp.Or(t.Patience, defaultPatience) }
 
+func (t Target) attemptTimeout() time.Duration { return min(attemptMax, t.patience()) }
+
 // Repeat calls attempt until it succeeds, until its error is one that waiting does not cure, or until the target's patience ends.
 // A second effect of attempt must be harmless.
 func (t Target) Repeat(ctx context.Context, attempt func(context.Context) error) error {
 	deadline := time.Now().Add(t.patience())
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
-		limited, cancel := context.WithTimeout(ctx, min(attemptTimeout, t.patience()))
+		limited, cancel := context.WithTimeout(ctx, t.attemptTimeout())
 		err := attempt(limited)
 		cancel()
 		switch {
