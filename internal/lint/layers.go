@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"placement/driver"},
 	{"server/node", "server/internal/await", "server/internal/audit", "client", "internal/backup/location"},
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository"},
-	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/etcdimport", "internal/restore", "internal/format1"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/backup", "internal/etcdimport", "internal/restore", "internal/format1"},
 	{"server/internal/gateway"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/clustertest"},

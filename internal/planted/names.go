@@ -167,6 +167,12 @@ const (
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
+	CutUnclosed                 Bug = "cut-unclosed: a file of events ends at a revision that is not closed"
+	ClockReadFirst              Bug = "clock-read-first: a timestamp's time precedes its revision"
+	RangeAtLatest               Bug = "range-at-latest: a range is copied from a shard's latest state"
+	GapSkipped                  Bug = "gap-skipped: a chain goes on after its watch was compacted"
+	RecoveryUnnoticed           Bug = "recovery-unnoticed: a chain goes on after a recovery"
+	ResumeAtHighest             Bug = "resume-at-highest: a chain is resumed after a hole"
 	EndedEarly                  Bug = "ended-early: a restored cluster serves before it has its users"
 	UndoOverwrites              Bug = "undo-overwrites: a prefix is restored by blind puts"
 )
@@ -198,6 +204,7 @@ func Bugs() []Bug {
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,
 		SentBeforeGate, ClientPassesGate, ApplyReadsGate, NewestEncoding, NewDescriptorToClient, ReportBeforeSync, ActivateAfterCheck, MembersNotReread, OldPeerKept, RecoveryLowersVersion, JoinerAtNewest, OldStoreAccepted,
 		OldStoreAdmitted,
+		CutUnclosed, ClockReadFirst, RangeAtLatest, GapSkipped, RecoveryUnnoticed, ResumeAtHighest,
 		EndedEarly, UndoOverwrites,
 		RevokedRootWrites, LeaseFromAnswer, StaleServes, ReturnsEarly, EnableSkipsNode, RecoverOpens}
 }

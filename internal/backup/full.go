@@ -1,0 +1,116 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+)
+
+// expiryRetryIntervals is the number of Tuning.ListInterval after which an expiry that has failed is repeated.
+const expiryRetryIntervals = 60
+
+// keepFullBackups takes a full backup whenever one is due, until ctx ends. Old ones expire only after a new one, so the backups of a
+// dead cluster stay.
+func (c *chain) keepFullBackups(ctx context.Context) error {
+	var expireAt time.Time // zero: no expiry is owed
+	for {
+		if c.isFullDue() {
+			if !c.lastFull.Time.IsZero() {
+				c.report.setBreak("")
+			}
+			if err := c.takeFullBackup(ctx); err != nil {
+				return err
+			}
+			expireAt = time.Now()
+		}
+		if !expireAt.IsZero() && !time.Now().Before(expireAt) {
+			expireAt = c.tryToExpire(ctx)
+		}
+		if err := sleep(ctx, c.Tuning.Interval); err != nil {
+			return err
+		}
+	}
+}
+
+// isFullDue reports whether a restore would take too many events. A clock that was set far back does not put that off.
+func (c *chain) isFullDue() bool {
+	c.mu.Lock()
+	eventBytes := c.mu.eventBytes
+	c.mu.Unlock()
+	return c.copy != nil || c.lastFull.Time.IsZero() || c.now().Sub(c.lastFull.Time).Abs() >= c.Tuning.FullInterval ||
+		eventBytes > max(c.lastFull.Bytes, c.Tuning.FullEventBytes)
+}
+
+// tryToExpire returns when to try again, or zero. A failure does not hold the backup up.
+func (c *chain) tryToExpire(ctx context.Context) (again time.Time) {
+	trouble := ""
+	if err := c.expire(ctx, c.writer.Chain(), ""); err != nil && ctx.Err() == nil {
+		c.Log.Error("old backups have not expired", "error", err)
+		trouble, again = "old backups have not expired: "+err.Error(), time.Now().Add(expiryRetryIntervals*c.Tuning.ListInterval)
+	}
+	c.report.update(func(r *report) { r.unexpired = trouble })
+	return again
+}
+
+// takeFullBackup begins a full backup or goes on with it, and returns when it is restorable.
+//
+// It starts at the position, and not at the newest revision. So its events follow the durable ones without a gap, whenever the
+// process is killed.
+func (c *chain) takeFullBackup(ctx context.Context) error {
+	began := time.Now()
+	if c.copy == nil {
+		c.mu.Lock()
+		c.copy, c.mu.eventBytes = c.newCopy(c.mu.position, nil), 0
+		c.mu.Unlock()
+	}
+	c.Log.Info("a full backup is under way", "start_revision", uint64(c.copy.start), "bytes_done", c.copy.progress.Bytes)
+	if err := c.copy.run(ctx); err != nil {
+		return err
+	}
+
+	// The manifest follows all that a restore from it needs.
+	if err := c.flush(ctx); err != nil {
+		return err
+	}
+	manifest := c.copy.manifest()
+	if _, err := c.fence(ctx); err != nil {
+		return err
+	}
+	if err := c.writer.WriteManifest(ctx, manifest); err != nil {
+		return err
+	}
+	c.finishFull(manifest)
+	// The next file of events names the manifest, so that its loss is noticed.
+	if err := c.flushEvents(ctx); err != nil {
+		return err
+	}
+	if _, err := c.fence(ctx); err != nil { // tells the cluster
+		return err
+	}
+	c.Log.Info("the full backup is complete", "keys", c.lastFull.Keys, "bytes", c.lastFull.Bytes, "revision", uint64(c.lastFull.End),
+		"duration", time.Since(began).Round(time.Millisecond))
+	return nil
+}
+
+func (c *chain) finishFull(m repository.Manifest) {
+	full := repository.FullBackup{Start: m.Start, Time: m.Time}
+	for _, r := range m.Ranges {
+		full.End, full.Keys, full.Bytes = max(full.End, r.Revision), full.Keys+r.Keys, full.Bytes+r.Bytes
+	}
+	c.copy, c.lastFull = nil, full
+	c.mu.Lock()
+	c.mu.restorableFrom = min(c.mu.restorableFrom, full.End)
+	c.mu.Unlock()
+	done := Progress{Keys: full.Keys, Bytes: full.Bytes, TotalBytes: full.Bytes}
+	c.report.update(func(r *report) { r.copying, r.full = nil, done })
+	c.Progress(done)
+}
+
+// checkpoint writes a partial manifest if a full backup is under way.
+func (c *chain) checkpoint(ctx context.Context) error {
+	if c.copy == nil {
+		return nil
+	}
+	return c.copy.checkpoint(ctx)
+}

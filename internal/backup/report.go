@@ -1,0 +1,76 @@
+package backup
+
+import (
+	"cmp"
+	"strings"
+	"sync"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+)
+
+// report is what a process tells the cluster and its caller. It outlasts chains. It is safe for concurrent use.
+//
+// Invariant: position and restorable are backed by durable files.
+type report struct {
+	mu         sync.Mutex
+	chain      repository.ChainID // "": none has its first files
+	position   client.Revision
+	restorable repository.Timestamp // of an earlier chain, until this one has a full backup
+	copying    *Progress            // nil: no full backup is under way
+	full       Progress             // of the last complete one
+
+	// Troubles besides calls that fail, the most urgent first:
+	stall     func() string // why the events do not advance; may be nil
+	unexpired string        // why old backups stay
+	broke     string        // why the last chain broke, until the new one has its second full backup
+}
+
+func (r *report) update(change func(*report)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	change(r)
+}
+
+// inherit takes what is restorable from the files: the end of a chain, which may be nil, or else of the repository.
+func (r *report) inherit(survey *repository.Survey, chain *repository.Chain) {
+	windows := survey.Windows()
+	if chain != nil && len(chain.Windows) > 0 {
+		windows = chain.Windows
+	}
+	if n := len(windows); n > 0 && !windows[n-1].LastTime.IsZero() {
+		r.update(func(r *report) {
+			r.restorable = repository.Timestamp{Revision: windows[n-1].Last, Time: windows[n-1].LastTime}
+		})
+	}
+}
+
+func (r *report) endChain() {
+	r.update(func(r *report) { r.chain, r.position, r.copying, r.stall = "", 0, nil, nil })
+}
+
+func (r *report) setBreak(cause string) { r.update(func(r *report) { r.broke = cause }) }
+
+// describe returns the record without owner and location. failure is a call that fails now, or empty.
+func (r *report) describe(failure string) *pb.Backup {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if failure == "" && r.stall != nil {
+		failure = r.stall()
+	}
+	b := &pb.Backup{Chain: string(r.chain), Position: uint64(r.position), Trouble: strings.ToValidUTF8(cmp.Or(failure, r.unexpired, r.broke), "?")}
+	if r.restorable.Revision != 0 {
+		b.RestorableRevision, b.RestorableUnixNanos = uint64(r.restorable.Revision), max(r.restorable.Time.UnixNano(), 1)
+	}
+	if r.copying != nil {
+		b.Copy = &pb.FullCopy{BytesDone: uint64(r.copying.Bytes), BytesTotal: uint64(r.copying.TotalBytes)}
+	}
+	return b
+}
+
+func (r *report) result() Result {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return Result{Chain: r.chain, Revision: r.restorable.Revision, Time: r.restorable.Time, Keys: r.full.Keys, Bytes: r.full.Bytes}
+}

@@ -1,0 +1,174 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+)
+
+// probeName is the file that shows at the start whether the location can be written. The repository ignores it.
+const probeName = "probe-writable"
+
+// process is one call of Run.
+type process struct {
+	Config
+	retry      *retrier
+	version    clusterversion.Version // that was active at the start
+	repository *repository.Repository
+	leases     leaseCache
+}
+
+// Run backs a cluster up.
+//
+// With Config.Once it returns when one full backup is restorable and old ones have expired. If only the expiry fails, the Result comes
+// with the error.
+//
+// Otherwise it fails only at the start. After that it outlasts failures of the cluster and the location, and reports them in the log and
+// in the cluster's record. It returns nil when the backup is stopped, or when ctx ends. Then it first writes the last events and
+// hands over to a standby, which takes at most twice Tuning.Grace.
+func Run(ctx context.Context, cfg Config) (Result, error) {
+	if err := cfg.complete(); err != nil {
+		return Result{}, err
+	}
+	p := &process{Config: cfg, retry: &retrier{log: cfg.Log, backoff: cfg.Tuning.Interval / 10}}
+	record, err := p.start(ctx)
+	switch {
+	case err != nil && ctx.Err() != nil && !cfg.Once:
+		return Result{}, nil
+	case err != nil:
+		return Result{}, err
+	case cfg.Once:
+		return p.runOnce(ctx, repository.ChainID(record.backup.GetChain()))
+	}
+	return p.runContinuously(ctx, record)
+}
+
+// start checks all that can be known beforehand, and opens the repository. It returns the cluster's record.
+func (p *process) start(ctx context.Context) (record recordState, err error) {
+	if p.version, err = p.readVersion(ctx); err != nil {
+		return record, fmt.Errorf("ask for the cluster version: %w", err)
+	}
+	if p.version >= clusterversion.V6 {
+		if err := p.awaitRestore(ctx); err != nil {
+			return record, err
+		}
+		if record, err = p.readRecord(ctx); err != nil {
+			return record, fmt.Errorf("read the record of the backup: %w", err)
+		}
+	} else if !p.Once {
+		return record, fmt.Errorf("%w, and version %d is active: upgrade all nodes and run `kiloraft upgrade finalize`; until then --once takes a single backup",
+			ErrNotFinalized, p.version)
+	}
+	// A caller that may not read everything is refused before it leaves a trace.
+	if _, err := p.readPolicy(ctx); err != nil {
+		return record, fmt.Errorf("read the users and roles: %w", err)
+	}
+	if !p.Once || record.backup.GetLocation() == p.locationText() {
+		if err := p.checkLocation(ctx, record); err != nil {
+			return record, err
+		}
+	}
+	return record, p.openRepository(ctx)
+}
+
+// awaitRestore returns when the cluster is not being restored.
+func (p *process) awaitRestore(ctx context.Context) error {
+	for waited := false; ; waited = true {
+		description, running, err := p.readRestore(ctx)
+		switch {
+		case err != nil && !waited:
+			return fmt.Errorf("ask whether the cluster is being restored: %w", err)
+		case err != nil:
+		case !running:
+			return nil
+		case p.Once:
+			return fmt.Errorf("%w from %q; back it up when that has finished", ErrRestoring, description)
+		case !waited:
+			p.Log.Info("the cluster is being restored; the backup begins when that has finished", "restore", description)
+		}
+		if err := sleep(ctx, p.Tuning.Interval); err != nil {
+			return err
+		}
+	}
+}
+
+// locationText returns the location as the record has it.
+func (p *process) locationText() string {
+	return fmt.Sprintf("%.250s", strings.ToValidUTF8(p.Location.String(), "?"))
+}
+
+// checkLocation fails unless the location is that of a record, and has its chain. An unmounted folder looks empty, and must not get a
+// new repository.
+func (p *process) checkLocation(ctx context.Context, record recordState) error {
+	if err := p.checkSameLocation(record); err != nil || record.backup.GetChain() == "" {
+		return err
+	}
+	for _, err := range p.Location.List(ctx, record.backup.Chain+"/") {
+		return err
+	}
+	return p.chainMissing(record.backup.Chain)
+}
+
+func (p *process) checkSameLocation(record recordState) error {
+	if record.backup == nil || record.backup.Location == p.locationText() {
+		return nil
+	}
+	return fmt.Errorf("%w, %q; a standby needs the same one; to move the backup, run `kiloraft backup stop` first", ErrOtherLocation, record.backup.Location)
+}
+
+func (p *process) chainMissing(chain string) error {
+	return fmt.Errorf("%w: %v has no chain %q; is it mounted? If the files are gone for good, run `kiloraft backup stop` and begin again",
+		ErrChainMissing, p.Location, chain)
+}
+
+func (p *process) openRepository(ctx context.Context) (err error) {
+	p.repository, err = repository.Create(ctx, patientLocation{p.Location, p.retry}, p.Key, p.Client.Cluster(), p.now())
+	if err != nil {
+		return err
+	}
+	if err := p.Location.Put(ctx, probeName, []byte("kiloraft\n")); err != nil {
+		return err
+	}
+	if err := p.Location.Delete(ctx, probeName); err != nil {
+		p.Log.Warn("cannot delete files, so old backups will not expire", "error", err)
+	}
+	return nil
+}
+
+// runOnce takes a single backup. It writes no record, and so holds back no garbage collection. spare is the chain of a continuous backup.
+func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result, error) {
+	if p.SkipUsers {
+		p.Log.Warn("users and roles are left out: a cluster that is restored from this backup has none, and its authentication is off")
+	}
+	survey, err := p.repository.Survey(ctx)
+	if err != nil {
+		return Result{}, err
+	}
+	c := p.newChain(survey.NewChain(p.now()), new(report), nil)
+	if err = c.begin(ctx); err == nil {
+		err = c.run(ctx, c.takeFullBackup)
+	}
+	if broken, ok := errors.AsType[*breakError](err); ok {
+		err = fmt.Errorf("the backup is not complete, because %s; take it again", broken.cause)
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	if err := p.expire(ctx, c.writer.Chain(), spare); err != nil {
+		return c.report.result(), fmt.Errorf("the backup is complete, but old ones have not expired: %w", err)
+	}
+	return c.report.result(), nil
+}
+
+// expire deletes old backups. A chain has just got a new one.
+func (p *process) expire(ctx context.Context, chain, spare repository.ChainID) error {
+	expired, err := p.repository.Expire(ctx, repository.ExpireOptions{Chain: chain, Spare: spare, Keep: p.Keep, Now: p.now()})
+	if expired.Files > 0 {
+		p.Log.Info("old backups have expired", "full_backups", expired.FullBackups, "chains", expired.Chains, "files", expired.Files, "bytes", expired.Bytes)
+	}
+	return err
+}

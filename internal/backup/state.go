@@ -1,0 +1,148 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A listing is repeated after Tuning.ListInterval, or after listingPause times its duration if that is longer, up to listingDelayMax
+// intervals.
+const (
+	listingPause    = 50
+	listingDelayMax = 10
+)
+
+// state is what a cluster has besides its keys. It has no revisions and no events, so it is polled.
+//
+// Settings and policy are read before every timestamp. Shards and leases are listed less often: a restore does not need the newest
+// borders, and the files of keys and events have the leases that these name.
+type state struct {
+	settings, policy, shards, leases section
+	// presence writes nothing. It notices a bucket that was emptied, where new files would still be accepted.
+	presence section
+
+	mu          sync.Mutex
+	knownShards repository.Shards // as last listed or written; never changed in place
+}
+
+// section is a part of the state that has files of its own.
+type section struct {
+	task string
+	read func(context.Context) (repository.Section, error)
+
+	polling sync.Mutex
+	next    atomic.Pointer[time.Time] // when it is due; nil before the first poll
+}
+
+func (s *section) due() time.Time {
+	if next := s.next.Load(); next != nil {
+		return *next
+	}
+	return time.Time{}
+}
+
+func (s *state) init(c *chain) {
+	s.settings.task, s.settings.read = "read the settings", c.readSettings
+	s.policy.task, s.policy.read = "read the users and roles", c.readPolicy
+	s.shards.task, s.shards.read = "list the shards", c.listShards
+	s.leases.task, s.leases.read = "list the leases", c.listLeases
+	s.presence.task, s.presence.read = "find the repository", func(ctx context.Context) (repository.Section, error) {
+		return nil, c.repository.Check(ctx)
+	}
+}
+
+func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy} }
+func (s *state) listed() []*section   { return []*section{&s.presence, &s.shards, &s.leases} }
+func (s *state) all() []*section      { return append(s.listed(), s.frequent()...) }
+
+// listingGrace is how long a listing may be overdue before the record stops to call newer revisions restorable.
+const listingGrace = 15 * time.Second
+
+func (s *state) isCurrent(now time.Time) bool {
+	return !slices.ContainsFunc(s.listed(), func(s *section) bool { return now.Sub(s.due()) > listingGrace })
+}
+
+func (s *state) lastShards() repository.Shards {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.knownShards
+}
+
+// poll reads a section, and writes it if it has changed.
+func (c *chain) poll(ctx context.Context, s *section) error {
+	s.polling.Lock()
+	defer s.polling.Unlock()
+	content, took, err := c.readSection(ctx, s)
+	if err == nil && content != nil {
+		var at repository.Timestamp
+		if at, err = c.takeTimestamp(ctx); err == nil {
+			err = c.writer.WriteState(ctx, at, content)
+		}
+	}
+	if err == nil {
+		interval := c.Tuning.ListInterval
+		s.next.Store(new(time.Now().Add(min(max(interval, listingPause*took), listingDelayMax*interval))))
+	}
+	return err
+}
+
+func (c *chain) readSection(ctx context.Context, s *section) (content repository.Section, took time.Duration, err error) {
+	err = c.retry.do(ctx, s.task, func(ctx context.Context) (err error) {
+		began := time.Now()
+		content, err = s.read(ctx)
+		took = time.Since(began)
+		return err
+	})
+	return content, took, err
+}
+
+func (c *chain) keepPolling(ctx context.Context, s *section) error {
+	for {
+		err := sleep(ctx, time.Until(s.due()))
+		if err == nil && !time.Now().Before(s.due()) {
+			err = c.poll(ctx, s)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// listShards breaks the chain if a shard was recovered since the last listing. A recovery loses writes without events.
+func (c *chain) listShards(ctx context.Context) (repository.Section, error) {
+	shards, err := c.readShards(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s, found := findRecovered(c.state.lastShards(), shards); found && !planted.On(planted.RecoveryUnnoticed) {
+		return nil, c.broken(`the shard that begins at "%s" was recovered, and may have lost writes`, client.FormatKey(s.Start))
+	}
+	c.state.mu.Lock()
+	defer c.state.mu.Unlock()
+	c.state.knownShards = shards
+	return shards, nil
+}
+
+// findRecovered returns a shard whose ConfVersion has jumped above that of the earlier shard with its start key. A child inherits the
+// ConfVersion of its parent.
+func findRecovered(earlier, later repository.Shards) (repository.Shard, bool) {
+	for _, s := range later {
+		i, found := slices.BinarySearchFunc(earlier, s.Start, func(e repository.Shard, key []byte) int { return bytes.Compare(e.Start, key) })
+		if !found {
+			i--
+		}
+		if i >= 0 && s.ConfVersion >= earlier[i].ConfVersion+shard.RecoveryJump {
+			return s, true
+		}
+	}
+	return repository.Shard{}, false
+}

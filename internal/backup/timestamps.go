@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+)
+
+// stampsMax bounds the timestamps that wait for their events: a day's. Beyond that every other one is dropped.
+const stampsMax = 86_400
+
+// urgency says whether somebody waits for a timestamp to be durable.
+type urgency bool
+
+const (
+	routine urgency = false
+	urgent  urgency = true
+)
+
+// stamp is a timestamp on its way into a file.
+type stamp struct {
+	repository.Timestamp
+	serial  uint64
+	taken   time.Time // by the monotonic clock
+	urgency urgency
+}
+
+// timestampQueue holds timestamps until the watch has closed their revisions. It is safe for concurrent use.
+type timestampQueue struct {
+	added chan struct{} // has an element after an add
+
+	mu      sync.Mutex
+	waiting []stamp // in order
+	serial  uint64
+	highest client.Revision // that the cluster is known to have reached
+}
+
+func (q *timestampQueue) add(t repository.Timestamp, u urgency) (serial uint64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.waiting) >= stampsMax {
+		i := 0
+		q.waiting = slices.DeleteFunc(q.waiting, func(s stamp) bool { i++; return i%2 == 0 && s.urgency == routine })
+	}
+	q.serial++
+	q.waiting = append(q.waiting, stamp{Timestamp: t, serial: q.serial, taken: time.Now(), urgency: u})
+	select {
+	case q.added <- struct{}{}:
+	default:
+	}
+	return q.serial
+}
+
+// reached returns the highest revision that the cluster is known to have reached, after it has noted one.
+func (q *timestampQueue) reached(r client.Revision) client.Revision {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.highest = max(q.highest, r)
+	return q.highest
+}
+
+// upTo returns the timestamps up to a revision. They stay in the queue.
+func (q *timestampQueue) upTo(r client.Revision) []stamp {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	n := slices.IndexFunc(q.waiting, func(s stamp) bool { return s.Revision > r })
+	if n < 0 {
+		n = len(q.waiting)
+	}
+	return slices.Clone(q.waiting[:n])
+}
+
+// remove removes the timestamps that upTo has returned.
+func (q *timestampQueue) remove(stamps []stamp) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if n := len(stamps); n > 0 {
+		q.waiting = slices.DeleteFunc(q.waiting, func(s stamp) bool { return s.serial <= stamps[n-1].serial })
+	}
+}
+
+// firstAbove returns the oldest timestamp above a revision.
+func (q *timestampQueue) firstAbove(r client.Revision) (stamp, bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if i := slices.IndexFunc(q.waiting, func(s stamp) bool { return s.Revision > r }); i >= 0 {
+		return q.waiting[i], true
+	}
+	return stamp{}, false
+}
+
+// takeTimestamp reads a timestamp. It breaks the chain if the newest revision has gone back.
+func (c *chain) takeTimestamp(ctx context.Context) (t repository.Timestamp, err error) {
+	before := c.timestamps.reached(0)
+	err = c.retry.do(ctx, "ask for the newest revision", func(ctx context.Context) (err error) {
+		t, err = c.readTimestamp(ctx)
+		return err
+	})
+	if err == nil && t.Revision < before {
+		err = c.broken("the cluster has gone back in time, from revision %d to %d", before, t.Revision)
+	}
+	c.timestamps.reached(t.Revision)
+	return t, err
+}
+
+// tick takes a timestamp for the events. The settings and users from just before it are durable first, so that no timestamp
+// is restorable ahead of them.
+func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) {
+	c.ticking.Lock()
+	defer c.ticking.Unlock()
+	var contents []repository.Section
+	for _, s := range c.state.frequent() {
+		content, _, err := c.readSection(ctx, s)
+		if err != nil {
+			return 0, err
+		}
+		contents = append(contents, content)
+	}
+	at, err := c.takeTimestamp(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for _, content := range contents {
+		if err := c.writer.WriteState(ctx, at, content); err != nil {
+			return 0, err
+		}
+	}
+	return c.timestamps.add(at, u), nil
+}
+
+func (c *chain) keepTicking(ctx context.Context) error {
+	for u := urgent; ; u = routine { // the first one shows that a process which has taken over works
+		began := time.Now()
+		if _, err := c.tick(ctx, u); err != nil {
+			return err
+		}
+		if err := sleep(ctx, c.Tuning.Interval-time.Since(began)); err != nil {
+			return err
+		}
+	}
+}
