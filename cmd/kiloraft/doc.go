@@ -5,6 +5,7 @@
 //   - keys: kv, txn, watch, lease, import
 //   - cluster: status, doctor, top, node, shard, ops, placement, settings, upgrade
 //   - users: user, role, auth
+//   - backups: backup, restore
 //   - process: demo, start, init, cert, version
 //   - benchmark: bench
 //   - debug: debug

@@ -38,11 +38,25 @@ func (cc *Context) setFlagsFromEnv(cmd *cobra.Command) (err error) {
 }
 
 // hasVariable reports whether a flag of a command has an environment variable: the flags of all
-// commands, which name the cluster and the output, and those of start. No variable selects what
-// a command reads, writes or deletes: one that was left behind in a shell would do harm.
+// commands, which name the cluster and the output, those of start, and those of GiveVariables. No variable
+// selects the keys that a command reads, writes or deletes: one that was left behind in a shell would do harm.
 // --dry-run has its variable for the opposite reason; see deprecated.go.
 func hasVariable(cmd *cobra.Command, flag string) bool {
-	return flag != "help" && (cmd.Name() == "start" || flag == dryRunFlag || cmd.InheritedFlags().Lookup(flag) != nil)
+	return flag != "help" && (cmd.Name() == "start" || flag == dryRunFlag || cmd.InheritedFlags().Lookup(flag) != nil ||
+		cmd.Flags().Lookup(flag).Annotations[variableAnnotation] != nil)
+}
+
+// variableAnnotation is the annotation of a flag that GiveVariables has named.
+const variableAnnotation = "variable"
+
+// GiveVariables gives environment variables to flags of a command: to those of a process that a supervisor runs, or
+// to those that say how to connect.
+func GiveVariables(cmd *cobra.Command, names ...string) {
+	for _, name := range names {
+		if err := cmd.Flags().SetAnnotation(name, variableAnnotation, []string{EnvName(name)}); err != nil {
+			panic(err) // the command has no such flag
+		}
+	}
 }
 
 // NameVariables adds to an error the variables that have set the flags in it.
@@ -91,6 +105,21 @@ func ParseID(text, what, list string) (uint64, error) {
 // AddDryRunFlag adds --dry-run to a command.
 func AddDryRunFlag(cmd *cobra.Command) *bool {
 	return cmd.Flags().Bool("dry-run", false, "print what would be done, or why it is refused, and change nothing")
+}
+
+// AddLogLevelFlag adds --log-level to a command that runs until it is stopped.
+func AddLogLevelFlag(cmd *cobra.Command, level *string) {
+	*level = "info"
+	cmd.Flags().Var(&ChoiceFlag{Value: level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+}
+
+// ParseRevision returns the revision in the text of a flag, which is never 0.
+func ParseRevision(text string) (shard.Revision, error) {
+	r, err := strconv.ParseUint(input.Digits(text), 10, 64)
+	if err != nil || r == 0 || shard.Revision(r) > shard.MaxRevision {
+		return 0, fmt.Errorf("must be a number from 1 to %d, as writes print it", shard.MaxRevision)
+	}
+	return shard.Revision(r), nil
 }
 
 // textFlag is a flag whose value is what read makes of its text.

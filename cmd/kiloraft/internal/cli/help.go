@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // headingAnnotation is the annotation of a flag with its heading in the help.
@@ -73,15 +74,25 @@ func (cc *Context) help(cmd *cobra.Command, _ []string) {
 	for _, g := range flagsByHeading(cmd) {
 		fmt.Fprintf(&b, "\n%s:\n%s", g.heading, g.flags.FlagUsagesWrapped(width))
 	}
-	which := "The flags of all commands have environment variables"
-	if cmd.Name() == "start" {
-		which = "Every flag has an environment variable"
-	}
-	fmt.Fprintf(&b, "\n%s\n", output.Wrap(which+": --some-flag is KILORAFT_SOME_FLAG.", width))
+	fmt.Fprintf(&b, "\n%s\n", output.Wrap(flagsWithVariables(cmd)+": --some-flag is KILORAFT_SOME_FLAG.", width))
 	if cmd.Flags().Lookup(dryRunFlag) != nil {
 		fmt.Fprintf(&b, "%s\n", output.Wrap(dryRunVariableHelp, width))
 	}
 	fmt.Fprint(cmd.OutOrStdout(), b.String())
+}
+
+// flagsWithVariables says which flags of a command have environment variables.
+func flagsWithVariables(cmd *cobra.Command) string {
+	if cmd.Name() == "start" {
+		return "Every flag has an environment variable"
+	}
+	which := []string{"The flags of all commands"}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Annotations[variableAnnotation] != nil {
+			which = append(which, "--"+f.Name)
+		}
+	})
+	return words.Join(which, "and") + " have environment variables"
 }
 
 // flagValue matches the space between a flag and its value.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/backups"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/benchmark"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cluster"
@@ -18,6 +19,6 @@ import (
 
 // All returns all commands, in the order in which help lists them. `start` runs its node with runServer.
 func All(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
-	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), []*cobra.Command{
+	return slices.Concat(process.Commands(cc, runServer), keys.Commands(cc), cluster.Commands(cc), users.Commands(cc), backups.Commands(cc), []*cobra.Command{
 		keys.ImportCommand(cc), benchmark.Command(cc), process.CertCommand(cc), debug.Command(cc), process.VersionCommand(cc)})
 }

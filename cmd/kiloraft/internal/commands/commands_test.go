@@ -199,7 +199,8 @@ func TestWrongUsage(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, line := range []string{"", "kv", "kv put", "kv get", "kv del", "kv cas", "kv scan", "kv del-range", "txn", "status", "node", "node list", "shard", "shard list", "shard show",
 		"shard transfer-leader", "shard move", "shard add-replica", "shard remove-replica", "node drain", "node decommission", "ops", "ops list", "ops show", "ops cancel",
-		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start", "demo", "version",
+		"placement", "placement pause", "placement resume", "placement explain", "top", "doctor", "settings", "settings list", "settings set", "debug", "debug key", "bench", "cert", "cert create-ca", "cert create-node", "cert create-client", "import etcd", "start",
+		"backup", "backup run", "backup list", "backup verify", "backup stop", "restore", "demo", "version",
 		"user", "user add", "user delete", "user list", "user show", "user passwd", "user grant-role", "user revoke-role",
 		"role", "role add", "role delete", "role list", "role show", "role grant-permission", "role revoke-permission", "auth", "auth enable", "auth disable", "auth status"} {
 		t.Run(line, func(t *testing.T) {
@@ -231,6 +232,7 @@ func TestHelp(t *testing.T) {
 // prints. It never changes what the command reads, writes or deletes, but it may make a dry run.
 func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 	global := []string{"certs-dir", "client", "endpoints", "output", "password", "password-file", "timeout", "user"}
+	supervised := []string{"to", "keep", "rate", "log-level"} // of `backup run`, which a supervisor runs like `start`
 	cc := cli.New(clitest.Build, nil, io.Discard, io.Discard, func(string) (string, bool) { return "", false })
 	all := All(cc, nil)
 	cc.Run(t.Context(), all, []string{"--help"}) // gives them their root
@@ -247,6 +249,9 @@ func TestOnlyGlobalFlagsHaveEnvironmentVariables(t *testing.T) {
 			cc.LookupEnv = func(name string) (string, bool) { return "1", name == cli.EnvName(f.Name) }
 			err := cmd.Root().PersistentPreRunE(cmd, nil) // not every flag takes the value
 			want := cmd.Name() == "start" || f.Name == "dry-run" || slices.Contains(global, f.Name) && cmd.LocalFlags().Lookup(f.Name) == nil
+			if line := cmd.CommandPath(); strings.HasPrefix(f.Name, "s3-") || line == "kiloraft backup run" && slices.Contains(supervised, f.Name) {
+				want = true
+			}
 			if got := f.Changed || err != nil; got != want {
 				t.Errorf("%s obeys %s: %v", cmd.CommandPath(), cli.EnvName(f.Name), got)
 			}

@@ -20,7 +20,7 @@ func FuzzCommandLine(f *testing.F) {
 		words := strings.Fields(line)
 		for _, w := range words {
 			// These would write files, start processes, or take long.
-			for _, not := range []string{"demo", "cert", "start", "bench", "recover", "check", "timeout", "endpoints"} {
+			for _, not := range []string{"demo", "cert", "start", "bench", "backup", "restore", "recover", "check", "timeout", "endpoints"} {
 				if strings.Contains(w, not) {
 					return
 				}

@@ -38,7 +38,7 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 	var dryRun *bool
 	cmd := &cobra.Command{
 		Use:   "restore --store DIR",
-		Short: "Write back what a recovery has removed",
+		Short: "Write back what `debug recover` has removed; this is not for backups",
 		Long: "Write back what a recovery has removed. If `kiloraft debug recover` made one replica of a shard the only one, and the " +
 			"others turn up after all, their nodes delete them. Before that a node sets its whole store aside: its folder " +
 			"set-aside/N is a copy from that moment.\n\n" +
@@ -47,7 +47,8 @@ func debugRestoreCommand(cc *cli.Context) *cobra.Command {
 			"deletion that only the copy knows is not repeated: look at the list of --dry-run first. Keys with a lease are " +
 			"left out: they belong to a program that may be gone.\n\n" +
 			"Run it for the copies of all nodes. Then delete these folders, also while their nodes run: they take as much space as " +
-			"the stores had.",
+			"the stores had.\n\n" +
+			"This command reads no backup. `kiloraft restore` does.",
 		Example: `  kiloraft debug restore --store ./n2/set-aside/1 --dry-run
   kiloraft debug restore --store ./n2/set-aside/1`,
 		Args: cli.NoArguments,

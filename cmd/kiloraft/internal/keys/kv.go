@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -270,13 +268,9 @@ func (f *revisionFlag) String() string {
 
 func (f *revisionFlag) Type() string { return "revision" }
 
-func (f *revisionFlag) Set(s string) error {
-	r, err := strconv.ParseUint(input.Digits(s), 10, 64)
-	if err != nil || r == 0 || shard.Revision(r) > shard.MaxRevision {
-		return fmt.Errorf("must be a number from 1 to %d, as writes print it", shard.MaxRevision)
-	}
-	f.revision = shard.Revision(r)
-	return nil
+func (f *revisionFlag) Set(s string) (err error) {
+	f.revision, err = cli.ParseRevision(s)
+	return err
 }
 
 // addTo adds --revision and --any-replica to a command that reads.

@@ -3,6 +3,7 @@ package output
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
@@ -15,9 +16,9 @@ import (
 const (
 	// progressInterval is the time between two lines of progress without a terminal.
 	progressInterval = 3 * time.Second
-	// barWidth is the width of the bar alone, maxDescription that of the text before it. Without a
-	// bar the text may have maxText.
-	barWidth, maxDescription, maxText = 20, 56, 90
+	// barWidth is the width of the bar alone, maxDescription that of the text before it, and maxWithRate that of
+	// the text with a rate and an estimate. Without a bar the text may have maxText.
+	barWidth, maxDescription, maxWithRate, maxText = 20, 56, 70, 90
 )
 
 // ProgressUpdate describes how far something has come.
@@ -57,13 +58,18 @@ func (s *Streams) NewProgress() *Progress {
 // Delay holds the first line back for an interval, so that a short wait shows nothing.
 func (p *Progress) Delay() { p.started, p.lastLineAt = p.now(), p.now() }
 
+// Restart starts the count anew. What is done already does not count for the rate.
+func (p *Progress) Restart(unit string, done uint64) {
+	p.Clear()
+	p.unit, p.total, p.started, p.startDone = unit, 0, p.now(), done
+	p.lastDone, p.movedAt = done, p.started
+}
+
 // Show takes an update, and shows it if it is time to. A new unit starts the count anew.
 func (p *Progress) Show(u ProgressUpdate) {
 	now := p.now()
 	if u.Unit != p.unit || p.started.IsZero() {
-		p.Clear()
-		p.unit, p.total, p.started, p.startDone = u.Unit, 0, now, u.Done
-		p.lastDone, p.movedAt = u.Done, now
+		p.Restart(u.Unit, u.Done)
 	}
 	if u.Done > p.lastDone {
 		p.lastDone, p.movedAt = u.Done, now
@@ -146,8 +152,16 @@ func (p *Progress) drawBar(u ProgressUpdate) {
 		p.Clear()
 		p.bar, p.spinner = newBar(p.w, &u), u.Total == 0
 	}
+	text := describe.Truncate(u.Text, width)
+	if u.Total > 0 {
+		rate := p.rateText(u, p.now())
+		if len(text)+len(rate) > maxWithRate {
+			rate, _, _ = strings.Cut(rate, ", about ")
+		}
+		text += rate
+	}
 	// Errors mean that the terminal is gone.
-	p.bar.Describe(describe.Truncate(u.Text, width))
+	p.bar.Describe(text)
 	if u.Total == 0 {
 		_ = p.bar.Add(1) // turns the spinner
 		return
@@ -165,11 +179,7 @@ func newBar(w io.Writer, u *ProgressUpdate) *progressbar.ProgressBar {
 	options := []progressbar.Option{progressbar.OptionSetWriter(w), progressbar.OptionSetWidth(barWidth), progressbar.OptionClearOnFinish(),
 		progressbar.OptionSetPredictTime(false), progressbar.OptionSetRenderBlankState(true), progressbar.OptionThrottle(0),
 		progressbar.OptionSetSpinnerChangeInterval(0)} // else a goroutine turns the spinner, even after it was cleared
-	switch {
-	case u.Total == 0:
-	case u.Unit == "bytes":
-		options = append(options, progressbar.OptionShowBytes(true), progressbar.OptionUseIECUnits(true))
-	default:
+	if u.Total > 0 && u.Unit != "bytes" {
 		options = append(options, progressbar.OptionShowCount())
 	}
 	return progressbar.NewOptions64(total, options...)

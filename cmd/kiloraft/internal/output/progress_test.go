@@ -46,6 +46,8 @@ func TestProgressAsABar(t *testing.T) {
 	p := &Progress{w: &out, onTerminal: true, now: func() time.Time { return now }}
 	p.Show(ProgressUpdate{Text: "begins"})
 	p.Show(ProgressUpdate{Text: "a snapshot", Done: 10 << 20, Total: 40 << 20, Unit: "bytes"})
+	now = now.Add(time.Second)
+	p.Show(ProgressUpdate{Text: "a snapshot", Done: 12 << 20, Total: 40 << 20, Unit: "bytes"})
 	p.Show(ProgressUpdate{Text: "all of it", Done: 40 << 20, Total: 40 << 20, Unit: "bytes"})
 	p.ShowRemaining("left: 2", 2, "replicas")
 	p.ShowRemaining("left: 1", 1, "replicas")
@@ -53,7 +55,7 @@ func TestProgressAsABar(t *testing.T) {
 	reason := "left: 1; shard 7: no other voter has caught up, its snapshot waits"
 	p.ShowRemaining(reason, 1, "replicas")
 	drawn := out.String()
-	for _, want := range []string{"begins", "a snapshot", reason, " 25% |", "50% |", "█"} {
+	for _, want := range []string{"begins", "a snapshot, 2.0 MiB/s, about 14s left", reason, " 25% |", "50% |", "█"} {
 		if !strings.Contains(drawn, want) {
 			t.Errorf("no %q in %q", want, drawn)
 		}

@@ -19,7 +19,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	c := server.Config{Version: cc.Build.String(), Listen: cli.DefaultEndpoint, HTTP: "127.0.0.1:7401"}
 	memory := cli.BytesFlag(storage.DefaultMemoryBytes)
 	locality := ""
-	level := "info"
+	var level string
 	cmd := &cobra.Command{
 		Use:   "start --store DIR (--certs-dir DIR | --insecure)",
 		Short: "Run a node",
@@ -68,7 +68,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 	f.StringSliceVar(&c.Join, "join", nil, "`ADDRESSES` of nodes of the cluster: host:port,host:port,...; this node's own may be among them")
 	f.StringVar(&locality, "locality", "", "where the node is, as `K=V,K=V`, with tiers, broadest first: region=eu,zone=a; the replicas of a shard are spread over them")
 	f.BoolVar(&c.Insecure, "insecure", false, "serve plaintext, on loopback addresses only")
-	f.Var(&cli.ChoiceFlag{Value: &level, Choices: []string{"debug", "info", "warn", "error"}}, "log-level", "lowest `LEVEL` to log: debug, info, warn or error")
+	cli.AddLogLevelFlag(cmd, &level)
 	f.Var(cc.PathFlag(&c.AuditLog), "audit-log", "append to `FILE` who changed users, roles, settings or the cluster, and who was refused")
 	cli.GroupFlags(cmd, "Store", "store", "memory")
 	cli.GroupFlags(cmd, "Addresses", "listen", "advertise", "http")

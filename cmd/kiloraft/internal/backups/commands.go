@@ -1,0 +1,43 @@
+package backups
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+)
+
+// Commands returns `backup` and `restore`.
+func Commands(cc *cli.Context) []*cobra.Command {
+	return []*cobra.Command{
+		cli.Group("backup", "Back the cluster up to a folder or to S3, and check backups",
+			runCommand(cc), listCommand(cc), verifyCommand(cc), stopCommand(cc)),
+		restoreCommand(cc),
+	}
+}
+
+// goBytesMax is Go's memory limit. It keeps the process below 512 MiB, with room for the program's code and, in a build with
+// cgo, for the memtables and the cache of a temporary store.
+const goBytesMax = 352 << 20
+
+// withCluster calls do with a client, and with a connection that outlives the nodes at its endpoints.
+func withCluster(ctx context.Context, cc *cli.Context, do func(*client.Client, *connection.Conn) error) error {
+	target, err := cc.Target()
+	if err != nil {
+		return err
+	}
+	c, err := cc.OpenClient(ctx, target)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	conn, err := connection.DialWithSpares(target, c)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return do(c, conn)
+}

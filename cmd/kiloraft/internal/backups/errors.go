@@ -1,0 +1,69 @@
+package backups
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/internal/backup"
+	"github.com/kiloraft/kiloraft/internal/backup/location"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/restore"
+)
+
+// explain adds the next step to an error, and gives a backup that does not exist its exit code.
+func (l *locationFlags) explain(err error) error {
+	if l.flag == "from" && errors.Is(err, repository.ErrNoRepository) {
+		return cli.NotFoundf("%w; --from is the --to of `kiloraft backup run`, and its disk must be mounted", err)
+	}
+	if step := l.nextStep(err); step != "" {
+		return fmt.Errorf("%w; %s", err, step)
+	}
+	return err
+}
+
+func (l *locationFlags) nextStep(err error) string {
+	is := func(target error) bool { return errors.Is(err, target) }
+	switch {
+	case is(location.ErrNoCredentials):
+		return "there are also --s3-credentials-file and --s3-instance-role"
+	case is(repository.ErrNotEmpty):
+		return "give --to an empty folder or prefix"
+	case is(repository.ErrForeign):
+		return "each cluster needs a --to of its own, also one that was restored"
+	case is(repository.ErrKeyMissing):
+		return "give --key-file"
+	case is(repository.ErrWrongKey):
+		return "give the --key-file with which the backup was begun"
+	case is(repository.ErrNotEncrypted) && l.flag == "to":
+		return "an encrypted backup needs a new --to"
+	case is(repository.ErrNotEncrypted):
+		return "leave --key-file out"
+	case is(repository.ErrNewerFormat):
+		return "use the binary that wrote it, or a later one"
+	case is(repository.ErrTailLost):
+		return "to do without the rest, give that as --revision"
+	case is(repository.ErrOutsideWindows):
+		return fmt.Sprintf("`%v` shows all", l.reading("backup", "list"))
+	case is(repository.ErrDamaged) && l.cmd.Name() != "verify":
+		return fmt.Sprintf("`%v` lists all damage", l.reading("backup", "verify"))
+	case is(repository.ErrTempDir):
+		return "give --temp-dir a folder with more space"
+	case is(backup.ErrNotFinalized):
+		return "see `kiloraft upgrade status`; --once works with any version"
+	case is(backup.ErrOtherLocation):
+		return "to move the backup, run `kiloraft backup stop` first; --once makes a second copy"
+	case is(backup.ErrChainMissing):
+		return "mount its disk, or correct --to; if its files are lost, run `kiloraft backup stop` and begin anew"
+	case is(backup.ErrUsers):
+		return "--skip-users makes a backup without them"
+	case is(bulkload.ErrNotNew):
+		return "--prefix restores keys into a cluster that is in use"
+	case is(bulkload.ErrOldCluster):
+		return "see `kiloraft upgrade status`"
+	case is(restore.ErrClock):
+		return "set the clock, or give a --min-revision above all that clients have seen"
+	}
+	return ""
+}

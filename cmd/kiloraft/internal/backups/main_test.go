@@ -1,0 +1,9 @@
+package backups
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+)
+
+func TestMain(m *testing.M) { clitest.Main(m, Commands) }

@@ -1,0 +1,179 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/restore"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// restoreRecord is the part of the JSON output of `restore` that everything and a prefix share.
+type restoreRecord struct {
+	Location string             `json:"location"`
+	Chain    repository.ChainID `json:"chain"`
+	Revision shard.Revision     `json:"revision"` // of the backup
+	Time     time.Time          `json:"time,omitzero"`
+	Keys     int64              `json:"keys"`
+	Bytes    int64              `json:"bytes"` // of keys and values
+	Seconds  float64            `json:"seconds"`
+	Resumed  bool               `json:"resumed"`
+	DryRun   bool               `json:"dry_run"`
+}
+
+// restoreRun is one run of `restore`.
+type restoreRun struct {
+	*cli.Context
+	cmd     *cobra.Command
+	started time.Time
+
+	from                  *locationFlags
+	chain, tempDir        string
+	revision, minRevision revisionFlag
+	time                  timeFlag
+	prefixText, asText    string
+	prefix                restore.PrefixOptions // without a Prefix everything is restored
+	cancel                bool
+	dryRun                *bool
+}
+
+func restoreCommand(cc *cli.Context) *cobra.Command {
+	r := &restoreRun{Context: cc}
+	r.cmd = &cobra.Command{
+		Use:   "restore --from URL [--revision R | --time T] [--prefix P [--as Q] [--overwrite]]",
+		Short: "Restore a backup into a new cluster, or one prefix into a live one",
+		Long: "Restore a backup of `kiloraft backup run`, as of its newest revision, another one, or a time. `kiloraft backup list` shows which are there." + `
+
+Without --prefix it restores everything into a new cluster of any size: keys with their revisions, leases, settings, shard borders, users and roles. The cluster serves nothing until all is there. Its new revisions are above all that clients have seen. After an interruption the same command continues.
+
+With --prefix it writes keys of the past into a live cluster, as ordinary puts. That undoes a delete. It deletes nothing, and without --overwrite it changes no key that exists.
+
+The command needs a certificate of the role admin, or the user root. ` + "`kiloraft debug restore` is something else: it reads a node's store after a recovery." + cli.KeyHelp,
+		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
+  kiloraft restore --from s3://backups/production-1 --key-file backup.key --time 2026-03-01T14:05:00Z`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := r.checkFlags(); err != nil {
+				return err
+			}
+			return r.run(cmd.Context())
+		},
+	}
+	r.from = addLocationFlags(cc, r.cmd, "from")
+	f := r.cmd.Flags()
+	addTempDirFlag(cc, r.cmd, &r.tempDir)
+	r.dryRun = cli.AddDryRunFlag(r.cmd)
+	f.Var(&r.revision, "revision", "restore revision `R` (default: the newest)")
+	f.Var(&r.time, "time", "restore the last revision before `T`: a time with a zone, like \"2026-03-01 14:05 UTC\", or \"10m ago\"")
+	f.Var(cli.WordFlag(&r.chain), "chain", "restore from chain `C` (default: the newest that has the revision or the time)")
+	cli.GroupFlags(r.cmd, "Which state", "revision", "time", "chain")
+	f.Var(&r.minRevision, "min-revision", "begin at this `REVISION` at least, such as the highest that clients have seen")
+	cli.GroupFlags(r.cmd, "Everything, into a new cluster", "min-revision")
+	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys that begin with `P`")
+	f.StringVar(&r.asText, "as", "", "write them with `Q` in place of that prefix")
+	f.BoolVar(&r.prefix.Overwrite, "overwrite", false, "also replace keys that have another value today")
+	f.BoolVar(&r.cancel, "cancel", false, "forget the interrupted restore of --prefix, or of all prefixes; the keys that it wrote stay")
+	cli.GroupFlags(r.cmd, "A prefix, into a live cluster", "prefix", "as", "overwrite", "cancel")
+	r.from.addS3Flags()
+	return r.cmd
+}
+
+// checkFlags refuses flags that do not fit together, and completes r.prefix.
+func (r *restoreRun) checkFlags() (err error) {
+	given := r.cmd.Flags().Changed
+	switch {
+	case given("revision") && given("time"):
+		return cli.Usagef("give --revision or --time, not both")
+	case given("prefix") && r.prefixText == "":
+		return cli.Usagef("--prefix is empty; is a variable not set? To restore everything into a new cluster, leave it out")
+	case given("as") && r.asText == "":
+		return cli.Usagef("--as is empty; is a variable not set?")
+	case !given("prefix") && (given("as") || r.prefix.Overwrite):
+		return cli.Usagef("--prefix is missing: --as and --overwrite are for the keys of a prefix. Everything is restored into a new cluster only")
+	case given("prefix") && given("min-revision"):
+		return cli.Usagef("--min-revision is for a new cluster and excludes --prefix, whose keys get the next revisions")
+	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
+		return cli.Usagef("--min-revision is %d, the limit is %d", r.minRevision, shard.AdvanceRevisionMax)
+	case r.cancel && *r.dryRun:
+		return cli.Usagef("--cancel has no --dry-run; `kiloraft doctor` shows what it would forget")
+	}
+	if given("prefix") {
+		r.prefix.Prefix, err = cli.ParseKey(r.prefixText)
+	}
+	if given("as") && err == nil {
+		r.prefix.As, err = cli.ParseKey(r.asText)
+	}
+	return err
+}
+
+func (r *restoreRun) run(ctx context.Context) error {
+	r.started = time.Now()
+	if r.cancel {
+		return r.withTarget(ctx, func(t bulkload.Target) error { return r.cancelPrefixes(ctx, t) })
+	}
+	r.RelaxGC(goBytesMax)
+	source, err := r.from.openRepository(ctx)
+	if err != nil {
+		return r.from.explain(err)
+	}
+	return r.withTarget(ctx, func(t bulkload.Target) error {
+		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
+			Goal: repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}}
+		if r.prefix.Prefix != nil {
+			return r.restorePrefix(ctx, config)
+		}
+		return r.restoreEverything(ctx, config)
+	})
+}
+
+func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) error) error {
+	return withCluster(ctx, r.Context, func(c *client.Client, conn *connection.Conn) error {
+		return do(bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(conn.Repeating()), Cluster: kiloraftpb.NewClusterClient(conn.Repeating())})
+	})
+}
+
+// commandLine returns the command that continues this one in any shell and at any later time: "10m ago" has become a time,
+// and variables have become flags.
+func (r *restoreRun) commandLine() cli.CommandLine {
+	return r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
+		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
+		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)).
+		With("endpoints", strings.Join(r.Global.Endpoints, ",")).With("certs-dir", absolute(r.Global.CertsDir)).
+		With("client", r.cmd.Flag("client").Value.String()).With("user", r.UserName())
+}
+
+// showProgress makes a restore report to a meter, which the caller stops.
+func (r *restoreRun) showProgress(config *restore.Config) *meter {
+	m := startMeter(r.Context, "listing the backup")
+	config.Warn = m.say
+	config.Progress = func(p restore.Progress) { m.report(p.Phase, amount{done: p.Done, total: p.Total, earlier: p.Earlier}) }
+	config.Planned = func(p restore.Point) {
+		switch {
+		case *r.dryRun:
+		case p.Resumed:
+			m.say("continuing the restore of " + pointText(p))
+		default:
+			m.say("restoring " + pointText(p))
+		}
+	}
+	return m
+}
+
+func pointText(p restore.Point) string {
+	return fmt.Sprintf("revision %d, of %s", p.Revision, formatAge(p.Time))
+}
+
+func (r *restoreRun) record(p restore.Point, keys, bytes int64) restoreRecord {
+	return restoreRecord{Location: r.from.opened.String(), Chain: p.Chain, Revision: p.Revision, Time: p.Time.UTC(), Keys: keys, Bytes: bytes,
+		Seconds: time.Since(r.started).Seconds(), Resumed: p.Resumed, DryRun: *r.dryRun}
+}

@@ -1,0 +1,53 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/restore"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// everythingRecord is the JSON output of `restore` without --prefix.
+type everythingRecord struct {
+	restoreRecord
+	ClusterRevision shard.Revision `json:"cluster_revision"` // at which the cluster begins
+	Leases          int            `json:"leases"`
+	Users           int            `json:"users"`
+	Roles           int            `json:"roles"`
+	AuthEnabled     bool           `json:"auth_enabled"`
+	AlreadyDone     bool           `json:"already_done"` // by an earlier run
+}
+
+func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Config) error {
+	m := r.showProgress(&config)
+	result, err := restore.Everything(ctx, config, restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision)})
+	m.stop()
+	switch {
+	case err != nil && result.TargetChanged:
+		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete; to continue, run `%s`", r.from.explain(err), config.Command)
+	case err != nil:
+		return r.from.explain(err)
+	}
+	record := everythingRecord{restoreRecord: r.record(result.Point, result.Keys, result.Bytes), ClusterRevision: result.FirstRevision,
+		Leases: result.Leases, Users: result.Users, Roles: result.Roles, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone}
+	switch {
+	case record.AlreadyDone:
+		return r.PrintLine(record, "this cluster was already restored to %s; nothing was changed", pointText(result.Point))
+	case record.DryRun:
+		return r.PrintLine(record, "would restore %s\nabout %s with %s; %s\nnothing was changed",
+			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), usersText(record))
+	}
+	return r.PrintLine(record, "restored revision %d: %s\n%s; %s\nthe cluster serves, above revision %d; restart the clients, and start a backup to a new location",
+		record.Revision, amountText(record.Keys, record.Bytes, time.Since(r.started)), words.Plural(record.Leases, "lease"), usersText(record), record.ClusterRevision)
+}
+
+func usersText(r everythingRecord) string {
+	state := "off"
+	if r.AuthEnabled {
+		state = "on"
+	}
+	return fmt.Sprintf("%s and %s, authentication is %s", words.Plural(r.Users, "user"), words.Plural(r.Roles, "role"), state)
+}

@@ -1,0 +1,108 @@
+package backups
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/restore"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// prefixRecord is the JSON output of `restore --prefix`. Its counts add up to the keys.
+type prefixRecord struct {
+	restoreRecord
+	Written    int64 `json:"written"`   // were absent
+	Replaced   int64 `json:"replaced"`  // had another value
+	Unchanged  int64 `json:"unchanged"` // had the same value
+	Kept       int64 `json:"kept"`      // have another value, and keep it
+	LeaseEnded int64 `json:"lease_ended"`
+}
+
+func (r *restoreRun) restorePrefix(ctx context.Context, config restore.Config) error {
+	m := r.showProgress(&config)
+	result, err := restore.Prefix(ctx, config, r.prefix)
+	m.stop()
+	switch {
+	case err != nil && result.TargetChanged:
+		return fmt.Errorf("%w; some keys may be restored and others not; to continue, run `%s`", r.from.explain(err), config.Command)
+	case err != nil:
+		return r.from.explain(err)
+	}
+	record := prefixRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Replaced, result.Unchanged, result.Kept, result.LeaseEnded}
+	return r.Print(record, func(w io.Writer) error { return r.writePrefixResult(w, record, result.Point) })
+}
+
+func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restore.Point) error {
+	if p.Keys == 0 {
+		_, err := fmt.Fprintf(w, "no key has the prefix %s at %s\nto undo a delete, give a --time or --revision before it\n", quoted(r.prefix.Prefix), pointText(point))
+		return err
+	}
+	verb, as := "restored", ""
+	if p.DryRun {
+		verb = "would restore"
+	}
+	if r.prefix.As != nil {
+		as = " as " + quoted(r.prefix.As)
+	}
+	text := fmt.Sprintf("%s %s of %s with the prefix %s%s, from revision %d\n",
+		verb, words.Count(p.Written+p.Replaced), words.Plural(p.Keys, "key"), quoted(r.prefix.Prefix), as, p.Revision)
+	for _, line := range []struct {
+		label, meaning string
+		keys           int64
+	}{
+		{"written", "absent from the cluster", p.Written},
+		{"replaced", "another value in the cluster", p.Replaced},
+		{"unchanged", "the same value in the cluster", p.Unchanged},
+		{"kept", "another value in the cluster; --overwrite replaces it", p.Kept},
+		{"skipped", "the lease has ended", p.LeaseEnded},
+	} {
+		if line.keys > 0 {
+			text += fmt.Sprintf("  %-9s  %*s  %s\n", line.label, len(words.Count(p.Keys)), words.Count(line.keys), line.meaning)
+		}
+	}
+	if p.DryRun {
+		text += "nothing was changed\n"
+	}
+	_, err := io.WriteString(w, text)
+	return err
+}
+
+func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 100) + `"` }
+
+// cancelRecord is the JSON output of `restore --cancel`.
+type cancelRecord struct {
+	Cancelled []string `json:"cancelled"` // the prefixes that were being written
+}
+
+func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) error {
+	written := r.prefix.As
+	if written == nil {
+		written = r.prefix.Prefix
+	}
+	t.Patience = r.Global.Timeout
+	cancelled, err := restore.Cancel(ctx, t, written)
+	if err != nil {
+		return err
+	}
+	record := cancelRecord{output.ConvertAll(cancelled, func(u restore.Unfinished) string { return shard.FormatUserKey(u.Target) })}
+	text := ""
+	for _, u := range cancelled {
+		text += fmt.Sprintf("forgot the restore of %s from %s; the keys that it wrote stay\n", quoted(u.Target), u.Description)
+	}
+	if len(cancelled) > 0 {
+		return r.PrintText(record, text)
+	}
+	switch load, err := bulkload.ReadRecord(ctx, t); {
+	case err != nil:
+		return err
+	case load != nil && !load.Finished:
+		return fmt.Errorf("--cancel is for the restore of a prefix: %w", &bulkload.OtherLoadError{Record: *load})
+	case written != nil:
+		return r.PrintLine(record, "no restore of %s is unfinished", quoted(written))
+	}
+	return r.PrintLine(record, "no restore is unfinished")
+}

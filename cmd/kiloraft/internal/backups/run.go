@@ -1,0 +1,130 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/backup"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// runRecord is the JSON output of `backup run`.
+type runRecord struct {
+	Location string             `json:"location"`
+	Chain    repository.ChainID `json:"chain"`
+	Revision shard.Revision     `json:"revision"` // the newest that is restorable; 0: none
+	Time     time.Time          `json:"time,omitzero"`
+	Keys     int64              `json:"keys"`  // of the full backup
+	Bytes    int64              `json:"bytes"` // of its keys and values
+	Seconds  float64            `json:"seconds"`
+	Stopped  bool               `json:"stopped"` // by `backup stop`
+}
+
+// defaultRate is what a full backup may read in a second.
+const defaultRate = 50 << 20
+
+// backupRun is one run of `backup run`.
+type backupRun struct {
+	*cli.Context
+	to       *locationFlags
+	config   backup.Config
+	logLevel string
+}
+
+func runCommand(cc *cli.Context) *cobra.Command {
+	b := &backupRun{Context: cc, config: backup.Config{Keep: backup.DefaultKeep, Rate: defaultRate}}
+	cmd := &cobra.Command{
+		Use:   "run --to URL",
+		Short: "Back up continuously, or once",
+		Long: `Back up continuously until SIGINT or SIGTERM, or once. It saves every write within seconds, and copies all keys each day. Any revision or second of the last --keep is then restorable: keys, leases, settings, shard borders, users and roles.
+
+Run it under a supervisor. After any kind of end it continues where it was. A second process with the same flags stands by, and takes over when the first falls silent. ` +
+			"`kiloraft status` says up to when the backup is restorable, and raises the alarm if that is more than a minute ago, until `kiloraft backup stop`." + `
+
+Each cluster needs a location of its own. The last element of a folder is created, a bucket is not. The command needs a certificate of the role admin, or the user root.`,
+		Example: `  kiloraft backup run --to ./backups --once
+  kiloraft backup run --to s3://backups/production-1 --key-file backup.key --keep 30d`,
+		Args: noArguments,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if b.config.SkipUsers && !b.config.Once {
+				return cli.Usagef("--skip-users needs --once: a continuous backup always has the users")
+			}
+			if b.config.Once && !cmd.Flags().Changed("log-level") {
+				b.logLevel = "warn" // the progress says the rest
+			}
+			return b.to.explain(b.run(cmd.Context()))
+		},
+	}
+	b.to = addLocationFlags(cc, cmd, "to")
+	f := cmd.Flags()
+	f.BoolVar(&b.config.Once, "once", false, "make one full backup, and exit; this sets no alarm")
+	f.Var((*cli.DaysFlag)(&b.config.Keep), "keep", "delete what no restore of the last `DURATION` needs; the two newest full backups always stay")
+	f.Var((*rateFlag)(&b.config.Rate), "rate", "copy at most `BYTES` a second in a full backup; 0 is no limit; writes are saved at any rate")
+	f.BoolVar(&b.config.SkipUsers, "skip-users", false, "with --once, save no users and roles; for nodes of 0.5.0, which do not reveal them")
+	cli.AddLogLevelFlag(cmd, &b.logLevel)
+	cli.GiveVariables(cmd, "to", "keep", "rate", "log-level")
+	b.to.addS3Flags()
+	return cmd
+}
+
+func (b *backupRun) run(ctx context.Context) (err error) {
+	started := time.Now()
+	b.RelaxGC(goBytesMax)
+	if b.config.Location, b.config.Key, err = b.to.open(ctx); err != nil {
+		return err
+	}
+	var result backup.Result
+	err = withCluster(ctx, b.Context, func(c *client.Client, conn *connection.Conn) (err error) {
+		result, err = b.save(ctx, c, conn)
+		return err
+	})
+	switch {
+	case ctx.Err() != nil && b.config.Once && err != nil:
+		return fmt.Errorf("%w; this full backup is not complete, and earlier ones are as they were", err)
+	case err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)):
+		return err
+	}
+	return b.print(result, time.Since(started))
+}
+
+func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection.Conn) (backup.Result, error) {
+	config, calls := b.config, conn.Repeating()
+	config.Client, config.Admin, config.Cluster, config.Auth = c, kiloraftpb.NewAdminClient(calls), kiloraftpb.NewClusterClient(calls), etcdpb.NewAuthClient(calls)
+	host, _ := os.Hostname() // without it the ID of the process has to do
+	config.Owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
+	config.Log = b.Logger(b.logLevel)
+	if config.Once {
+		m := startMeter(b.Context, "beginning the backup")
+		defer m.stop()
+		config.Log = (&output.Streams{Stderr: m}).Logger(b.logLevel)
+		config.Progress = func(p backup.Progress) { m.report("copying keys", amount{done: p.Bytes, total: p.TotalBytes}) }
+	}
+	return backup.Run(ctx, config)
+}
+
+func (b *backupRun) print(r backup.Result, took time.Duration) error {
+	record := runRecord{Location: b.config.Location.String(), Chain: r.Chain, Revision: r.Revision, Time: r.Time.UTC(), Keys: r.Keys, Bytes: r.Bytes,
+		Seconds: took.Seconds(), Stopped: r.Stopped}
+	if !b.config.Once {
+		return b.PrintText(record, "") // the log has said why it ends
+	}
+	return b.PrintLine(record, "backed up %s to %s\nrestorable at revision %d, of %s", amountText(r.Keys, r.Bytes, took), record.Location, r.Revision, formatTime(r.Time))
+}
+
+// amountText returns "1,204 keys with 3.1 MiB in 2s".
+func amountText(keys, bytes int64, took time.Duration) string {
+	return fmt.Sprintf("%s with %s in %s", words.Plural(keys, "key"), words.Size(uint64(bytes)), words.Elapsed(took.Seconds()))
+}
