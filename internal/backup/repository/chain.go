@@ -28,8 +28,10 @@ type Chain struct {
 	ranges    map[rangeName]int64
 	manifests []manifestEntry // also partial ones
 	states    []stateEntry
+	expiries  []listedFile
 
 	stretches []stretch
+	firstKept manifestName // what precedes it has expired, and may be half deleted
 }
 
 // A FullBackup is a copy of all keys.
@@ -63,9 +65,12 @@ func (c *Chain) analyze(ctx context.Context) error {
 	if c.lastActive == 0 {
 		c.lastActive = c.ID.created()
 	}
+	if err := c.readExpiry(ctx); err != nil {
+		return err
+	}
 	slices.SortFunc(c.manifests, func(a, b manifestEntry) int { return a.compare(b.manifestName) })
 	for _, m := range c.manifests {
-		if m.partial {
+		if m.partial || c.hasExpired(m.manifestName) {
 			continue
 		}
 		rs, err := c.readManifest(ctx, m.manifestName)

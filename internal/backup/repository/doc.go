@@ -21,6 +21,7 @@
 //	CHAIN/full/S/manifest-N-TIME-ID     the N range files of the full backup that began at revision S
 //	CHAIN/full/S/partial-N-TIME-ID      the same of a full backup that is under way
 //	CHAIN/state/SECTION-R-TIME-ID       what has no revisions: settings, policy, shards or leases
+//	CHAIN/expired/S-TIME-ID             all before that full backup has expired, and may be half deleted
 //
 // Numbers have 19 decimal digits, so that names sort. Times are Unix nanoseconds; that of an events
 // file is its latest timestamp, or 0. Files with other names are ignored. Package envelope has the
@@ -31,8 +32,8 @@
 //
 //  1. A file is an immutable fact with a random ID, written whole or not at all. Two writers only
 //     duplicate work, so there is no lock.
-//  2. A file is written after those that it names, and deleted before them. The exception is that an
-//     events file names the newest manifest and state that its writer knew, so that their loss is noticed.
+//  2. A file is written after those that it names. An events file also names the newest manifest and
+//     state that its writer knew, so that their loss is noticed. Expiry leaves its mark before it deletes.
 //  3. What is restorable follows from the files. Revision R needs a manifest with no range above R,
 //     events from S to R without a gap, and every section of state at or below R. Events may overlap.
 //  4. A repository belongs to one cluster. Otherwise, after a disaster, an empty cluster would back
@@ -44,5 +45,6 @@
 //
 // Later binaries read all earlier formats. A payload of an unknown format and an unknown section of
 // state are refused with ErrNewerFormat. A new kind of file that a restore must not ignore needs a new
-// format of the file that names it.
+// format of the file that names it. The file "repository" keeps its envelope for ever, so that an old
+// binary can tell a new format from damage.
 package repository

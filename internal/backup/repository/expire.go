@@ -1,13 +1,10 @@
 package repository
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -18,8 +15,6 @@ const (
 	fullBackupsMin = 2
 	// copyGrace is how long after its last sign of life a full backup counts as under way, if Keep is shorter.
 	copyGrace = 10 * time.Minute
-	// deletesMax bounds the deletes that are under way.
-	deletesMax = 16
 )
 
 // ExpireOptions say what Expire keeps.
@@ -67,17 +62,16 @@ func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, erro
 	if trim {
 		precedes, err := c.precedes(ctx, base)
 		if err == nil {
-			err = c.delete(ctx, precedes, &expired)
+			err = c.delete(ctx, base.name, precedes, &expired)
 		}
 		if err != nil {
 			return expired, err
 		}
 	}
 	for _, other := range obsolete {
-		if err := other.delete(ctx, func(fileName) bool { return true }, &expired); err != nil {
+		if err := other.deleteWhole(ctx, &expired); err != nil {
 			return expired, err
 		}
-		expired.Chains++
 	}
 	return expired, nil
 }
@@ -98,7 +92,7 @@ func (c *Chain) oldestToKeep(horizon, copyHorizon instant) (FullBackup, bool) {
 func (c *Chain) oldestCopy(horizon instant) shard.Revision {
 	for _, m := range c.manifests {
 		finished := slices.ContainsFunc(c.FullBackups, func(f FullBackup) bool { return f.Start == m.start && f.name.time >= m.time })
-		if m.partial && m.time >= horizon && !finished {
+		if m.partial && m.time >= horizon && !finished && !c.hasExpired(m.manifestName) {
 			return m.start
 		}
 	}
@@ -113,7 +107,7 @@ func (s *Survey) obsoleteChains(current *Chain, spare ChainID, horizon, copyHori
 		}
 		needed := kept < fullBackupsMin && len(c.usable()) > 0
 		copying := c.oldestCopy(copyHorizon) != shard.MaxRevision || len(c.FullBackups) == 0 && c.lastActive >= copyHorizon
-		if needed || copying || c.ID == spare || c.lastActive >= horizon {
+		if !c.hasExpiredWhole() && (needed || copying || c.ID == spare || c.lastActive >= horizon) {
 			kept += len(c.usable())
 		} else {
 			obsolete = append(obsolete, c)
@@ -187,6 +181,8 @@ func (c *Chain) precedes(ctx context.Context, base FullBackup) (func(fileName) b
 		case stateName:
 			kept, found := state[n.section]
 			return found && n.compare(kept) < 0
+		case expiryName:
+			return n.firstKept().compare(base.name) < 0
 		}
 		return false
 	}, nil
@@ -208,29 +204,4 @@ func (c *Chain) replacedRanges(ctx context.Context, base FullBackup) (map[rangeN
 		}
 	}
 	return replaced, nil
-}
-
-// delete deletes the chosen files. The manifests are gone before anything else, so that no window shows what is half deleted.
-func (c *Chain) delete(ctx context.Context, chosen func(fileName) bool, expired *Expired) error {
-	l := c.repository.location
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(deletesMax)
-	for file := range c.files() {
-		if groupCtx.Err() != nil {
-			break
-		}
-		if !chosen(file.name) {
-			continue
-		}
-		if m, ok := file.name.(manifestName); !ok {
-			group.Go(func() error { return l.Delete(groupCtx, fullName(c.ID, file.name)) })
-		} else if err := l.Delete(ctx, fullName(c.ID, m)); err != nil {
-			return err
-		} else if !m.partial {
-			expired.FullBackups++
-		}
-		expired.Files++
-		expired.Bytes += file.size
-	}
-	return cmp.Or(group.Wait(), ctx.Err())
 }

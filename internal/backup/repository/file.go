@@ -15,6 +15,10 @@ import (
 // payloadFormat is the first byte of every payload.
 const payloadFormat = 1
 
+// listMax bounds the elements of a list in a payload, and so the memory of its decoder. The longest are the leases of a
+// cluster, and the ranges of a manifest.
+const listMax = 1 << 21
+
 // newPayload returns a buffer to which a payload is appended, with room for the envelope's header.
 func newPayload() []byte { return append(make([]byte, envelope.HeaderBytes, 512), payloadFormat) }
 
@@ -112,9 +116,13 @@ func appendFlag(b []byte, flag bool) []byte {
 	return append(b, 0)
 }
 
-// readList reads a count and that many elements. Each must take a byte at least, which bounds the memory.
+// readList reads a count and that many elements.
 func readList[T any](r *codec.Reader, readElement func(*codec.Reader) T) (list []T) {
-	for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
+	n := r.Uvarint()
+	if n > listMax {
+		r.Fail("a list has %d elements", n)
+	}
+	for ; n > 0 && r.Err() == nil; n-- {
 		list = append(list, readElement(r))
 	}
 	return list

@@ -28,7 +28,7 @@ type foldOptions struct {
 	upTo  shard.Revision
 	// upToFor, if it is not nil, lowers upTo for some keys.
 	upToFor func(key []byte) shard.Revision
-	// check, if it is not nil, is given each events file.
+	// check is given each events file. An error ends the fold.
 	check func(eventsFile) error
 }
 
@@ -72,6 +72,9 @@ func (f *fold) applyEvents(ctx context.Context) error {
 	var done int64
 	for position := f.base.Start; position < f.upTo; {
 		files, ok := s.cover(position, f.upTo, damaged)
+		if !ok && position >= f.base.End {
+			return fmt.Errorf("%w; the events are whole up to revision %d", damage, position)
+		}
 		if !ok {
 			return damage
 		}
@@ -84,7 +87,13 @@ func (f *fold) applyEvents(ctx context.Context) error {
 		}
 		for file := range f.chain.prefetch(ctx, listedEvents(files)) {
 			name := file.name.(eventsName)
-			err := f.applyFile(ctx, file, position)
+			events, err := openFetched(f.chain, file, decodeEvents)
+			if err == nil {
+				if err := f.check(events); err != nil {
+					return err
+				}
+				err = f.applyFile(ctx, events, position)
+			}
 			if isUnreadable(err) {
 				damaged, damage = append(damaged, name), err
 				break
@@ -102,14 +111,7 @@ func (f *fold) applyEvents(ctx context.Context) error {
 }
 
 // applyFile applies the events of a file that are above a revision.
-func (f *fold) applyFile(ctx context.Context, file fetchedFile, after shard.Revision) error {
-	events, err := openFetched(f.chain, file, decodeEvents)
-	if err == nil && f.check != nil {
-		err = f.check(events)
-	}
-	if err != nil {
-		return err
-	}
+func (f *fold) applyFile(ctx context.Context, events eventsFile, after shard.Revision) error {
 	for _, name := range events.overflow {
 		if name.upTo <= after {
 			continue

@@ -37,6 +37,8 @@ func (c *Chain) add(name fileName, size int64) {
 		c.manifests, revision = append(c.manifests, manifestEntry{n, size}), n.start
 	case stateName:
 		c.states, revision = append(c.states, stateEntry{n, size}), n.revision
+	case expiryName:
+		c.expiries = append(c.expiries, listedFile{n, size})
 	}
 	c.highest = max(c.highest, revision)
 }
@@ -58,11 +60,13 @@ func (c *Chain) has(name fileName) (found bool) {
 		_, found = slices.BinarySearchFunc(c.states, n, func(e stateEntry, n stateName) int {
 			return cmp.Or(cmp.Compare(e.section, n.section), e.compare(n))
 		})
+	case expiryName:
+		found = slices.ContainsFunc(c.expiries, func(f listedFile) bool { return f.name == name })
 	}
 	return found
 }
 
-// files yields the listing: manifests, ranges, events, overflow files and state, in this order.
+// files yields the listing: manifests first, and the marks of expiry last.
 func (c *Chain) files() iter.Seq[listedFile] {
 	return func(yield func(listedFile) bool) {
 		for _, m := range c.manifests {
@@ -90,5 +94,6 @@ func (c *Chain) files() iter.Seq[listedFile] {
 				return
 			}
 		}
+		slices.Values(c.expiries)(yield)
 	}
 }

@@ -70,6 +70,9 @@ func decodeManifest(r *codec.Reader) ranges {
 
 // check returns an error unless the ranges fit a manifest of that name.
 func (rs ranges) check(name manifestName) error {
+	if len(rs) > listMax {
+		return errors.New("it has too many ranges")
+	}
 	whole := len(rs) > 0 && len(rs[0].Start) == 0 && len(rs[len(rs)-1].End) == 0
 	for i, r := range rs {
 		switch {

@@ -118,6 +118,21 @@ func (n manifestName) compare(o manifestName) int {
 	return cmp.Or(cmp.Compare(n.start, o.start), cmp.Compare(n.time, o.time), cmp.Compare(n.id, o.id))
 }
 
+// An expiryName says that all before a full backup has expired. It has the fields that order that backup's manifest.
+type expiryName struct {
+	start shard.Revision // shard.MaxRevision if the whole chain has expired
+	time  instant
+	id    fileID
+}
+
+func (n expiryName) path() string {
+	return fmt.Sprintf("expired/%019d-%019d-%016x", n.start, n.time, n.id)
+}
+
+func (n expiryName) firstKept() manifestName {
+	return manifestName{start: n.start, time: n.time, id: n.id}
+}
+
 type stateName struct {
 	section  string
 	revision shard.Revision
@@ -155,6 +170,8 @@ func parseName(path string) fileName {
 		name = rangeName{revision(1), fileID(id)}
 	case folder == "full" && n == 6:
 		name = manifestName{revision(1), fields[2] == "partial", number(3), instant(number(4)), fileID(id)}
+	case folder == "expired" && n == 4:
+		name = expiryName{revision(1), instant(number(2)), fileID(id)}
 	case folder == "state" && n == 5:
 		name = stateName{fields[1], revision(2), instant(number(3)), fileID(id)}
 	}

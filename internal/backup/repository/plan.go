@@ -11,6 +11,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
+// timestampAgeMax is how far the timestamp that a time chooses may lie before it without a note.
+const timestampAgeMax = time.Minute
+
 // A Goal says what to restore. The zero value is the newest revision.
 type Goal struct {
 	Chain    ChainID        // "": the newest chain that has the revision or the time
@@ -68,7 +71,7 @@ func (s *Survey) Plan(ctx context.Context, goal Goal) (*Plan, error) {
 	case !goal.Time.IsZero():
 		err = p.chooseTime(ctx, s, windows, goal.Time)
 	default:
-		err = p.chooseNewest(chains)
+		err = p.chooseNewest(ctx, chains)
 	}
 	if err == nil {
 		err = p.load(ctx)
@@ -98,12 +101,15 @@ func (c *Chain) newestProblem() error {
 
 // chooseNewest never passes over newer data in silence. The user has to name the revision if damage is the
 // reason, and gets a note if it is a first full backup that has not ended.
-func (p *Plan) chooseNewest(chains []*Chain) error {
+func (p *Plan) chooseNewest(ctx context.Context, chains []*Chain) error {
 	var lost error
 	for _, c := range slices.Backward(chains) {
 		if len(c.Windows) == 0 {
 			if lost == nil {
-				lost = c.newestProblem()
+				lost = c.lostFullBackup(ctx)
+			}
+			if lost != nil && !isUnreadable(lost) {
+				return lost
 			}
 			p.notef("the newer chain %s, which reaches revision %d, has no complete full backup", c.ID, c.highest)
 			continue
@@ -117,14 +123,39 @@ func (p *Plan) chooseNewest(chains []*Chain) error {
 				lost, w.Last, inParentheses(w.LastTime))
 		}
 		p.chain, p.Revision, p.Time = c, w.Last, w.LastTime
-		for _, other := range chains {
-			if n := len(other.Windows); n > 0 && (other.Windows[n-1].Last > w.Last || other.Windows[n-1].LastTime.After(w.LastTime)) {
-				p.notef("chain %s began before chain %s, but has a higher revision or a later time: %v", other.ID, c.ID, other.Windows[n-1])
-			}
-		}
+		p.noteRivals(chains, w)
 		return nil
 	}
 	return ErrNothingRestorable
+}
+
+// noteRivals tells of data that may be newer than the end of the chosen window.
+func (p *Plan) noteRivals(chains []*Chain, chosen Window) {
+	if p.chain.highest > chosen.Last {
+		p.notef("the cluster had reached revision %d, but the events of the backup end at %d", p.chain.highest, chosen.Last)
+	}
+	for _, c := range chains {
+		if len(c.Windows) == 0 {
+			continue
+		}
+		if w := c.Windows[len(c.Windows)-1]; w.Last > chosen.Last || w.LastTime.After(chosen.LastTime) {
+			p.notef("chain %s counts as the newest, but chain %s has a higher revision or a later time: %v", chosen.Chain, c.ID, w)
+		}
+	}
+}
+
+// lostFullBackup returns why a chain has no window, or nil if its first full backup has not ended.
+func (c *Chain) lostFullBackup(ctx context.Context) error {
+	if len(c.FullBackups) > 0 || len(c.events) == 0 {
+		return c.newestProblem()
+	}
+	f, err := c.readEvents(ctx, slices.MaxFunc(c.events, compareEnds).eventsName)
+	for _, name := range f.witnessed {
+		if m, ok := name.(manifestName); ok && !c.hasExpired(m) {
+			return missing(fullName(c.ID, m))
+		}
+	}
+	return err
 }
 
 // lostAfter returns why the chain has data above its last window, or nil if it has none.
@@ -157,6 +188,9 @@ func (p *Plan) chooseRevision(ctx context.Context, s *Survey, windows []Window, 
 
 func (p *Plan) chooseTime(ctx context.Context, s *Survey, windows []Window, t time.Time) error {
 	for _, w := range slices.Backward(windows) {
+		if w.FirstTime.IsZero() || t.Before(w.FirstTime) {
+			continue
+		}
 		c := s.Chain(w.Chain)
 		events, _ := c.stretchAt(w.Last)
 		found, err := c.findTime(ctx, events, t)
@@ -167,6 +201,10 @@ func (p *Plan) chooseTime(ctx context.Context, s *Survey, windows []Window, t ti
 			continue
 		}
 		p.chain, p.Revision, p.Time, p.stateTime = c, found.Revision, found.Time, instantOf(t)
+		if t.Sub(found.Time) > timestampAgeMax {
+			p.notef("the backup took no timestamp between %s and %s, so the writes in between are not restored",
+				formatTime(found.Time.Truncate(time.Millisecond)), formatTime(t))
+		}
 		if found.ambiguous {
 			p.notef("the clock of the backup was set back, and showed %s more than once; this is the first time", formatTime(t))
 		}
@@ -206,19 +244,24 @@ func (p *Plan) load(ctx context.Context) (err error) {
 	if p.State, err = c.readState(ctx, p.stateFiles); err != nil {
 		return err
 	}
-	return p.checkLastWitness(ctx)
+	return p.checkLastWitnesses(ctx)
 }
 
-// checkLastWitness looks for lost state in the last events file of the revision. On an idle cluster that has only
-// timestamps, so Open does not read it.
-func (p *Plan) checkLastWitness(ctx context.Context) error {
-	for _, entry := range slices.Backward(p.chain.events) {
-		if entry.upTo <= p.Revision && entry.time <= p.stateTime {
-			f, err := p.chain.readEvents(ctx, entry.eventsName)
-			if err != nil && !isUnreadable(err) { // Open fails if it needs the file
-				return err
-			}
-			return p.checkWitnessed(f)
+// checkLastWitnesses looks for lost state in the last events file before the goal, and in the one after it. Open may
+// need neither, and state is named by the first file that is written after it.
+func (p *Plan) checkLastWitnesses(ctx context.Context) error {
+	events := p.chain.events
+	next := len(events)
+	for next > 0 && (events[next-1].upTo > p.Revision || events[next-1].time > p.stateTime) {
+		next--
+	}
+	for _, entry := range events[max(next-1, 0):min(next+1, len(events))] {
+		f, err := p.chain.readEvents(ctx, entry.eventsName)
+		if err != nil && !isUnreadable(err) { // Open fails if it needs the file
+			return err
+		}
+		if err := p.checkWitnessed(f); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -229,7 +272,8 @@ func (p *Plan) checkLastWitness(ctx context.Context) error {
 func (p *Plan) checkWitnessed(f eventsFile) error {
 	for _, name := range f.witnessed {
 		state, ok := name.(stateName)
-		if ok && state.revision <= p.Revision && state.time <= p.stateTime && state.compare(p.stateFiles[state.section]) > 0 {
+		if ok && state.revision <= p.Revision && state.time <= p.stateTime && state.compare(p.stateFiles[state.section]) > 0 &&
+			!p.chain.hasExpired(state) {
 			return missing(fullName(p.Chain, state))
 		}
 	}

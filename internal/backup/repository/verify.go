@@ -80,6 +80,7 @@ type verifier struct {
 	report      Report
 	problems    map[string]DamageError // by file, or by reason for a folder
 	needs       map[need]fileName      // files that the first listing lacks, and an events file that names each
+	vanished    []need                 // files that only the first listing has; they may have expired
 	done, total int64
 }
 
@@ -125,10 +126,10 @@ func (v *verifier) add(problem DamageError) {
 func (v *verifier) readChain(ctx context.Context, c *Chain) error {
 	for file := range c.prefetch(ctx, c.files()) {
 		named, err := c.checkFile(file)
-		if !isMissing(err) { // it may have expired
-			if err := v.note(file.path, err); err != nil {
-				return err
-			}
+		if isMissing(err) {
+			v.vanished = append(v.vanished, need{c.ID, file.name})
+		} else if err := v.note(file.path, err); err != nil {
+			return err
 		}
 		for _, name := range named {
 			if !c.has(name) {
@@ -160,6 +161,8 @@ func (c *Chain) checkFile(file fetchedFile) (named []fileName, err error) {
 		_, err = openFetched(c, file, decodeRange)
 	case manifestName:
 		_, err = openFetched(c, file, decodeManifest)
+	case expiryName:
+		_, err = openFetched(c, file, decodeExpiry)
 	case stateName:
 		err = new(State).openSection(c, name, file.content)
 	}
@@ -186,7 +189,12 @@ func (v *verifier) checkListing(ctx context.Context, before *Survey) (*Survey, e
 		}
 	}
 	for n, namedBy := range v.needs {
-		if c := after.Chain(n.chain); c != nil && c.has(namedBy) && !c.has(n.name) && !c.mayHaveExpired(n.name) {
+		if c := after.Chain(n.chain); c != nil && c.has(namedBy) && !c.has(n.name) && !c.hasExpired(n.name) {
+			v.add(*missing(fullName(c.ID, n.name)))
+		}
+	}
+	for _, n := range v.vanished {
+		if c := after.Chain(n.chain); c != nil && c.has(n.name) {
 			v.add(*missing(fullName(c.ID, n.name)))
 		}
 	}
@@ -211,7 +219,7 @@ func (v *verifier) checkFullBackups(c, earlier *Chain) {
 	}
 }
 
-// checkGaps ignores gaps below the oldest full backup, which an interrupted expiry leaves.
+// checkGaps ignores gaps below the oldest full backup, where no restore reads.
 func (v *verifier) checkGaps(c, earlier *Chain) {
 	if len(c.FullBackups) == 0 {
 		return
@@ -221,25 +229,6 @@ func (v *verifier) checkGaps(c, earlier *Chain) {
 			v.add(*c.gapBefore(i))
 		}
 	}
-}
-
-// mayHaveExpired reports whether Expire, which keeps the oldest full backup, deletes a file.
-func (c *Chain) mayHaveExpired(name fileName) bool {
-	if len(c.FullBackups) == 0 {
-		_, isManifest := name.(manifestName)
-		return !isManifest
-	}
-	oldest := c.FullBackups[0].name
-	switch n := name.(type) {
-	case manifestName:
-		return n.compare(oldest) < 0
-	case overflowName:
-		return n.upTo <= oldest.start
-	case stateName:
-		kept, found := c.stateAt(oldest.start, oldest.time)[n.section]
-		return found && n.compare(kept) < 0
-	}
-	return false
 }
 
 func (v *verifier) finish(s *Survey) Report {
@@ -252,7 +241,7 @@ func (v *verifier) finish(s *Survey) Report {
 		return cmp.Or(cmp.Compare(a.File, b.File), cmp.Compare(a.Reason, b.Reason))
 	})
 	for _, c := range s.Chains {
-		if len(c.FullBackups) == 0 {
+		if len(c.FullBackups) == 0 && !c.hasExpiredWhole() {
 			r.Notes = append(r.Notes, fmt.Sprintf("chain %s has no complete full backup", c.ID))
 		}
 	}

@@ -55,10 +55,14 @@ func (v *verifier) compareAll(ctx context.Context, s *Survey) error {
 	return nil
 }
 
-// noteUnlessExpired is note for an error in reading a full backup and its events. Expire deletes the manifest first.
+// noteUnlessExpired is note for an error in reading a full backup and its events.
 func (v *verifier) noteUnlessExpired(ctx context.Context, c *Chain, base FullBackup, err error) error {
 	if isMissing(err) {
-		if _, err := c.readManifest(ctx, base.name); isMissing(err) {
+		s, err := c.repository.Survey(ctx)
+		if err != nil {
+			return err
+		}
+		if current := s.Chain(c.ID); current == nil || current.hasExpired(base.name) {
 			return nil
 		}
 	}
@@ -70,6 +74,7 @@ func (v *verifier) compare(ctx context.Context, c *Chain, previous, next FullBac
 	f, err := newFold(ctx, foldOptions{
 		ReadOptions: ReadOptions{TempDir: v.TempDir}, chain: c, base: previous, upTo: next.End,
 		upToFor: func(key []byte) shard.Revision { return next.ranges[next.ranges.find(key)].Revision },
+		check:   func(eventsFile) error { return nil },
 	})
 	if err != nil {
 		return err

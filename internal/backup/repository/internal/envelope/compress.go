@@ -23,7 +23,7 @@ var encoder = sync.OnceValue(func() *zstd.Encoder {
 })
 
 var decoder = sync.OnceValue(func() *zstd.Decoder {
-	return must(zstd.NewReader(nil, zstd.WithDecoderMaxMemory(PayloadBytesMax),
+	return must(zstd.NewReader(nil, zstd.WithDecoderMaxMemory(PayloadBytesMax), zstd.WithDecodeAllCapLimit(true),
 		zstd.WithDecoderConcurrency(min(runtime.GOMAXPROCS(0), codersMax))))
 })
 
@@ -52,8 +52,18 @@ func sample(payload []byte) []byte {
 	return b
 }
 
+// decompress allocates the size that the frame states, and fails if there is more.
 func decompress(frame []byte) ([]byte, error) {
-	payload, err := decoder().DecodeAll(frame, nil)
+	const (
+		unstatedBytesMax = 256 // a smaller frame may have no size
+		slackBytes       = 16  // with them the decoder takes its fast path up to the end
+	)
+	var header zstd.Header
+	_ = header.Decode(frame) // DecodeAll returns the error
+	if header.FrameContentSize > PayloadBytesMax {
+		return nil, fmt.Errorf("it states a size of %d bytes, which exceeds the limit", header.FrameContentSize)
+	}
+	payload, err := decoder().DecodeAll(frame, make([]byte, 0, max(header.FrameContentSize, unstatedBytesMax)+slackBytes))
 	if err != nil {
 		return nil, fmt.Errorf("it cannot be decompressed: %w", err)
 	}

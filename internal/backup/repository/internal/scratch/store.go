@@ -2,6 +2,7 @@ package scratch
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -23,12 +24,15 @@ const (
 // A Store is written by one goroutine, and after Flush read by any number.
 type Store struct {
 	folder folder
+	fs     vfs.FS
 	db     *pebble.DB // nil before the first Set
 	batch  *pebble.Batch
 
 	unflushedBytes int
 	flushed        <-chan struct{} // closed when the last flush has ended; nil before the first
-	failed         chan error      // has the first error of a flush or a compaction
+
+	failed context.Context // ends with the first error of a flush or a compaction
+	fail   context.CancelCauseFunc
 }
 
 // Create returns an empty store in a new folder of parent; "" is os.TempDir. The caller closes it.
@@ -39,7 +43,9 @@ func Create(parent string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{folder: f, failed: make(chan error, 1)}, nil
+	s := &Store{folder: f, fs: vfs.Default}
+	s.failed, s.fail = context.WithCancelCause(context.Background())
+	return s, nil
 }
 
 // Close removes the store. All cursors must be closed.
@@ -52,7 +58,7 @@ func (s *Store) Close() error {
 
 func (s *Store) open() (err error) {
 	o := &pebble.Options{
-		FS:                 unsyncedFS{vfs.Default},
+		FS:                 volatileFS{s.fs},
 		FormatMajorVersion: pebble.FormatValueSeparation,
 		DisableWAL:         true,
 		DisableTableStats:  true,
@@ -116,21 +122,14 @@ func (s *Store) Flush() error {
 	if s.flushed != nil {
 		select {
 		case <-s.flushed:
-		case err := <-s.failed:
-			return err
+		case <-s.failed.Done():
+			return context.Cause(s.failed)
 		}
 	}
 	var err error
 	s.unflushedBytes = 0
 	s.flushed, err = s.db.AsyncFlush()
 	return err
-}
-
-func (s *Store) fail(err error) {
-	select {
-	case s.failed <- err:
-	default:
-	}
 }
 
 // A Cursor visits keys in order.
@@ -143,6 +142,9 @@ type Cursor struct {
 func (s *Store) Scan(start, end []byte) (*Cursor, error) {
 	if s.db == nil {
 		return &Cursor{}, nil
+	}
+	if err := context.Cause(s.failed); err != nil {
+		return nil, err
 	}
 	var o pebble.IterOptions
 	if len(start) > 0 {
@@ -177,28 +179,6 @@ func (c *Cursor) Close() {
 		_ = c.iterator.Close() // Next has returned its error
 	}
 }
-
-// unsyncedFS creates files that are never synced.
-type unsyncedFS struct{ vfs.FS }
-
-func (fs unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	return unsynced(fs.FS.Create(name, category))
-}
-
-func (fs unsyncedFS) OpenDir(name string) (vfs.File, error) { return unsynced(fs.FS.OpenDir(name)) }
-
-func unsynced(f vfs.File, err error) (vfs.File, error) {
-	if err != nil {
-		return nil, err
-	}
-	return unsyncedFile{f}, nil
-}
-
-type unsyncedFile struct{ vfs.File }
-
-func (unsyncedFile) Sync() error                { return nil }
-func (unsyncedFile) SyncData() error            { return nil }
-func (unsyncedFile) SyncTo(int64) (bool, error) { return false, nil }
 
 // quietLogger drops Pebble's messages. All failures that matter come back as errors.
 type quietLogger struct{}

@@ -1,0 +1,191 @@
+package repository
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+)
+
+const day = 24 * time.Hour
+
+func (w *world) expireOptions(keep time.Duration) ExpireOptions {
+	return ExpireOptions{Chain: w.writer.Chain(), Keep: keep, Now: w.now}
+}
+
+func (w *world) expire(keep time.Duration) Expired {
+	return must(w.repository.Expire(w.t.Context(), w.expireOptions(keep)))
+}
+
+// daily makes a full backup on each of some days. Each takes two revisions, which change a key that it has already copied.
+func (w *world) daily(days int) {
+	for range days {
+		w.now = w.now.Add(day)
+		w.set("day", w.now.String())
+		w.fullBackup("a="+w.now.String(), "x=1")
+	}
+}
+
+func TestExpireKeepsWhatKeepNeeds(t *testing.T) {
+	w := newWorld(t, nil)
+	w.daily(6) // they end at the revisions 3, 5, ... 13
+	if expired := w.expire(7 * day); expired != (Expired{}) {
+		t.Errorf("%+v", expired)
+	}
+	if expired := w.expire(2*day + time.Hour); expired.FullBackups != 2 {
+		t.Errorf("%+v", expired)
+	}
+	w.wantWindows(7, 13)
+	w.wantSound()
+	w.wantRestored(Goal{Time: w.now.Add(-2*day - time.Hour)}, 7)
+
+	w.now = w.now.AddDate(10, 0, 0)
+	w.expire(day)
+	w.wantWindows(11, 13)
+	w.wantSound()
+	if ranges, marks, settings := w.names("range"), w.names("expired"), w.names("settings"); len(ranges) != 4 || len(marks) != 1 || len(settings) > 3 {
+		t.Errorf("left: %q", w.names(""))
+	}
+}
+
+// Another process takes longer for a full backup than this one for two.
+func TestExpireDuringCopy(t *testing.T) {
+	w := newWorld(t, nil)
+	w.daily(2)
+	slow, other := &Manifest{Start: w.revision, Time: w.now}, w.survey().Chains[0].Writer()
+	w.copyRange(slow, "", "m")
+	check(other.WritePartialManifest(t.Context(), *slow))
+	w.step("a=during")
+	w.fullBackup("a=1")
+	w.fullBackup("a=2")
+	if expired := w.expire(0); expired.FullBackups != 1 {
+		t.Errorf("%+v", expired)
+	}
+	w.copyRange(slow, "m", "")
+	w.finish(slow)
+	w.wantSound()
+	if n := len(w.survey().Chains[0].usable()); n != 4 {
+		t.Errorf("%d full backups", n)
+	}
+}
+
+func TestOrphansExpire(t *testing.T) {
+	w := newWorld(t, nil)
+	w.daily(1)
+	killed := &Manifest{Start: w.revision, Time: w.now}
+	orphans := []string{w.copyRange(killed, "", "m")}
+	check(w.survey().Chains[0].Writer().WritePartialManifest(t.Context(), *killed))
+	var b Builder
+	b.AddEvent(w.history[0])
+	orphans = append(orphans, w.put(must(w.writer.SealOverflow(&b, nil))), w.names("partial")[0])
+	w.step("a=1")
+	w.daily(2)
+	w.expire(0)
+	for _, name := range orphans {
+		if slices.Contains(w.names(""), name) {
+			t.Errorf("%s stays", name)
+		}
+	}
+	w.wantSound()
+}
+
+func TestIdleClusterExpires(t *testing.T) {
+	w := newWorld(t, nil)
+	w.step("a=1")
+	var files []int
+	for range 6 {
+		w.now = w.now.Add(day)
+		w.set("day", w.now.String())
+		w.fullBackup()
+		w.expire(time.Hour)
+		w.wantSound()
+		files = append(files, len(w.names("")))
+	}
+	if files[5] != files[2] {
+		t.Errorf("files after each day: %v", files)
+	}
+	w.wantRestored(Goal{Time: w.now.Add(-time.Hour)}, 2)
+}
+
+func TestOtherChainsExpire(t *testing.T) {
+	w := newWorld(t, nil)
+	var chains []ChainID
+	for range 4 {
+		w.daily(1)
+		chains = append(chains, w.writer.Chain())
+		w.newChain()
+	}
+	copying := w.writer.Chain()
+	w.newChain()
+	_, err := w.repository.Expire(t.Context(), w.expireOptions(0))
+	wantError(t, err, ErrNothingRestorable)
+
+	w.fullBackup()
+	o := w.expireOptions(0)
+	o.Spare = chains[1]
+	if expired := must(w.repository.Expire(t.Context(), o)); expired.Chains != 2 {
+		t.Errorf("%+v", expired)
+	}
+	var left []ChainID
+	for _, c := range w.survey().Chains {
+		left = append(left, c.ID)
+	}
+	slices.Sort(left)
+	if want := []ChainID{chains[1], chains[3], copying, w.writer.Chain()}; !slices.Equal(left, want) {
+		t.Errorf("got %v, want %v", left, want)
+	}
+	w.wantSound()
+}
+
+func TestNothingExpiresForDamagedBackup(t *testing.T) {
+	for _, kind := range []string{"range", "overflow", "policy"} {
+		w := newWorld(t, nil)
+		w.daily(1)
+		m := &Manifest{Start: w.revision}
+		w.step("a=1", "b=1", "c=1", "d=1")
+		name := w.copyRange(m, "", "")
+		w.finish(m)
+		w.daily(1)
+		if kind != "range" {
+			name = w.names(kind)[0]
+		}
+		w.files.Flip(name, 40)
+		before := w.names("")
+		_, err := w.repository.Expire(t.Context(), w.expireOptions(0))
+		wantError(t, err, ErrDamaged, name)
+		if !slices.Equal(w.names(""), before) {
+			t.Errorf("%s is damaged, and files were deleted", name)
+		}
+	}
+}
+
+func TestExpireKilledAtEveryFile(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, nil)
+	w.daily(1)
+	w.newChain()
+	w.daily(3)
+	intact := w.files.Clone()
+	w.expire(0)
+	want := w.names("")
+	for n := 1; ; n++ {
+		w.files = intact.Clone()
+		w.repository = must(Open(t.Context(), w.files, nil))
+		process := w.files.Share()
+		r := must(Open(t.Context(), process, nil))
+		process.KillAfter(n)
+		if _, err := r.Expire(t.Context(), w.expireOptions(0)); !errors.Is(err, locationtest.ErrKilled) {
+			check(err)
+			return
+		}
+		if problems := w.verify().Problems; len(problems) > 0 {
+			t.Fatalf("killed at %d: %v", n, problems)
+		}
+		w.wantRestored(Goal{Revision: 7}, 7)
+		if w.expire(0); !slices.Equal(w.names(""), want) {
+			t.Fatalf("killed at %d: the next expiry leaves %q, want %q", n, w.names(""), want)
+		}
+	}
+}
