@@ -6996,6 +6996,7 @@ type PrefixRestore struct {
 	KeysDone         uint64                 `protobuf:"varint,4,opt,name=keys_done,json=keysDone,proto3" json:"keys_done,omitempty"`
 	BeganUnixNanos   int64                  `protobuf:"varint,5,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"` // set by the node that writes the record, like the next
 	UpdatedUnixNanos int64                  `protobuf:"varint,6,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
+	Identity         string                 `protobuf:"bytes,7,opt,name=identity,proto3" json:"identity,omitempty"` // of what is restored, for the process that completes it
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -7070,6 +7071,13 @@ func (x *PrefixRestore) GetUpdatedUnixNanos() int64 {
 		return x.UpdatedUnixNanos
 	}
 	return 0
+}
+
+func (x *PrefixRestore) GetIdentity() string {
+	if x != nil {
+		return x.Identity
+	}
+	return ""
 }
 
 type PutPrefixRestoreRequest struct {
@@ -8023,14 +8031,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\arestore\x18\x01 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\"#\n" +
 	"\x11EndRestoreRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\"\x14\n" +
-	"\x12EndRestoreResponse\"\xd8\x01\n" +
+	"\x12EndRestoreResponse\"\xf4\x01\n" +
 	"\rPrefixRestore\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12 \n" +
 	"\vdescription\x18\x02 \x01(\tR\vdescription\x12\x18\n" +
 	"\acommand\x18\x03 \x01(\tR\acommand\x12\x1b\n" +
 	"\tkeys_done\x18\x04 \x01(\x04R\bkeysDone\x12(\n" +
 	"\x10began_unix_nanos\x18\x05 \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
-	"\x12updated_unix_nanos\x18\x06 \x01(\x03R\x10updatedUnixNanos\"O\n" +
+	"\x12updated_unix_nanos\x18\x06 \x01(\x03R\x10updatedUnixNanos\x12\x1a\n" +
+	"\bidentity\x18\a \x01(\tR\bidentity\"O\n" +
 	"\x17PutPrefixRestoreRequest\x124\n" +
 	"\arestore\x18\x01 \x01(\v2\x1a.kiloraft.v1.PrefixRestoreR\arestore\"\x1a\n" +
 	"\x18PutPrefixRestoreResponse\"\x1b\n" +

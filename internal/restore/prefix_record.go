@@ -44,11 +44,11 @@ func readPrefixRecord(ctx context.Context, target bulkload.Target, prefix []byte
 	return r, err
 }
 
-func (r *prefixRecord) identity() string { return "" }
+func (r *prefixRecord) identity() string { return r.content.Identity }
 
 // describe sets the texts that put writes.
 func (r *prefixRecord) describe(identity, description, command string) {
-	r.content.Description, r.content.Command = description, command
+	r.content.Identity, r.content.Description, r.content.Command = identity, description, command
 }
 
 // put returns when the cluster has the record, with a recent count of keys.

@@ -13,6 +13,7 @@ import (
 // PrefixRestore is a restore of a prefix into a live cluster that has not finished. One record has all of them, in order of target.
 type PrefixRestore struct {
 	Target         []byte // the prefix of the user keys that it writes
+	Identity       string // of what is restored, for the process that completes it
 	Description    string
 	Command        string // that completes it
 	KeysDone       uint64
@@ -71,7 +72,7 @@ func compareTargets(a, b PrefixRestore) int { return bytes.Compare(a.Target, b.T
 func appendPrefixRestores(b []byte, all []PrefixRestore) []byte {
 	b = codec.AppendUvarints(append(b, prefixRestoresFormat), uint64(len(all)))
 	for _, p := range all {
-		b = appendTexts(codec.AppendBytes(b, p.Target), p.Description, p.Command)
+		b = appendTexts(codec.AppendBytes(b, p.Target), p.Identity, p.Description, p.Command)
 		b = appendTimes(codec.AppendUvarints(b, p.KeysDone), p.Began, p.Updated)
 	}
 	return b
@@ -90,7 +91,7 @@ func decodePrefixRestores(value []byte) (all []PrefixRestore, err error) {
 	}
 	for ; n > 0 && r.Err() == nil; n-- {
 		p := PrefixRestore{Target: r.Bytes()}
-		readTexts(&r, &p.Description, &p.Command)
+		readTexts(&r, &p.Identity, &p.Description, &p.Command)
 		p.KeysDone = r.Uvarint()
 		readTimes(&r, &p.Began, &p.Updated)
 		if len(p.Target) > shard.KeyBytesMax || len(all) > 0 && compareTargets(all[len(all)-1], p) >= 0 {

@@ -64,7 +64,7 @@ func (s *Service) PutPrefixRestore(ctx context.Context, q *pb.PutPrefixRestoreRe
 		return nil, invalidf("restore", "is missing")
 	}
 	_, err := await.MetaWrite(ctx, func(done func([]catalog.PrefixRestore, error)) {
-		s.cfg.Catalog.PutPrefixRestore(catalog.PrefixRestore{Target: p.Target, Description: p.Description, Command: p.Command, KeysDone: p.KeysDone}, time.Now(), done)
+		s.cfg.Catalog.PutPrefixRestore(catalog.PrefixRestore{Target: p.Target, Identity: p.Identity, Description: p.Description, Command: p.Command, KeysDone: p.KeysDone}, time.Now(), done)
 	})
 	return &pb.PutPrefixRestoreResponse{}, err
 }
@@ -114,7 +114,8 @@ func fromBackupVersion(v catalog.BackupVersion) *pb.BackupVersion {
 func fromPrefixRestores(all []catalog.PrefixRestore) (messages []*pb.PrefixRestore) {
 	for _, p := range all {
 		messages = append(messages, &pb.PrefixRestore{
-			Target: p.Target, Description: p.Description, Command: p.Command, KeysDone: p.KeysDone, BeganUnixNanos: p.Began, UpdatedUnixNanos: p.Updated,
+			Target: p.Target, Identity: p.Identity, Description: p.Description, Command: p.Command, KeysDone: p.KeysDone,
+			BeganUnixNanos: p.Began, UpdatedUnixNanos: p.Updated,
 		})
 	}
 	return messages
