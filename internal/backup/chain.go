@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +24,11 @@ type breakError struct {
 }
 
 func (e *breakError) Error() string { return fmt.Sprintf("chain %s broke: %s", e.chain, e.cause) }
+
+// describesBreak reports whether the trouble in a record is the text of a breakError.
+func describesBreak(trouble string) bool {
+	return strings.HasPrefix(trouble, "chain ") && strings.Contains(trouble, " broke: ")
+}
 
 func isBreak(err error) bool {
 	_, broken := errors.AsType[*breakError](err)
@@ -184,7 +190,7 @@ func (c *chain) fence(ctx context.Context) (counter uint64, err error) {
 
 // advance notes that a file of events is durable.
 func (c *chain) advance(b eventBatch, bytes int) {
-	current := c.state.isCurrent(time.Now())
+	current := c.record == nil || c.state.isCurrent(time.Now()) // a single backup has just flushed
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.position = b.upTo
@@ -200,6 +206,19 @@ func (c *chain) advance(b eventBatch, bytes int) {
 	})
 	close(c.mu.advanced)
 	c.mu.advanced = make(chan struct{})
+}
+
+// finish writes what a shutdown should not lose, the most important first.
+func (c *chain) finish(ctx context.Context) error {
+	if err := c.flushEvents(ctx); err != nil {
+		return err
+	}
+	if c.copy != nil {
+		if err := c.copy.checkpoint(ctx); err != nil {
+			return err
+		}
+	}
+	return c.flush(ctx)
 }
 
 // flush returns when all state and all events from before the call are durable, with a timestamp.

@@ -90,8 +90,9 @@ func (p *process) takeOver(ctx context.Context, state recordState) (*owner, erro
 		}
 		return err
 	})
-	if broken, ok := errors.AsType[*breakError](err); ok {
-		o.endChain(broken)
+	broken, isBroken := errors.AsType[*breakError](err)
+	if isBroken {
+		o.report.endChain(broken)
 	} else if err != nil {
 		return nil, err
 	}
@@ -99,6 +100,9 @@ func (p *process) takeOver(ctx context.Context, state recordState) (*owner, erro
 		return nil, err
 	}
 	p.Log.Info("this process has the backup", "owner", p.Owner, "location", p.Location.String())
+	if isBroken {
+		p.logBreak(broken)
+	}
 	return o, nil
 }
 
@@ -127,8 +131,10 @@ func (o *owner) resume(ctx context.Context, state recordState) error {
 	if state.backup.RestorableRevision != 0 || found != nil && len(found.Windows) > 0 {
 		o.report.inherit(survey, found)
 	}
-	if found == nil {
+	if describesBreak(state.backup.Trouble) {
 		o.report.setBreak(state.backup.Trouble)
+	}
+	if found == nil {
 		return nil
 	}
 	c := o.newChain(found.Writer(), o.report, o.record)
@@ -174,7 +180,9 @@ func (o *owner) runChains(ctx, shutdown context.Context) error {
 		if !ok {
 			return err
 		}
-		o.endChain(broken)
+		o.chain = nil
+		o.report.endChain(broken)
+		o.logBreak(broken)
 		if err := sleep(shutdown, o.Tuning.Interval); err != nil {
 			return err
 		}
@@ -195,10 +203,7 @@ func (o *owner) runChain(ctx, shutdown context.Context) error {
 		if err := c.keepFullBackups(untilShutdown); shutdown.Err() == nil || isBreak(err) {
 			return err
 		}
-		if err := c.flush(ctx); err != nil {
-			return err
-		}
-		return c.checkpoint(ctx)
+		return c.finish(ctx)
 	})
 }
 
@@ -220,11 +225,8 @@ func (o *owner) beginChain(ctx context.Context) error {
 	return err
 }
 
-func (o *owner) endChain(broken *breakError) {
-	o.Log.Error("the chain is broken; a new one begins with a full backup, and the old one stays restorable", "chain", broken.chain, "cause", broken.cause)
-	o.chain = nil
-	o.report.endChain()
-	o.report.setBreak(broken.Error())
+func (p *process) logBreak(broken *breakError) {
+	p.Log.Error("the chain is broken; a new one begins with a full backup, and the old one stays restorable", "chain", broken.chain, "cause", broken.cause)
 }
 
 // release lets a standby take over at once. flushErr says why the last events may be missing.

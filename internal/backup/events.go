@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -174,16 +173,17 @@ func (l *eventLog) take(ctx context.Context, a watchAnswer) error {
 // isDue reports whether a file should end at a closed revision. Normally one ends with each timestamp, unless the one before is
 // still being written.
 func (l *eventLog) isDue(closed client.Revision) bool {
-	stamps, age := l.timestamps.upTo(closed), time.Since(l.handedOver)
-	switch {
-	case slices.ContainsFunc(stamps, func(s stamp) bool { return s.urgency == urgent }):
+	last, u := l.timestamps.lastUpTo(closed)
+	switch age := time.Since(l.handedOver); {
+	case u == urgent:
 		return true
 	case l.writingSince.Load() != nil:
 		return false
 	case closed == l.after:
-		return len(stamps) > 0 && age >= l.Tuning.IdleInterval
+		return last != 0 && age >= l.Tuning.IdleInterval
+	default:
+		return last > l.after || age >= 2*l.Tuning.Interval
 	}
-	return len(stamps) > 0 && stamps[len(stamps)-1].Revision > l.after || age >= 2*l.Tuning.Interval
 }
 
 // handOver ends a file at a revision, and waits until write takes it.

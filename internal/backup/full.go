@@ -106,11 +106,3 @@ func (c *chain) finishFull(m repository.Manifest) {
 	c.report.update(func(r *report) { r.copying, r.full = nil, done })
 	c.Progress(done)
 }
-
-// checkpoint writes a partial manifest if a full backup is under way.
-func (c *chain) checkpoint(ctx context.Context) error {
-	if c.copy == nil {
-		return nil
-	}
-	return c.copy.checkpoint(ctx)
-}

@@ -59,6 +59,20 @@ func (c *leaseCache) get(id client.LeaseID) (cachedLease, bool) {
 	return l, found
 }
 
+// appendEnded appends the leases of ids that are cached and not alive.
+func (c *leaseCache) appendEnded(leases []repository.Lease, ids []client.LeaseID, alive []repository.Lease) []repository.Lease {
+	isAlive := make(map[client.LeaseID]bool, len(alive))
+	for _, l := range alive {
+		isAlive[l.ID] = true
+	}
+	for _, id := range ids {
+		if l, found := c.get(id); found && !isAlive[id] {
+			leases = append(leases, l.Lease)
+		}
+	}
+	return leases
+}
+
 // leasesOf returns the leases that a file names. Those that have ended are as they were last seen, or left out.
 func (p *process) leasesOf(ctx context.Context, b *repository.Builder) ([]repository.Lease, error) {
 	if planted.On(planted.LeaseSinceListing) {
@@ -85,11 +99,7 @@ func (p *process) leasesOf(ctx context.Context, b *repository.Builder) ([]reposi
 			return nil, err
 		}
 		p.leases.add(alive)
-		for _, id := range chunk { // the cache holds far more than a chunk
-			if l, found := p.leases.get(id); found {
-				leases = append(leases, l.Lease)
-			}
-		}
+		leases = p.leases.appendEnded(append(leases, alive...), chunk, alive)
 	}
 	return leases, nil
 }

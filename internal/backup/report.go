@@ -46,8 +46,12 @@ func (r *report) inherit(survey *repository.Survey, chain *repository.Chain) {
 	}
 }
 
-func (r *report) endChain() {
-	r.update(func(r *report) { r.chain, r.position, r.copying, r.stall = "", 0, nil, nil })
+func (r *report) endChain(broken *breakError) {
+	r.update(func(r *report) {
+		r.chain, r.position = "", 0
+		r.copying, r.stall = nil, nil
+		r.broke = broken.Error()
+	})
 }
 
 func (r *report) setBreak(cause string) { r.update(func(r *report) { r.broke = cause }) }

@@ -63,6 +63,16 @@ func (q *timestampQueue) reached(r client.Revision) client.Revision {
 	return q.highest
 }
 
+// lastUpTo returns the revision of the last timestamp up to a revision, or 0, and whether one of these is urgent.
+func (q *timestampQueue) lastUpTo(r client.Revision) (last client.Revision, u urgency) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for i := 0; i < len(q.waiting) && q.waiting[i].Revision <= r; i++ {
+		last, u = q.waiting[i].Revision, u || q.waiting[i].urgency
+	}
+	return last, u
+}
+
 // upTo returns the timestamps up to a revision. They stay in the queue.
 func (q *timestampQueue) upTo(r client.Revision) []stamp {
 	q.mu.Lock()
