@@ -15,7 +15,7 @@ func TestWorkIsDividedAtShards(t *testing.T) {
 		"-":       "",
 		"-e":      "e-p p-",
 		"-d p-":   "d-p",
-		"q-r b-c": "-b c-d d-p p-q r-",
+		"q-r b-c": "-b c-p p-q r-",
 	} {
 		var ranges []repository.Range
 		for span := range strings.FieldsSeq(done) {

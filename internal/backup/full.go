@@ -7,13 +7,15 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 )
 
-// expiryRetryIntervals is the number of Tuning.ListInterval after which an expiry that has failed is repeated.
-const expiryRetryIntervals = 60
+// expiryPauseMax bounds the pause before an expiry that has failed is repeated. It doubles each time, because an attempt may read a
+// whole full backup.
+const expiryPauseMax = 6 * time.Hour
 
 // keepFullBackups takes a full backup whenever one is due, until ctx ends. Old ones expire only after a new one, so the backups of a
 // dead cluster stay.
 func (c *chain) keepFullBackups(ctx context.Context) error {
 	var expireAt time.Time // zero: no expiry is owed
+	var pause time.Duration
 	for {
 		if c.isFullDue() {
 			if !c.lastFull.Time.IsZero() {
@@ -22,10 +24,13 @@ func (c *chain) keepFullBackups(ctx context.Context) error {
 			if err := c.takeFullBackup(ctx); err != nil {
 				return err
 			}
-			expireAt = time.Now()
+			expireAt, pause = time.Now(), c.Tuning.Interval
 		}
 		if !expireAt.IsZero() && !time.Now().Before(expireAt) {
-			expireAt = c.tryToExpire(ctx)
+			if expireAt = (time.Time{}); !c.tryToExpire(ctx) {
+				pause = min(2*pause, expiryPauseMax)
+				expireAt = time.Now().Add(pause)
+			}
 		}
 		if err := sleep(ctx, c.Tuning.Interval); err != nil {
 			return err
@@ -42,15 +47,15 @@ func (c *chain) isFullDue() bool {
 		eventBytes > max(c.lastFull.Bytes, c.Tuning.FullEventBytes)
 }
 
-// tryToExpire returns when to try again, or zero. A failure does not hold the backup up.
-func (c *chain) tryToExpire(ctx context.Context) (again time.Time) {
+// tryToExpire reports whether old backups have expired. A failure does not hold the backup up.
+func (c *chain) tryToExpire(ctx context.Context) bool {
 	trouble := ""
 	if err := c.expire(ctx, c.writer.Chain(), ""); err != nil && ctx.Err() == nil {
 		c.Log.Error("old backups have not expired", "error", err)
-		trouble, again = "old backups have not expired: "+err.Error(), time.Now().Add(expiryRetryIntervals*c.Tuning.ListInterval)
+		trouble = "old backups have not expired: " + err.Error()
 	}
 	c.report.update(func(r *report) { r.unexpired = trouble })
-	return again
+	return trouble == ""
 }
 
 // takeFullBackup begins a full backup or goes on with it, and returns when it is restorable.
