@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -65,6 +66,22 @@ func TestBoltTakesOurPages(t *testing.T) {
 			}
 			checkBolt(t, db, max(c.keys-3, 0))
 		})
+	}
+}
+
+func BenchmarkWrite(b *testing.B) {
+	const keys, valueBytes = 50_000, 4096
+	kv := &mvccpb.KeyValue{Value: make([]byte, valueBytes), CreateRevision: 2}
+	b.SetBytes(keys * valueBytes)
+	for b.Loop() {
+		w := must(NewWriter(b.TempDir(), nil))
+		for i := range keys {
+			kv.Key, kv.ModRevision = fmt.Append(kv.Key[:0], i), 2+rand.Int64N(1<<30)
+			must(0, w.AddKey(kv))
+		}
+		must(w.Finish(b.Context(), 1<<31))
+		must(0, w.WriteDatabase(b.Context(), io.Discard))
+		w.Close()
 	}
 }
 

@@ -9,11 +9,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
@@ -109,20 +111,16 @@ func TestImportByPuts(t *testing.T) {
 
 // killWhileLoading leaves a load in the target that has not ended.
 func killWhileLoading(t *testing.T, source, target *store) {
-	for i := range 20 {
-		source.put(fmt.Sprint("large", i), strings.Repeat("v", 4<<20))
+	for i := range 24 {
+		source.put(fmt.Sprint("large", i), strings.Repeat("v", 1<<20))
 	}
-	p := target.importEtcd("--endpoints", source.address, "--once")
-	p.says("loading in bulk")
-	eventually(t, "the begin of the load", func() bool {
-		p.signal(syscall.SIGSTOP)
-		status := start(t, "kiloraft", "status", "--endpoints", target.address)
-		if status.State(); strings.Contains(status.Log(), "kiloraft import etcd") {
-			return true
-		}
+	p := target.importEtcd("--endpoints", source.address, "--once", "--timeout=1m")
+	admin := kiloraftpb.NewAdminClient(target.ActiveConnection())
+	// The import runs in slices that are much shorter than its load, and stands still while the test looks.
+	for p.signal(syscall.SIGSTOP); must(admin.GetRestore(t.Context(), &kiloraftpb.GetRestoreRequest{})).Restore == nil; p.signal(syscall.SIGSTOP) {
 		p.signal(syscall.SIGCONT)
-		return false
-	})
+		time.Sleep(2 * time.Millisecond)
+	}
 	p.Kill()
 }
 
@@ -133,7 +131,7 @@ func TestAKilledLoadResumes(t *testing.T) {
 	killWhileLoading(t, source, target)
 	source.delete("large1", clientv3.WithPrefix())
 	source.queueUp("election/")
-	target.importEtcd("--endpoints", source.address, "--once", "-o", "json").exits(0, "resuming", `"resumed": true`)
+	target.importEtcd("--endpoints", source.address, "--once", "--timeout=1m", "-o", "json").exits(0, "resuming", `"resumed": true`)
 	checkImported(t, source, target)
 	if want, got := source.keys("changed")[0], target.keys("changed")[0]; got.ModRevision != want.ModRevision || got.Version != want.Version {
 		t.Errorf("modified at %d in version %d", got.ModRevision, got.Version)
