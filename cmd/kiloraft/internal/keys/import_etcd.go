@@ -259,7 +259,7 @@ func (m *etcdImport) show(p etcdimport.Progress) {
 	case p.Phase == etcdimport.Writing:
 		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.Loading:
-		m.progress.Show(output.ProgressUpdate{Text: p.Step})
+		m.progress.Show(output.ProgressUpdate{Text: "loading; " + p.Step})
 	case p.Phase == etcdimport.ReadingUsers:
 		m.progress.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.WritingUsers:
