@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
@@ -26,6 +26,7 @@ import (
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // restoreTarget is a new cluster of one node. Its router and catalog have the role of a node, so a test can leave what a node
@@ -48,13 +49,21 @@ func beginRequest(identity string) *pb.BeginRestoreRequest {
 }
 
 // newRestoreTarget returns while the cluster is still dividing its keys into shards.
-func newRestoreTarget(t *testing.T, shards int) *restoreTarget {
-	var address string
-	x := &restoreTarget{t: t, ctx: t.Context(), conn: startServerWith(t, shards, func(c *Config) { address = c.Listen })}
+func newRestoreTarget(t *testing.T, shards uint32) *restoreTarget {
+	config, ready := testConfig(t), make(chan struct{})
+	config.Ready = func(storage.Identity) { close(ready) }
+	runServer(t, config)
+	x := &restoreTarget{t: t, ctx: t.Context()}
+	x.until("the cluster is founded", func() bool {
+		_, err := pb.NewAdminClient(dial(t, config.Listen, insecure.NewCredentials())).Init(x.ctx, &pb.InitRequest{Shards: shards})
+		return err == nil
+	})
+	<-ready
 	environment := prod.New()
 	x.router = router.New(router.Config{Env: environment, Dialer: router.NewGRPCDialer(insecure.NewCredentials(), grpc.WithStreamInterceptor(asNode)),
-		Endpoints: []string{address}, Logger: slog.New(slog.DiscardHandler), Timeout: time.Minute, RestoringIsFinal: true})
+		Endpoints: []string{config.Listen}, Logger: config.Logger, Timeout: time.Minute, RestoringIsFinal: true})
 	t.Cleanup(func() { x.router.Close(); environment.Close() })
+	x.conn = dial(t, config.Listen, insecure.NewCredentials(), api.DialOptions()...)
 	x.admin, x.client, x.catalog = pb.NewAdminClient(x.conn), client.FromRouter(x.router), catalog.New(x.router, environment, environment.NewQueue("catalog"))
 	return x
 }
@@ -288,7 +297,9 @@ func TestLeasesAndUsersDuringARestore(t *testing.T) {
 	token := succeed(etcdpb.NewAuthClient(x.conn).Authenticate(x.ctx, &etcdpb.AuthenticateRequest{Name: auth.Root, Password: "secret"})).Token
 	got := succeed(x.admin.ExportPolicy(metadata.AppendToOutgoingContext(x.ctx, "token", token), &pb.ExportPolicyRequest{})).Policy
 	stored := succeed(auth.DecodeExport(got)).TokenKey
-	record := succeed(await.Result(x.ctx, func(done func(*catalog.PolicyRecord, error)) { x.catalog.ReadPolicy(&catalog.PolicyRecord{}, time.Minute, done) }))
+	record := succeed(await.Result(x.ctx, func(done func(*catalog.PolicyRecord, error)) {
+		x.catalog.ReadPolicy(&catalog.PolicyRecord{}, time.Minute, done)
+	}))
 	if key := string(record.Policy.TokenKey); string(got) != string(exported) || key == string(stored) || key == string(source.TokenKey) {
 		t.Errorf("the export %x has become %x, with the token key %x", exported, got, key)
 	}

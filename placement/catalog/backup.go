@@ -64,7 +64,7 @@ func backupKey() []byte { return settingKey("~backup") }
 
 // ReadBackup reads the record.
 func (c *Catalog) ReadBackup(done func(BackupRecord, error)) {
-	read(c, "reading the record of the backup", backupKey(), decodeBackupRecord, done)
+	readRecord(c, "reading the record of the backup", backupKey(), decodeBackupRecord, done)
 }
 
 // UpdateBackup replaces the record by a report if it has the expected version. updated is also true if an earlier call with
@@ -74,7 +74,7 @@ func (c *Catalog) UpdateBackup(expected BackupVersion, report BackupReport, now 
 		*text = cutText(*text)
 	}
 	next := BackupVersion{Counter: expected.Counter + 1, Nonce: c.env.Uint64()}
-	update(c, "writing the record of the backup", backupKey(), decodeBackupRecord, func(old BackupRecord) ([]byte, error) {
+	changeRecord(c, "writing the record of the backup", backupKey(), decodeBackupRecord, func(old BackupRecord) ([]byte, error) {
 		if old.Version != expected {
 			return nil, nil
 		}
@@ -100,7 +100,7 @@ func succeedBackup(old *Backup, report BackupReport, now int64) *Backup {
 func (c *Catalog) StopBackup(done func(stopped *Backup, err error)) {
 	var stopped *Backup
 	nonce := c.env.Uint64()
-	update(c, "removing the record of the backup", backupKey(), decodeBackupRecord, func(old BackupRecord) ([]byte, error) {
+	changeRecord(c, "removing the record of the backup", backupKey(), decodeBackupRecord, func(old BackupRecord) ([]byte, error) {
 		if old.Backup == nil {
 			return nil, nil
 		}

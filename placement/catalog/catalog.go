@@ -160,14 +160,14 @@ func (r *request) changeAfter(read func(round func(old []byte)), key, known []by
 	r.attempt()
 }
 
-// read reads one record. decode gets nil if there is none.
-func read[T any](c *Catalog, what string, key []byte, decode func([]byte) (T, error), done func(T, error)) {
+// readRecord reads one record. decode gets nil if there is none.
+func readRecord[T any](c *Catalog, what string, key []byte, decode func([]byte) (T, error), done func(T, error)) {
 	r := &request{c: c, what: what, end: func(err error) { done(*new(T), err) }}
 	r.run(func() { r.get(key, func(value []byte) { done(decode(value)) }) })
 }
 
-// update is request.change for a caller that wants the record decoded, before and afterwards.
-func update[T any](c *Catalog, what string, key []byte, decode func([]byte) (T, error), edit func(old T) ([]byte, error), done func(T, error)) {
+// changeRecord is request.change for a caller that wants the record decoded, before and afterwards.
+func changeRecord[T any](c *Catalog, what string, key []byte, decode func([]byte) (T, error), edit func(old T) ([]byte, error), done func(T, error)) {
 	r := &request{c: c, what: what, end: func(err error) { done(*new(T), err) }}
 	r.change(key, func(value []byte) ([]byte, error) {
 		old, err := decode(value)

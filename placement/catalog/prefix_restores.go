@@ -29,7 +29,7 @@ func prefixRestoresKey() []byte { return append([]byte{shard.SystemKeyspace}, "p
 
 // ListPrefixRestores lists them in order of target.
 func (c *Catalog) ListPrefixRestores(done func([]PrefixRestore, error)) {
-	read(c, "listing the restores of prefixes", prefixRestoresKey(), decodePrefixRestores, done)
+	readRecord(c, "listing the restores of prefixes", prefixRestoresKey(), decodePrefixRestores, done)
 }
 
 // PutPrefixRestore adds one, or replaces that with its target, and sets its times. done gets the list, or an InvalidError if that is full.
@@ -38,7 +38,7 @@ func (c *Catalog) PutPrefixRestore(p PrefixRestore, now time.Time, done func([]P
 		done(nil, &shard.InvalidError{Field: "prefix", Reason: "is longer than any key"})
 		return
 	}
-	update(c, "recording the restore of a prefix", prefixRestoresKey(), decodePrefixRestores, func(all []PrefixRestore) ([]byte, error) {
+	changeRecord(c, "recording the restore of a prefix", prefixRestoresKey(), decodePrefixRestores, func(all []PrefixRestore) ([]byte, error) {
 		p.Began, p.Updated = now.UnixNano(), now.UnixNano()
 		switch i, found := slices.BinarySearchFunc(all, p, compareTargets); {
 		case found:
@@ -57,7 +57,7 @@ func (c *Catalog) PutPrefixRestore(p PrefixRestore, now time.Time, done func([]P
 // RemovePrefixRestores removes those whose target matches, and passes them to done.
 func (c *Catalog) RemovePrefixRestores(matches func(target []byte) bool, done func(removed []PrefixRestore, err error)) {
 	var removed []PrefixRestore
-	update(c, "removing the record of the restore of a prefix", prefixRestoresKey(), decodePrefixRestores, func(all []PrefixRestore) ([]byte, error) {
+	changeRecord(c, "removing the record of the restore of a prefix", prefixRestoresKey(), decodePrefixRestores, func(all []PrefixRestore) ([]byte, error) {
 		kept := slices.DeleteFunc(slices.Clone(all), func(p PrefixRestore) bool { return matches(p.Target) })
 		if len(kept) == len(all) {
 			return nil, nil

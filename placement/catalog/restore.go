@@ -75,13 +75,13 @@ func RestoreKey() []byte { return settingKey("~restore") }
 
 // ReadRestore reads the record.
 func (c *Catalog) ReadRestore(done func(RestoreRecord, error)) {
-	read(c, "reading the record of the restore", RestoreKey(), DecodeRestoreRecord, done)
+	readRecord(c, "reading the record of the restore", RestoreKey(), DecodeRestoreRecord, done)
 }
 
 // ChangeRestore changes the record, and passes to done what it wrote or left. edit changes its argument, or returns an error,
 // which done gets as it is. It runs again after a lost race or a lost answer, so it may find its own change.
 func (c *Catalog) ChangeRestore(edit func(*RestoreRecord) error, done func(RestoreRecord, error)) {
-	update(c, "writing the record of the restore", RestoreKey(), DecodeRestoreRecord, func(record RestoreRecord) ([]byte, error) {
+	changeRecord(c, "writing the record of the restore", RestoreKey(), DecodeRestoreRecord, func(record RestoreRecord) ([]byte, error) {
 		before := AppendRestoreRecord(nil, &record)
 		if err := edit(&record); err != nil {
 			return nil, err

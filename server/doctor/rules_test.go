@@ -62,6 +62,16 @@ func TestChecks(t *testing.T) {
 		{"nothing", func(*clusterState) {}, nil},
 		{"plaintext", func(f *clusterState) { f.plaintext = true }, []string{"note cluster|plaintext|--certs-dir"}},
 		{"a silent node", func(f *clusterState) { silent(f, false) }, []string{"warning node 3|not answering at n3:1|(for 2m 10s)|its 9 replicas are replaced in 2m50s|start it again with its store"}},
+		{"a first copy", func(f *clusterState) { f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{Owner: "h:1"}} }, []string{"note backup|nothing is restorable yet"}},
+		{"a fresh backup", func(f *clusterState) {
+			f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{RestorableUnixNanos: 1}, AgeSeconds: 3}
+		}, nil},
+		{"an old backup", func(f *clusterState) {
+			f.now.Backup = &pb.BackupStatus{Backup: &pb.Backup{Owner: "h:1", RestorableUnixNanos: 1, Trouble: "no space left"}, AgeSeconds: 61}
+		}, []string{"warning backup|restorable up to|no space left|h:1"}},
+		{"abandoned restores", func(f *clusterState) {
+			f.now.Backup = &pb.BackupStatus{NowUnixNanos: 100e9, Restore: &pb.Restore{Phase: "loading", Command: "kiloraft restore --from b"}, PrefixRestores: []*pb.PrefixRestore{{Target: []byte("a/")}}}
+		}, []string{"critical restore|kiloraft restore --from b", `warning restore|"a/"|--cancel`}},
 		{"a dead node", func(f *clusterState) { silent(f, true) }, []string{"warning node 3|kiloraft node decommission 3"}},
 		{"a silent node without the meta shard", func(f *clusterState) {
 			silent(f, false)

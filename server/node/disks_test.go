@@ -21,6 +21,14 @@ func TestRetentionUnderPressure(t *testing.T) {
 	}
 }
 
+func TestHoldUnderPressure(t *testing.T) {
+	for pressure, want := range map[int]time.Duration{0: time.Hour, 50: 30 * time.Minute, diskFull: 0} {
+		if got := holdUnder(time.Hour, pressure); got != want {
+			t.Errorf("at pressure %d: %v, want %v", pressure, got, want)
+		}
+	}
+}
+
 // TestDiskNews: a node repeats its pressure, and for a while that it has none any more. Otherwise it is silent.
 func TestDiskNews(t *testing.T) {
 	const rest = int(diskSilence/diskInterval) - 1

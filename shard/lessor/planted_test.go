@@ -12,6 +12,7 @@ import (
 func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
 		{Bug: planted.ForeignRevoke, Test: TestWhoMayUseALease},
+		{Bug: planted.LeaseEndsInRestore, Test: TestNoLeaseEndsInARestore},
 		{Bug: planted.LeaseKeysUnchecked, Test: TestEveryListedKeyNeedsRead},
 	})
 }

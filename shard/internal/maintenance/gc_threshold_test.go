@@ -156,3 +156,30 @@ func TestThinnedRevisionSamplesAreSpread(t *testing.T) {
 		}
 	}
 }
+
+func TestBackupHoldsTheGCThreshold(t *testing.T) {
+	h := newTestStore(t, time.Second)
+	r := h.addShard(7, "\x02b", "\x02m")
+	h.SetBackupHold(time.Minute)
+	h.SetBackupPosition(3)
+	for i := range 10 {
+		r.put("\x02k", fmt.Sprint(i))
+		h.runFor(time.Second)
+	}
+	expect := func(when string, wait time.Duration, want shard.Revision) {
+		t.Helper()
+		h.runFor(wait)
+		if threshold, _ := r.revisions(); threshold != want {
+			t.Errorf("%s: threshold %d, want %d", when, threshold, want)
+		}
+	}
+	expect("at the first position", 10*time.Second, 3)
+	proposed := h.Stats().GCThresholdsProposed
+	if expect("later", 20*time.Second, 3); h.Stats().GCThresholdsProposed != proposed {
+		t.Error("a shard that is held back is not idle")
+	}
+	h.SetBackupPosition(5)
+	expect("at the next position", time.Second, 5)
+	h.SetBackupHold(0)
+	expect("without a hold", time.Second, 10)
+}
