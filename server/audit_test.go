@@ -54,7 +54,11 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	for _, m := range n.rpc.GetServiceInfo()[pb.Admin_ServiceDesc.ServiceName].Methods {
 		method := "/" + pb.Admin_ServiceDesc.ServiceName + "/" + m.Name
 		_, _ = callEmpty(ctx, admin, m, method), callEmpty(ctx, app, m, method)
-		expect("change Admin." + m.Name)
+		if routineCalls[method] {
+			expect("routine Admin." + m.Name)
+		} else {
+			expect("change Admin." + m.Name)
+		}
 		expect("refusal Admin." + m.Name + " refused /client/client")
 	}
 	succeed(pb.NewAdminClient(admin).SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "30m"}))

@@ -18,7 +18,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	rpc := grpc.NewServer(slices.Concat(s.security.serverOptions(), s.calls.options(), []grpc.ServerOption{grpc.NumStreamWorkers(callWorkers)})...)
 	service := admin.New(admin.Config{
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
-		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log,
+		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
 	})
 	s.admin.Store(service)

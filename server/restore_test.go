@@ -32,7 +32,7 @@ import (
 // restoreTarget is a new cluster of one node. Its router and catalog have the role of a node, so a test can leave what a node
 // would have left that failed in the middle of a call.
 type restoreTarget struct {
-	t       *testing.T
+	t       testing.TB
 	ctx     context.Context
 	conn    *grpc.ClientConn
 	admin   pb.AdminClient
@@ -49,7 +49,7 @@ func beginRequest(identity string) *pb.BeginRestoreRequest {
 }
 
 // newRestoreTarget returns while the cluster is still dividing its keys into shards.
-func newRestoreTarget(t *testing.T, shards uint32) *restoreTarget {
+func newRestoreTarget(t testing.TB, shards uint32) *restoreTarget {
 	config, ready := testConfig(t), make(chan struct{})
 	config.Ready = func(storage.Identity) { close(ready) }
 	runServer(t, config)
@@ -211,6 +211,9 @@ func TestRestoreRefusesAUsedCluster(t *testing.T) {
 
 			// The use came after the check, and the node that began the restore has failed after the first shard.
 			x.wait(func(done func(error)) { x.router.BeginRestore(testRestore, leftOfM, 0, done) })
+			if s := x.status(); s.Healthy || !s.Backup.RestoreLost {
+				t.Errorf("a shard restores without a record: %v", s)
+			}
 			x.record(catalog.RestoreBeginning)
 			x.until("the restore is taken back", func() bool { return x.phase() == "" })
 			if s := x.status(); !s.Healthy || s.Revision >= uint64(testRestore.Threshold) {
@@ -282,9 +285,12 @@ func TestLeasesAndUsersDuringARestore(t *testing.T) {
 	if got := succeed(x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{})); !proto.Equal(got, &pb.ExportLeasesResponse{Leases: leases}) {
 		t.Errorf("%d leases, and then %d", len(got.Leases), got.NextId)
 	}
-	some := succeed(x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{Ids: []uint64{9, 9999, 8, 9}}))
-	if !proto.Equal(some, &pb.ExportLeasesResponse{Leases: leases[7:9]}) {
-		t.Errorf("%v", some)
+	ids := []uint64{9999, 9}
+	for _, l := range leases[7:] {
+		ids = append(ids, l.Id)
+	}
+	if some := succeed(x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{Ids: ids})); !proto.Equal(some, &pb.ExportLeasesResponse{Leases: leases[7:]}) {
+		t.Errorf("%d leases by their IDs", len(some.Leases))
 	}
 	succeed(0, x.client.Revoke(x.ctx, 9))
 	if _, err := x.client.Get(x.ctx, []byte("leased")); !errors.Is(err, client.ErrNotFound) {
@@ -302,5 +308,17 @@ func TestLeasesAndUsersDuringARestore(t *testing.T) {
 	}))
 	if key := string(record.Policy.TokenKey); string(got) != string(exported) || key == string(stored) || key == string(source.TokenKey) {
 		t.Errorf("the export %x has become %x, with the token key %x", exported, got, key)
+	}
+}
+
+// BenchmarkImportLeases grants 10,000 leases in each operation.
+func BenchmarkImportLeases(b *testing.B) {
+	x := newRestoreTarget(b, 1)
+	q := &pb.ImportLeasesRequest{RestoreId: succeed(x.admin.BeginRestore(x.ctx, beginRequest("a"))).Restore.Id}
+	for id := uint64(1); b.Loop(); q.Leases = nil {
+		for ; len(q.Leases) < shard.LeaseIDsMax; id++ {
+			q.Leases = append(q.Leases, &pb.GrantedLease{Id: id, TtlNanos: int64(time.Hour)})
+		}
+		succeed(x.admin.ImportLeases(x.ctx, q))
 	}
 }

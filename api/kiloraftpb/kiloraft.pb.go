@@ -7344,6 +7344,7 @@ type BackupStatus struct {
 	Restore        *Restore               `protobuf:"bytes,3,opt,name=restore,proto3" json:"restore,omitempty"`                           // absent: none runs
 	PrefixRestores []*PrefixRestore       `protobuf:"bytes,4,rep,name=prefix_restores,json=prefixRestores,proto3" json:"prefix_restores,omitempty"`
 	NowUnixNanos   int64                  `protobuf:"varint,5,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"` // by the called node's clock
+	RestoreLost    bool                   `protobuf:"varint,6,opt,name=restore_lost,json=restoreLost,proto3" json:"restore_lost,omitempty"`      // shards are restoring, and a recovery of the meta shard has lost the record
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -7411,6 +7412,13 @@ func (x *BackupStatus) GetNowUnixNanos() int64 {
 		return x.NowUnixNanos
 	}
 	return 0
+}
+
+func (x *BackupStatus) GetRestoreLost() bool {
+	if x != nil {
+		return x.RestoreLost
+	}
+	return false
 }
 
 // ErrorDetail is a detail of every status that stands for an error of Kiloraft, so that the other
@@ -8050,14 +8058,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"S\n" +
 	"\x1bRemovePrefixRestoreResponse\x124\n" +
-	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\xf7\x01\n" +
+	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\x9a\x02\n" +
 	"\fBackupStatus\x12+\n" +
 	"\x06backup\x18\x01 \x01(\v2\x13.kiloraft.v1.BackupR\x06backup\x12\x1f\n" +
 	"\vage_seconds\x18\x02 \x01(\x01R\n" +
 	"ageSeconds\x12.\n" +
 	"\arestore\x18\x03 \x01(\v2\x14.kiloraft.v1.RestoreR\arestore\x12C\n" +
 	"\x0fprefix_restores\x18\x04 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\x0eprefixRestores\x12$\n" +
-	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\"#\n" +
+	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\x12!\n" +
+	"\frestore_lost\x18\x06 \x01(\bR\vrestoreLost\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
 	"\x05error\x18\x01 \x01(\fR\x05error2\x84\x05\n" +
 	"\aCluster\x12;\n" +

@@ -94,6 +94,9 @@ func Alarm(s *pb.BackupStatus) *Condition {
 
 // Restore describes the restore of everything, or returns nil if none runs.
 func Restore(s *pb.BackupStatus) *Condition {
+	if s.GetRestoreLost() {
+		return &Condition{What: "shards wait for a restore whose record the meta shard has lost, and serve no keys", Todo: "discard the cluster's stores, and restore into a new cluster"}
+	}
 	r := s.GetRestore()
 	if r == nil {
 		return nil

@@ -111,7 +111,7 @@ var (
 		Began:        1.7e18, Updated: 1.8e18 + 2, Advanced: 1.8e18 + 1}}
 	sampleRestore = RestoreRecord{Phase: RestoreLoading, Restore: shard.Restore{ID: 0x0807060504030201, Threshold: 1e9}, Identity: "i", Description: "d", Command: "c", Refusal: "r",
 		Progress: RestoreProgress{StepNumber: 2, Step: "keys", AcknowledgedKey: []byte("k"), BytesDone: 5, BytesTotal: 500, KeysDone: 3}, Began: 1.7e18, Updated: 1.8e18}
-	samplePrefixRestores = []PrefixRestore{{Target: []byte("a/"), Description: "d", Command: "c", KeysDone: 300, Began: 1.7e18, Updated: 1.8e18}, {Target: []byte("b")}}
+	samplePrefixRestores = []PrefixRestore{{Target: []byte("a/"), Identity: "i", Description: "d", Command: "c", KeysDone: 300, Began: 1.7e18, Updated: 1.8e18}, {Target: []byte("b")}}
 )
 
 func TestFormatOfBackupRecords(t *testing.T) {

@@ -134,7 +134,7 @@ func TestSettingsAreDefaultsUntilSet(t *testing.T) {
 		t.Fatalf("%+v, %v", v, err)
 	}
 	got := mustList(h, h.ListSettings)
-	if len(got) != len(settings) || got[1].Set || got[2].Name != KVRetention || got[2].Value != int64(5*time.Second) || !got[2].Set || got[2].Err != nil {
+	if len(got) != len(settings) || got[2].Set || got[3].Name != KVRetention || got[3].Value != int64(5*time.Second) || !got[3].Set || got[3].Err != nil {
 		t.Fatalf("%+v", got)
 	}
 	if record := h.kv.Get([]byte("\x01set/kv.retention")); !bytes.Equal(record, []byte("\x015s")) {
@@ -150,7 +150,7 @@ func TestSettingsOfAnotherVersion(t *testing.T) {
 	h.kv.Put(settingKey(KVRetention), []byte("\x0210m"))
 	got := mustList(h, h.ListSettings)
 	var invalid *shard.InvalidError
-	if len(got) != len(settings) || !errors.As(got[1].Err, &invalid) || !errors.Is(got[2].Err, shard.ErrMalformed) {
+	if len(got) != len(settings) || !errors.As(got[2].Err, &invalid) || !errors.Is(got[3].Err, shard.ErrMalformed) {
 		t.Fatalf("%+v", got)
 	}
 	for _, v := range got {

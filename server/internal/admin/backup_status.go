@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 )
 
 // addBackup adds the backup and the restores to a status, if the meta shard answers in time.
-func (s *Service) addBackup(ctx context.Context, status *pb.StatusResponse) {
+func (s *Service) addBackup(ctx context.Context, v *clusterView, status *pb.StatusResponse) {
 	var backup catalog.BackupRecord
 	var restore catalog.RestoreRecord
 	var prefixes []catalog.PrefixRestore
@@ -21,7 +22,9 @@ func (s *Service) addBackup(ctx context.Context, status *pb.StatusResponse) {
 	reads.Go(func() { restore, errs[1] = awaitFor(ctx, catalogTimeout, s.cfg.Catalog.ReadRestore) })
 	reads.Go(func() { prefixes, errs[2] = awaitFor(ctx, catalogTimeout, s.cfg.Catalog.ListPrefixRestores) })
 	if reads.Wait(); errs == [3]error{} {
-		setBackup(status, backupStatus(backup.Backup, &restore, prefixes, time.Now()))
+		b := backupStatus(backup.Backup, &restore, prefixes, time.Now())
+		b.RestoreLost = restore.ID == 0 && slices.ContainsFunc(v.shards(), (*pb.ShardInfo).GetRestoring)
+		setBackup(status, b)
 	}
 }
 

@@ -21,7 +21,7 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 	r.AuthEnabled = view.Policy().Enabled
 	if !v.metaSilent {
 		s.addRevisions(ctx, r)
-		s.addBackup(ctx, r)
+		s.addBackup(ctx, v, r)
 	}
 	if q.Shards {
 		r.ShardInfos = v.shards()

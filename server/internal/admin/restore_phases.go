@@ -29,6 +29,8 @@ import (
 const (
 	// spansAtOnce bounds the shards that are told of a phase at the same time.
 	spansAtOnce = 64
+	// leadersPoll is the time between two looks whether all shards have leaders.
+	leadersPoll = 100 * time.Millisecond
 	// continueTimeout bounds one attempt of ContinueRestore.
 	continueTimeout = time.Minute
 )
@@ -36,12 +38,8 @@ const (
 // checkUnused returns an InvalidError if the cluster has had keys, or has leases or users. It changes nothing, so a cluster in
 // use never notices that somebody has aimed a restore at it.
 func (s *Service) checkUnused(ctx context.Context) error {
-	v, err := s.view(ctx, allWithKeys)
-	if err != nil {
+	if err := s.checkUnwritten(ctx); err != nil {
 		return err
-	}
-	if status := v.status(); v.lastWrite() > shard.InitialRevision {
-		return usedError(fmt.Sprintf("it has been written to, and has about %s", words.Plural(status.Keys, "key")))
 	}
 	leases, err := s.ExportLeases(ctx, &pb.ExportLeasesRequest{})
 	if err != nil {
@@ -55,6 +53,31 @@ func (s *Service) checkUnused(ctx context.Context) error {
 		return usedError(evidence)
 	}
 	return err
+}
+
+// checkUnwritten waits until every shard has a leader. One without may be the only one that has keys, and the others would be
+// restoring for as long as it is away.
+func (s *Service) checkUnwritten(ctx context.Context) error {
+	waiting, cancel := beforeDeadline(ctx)
+	defer cancel()
+	for {
+		v, err := s.view(ctx, allWithKeys)
+		if err != nil {
+			return err
+		}
+		status := v.status()
+		if v.lastWrite() > shard.InitialRevision {
+			return usedError("it has been written to, and has about " + words.Plural(status.Keys, "key"))
+		}
+		if status.Leaderless == 0 && !v.metaSilent {
+			return nil
+		}
+		select {
+		case <-waiting.Done():
+			return fmt.Errorf("a restore begins when every shard has a leader; see `kiloraft status`: %w", shard.ErrUnavailable)
+		case <-time.After(leadersPoll):
+		}
+	}
 }
 
 const hasLeases = "a client has been granted a lease"
@@ -116,11 +139,18 @@ func (s *Service) ContinueRestore() {
 		defer s.settling.Add(-1)
 		ctx, cancel := context.WithTimeout(context.Background(), continueTimeout)
 		defer cancel()
+		go func() {
+			select {
+			case <-s.cfg.Stopping:
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
 		record, err := await.Meta(ctx, s.cfg.Catalog.ReadRestore)
 		if err == nil {
 			_, err = s.settleRestore(ctx, record)
 		}
-		if err != nil {
+		if err != nil && !errors.Is(err, context.Canceled) {
 			s.cfg.Logger.Warn("the restore does not advance; trying again", "phase", record.Phase.String(), "err", err)
 		}
 	}()

@@ -26,6 +26,8 @@ type Config struct {
 	Catalog   *catalog.Catalog
 	Peers     Peers
 	Logger    *slog.Logger
+	// Stopping is closed when the node stops. That ends the work that the service does by itself.
+	Stopping <-chan struct{}
 	// Info returns what the node says of itself.
 	Info func() *pb.InfoResponse
 	// SupportedBy reports whether another node is heard at present.
