@@ -85,7 +85,7 @@ etcd-apps: build ## install Patroni, kubeadm, Vault and other programs into APPS
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -suites '$(APPS)' $(ARGS)
 
-backup-drill: build ## back up and restore with a real S3 server, a failing disk and a real kube-apiserver (2 minutes; DRILLS=s3: one)
+backup-drill: build ## back up and restore with a real S3 server, a failing disk and a real kube-apiserver (3 minutes; DRILLS=s3: one)
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -drill -suites '$(DRILLS)' $(ARGS)

@@ -70,9 +70,11 @@ func readConfig() (*config, error) {
 	flag.Parse()
 	if *cacheDir != "" {
 		c.target, c.cache = etcdApps, cache(*cacheDir)
-	}
-	if *drill {
-		c.target = backupDrill
+		if *drill {
+			c.target = backupDrill
+		}
+	} else if *drill {
+		return c, errors.New("-drill is a flag of `make backup-drill`")
 	}
 	if c.control && c.target.name != etcdApps.name {
 		return c, errors.New("-etcd is a flag of `make etcd-apps`")

@@ -46,7 +46,8 @@ func TestKubernetesDrill(t *testing.T) {
 	c.destroyNodes()
 	c.run("kiloraft backup verify --deep --from backup")
 	c.startNodes(kubeadmNodes(t))
-	c.run(onPageNodes + "restore --from backup --time " + moment.Format(time.RFC3339))
+	t.Log(c.run(onPageNodes + "restore --from backup --time " + moment.Format(time.RFC3339)))
+	restored := time.Now()
 
 	// The server has run throughout. Its cache holds the lost past until the store ends the cache's watch.
 	c.await("the restored objects", func() error {
@@ -58,6 +59,7 @@ func TestKubernetesDrill(t *testing.T) {
 		}
 		return nil
 	})
+	t.Logf("kube-apiserver shows the restored objects after %v", time.Since(restored).Round(time.Second))
 	c.expectFailure(namespaces+"/default/configmaps/after-1", "404")
 	c.awaitOutput("the order to list again", fmt.Sprintf("%s/default/configmaps'?watch=true&timeoutSeconds=2&resourceVersion=%d'", namespaces, lastSeen),
 		`"reason":"Expired"`, `"code":410`)
