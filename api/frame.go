@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -32,6 +33,10 @@ const (
 	// frameReaderBytesMax is the largest buffer that is kept after a large frame.
 	frameReaderBytesMax = 256 << 10
 )
+
+// largeFrameBuffers has the *[]byte that readers did not keep. In a stream of large frames each one would otherwise
+// grow a new buffer. Go's collector empties the pool when they are not used.
+var largeFrameBuffers sync.Pool
 
 // FrameReader reads frames. It is not safe for concurrent use.
 type FrameReader struct {
@@ -89,12 +94,13 @@ func (r *FrameReader) makeSpace(n int) {
 		case size == 0:
 			r.buf = make([]byte, frameReaderBytesMin)
 		case size > frameReaderBytesMax:
+			largeFrameBuffers.Put(new(r.buf))
 			r.buf = make([]byte, frameReaderBytes)
 		case size < frameReaderBytes && r.end == size:
 			r.buf = make([]byte, 2*size)
 		}
 	case waiting == len(r.buf):
-		grown := make([]byte, min(2*len(r.buf), n))
+		grown := grownBuffer(len(r.buf), n)
 		copy(grown, r.buf)
 		r.buf = grown
 	case r.start > 0 && r.start+n > len(r.buf):
@@ -103,4 +109,14 @@ func (r *FrameReader) makeSpace(n int) {
 		return
 	}
 	r.start, r.end = 0, waiting
+}
+
+// grownBuffer returns a buffer of more than size bytes, for a frame of n.
+func grownBuffer(size, n int) []byte {
+	if n > frameReaderBytesMax {
+		if recycled, _ := largeFrameBuffers.Get().(*[]byte); recycled != nil && len(*recycled) > size {
+			return *recycled
+		}
+	}
+	return make([]byte, min(2*size, n))
 }

@@ -144,22 +144,29 @@ func TestEarlyClientsOfEveryKind(t *testing.T) {
 	}
 }
 
-// BenchmarkRestoreRows writes 1 MiB of random values in each iteration, into three nodes within this process.
+// BenchmarkRestoreRows writes 1 MiB of random values in each iteration, into three shards of three nodes within this process. Log
+// entries that are still under way when a memtable is flushed get into tables, so more bytes in flight cost more CPU.
 func BenchmarkRestoreRows(b *testing.B) {
-	const shards, valueBytes, rowsPerCall = 16, 4 << 10, 250
+	for _, c := range []struct{ callKiB, calls int }{{1000, 16}, {1000, 6}, {500, 12}, {250, 24}, {250, 12}} {
+		b.Run(fmt.Sprintf("%dx%dKiB", c.calls, c.callKiB), func(b *testing.B) { benchmarkRestoreRows(b, c.callKiB<<10, c.calls) })
+	}
+}
+
+func benchmarkRestoreRows(b *testing.B, callBytes, callsInFlight int) {
+	const shards, valueBytes = 3, 4 << 10
 	c := startRestoring(b, clustertest.Config{Nodes: 3, Shards: shards, Change: func(c *server.Config) { c.MemoryBytes = 256 << 20 }})
-	values := make([]byte, rowsPerCall*valueBytes)
+	values := make([]byte, callBytes)
 	rand.Read(values)
-	b.SetBytes(int64(len(values)))
+	b.SetBytes(1 << 20)
 	b.ResetTimer()
 	var writers sync.WaitGroup
-	for writer := range shards {
+	for writer := range callsInFlight {
 		writers.Go(func() {
 			var rows shard.RestoreRows
-			for call := writer; call < b.N; call += shards {
+			for call := writer; call*callBytes < b.N<<20; call += callsInFlight {
 				rows = rows[:0]
-				for i := range rowsPerCall {
-					key := fmt.Appendf([]byte{byte(writer * 256 / shards)}, "%09d/%03d", call, i)
+				for i := range callBytes / valueBytes {
+					key := fmt.Appendf([]byte{byte(call%shards*256/shards + 1)}, "%09d/%03d", call, i)
 					rows = rows.Append(key, values[i*valueBytes:][:valueBytes], 5, shard.KeyMeta{CreateRevision: 5, Version: 1})
 				}
 				c.write(rows)

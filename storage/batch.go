@@ -126,6 +126,7 @@ func (b *Batch) deleteRange(start, end []byte) { must(b.pebble.DeleteRange(start
 // setDeferred reserves space for a key and a value. The caller fills both in place and
 // calls Finish.
 func (b *Batch) setDeferred(keyLen, valueLen int) *pebble.DeferredBatchOp {
+	b.reserve(keyLen + valueLen)
 	return b.pebble.SetDeferred(keyLen, valueLen)
 }
 

@@ -18,7 +18,7 @@ func (e *Engine) Commit(b *Batch) error {
 		return err
 	}
 	b.admitEntries()
-	p.Close()
+	closeCommitted(p)
 	return nil
 }
 

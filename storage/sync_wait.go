@@ -95,7 +95,7 @@ func (w *syncWaiter) run(e *Engine) {
 				return
 			}
 			advance(&e.position.synced, u.position)
-			u.batch.Close()
+			closeCommitted(u.batch)
 			u.done()
 			taken[i] = unsynced{}
 		}
