@@ -142,7 +142,7 @@ func (s *Store) Stats() Stats {
 			Internal: failed(errorInternal),
 		},
 		Reads: s.readBudget.count.Load(), ReadBytes: s.readBudget.bytes.Load(),
-		Writes: s.writeBudget.count.Load(), WriteBytes: s.writeBudget.bytes.Load(),
+		Writes: s.writeBudget.count.Load() + s.restoreBudget.count.Load(), WriteBytes: s.writeBudget.bytes.Load() + s.restoreBudget.bytes.Load(),
 	}
 	s.addPartStats(&stats)
 	return stats
