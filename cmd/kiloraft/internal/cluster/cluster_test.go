@@ -35,6 +35,25 @@ func TestStatusDegraded(t *testing.T) {
 	}
 }
 
+func TestStatusOfBackupAndRestore(t *testing.T) {
+	status := func(b *kiloraftpb.BackupStatus, args ...string) clitest.Result {
+		s := clitest.HealthyStatus()
+		s.Healthy, s.Backup = b.Restore == nil, b
+		return clitest.Command{}.Run(t, append(args, "status", "--endpoints", clitest.Serve(t, &clitest.Cluster{Status: s}))...)
+	}
+	none := &kiloraftpb.BackupStatus{}
+	status(none).Succeeds(t, "healthy", "backup    none runs")
+	status(none, "-o", "json").HasJSON(t, `{"backup": {"configured": false, "restorable_time": null, "alarm": false}, "restore": null, "prefix_restores": []}`)
+
+	old := &kiloraftpb.BackupStatus{Backup: &kiloraftpb.Backup{Location: "/b", RestorableRevision: 1204, RestorableUnixNanos: 1_800_000_000_500_000_000}, AgeSeconds: 61}
+	status(old).Succeeds(t, "backup    restorable up to 2027-01-15T08:00:00Z (1m 1s ago), revision 1204, in /b\n")
+	status(old, "-o", "json").HasJSON(t, `{"backup": {"restorable_revision": 1204, "restorable_time": "2027-01-15T08:00:00.5Z", "age_seconds": 61, "alarm": true}}`)
+
+	restoring := &kiloraftpb.BackupStatus{Restore: &kiloraftpb.Restore{Phase: "loading", Command: "kiloraft restore", Progress: &kiloraftpb.RestoreProgress{BytesDone: 5}}}
+	status(restoring).Succeeds(t, "restoring 2 of 2 nodes live, no keys are served\n")
+	status(restoring, "-o", "json").HasJSON(t, `{"restore": {"phase": "loading", "command": "kiloraft restore", "bytes_done": 5}}`)
+}
+
 func TestStatusWait(t *testing.T) {
 	var asked atomic.Int64
 	f := &clitest.Cluster{OnStatus: func() (*kiloraftpb.StatusResponse, error) {

@@ -119,7 +119,7 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
 	case r.Leaderless > 0:
 		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(r.Leaderless), words.Count(r.Shards))
-	case r.Restore != nil:
+	case backup.GetRestore() != nil || backup.GetRestoreLost():
 		fmt.Fprintf(&b, "%s %s, no keys are served\n", cc.Emphasis(w, false, "restoring"), nodes)
 	default:
 		fmt.Fprintf(&b, "%s  %s, all %s shards serve", cc.Emphasis(w, false, "degraded"), nodes, words.Count(r.Shards))
