@@ -124,6 +124,20 @@ func TestWeTakeBoltsPages(t *testing.T) {
 	}
 }
 
+func FuzzHeaders(f *testing.F) {
+	f.Add(meta{pageBytes: pageBytes, root: 3, freelist: 2, pages: 4, transaction: 1}.append(nil))
+	f.Fuzz(func(t *testing.T, b []byte) {
+		b = append(bytes.Clone(b), padding[:metaBytes]...)
+		if h := decodePageHeader(b); !bytes.HasPrefix(b, h.append(nil)) {
+			t.Errorf("%+v is written differently", h)
+		}
+		m, _ := decodeMeta(b)
+		if again, valid := decodeMeta(m.append(nil)); again != m || !valid {
+			t.Errorf("%+v comes back as %+v", m, again)
+		}
+	})
+}
+
 // The fuzzer overwrites a part of a database, so that it gets past the meta pages.
 func FuzzPages(f *testing.F) {
 	intact := must(build(f, 10, anySpace))
