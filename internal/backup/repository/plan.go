@@ -170,8 +170,12 @@ func (c *Chain) lostAfter(w Window) error {
 }
 
 func (c *Chain) gapBefore(stretch int) *DamageError {
-	return &DamageError{File: string(c.ID) + "/events", Reason: fmt.Sprintf("the events of revisions %d to %d are missing",
-		c.stretches[stretch-1].upTo+1, c.stretches[stretch].after)}
+	first, last := c.stretches[stretch-1].upTo+1, c.stretches[stretch].after
+	revisions := fmt.Sprintf("revisions %d to %d", first, last)
+	if first == last {
+		revisions = fmt.Sprint("revision ", first)
+	}
+	return &DamageError{File: string(c.ID) + "/events", Reason: "the events of " + revisions + " are missing"}
 }
 
 func (p *Plan) chooseRevision(ctx context.Context, s *Survey, windows []Window, r shard.Revision) (err error) {
@@ -227,7 +231,7 @@ func outside(goal string, windows []Window, precedes func(Window) bool) error {
 	for _, w := range windows[max(next-1, 0):min(next+1, len(windows))] {
 		nearest = append(nearest, w.String())
 	}
-	return refuse(ErrOutsideWindows, "%s is not restorable: it lies %s; the nearest that are restorable are %s", goal, where, strings.Join(nearest, ", and "))
+	return refuse(ErrOutsideWindows, "%s is not restorable: it lies %s; the backup has %s", goal, where, strings.Join(nearest, ", and "))
 }
 
 // load finds the files of the chosen revision.

@@ -74,7 +74,7 @@ func TestHoleBeforeTail(t *testing.T) {
 
 	w.wantWindows(1, 2)
 	_, err := w.restore(Goal{})
-	wantError(t, err, ErrTailLost, "revisions 3 to 3 are missing", "restorable is 2")
+	wantError(t, err, ErrTailLost, "revision 3 are missing", "restorable is 2")
 	_, err = w.restore(Goal{Revision: 4})
 	wantError(t, err, ErrOutsideWindows)
 	_, err = w.restore(Goal{Time: w.now})

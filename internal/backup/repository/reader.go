@@ -39,7 +39,7 @@ type Reader struct {
 	fold   *fold
 	leases leaseCollector
 
-	fallingBack sync.Mutex // one more fold at a time bounds the memory
+	fallingBack sync.Mutex // older folds are built one at a time, to bound the memory
 }
 
 // Open reads the events from the full backup up to the plan's revision. It fails with ErrDamaged, ErrNewerFormat,

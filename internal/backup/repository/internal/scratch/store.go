@@ -18,6 +18,10 @@ const (
 	cacheBytes    = 8 << 20
 	batchBytes    = 512 << 10
 
+	// A cursor holds one block of each sublevel of L0. A compaction begins at sublevelsMin, and writes wait above sublevelsMax.
+	// Each key is read once or twice, so merging while reading is cheaper than compacting early.
+	sublevelsMin, sublevelsMax = 16, 20
+
 	entryOverheadBytes = 64 // of a key in a memtable
 )
 
@@ -30,6 +34,7 @@ type Store struct {
 
 	unflushedBytes int
 	flushed        <-chan struct{} // closed when the last flush has ended; nil before the first
+	compacted      chan struct{}   // a compaction has ended
 
 	failed context.Context // ends with the first error of a flush or a compaction
 	fail   context.CancelCauseFunc
@@ -43,7 +48,7 @@ func Create(parent string) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{folder: f, fs: vfs.Default}
+	s := &Store{folder: f, fs: vfs.Default, compacted: make(chan struct{}, 1)}
 	s.failed, s.fail = context.WithCancelCause(context.Background())
 	return s, nil
 }
@@ -58,15 +63,14 @@ func (s *Store) Close() error {
 
 func (s *Store) open() (err error) {
 	o := &pebble.Options{
-		FS:                 volatileFS{s.fs},
-		FormatMajorVersion: pebble.FormatValueSeparation,
-		DisableWAL:         true,
-		DisableTableStats:  true,
-		CacheSize:          cacheBytes,
-		MemTableSize:       memTableBytes,
-		MaxOpenFiles:       200,
-		// Each key is read once or twice, so merging while reading is cheaper than compacting.
-		L0CompactionThreshold: 32,
+		FS:                    volatileFS{s.fs},
+		FormatMajorVersion:    pebble.FormatValueSeparation,
+		DisableWAL:            true,
+		DisableTableStats:     true,
+		CacheSize:             cacheBytes,
+		MemTableSize:          memTableBytes,
+		MaxOpenFiles:          200,
+		L0CompactionThreshold: 2 * sublevelsMin,
 		LBaseMaxBytes:         1 << 30,
 		// Pebble repeats a failed flush for ever. It must never stall a write, or a full disk would hang
 		// the process. Flush bounds the memory instead.
@@ -75,7 +79,13 @@ func (s *Store) open() (err error) {
 		Logger:                      quietLogger{},
 		EventListener: &pebble.EventListener{
 			BackgroundError: s.fail,
-			DataCorruption:  func(pebble.DataCorruptionInfo) {}, // the read returns it
+			CompactionEnd: func(pebble.CompactionInfo) {
+				select {
+				case s.compacted <- struct{}{}:
+				default:
+				}
+			},
+			DataCorruption: func(pebble.DataCorruptionInfo) {}, // the read returns it
 		},
 	}
 	for i := range o.Levels {
@@ -119,17 +129,27 @@ func (s *Store) Flush() error {
 	if s.unflushedBytes < memTableBytes*7/8 {
 		return nil
 	}
-	if s.flushed != nil {
-		select {
-		case <-s.flushed:
-		case <-s.failed.Done():
-			return context.Cause(s.failed)
-		}
-	}
 	var err error
-	s.unflushedBytes = 0
-	s.flushed, err = s.db.AsyncFlush()
+	if s.flushed != nil {
+		err = s.await(s.flushed)
+	}
+	for err == nil && s.db.Metrics().Levels[0].Sublevels > sublevelsMax {
+		err = s.await(s.compacted)
+	}
+	if err == nil {
+		s.unflushedBytes = 0
+		s.flushed, err = s.db.AsyncFlush()
+	}
 	return err
+}
+
+func (s *Store) await(event <-chan struct{}) error {
+	select {
+	case <-event:
+		return nil
+	case <-s.failed.Done():
+		return context.Cause(s.failed)
+	}
 }
 
 // A Cursor visits keys in order.

@@ -71,3 +71,30 @@ func TestFullDiskIsAnError(t *testing.T) {
 	}
 	t.Error("the store grows in memory")
 }
+
+// Small flushes make sublevels as large ones would.
+func TestLastValueWinsAcrossCompactions(t *testing.T) {
+	s := create(t, t.TempDir())
+	defer s.Close()
+	const rounds = 3 * sublevelsMax
+	for i := range rounds {
+		value := fmt.Append(nil, i)
+		s.unflushedBytes = memTableBytes
+		if err := errors.Join(s.Set([]byte("a"), []byte("round "), value), s.Set([]byte("z"), nil, value), s.Flush()); err != nil {
+			t.Fatal(err)
+		}
+		if n := s.db.Metrics().Levels[0].Sublevels; n > sublevelsMax+1 {
+			t.Fatalf("%d sublevels", n)
+		}
+	}
+	cursor, err := s.Scan(nil, []byte("z"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cursor.Close()
+	for _, want := range []string{fmt.Sprint("a=round ", rounds-1), "="} {
+		if key, value, err := cursor.Next(); err != nil || string(key)+"="+string(value) != want {
+			t.Errorf("got %s=%s, %v; want %s", key, value, err, want)
+		}
+	}
+}
