@@ -105,7 +105,7 @@ func TestGoldenRepositories(t *testing.T) {
 			}
 			var text strings.Builder
 			window := report.Windows[0]
-			fmt.Fprintf(&text, "cluster %v, created %s, %v\n", r.ClusterID(), formatTime(r.Created()), window)
+			fmt.Fprintf(&text, "cluster %v, created %s, %v\n", r.ClusterID(), formatTime(r.header.created.asTime()), window)
 			for revision := window.First; revision <= window.Last; revision++ {
 				describeRestored(&text, must(restore(t, files, key, Goal{Revision: revision})))
 			}

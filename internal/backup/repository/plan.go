@@ -63,7 +63,7 @@ func (s *Survey) Plan(ctx context.Context, goal Goal) (*Plan, error) {
 		return nil, s.nothingRestorable(chains)
 	}
 
-	p := &Plan{HighestRevision: s.HighestRevision(), Created: s.repository.Created(), stateTime: lastInstant}
+	p := &Plan{HighestRevision: s.highestRevision(), Created: s.repository.header.created.asTime(), stateTime: lastInstant}
 	var err error
 	switch {
 	case goal.Revision != 0:

@@ -104,7 +104,7 @@ func Create(ctx context.Context, l location.Location, key *Key, cluster shard.Cl
 		r, err = Open(ctx, l, key)
 	}
 	if err == nil {
-		err = r.CheckCluster(cluster)
+		err = r.checkCluster(cluster)
 	}
 	if err != nil {
 		return nil, err
@@ -112,8 +112,8 @@ func Create(ctx context.Context, l location.Location, key *Key, cluster shard.Cl
 	return r, nil
 }
 
-// CheckCluster fails with ErrForeign unless the repository belongs to the cluster.
-func (r *Repository) CheckCluster(cluster shard.ClusterID) error {
+// checkCluster fails with ErrForeign unless the repository belongs to the cluster.
+func (r *Repository) checkCluster(cluster shard.ClusterID) error {
 	if r.header.cluster == cluster || planted.On(planted.ForeignCluster) {
 		return nil
 	}
@@ -126,14 +126,11 @@ func (r *Repository) Check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return current.CheckCluster(r.header.cluster)
+	return current.checkCluster(r.header.cluster)
 }
 
 // ClusterID returns the cluster that is backed up.
 func (r *Repository) ClusterID() shard.ClusterID { return r.header.cluster }
-
-// Created returns when the repository was made, by the clock of its first writer.
-func (r *Repository) Created() time.Time { return r.header.created.asTime() }
 
 // Encrypted reports whether the repository has a key.
 func (r *Repository) Encrypted() bool { return r.key != nil }

@@ -97,8 +97,8 @@ func (s *Survey) Windows() (windows []Window) {
 	return windows
 }
 
-// HighestRevision returns the highest revision that a file names, restorable or not.
-func (s *Survey) HighestRevision() (highest shard.Revision) {
+// highestRevision returns the highest revision that a file names, restorable or not.
+func (s *Survey) highestRevision() (highest shard.Revision) {
 	for _, c := range s.Chains {
 		highest = max(highest, c.highest)
 	}
