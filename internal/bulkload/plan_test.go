@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 )
 
@@ -92,6 +93,21 @@ func TestMarkPassesNoGap(t *testing.T) {
 	}
 	if _, written := l.state(); written.keys != 105 {
 		t.Errorf("%d keys are written", written.keys)
+	}
+}
+
+func TestSpaceWarning(t *testing.T) {
+	for _, c := range []struct {
+		available []uint64
+		warns     bool
+	}{{[]uint64{100}, false}, {[]uint64{99}, true}, {[]uint64{900, 900, 99}, true}, {[]uint64{75, 75, 75, 75}, false}} {
+		nodes := []*pb.NodeInfo{{Live: false}}
+		for _, bytes := range c.available {
+			nodes = append(nodes, &pb.NodeInfo{Live: true, CapacityBytes: 1000, AvailableBytes: bytes})
+		}
+		if got := spaceWarning(nodes, 100); (got != "") != c.warns {
+			t.Errorf("100 bytes on %v: %q", c.available, got)
+		}
 	}
 }
 
