@@ -40,8 +40,8 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 		if earlier = c.recorded(record.Identity); earlier == nil {
 			return Result{}, record.Admit("")
 		}
-		if record.Finished && earlier.meets(c.Goal) { // the backup may have expired since
-			return alreadyDone(earlier, record, o)
+		if record.Finished {
+			return c.repeated(ctx, earlier, record, o)
 		}
 	}
 	plan, id, err := c.plan(ctx, earlier)
@@ -54,8 +54,6 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 		result.FirstRevision, err = firstRevision(history{highest: plan.HighestRevision, created: plan.Created, restored: plan.Time}, time.Now(), o.MinRevision)
 	case !id.Resumed:
 		err = record.Admit(id.String())
-	case record.Finished:
-		return alreadyDone(earlier, record, o)
 	default:
 		result.FirstRevision, err = record.FirstRevision, checkMinRevision(record, o)
 	}
@@ -71,7 +69,18 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	return result, err
 }
 
-func alreadyDone(id *identity, record *bulkload.Record, o EverythingOptions) (Result, error) {
+// repeated handles a restore into a cluster that an earlier one has filled. It succeeds if it has the same goal, as a job has that is
+// started again, or if its goal leads to the same revision.
+func (c *Config) repeated(ctx context.Context, id *identity, record *bulkload.Record, o EverythingOptions) (Result, error) {
+	if !id.meets(c.Goal) || asksForNewest(c.Goal) && !id.newest {
+		_, wanted, err := c.plan(ctx, nil)
+		if err != nil {
+			return Result{}, err
+		}
+		if wanted.Chain != id.Chain || wanted.Revision != id.Revision {
+			return Result{}, record.Admit(wanted.String())
+		}
+	}
 	return Result{Point: id.Point, AlreadyDone: true, FirstRevision: record.FirstRevision, Keys: record.Keys, Bytes: record.Bytes}, checkMinRevision(record, o)
 }
 
@@ -91,6 +100,13 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 		return err
 	}
 	defer reader.Close()
+	if !id.Resumed {
+		if warning, err := c.Target.SpaceWarning(ctx, bytesOf(spans)); err != nil {
+			return err
+		} else if warning != "" {
+			c.Warn(warning)
+		}
+	}
 	result.Leases = len(plan.Leases)
 	source := bulkload.Source{
 		Identity: id.String(), Description: c.describe(id.Point), Command: c.Command, FirstRevision: result.FirstRevision,

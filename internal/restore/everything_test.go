@@ -159,6 +159,15 @@ func TestResumeKeepsTheTime(t *testing.T) {
 			t.Errorf("%s is set", s.Name)
 		}
 	}
+
+	if again := must(Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{})); !again.AlreadyDone {
+		t.Errorf("the newest revision, which is the restored one: %+v", again)
+	}
+	source.put("k", "2")
+	source.awaitBackup()
+	if _, err := Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{}); !errors.Is(err, bulkload.ErrNotNew) {
+		t.Errorf("the newest revision, which is a later one: %v", err)
+	}
 }
 
 func TestRestoreTwice(t *testing.T) {

@@ -23,19 +23,20 @@ type identity struct {
 	cluster string // the repository's
 	Point
 	goalTime time.Time // zero: the goal had none. Users and settings may change between two revisions.
+	newest   bool      // the goal had neither a revision nor a time
 }
 
-const identityFormat = "backup %s %s %d %d %d"
+const identityFormat = "backup %s %s %d %d %d %t"
 
 func (id identity) String() string {
-	return fmt.Sprintf(identityFormat, id.cluster, id.Chain, id.Revision, unixNanos(id.Time), unixNanos(id.goalTime))
+	return fmt.Sprintf(identityFormat, id.cluster, id.Chain, id.Revision, unixNanos(id.Time), unixNanos(id.goalTime), id.newest)
 }
 
 // parseIdentity returns the identity of a restore from a repository, or nil if the text is that of anything else.
 func parseIdentity(text string, cluster string) *identity {
 	id := &identity{Point: Point{Resumed: true}}
 	var pointTime, goalTime int64
-	_, err := fmt.Sscanf(text, identityFormat, &id.cluster, &id.Chain, &id.Revision, &pointTime, &goalTime)
+	_, err := fmt.Sscanf(text, identityFormat, &id.cluster, &id.Chain, &id.Revision, &pointTime, &goalTime, &id.newest)
 	if id.Time, id.goalTime = fromUnixNanos(pointTime), fromUnixNanos(goalTime); err != nil || id.cluster != cluster || id.String() != text {
 		return nil
 	}
@@ -62,6 +63,8 @@ func (id *identity) meets(goal repository.Goal) bool {
 		(goal.Time.IsZero() || goal.Time.Equal(id.goalTime))
 }
 
+func asksForNewest(goal repository.Goal) bool { return goal.Revision == 0 && goal.Time.IsZero() }
+
 // recorded returns the identity in a record's text if it belongs to the configured repository, or nil.
 func (c *Config) recorded(text string) *identity {
 	return parseIdentity(text, c.Repository.ClusterID().String())
@@ -82,7 +85,7 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 		}
 		if !earlier.meets(repository.Goal{Chain: plan.Chain, Revision: plan.Revision}) {
 			point := Point{Chain: plan.Chain, Revision: plan.Revision, Time: plan.Time}
-			return plan, identity{cluster: c.Repository.ClusterID().String(), Point: point, goalTime: c.Goal.Time}, nil
+			return plan, identity{cluster: c.Repository.ClusterID().String(), Point: point, goalTime: c.Goal.Time, newest: asksForNewest(c.Goal)}, nil
 		}
 	}
 	plan, err := earlier.planAgain(ctx, survey)

@@ -10,7 +10,7 @@ import (
 )
 
 // Records in clusters have this text.
-const sampleIdentity = "backup c1 0001-ab 1204 1800000000000000001 0"
+const sampleIdentity = "backup c1 0001-ab 1204 1800000000000000001 0 false"
 
 func TestIdentityKeepsItsText(t *testing.T) {
 	want := identity{cluster: "c1", Point: Point{Chain: "0001-ab", Revision: 1204, Time: time.Unix(1_800_000_000, 1).UTC(), Resumed: true}}
