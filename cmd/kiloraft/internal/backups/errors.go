@@ -49,13 +49,7 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(repository.ErrDamaged) && l.cmd.Name() != "verify":
 		return fmt.Sprintf("`%v` lists all damage", l.reading("backup", "verify"))
 	case is(repository.ErrTempDir):
-		return "give --temp-dir a folder with more space"
-	case is(backup.ErrNotFinalized):
-		return "see `kiloraft upgrade status`; --once works with any version"
-	case is(backup.ErrOtherLocation):
-		return "to move the backup, run `kiloraft backup stop` first; --once makes a second copy"
-	case is(backup.ErrChainMissing):
-		return "mount its disk, or correct --to; if its files are lost, run `kiloraft backup stop` and begin anew"
+		return "give --temp-dir a writable folder with enough space"
 	case is(backup.ErrUsers):
 		return "--skip-users makes a backup without them"
 	case is(bulkload.ErrNotNew):

@@ -65,7 +65,7 @@ func (f *timeFlag) String() string {
 }
 
 func (f *timeFlag) Set(text string) (err error) {
-	if f.Time, err = input.ParseTime(text, time.Now()); err == nil && f.Unix() <= 0 {
+	if f.Time, err = input.ParseTime(text, time.Now().Truncate(time.Millisecond)); err == nil && f.Unix() <= 0 {
 		return cli.Usagef("must be after the start of 1970") // Go's zero time would mean the newest revision
 	}
 	if err != nil && !strings.ContainsAny(text, " :@") { // the shell may have cut it

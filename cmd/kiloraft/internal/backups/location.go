@@ -28,6 +28,7 @@ type locationFlags struct {
 
 // addLocationFlags adds --to or --from, and --key-file. addS3Flags adds the rest, so that they come last in the help.
 func addLocationFlags(cc *cli.Context, cmd *cobra.Command, flag string) *locationFlags {
+	cmd.Flags().SortFlags = false
 	l := &locationFlags{cc: cc, cmd: cmd, flag: flag, s3: location.Options{Getenv: cc.Variable}}
 	cmd.Flags().StringVar(&l.url, flag, "", "`URL` of the backup: a folder, or s3://BUCKET/PREFIX")
 	// It has no variable: KILORAFT_KEY_FILE is the TLS key of `start`.

@@ -60,7 +60,7 @@ With --prefix it writes keys of the past into a live cluster, as ordinary puts. 
 
 The command needs a certificate of the role admin, or the user root. ` + "`kiloraft debug restore` is something else: it reads a node's store after a recovery." + cli.KeyHelp,
 		Example: `  kiloraft restore --from ./backups --time "10m ago" --prefix user/
-  kiloraft restore --from s3://backups/production-1 --key-file backup.key --time 2026-03-01T14:05:00Z`,
+  kiloraft restore --from s3://backups/production-1 --time 2026-03-01T14:05:00Z`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := r.checkFlags(); err != nil {
@@ -74,7 +74,7 @@ The command needs a certificate of the role admin, or the user root. ` + "`kilor
 	addTempDirFlag(cc, r.cmd, &r.tempDir)
 	r.dryRun = cli.AddDryRunFlag(r.cmd)
 	f.Var(&r.revision, "revision", "restore revision `R` (default: the newest)")
-	f.Var(&r.time, "time", "restore the last revision before `T`: a time with a zone, like \"2026-03-01 14:05 UTC\", or \"10m ago\"")
+	f.Var(&r.time, "time", "restore the last revision before `T`: a time with a zone, like 2026-03-01T14:05:00Z, or \"10m ago\"")
 	f.Var(cli.WordFlag(&r.chain), "chain", "restore from chain `C` (default: the newest that has the revision or the time)")
 	cli.GroupFlags(r.cmd, "Which state", "revision", "time", "chain")
 	f.Var(&r.minRevision, "min-revision", "begin at this `REVISION` at least, such as the highest that clients have seen")

@@ -37,7 +37,7 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 	case record.AlreadyDone:
 		return r.PrintLine(record, "this cluster was already restored to %s; nothing was changed", pointText(result.Point))
 	case record.DryRun:
-		return r.PrintLine(record, "would restore %s\nabout %s with %s; %s\nnothing was changed",
+		return r.PrintLine(record, "would restore %s\n%s with %s; %s\nnothing was changed",
 			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), usersText(record))
 	}
 	return r.PrintLine(record, "restored revision %d: %s\n%s; %s\nthe cluster serves, above revision %d; restart the clients, and start a backup to a new location",

@@ -92,7 +92,9 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 		return err
 	})
 	switch {
-	case ctx.Err() != nil && b.config.Once && err != nil:
+	case err != nil && b.config.Once && result.Revision != 0:
+		return fmt.Errorf("revision %d is backed up and restorable, but old backups may remain: %w", result.Revision, err)
+	case err != nil && b.config.Once && ctx.Err() != nil:
 		return fmt.Errorf("%w; this full backup is not complete, and earlier ones are as they were", err)
 	case err != nil && (ctx.Err() == nil || !errors.Is(err, context.Canceled)):
 		return err
@@ -124,7 +126,11 @@ func (b *backupRun) print(r backup.Result, took time.Duration) error {
 	return b.PrintLine(record, "backed up %s to %s\nrestorable at revision %d, of %s", amountText(r.Keys, r.Bytes, took), record.Location, r.Revision, formatTime(r.Time))
 }
 
-// amountText returns "1,204 keys with 3.1 MiB in 2s".
+// amountText returns "1,204 keys with 3.1 MiB in 2.5s".
 func amountText(keys, bytes int64, took time.Duration) string {
-	return fmt.Sprintf("%s with %s in %s", words.Plural(keys, "key"), words.Size(uint64(bytes)), words.Elapsed(took.Seconds()))
+	elapsed := words.Elapsed(took.Seconds())
+	if took < 10*time.Second {
+		elapsed = fmt.Sprintf("%.1fs", took.Seconds())
+	}
+	return fmt.Sprintf("%s with %s in %s", words.Plural(keys, "key"), words.Size(uint64(bytes)), elapsed)
 }

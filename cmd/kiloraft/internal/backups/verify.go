@@ -89,12 +89,16 @@ func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options r
 func writeReport(cc *cli.Context, w io.Writer, r verifyRecord, windows []repository.Window) error {
 	read := fmt.Sprintf("%s with %s", words.Plural(r.Files, "file"), words.Size(uint64(r.Bytes)))
 	if r.OK {
-		fmt.Fprintf(w, "%s: %s\n%s\n", cc.Emphasis(w, true, "no damage"), read, restorableText(windows))
+		fmt.Fprintf(w, "%s; read %s\n%s\n", cc.Emphasis(w, true, "no damage"), read, restorableText(windows))
 	} else {
-		fmt.Fprintf(w, "%s: %s in %s\n", cc.Emphasis(w, false, "damaged"), words.Plural(len(r.Problems)+r.MoreProblems, "problem"), read)
+		fmt.Fprintf(w, "%s; read %s\n", cc.Emphasis(w, false, words.Plural(len(r.Problems)+r.MoreProblems, "problem")), read)
 	}
 	if r.OK && r.Deep {
-		fmt.Fprintf(w, "read the %s of that revision, and compared %s with the one before\n", words.Plural(r.Keys, "key"), words.Plural(r.Compared, "full backup"))
+		compared := "there are no two full backups to compare"
+		if r.Compared > 0 {
+			compared = "compared " + words.Plural(r.Compared, "full backup") + " with the one before"
+		}
+		fmt.Fprintf(w, "read the %s of that revision; %s\n", words.Plural(r.Keys, "key"), compared)
 	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(w, "  %s: %s\n", p.File, p.Problem)
@@ -108,7 +112,7 @@ func writeReport(cc *cli.Context, w io.Writer, r verifyRecord, windows []reposit
 	if r.OK {
 		return nil
 	}
-	_, err := io.WriteString(w, "A restore that needs such a file fails. Put the files back from a copy. If the cluster lives, make a\n"+
-		"new full backup now, with `kiloraft backup run --once`.\n")
+	_, err := io.WriteString(w, "If the cluster lives, back it up to a new location now. Otherwise put damaged files back from a copy,\n"+
+		"or try an earlier revision: `kiloraft restore --dry-run` reads all that it needs.\n")
 	return err
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -59,9 +60,12 @@ func GiveVariables(cmd *cobra.Command, names ...string) {
 	}
 }
 
-// NameVariables adds to an error the variables that have set the flags in it.
+// suggestedCommand matches a command that an error offers.
+var suggestedCommand = regexp.MustCompile("`kiloraft [^`]*`")
+
+// NameVariables adds to an error the variables that have set the flags in it, but for those of a command that it offers.
 func (cc *Context) NameVariables(text string) string {
-	fields := strings.FieldsFunc(text, func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
+	fields := strings.FieldsFunc(suggestedCommand.ReplaceAllString(text, ""), func(r rune) bool { return r != '-' && !unicode.IsLetter(r) })
 	for _, flag := range cc.flagsFromEnv {
 		if slices.Contains(fields, "--"+flag) {
 			text += fmt.Sprintf(" (--%s comes from %s)", flag, EnvName(flag))

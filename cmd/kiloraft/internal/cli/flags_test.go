@@ -51,3 +51,11 @@ func TestBytesFlag(t *testing.T) {
 		}
 	}
 }
+
+func TestNameVariablesLeavesOfferedCommandsAlone(t *testing.T) {
+	cc := &Context{flagsFromEnv: []string{"endpoints", "timeout"}}
+	const text = "timed out (--timeout); run `kiloraft restore --endpoints a:1`"
+	if got, want := cc.NameVariables(text), text+" (--timeout comes from KILORAFT_TIMEOUT)"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}

@@ -118,13 +118,14 @@ func refuseUnknownCommand(cmd *cobra.Command, args []string) error {
 var commandSynonyms = map[string][]string{
 	"delete": deleting, "remove": deleting, "rm": deleting, "set": {"put"}, "write": {"put"}, "read": {"get"},
 	"ls": {"list", "scan"}, "list": {"scan"}, "range": {"scan"}, "describe": {"show"}, "info": {"show"}, "get": {"show"}, "show": {"get"},
-	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start"}, "benchmark": {"bench"},
+	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start", "run"}, "benchmark": {"bench"},
+	"start": {"run"}, "save": {"run"}, "snapshot": {"backup"},
 }
 
 var deleting = []string{"del", "delete", "decommission"}
 
 // similarCommands returns the commands below cmd that a user may have meant: those with this name in a
-// group, those with a synonym of it, or those with nearly this name.
+// group, those with a synonym of it, or those with nearly this name. A command of the root with this name counts too.
 func similarCommands(cmd *cobra.Command, name string) []string {
 	candidates := [][]string{{name}, commandSynonyms[name]}
 	if slices.Contains(commandSynonyms[name], name) { // it is no likelier than its synonyms
@@ -145,6 +146,9 @@ func similarCommands(cmd *cobra.Command, name string) []string {
 		if len(names) > 0 {
 			return names
 		}
+	}
+	if other, _, _ := cmd.Root().Find([]string{name}); other != nil && other.HasParent() {
+		return []string{other.CommandPath()}
 	}
 	cmd.SuggestionsMinimumDistance = 2
 	return cmd.SuggestionsFor(name)

@@ -1,0 +1,74 @@
+package backups
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
+	"github.com/kiloraft/kiloraft/internal/clustertest"
+)
+
+// runOn runs a command line against a cluster of real nodes.
+func runOn(t *testing.T, cluster *clustertest.Cluster, line string) clitest.Result {
+	t.Helper()
+	return clitest.Command{
+		Env: map[string]string{"KILORAFT_ENDPOINTS": strings.Join(cluster.Endpoints, ","), "KILORAFT_TIMEOUT": "1m"},
+		Commands: func(cc *cli.Context) []*cobra.Command {
+			cc.OpenClient = connection.OpenClient
+			return Commands(cc)
+		},
+	}.Run(t, strings.Fields(line)...)
+}
+
+func TestResults(t *testing.T) {
+	live, fresh, dir := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{}), t.TempDir()
+	c := live.Client()
+	put := func(key, value string) {
+		if _, err := c.Put(t.Context(), []byte(key), []byte(value)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("a/1", "x")
+	put("a/2", "x")
+	runOn(t, live, "backup run --once -o json --to "+dir).HasJSON(t, `{"revision": 3, "keys": 2, "bytes": 8}`)
+	runOn(t, live, "backup list -o json --from "+dir).HasJSON(t, `{"windows": [{"first_revision": 3, "last_revision": 3}], "full_backups": [{"keys": 2, "complete": true}]}`)
+	runOn(t, live, "backup verify --deep -o json --from "+dir).HasJSON(t, `{"ok": true, "problems": [], "keys": 2}`)
+	runOn(t, live, "backup stop -o json").IsJSON(t, cli.ExitDone, `{"stopped":false}`)
+
+	restore := "restore --from " + dir
+	put("a/2", "y")
+	runOn(t, live, restore).Fails(t, cli.ExitFailed, "not empty", "--prefix restores keys")
+	runOn(t, live, restore+" --prefix b/").Succeeds(t, `no key has the prefix "b/" at revision 3`)
+	runOn(t, live, restore+" --prefix a/").Succeeds(t, "restored 0 of 2 keys", "--overwrite replaces it")
+	runOn(t, live, restore+" --prefix a/ --overwrite --dry-run").Succeeds(t, "would restore 1 of 2 keys", "nothing was changed")
+	runOn(t, live, restore+" --prefix a/ --overwrite -o json").HasJSON(t, `{"revision": 3, "replaced": 1, "unchanged": 1, "dry_run": false}`)
+	runOn(t, live, restore+" --prefix a/ --as b/ -o json").HasJSON(t, `{"written": 2}`)
+	runOn(t, live, "restore --cancel -o json").IsJSON(t, cli.ExitDone, `{"cancelled":[]}`)
+
+	ranges, _ := filepath.Glob(filepath.Join(dir, "*/full/*/range-*"))
+	content, err := os.ReadFile(ranges[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	flip := func() {
+		content[len(content)/2] ^= 1
+		if err := os.WriteFile(ranges[0], content, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	flip()
+	if r := runOn(t, live, "backup verify --from "+dir); r.Code != cli.ExitFailed || !strings.Contains(r.Stdout, filepath.Base(ranges[0])) {
+		t.Errorf("a flipped bit: %+v", r)
+	}
+	again := restore + " --endpoints " + fresh.Endpoints[0]
+	runOn(t, fresh, restore).Fails(t, cli.ExitFailed, "backup verify", "serves nothing", "run `kiloraft "+again+"`\n")
+	runOn(t, fresh, "restore --cancel").Fails(t, cli.ExitFailed, "half filled", again)
+	flip()
+	runOn(t, live, again+" -o json").HasJSON(t, `{"revision": 3, "keys": 2, "resumed": true}`)
+}
