@@ -15,12 +15,14 @@ import (
 
 const deployDir = "../../docs/deploy/"
 
-// statefulSet has the fields of the manifest that tests check.
-type statefulSet struct {
+// podOwner has the fields of a StatefulSet, a Deployment or a Job that tests check.
+type podOwner struct {
 	Kind string
 	Spec struct {
+		Replicas int
 		Template struct {
-			Spec struct {
+			Metadata struct{ Labels struct{ App string } }
+			Spec     struct {
 				SecurityContext struct {
 					RunAsUser           int    `yaml:"runAsUser"`
 					FSGroup             int    `yaml:"fsGroup"`
@@ -49,16 +51,18 @@ type volumeMount struct {
 	MountPath string `yaml:"mountPath"`
 }
 
-func readStatefulSet(t *testing.T) statefulSet {
+func readStatefulSet(t *testing.T) podOwner { return readPodOwner(t, "kubernetes.yaml", "StatefulSet") }
+
+func readPodOwner(t *testing.T, file, kind string) podOwner {
 	t.Helper()
-	documents := yaml.NewDecoder(strings.NewReader(readFile(t, deployDir+"kubernetes.yaml")))
+	documents := yaml.NewDecoder(strings.NewReader(readFile(t, deployDir+file)))
 	for {
-		var s statefulSet
-		if err := documents.Decode(&s); err != nil {
-			t.Fatalf("the manifest has no StatefulSet: %v", err)
+		var w podOwner
+		if err := documents.Decode(&w); err != nil {
+			t.Fatalf("%s has no %s: %v", file, kind, err)
 		}
-		if s.Kind == "StatefulSet" {
-			return s
+		if w.Kind == kind {
+			return w
 		}
 	}
 }
@@ -123,10 +127,10 @@ func TestImageHasFoldersToWriteTo(t *testing.T) {
 	}
 }
 
-// readUnit returns the settings of the unit, by names like Service.User.
-func readUnit(t *testing.T) map[string]string {
+// readUnit returns the settings of a unit, by names like Service.User.
+func readUnit(t *testing.T, file string) map[string]string {
 	settings, section := map[string]string{}, ""
-	for line := range strings.Lines(strings.ReplaceAll(readFile(t, deployDir+"kiloraft.service"), "\\\n", "")) {
+	for line := range strings.Lines(strings.ReplaceAll(readFile(t, deployDir+file), "\\\n", "")) {
 		if name, value, found := strings.Cut(strings.TrimSpace(line), "="); found && name[0] != '#' {
 			settings[section+"."+name] = value
 		} else if line[0] == '[' {
@@ -136,23 +140,29 @@ func readUnit(t *testing.T) map[string]string {
 	return settings
 }
 
+// readVariables returns the variables of an environment file.
+func readVariables(t *testing.T, file string) map[string]string {
+	variables := map[string]string{}
+	for line := range strings.Lines(readFile(t, deployDir+file)) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		variables[name] = value
+	}
+	return variables
+}
+
 func TestUnitAlwaysRestarts(t *testing.T) {
-	if unit := readUnit(t); unit["Unit.StartLimitIntervalSec"] != "0" || unit["Service.Restart"] != "always" {
+	if unit := readUnit(t, "kiloraft.service"); unit["Unit.StartLimitIntervalSec"] != "0" || unit["Service.Restart"] != "always" {
 		t.Errorf("systemd gives up on a node that ends repeatedly: %v", unit)
 	}
 }
 
 // Nodes found a cluster only if each one's --advertise is literally in --join. A machine's host name seldom is.
 func TestUnitAdvertisesAnAddressOfJoin(t *testing.T) {
-	unit := readUnit(t)
+	unit := readUnit(t, "kiloraft.service")
 	if start := unit["Service.ExecStart"]; strings.Contains(start, "%") || strings.Contains(start, "--advertise") || unit["Service.EnvironmentFile"] != "/etc/default/kiloraft" {
 		t.Fatalf("the address does not come from the machine's own file: %v", unit)
 	}
-	variables := map[string]string{}
-	for line := range strings.Lines(readFile(t, deployDir+"kiloraft.env")) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		variables[name] = value
-	}
+	variables := readVariables(t, "kiloraft.env")
 	if join := strings.Split(variables["KILORAFT_JOIN"], ","); len(join) < 3 || !slices.Contains(join, variables["KILORAFT_ADVERTISE"]) {
 		t.Errorf("these nodes found no cluster: %v", variables)
 	}
@@ -163,12 +173,14 @@ func TestSystemdAcceptsTheUnit(t *testing.T) {
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed") //lacking: systemd
 	}
-	path := filepath.Join(t.TempDir(), "kiloraft.service")
-	if err := os.WriteFile(path, []byte(strings.ReplaceAll(readFile(t, deployDir+"kiloraft.service"), "/usr/local/bin/kiloraft", binaryPath)), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	// It also reports on the machine's own units, and its exit code is 0 after most findings.
-	if out, _ := exec.Command("systemd-analyze", "verify", path).CombinedOutput(); strings.Contains(string(out), "kiloraft.service:") {
-		t.Errorf("%s", out)
+	for _, unit := range []string{"kiloraft.service", "kiloraft-backup.service"} {
+		path := filepath.Join(t.TempDir(), unit)
+		if err := os.WriteFile(path, []byte(strings.ReplaceAll(readFile(t, deployDir+unit), "/usr/local/bin/kiloraft", binaryPath)), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		// It also reports on the machine's own units, and its exit code is 0 after most findings.
+		if out, _ := exec.Command("systemd-analyze", "verify", path).CombinedOutput(); strings.Contains(string(out), unit+":") {
+			t.Errorf("%s", out)
+		}
 	}
 }
