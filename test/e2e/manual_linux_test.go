@@ -23,8 +23,9 @@ import (
 // folder, with `start` and the demo in terminals of their own. Every command must succeed, and print what its comment says.
 // A block whose first line begins with "# Needs" is left out, unless it names just a program that is installed.
 //
-// Three things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
-// Benchmarks are small and take a second. `make` and `go` only say what they would do.
+// Four things differ. Each page's nodes listen on loopback addresses of their own, so that nothing else is in the way.
+// Benchmarks are small and take a second. `make` and `go` only say what they would do. While a backup runs, `sleep` takes
+// as long as the backup needs.
 func TestManual(t *testing.T) {
 	total := 0
 	for i, p := range readPages(t) {
@@ -75,10 +76,11 @@ type reader struct {
 	results *bufio.Scanner // exit codes of the shell's commands
 	typed   int
 
-	terminals []*exec.Cmd       // that run nodes or the demo
+	terminals []*exec.Cmd       // that run nodes, a backup or the demo
 	demo      string            // endpoints that the demo has printed; empty: it does not run
 	nodes     int               // nodes in terminals
 	cluster   string            // flags that lead to their cluster; empty: not created yet
+	backup    string            // location of the backup that runs in a terminal; empty: none
 	revisions map[string]string // those that were printed, by those in the text
 }
 
@@ -184,6 +186,13 @@ func (r *reader) typeLine(text string) {
 		r.startTerminal(line)
 		r.nodes++
 		r.awaitNodes()
+	case strings.HasPrefix(line, "kiloraft backup run --to ") && strings.HasSuffix(line, "&"):
+		r.startTerminal(line)
+		r.backup = strings.Fields(line)[4]
+	case strings.HasPrefix(line, "sleep ") && r.backup != "":
+		r.awaitBackup()
+	case line == "kill -9 $(jobs -p); wait":
+		r.killTerminals()
 	case strings.HasPrefix(line, "kiloraft bench kubernetes "):
 		r.check(text, comment, r.run(line+" --duration 1s --nodes 100"))
 	case strings.HasPrefix(line, "kiloraft bench "):
@@ -250,6 +259,15 @@ func (r *reader) closeTerminals() {
 	}
 }
 
+// killTerminals kills what runs in all terminals.
+func (r *reader) killTerminals() {
+	for _, cmd := range r.terminals {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
+	r.terminals, r.nodes, r.cluster, r.backup = nil, 0, "", ""
+}
+
 func (r *reader) startDemo() {
 	r.t.Helper()
 	log := r.startTerminal("kiloraft demo")
@@ -284,6 +302,18 @@ func (r *reader) awaitNodes() {
 		}
 		return o.Code == 0 && json.Unmarshal([]byte(o.Stdout), &s) == nil && s.Live == r.nodes && s.UnderReplicated == 0
 	})
+}
+
+// awaitBackup waits until the newest revision is restorable, also at the time that `date` prints, which has no fraction.
+func (r *reader) awaitBackup() {
+	r.t.Helper()
+	var status struct{ Revision uint64 }
+	decodeJSON(r.t, r.run("kiloraft status -o json "+r.cluster).Stdout, &status)
+	var list backupListJSON
+	r.await("the backup", filepath.Join(r.dir, "stderr"), func() bool {
+		return r.run("kiloraft backup list -o json --from "+r.backup).Decode(&list) == nil && list.newest().LastRevision >= status.Revision
+	})
+	time.Sleep(time.Until(list.newest().LastTime.Truncate(time.Second).Add(time.Second)))
 }
 
 // await waits until ready reports true. log is for the error.
