@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -155,7 +156,7 @@ func (o *owner) run(shutdown context.Context) error {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(shutdown))
 	defer context.AfterFunc(shutdown, func() {
 		if sleep(ctx, o.Tuning.Grace) == nil {
-			cancel(context.DeadlineExceeded)
+			cancel(errors.New(cmp.Or(o.describe().Trouble, "the cluster or the location has not answered in time")))
 		}
 	})()
 	fresh := make(chan struct{})

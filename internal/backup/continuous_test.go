@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clustertest"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // The cluster is empty at first, and its leaders change.
@@ -246,4 +247,19 @@ func TestBackupWaitsForARestore(t *testing.T) {
 	h.awaitRestorable()
 	want := h.read(h.write(10))
 	h.expect(h.awaitRestorable().Chain, want)
+}
+
+// A restore writes keys without events.
+func TestRestoreBreaksTheChainOfAnEmptyCluster(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	h.start()
+	old, before := h.awaitRestorable(), h.read(0)
+	restore := must(h.admin.BeginRestore(h.ctx, &pb.BeginRestoreRequest{Identity: "test", Description: "one key", Revision: 1000})).Restore
+	done := make(chan error, 1)
+	h.client.Router().Restore(shard.RestoreID(restore.Id), shard.RestoreRows{}.Append(key(0), []byte("v"), 5, shard.KeyMeta{CreateRevision: 5, Version: 1}),
+		time.Minute, func(err error) { done <- err })
+	h.check(<-done)
+	must(h.admin.EndRestore(h.ctx, &pb.EndRestoreRequest{Id: restore.Id}))
+	h.expectNewChain(old, before, "has discarded events")
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,6 +28,8 @@ const (
 	pageBytesMax   = 1 << 20
 	pageBytesMin   = 4 << 10
 	pagesPerSecond = 16
+
+	logInterval = 15 * time.Second
 )
 
 // fullCopy copies all keys into range files.
@@ -88,23 +91,43 @@ func (f *fullCopy) run(ctx context.Context) error {
 		})
 	}
 	copied := make(chan struct{})
-	group.Go(func() error { return f.keepCheckpoints(ctx, copied) })
+	group.Go(func() error { return f.accompany(ctx, copied) })
 	copying.Wait()
 	close(copied)
 	return group.Wait()
 }
 
-func (f *fullCopy) keepCheckpoints(ctx context.Context, copied <-chan struct{}) error {
+// accompany writes partial manifests and logs the progress, until copied is closed.
+func (f *fullCopy) accompany(ctx context.Context, copied <-chan struct{}) error {
+	checkpoints, logs := time.Tick(f.chain.Tuning.ListInterval), time.Tick(logInterval)
+	began, earlier := time.Now(), f.currentProgress()
 	for {
 		select {
 		case <-copied:
 			return nil
-		case <-time.After(f.chain.Tuning.ListInterval):
+		case <-logs:
+			f.logProgress(earlier.Bytes, time.Since(began))
+		case <-checkpoints:
 			if err := f.checkpoint(ctx); err != nil {
 				return err
 			}
 		}
 	}
+}
+
+// logProgress logs the rate since the copy had earlierBytes. The caller of a single backup shows the progress itself.
+func (f *fullCopy) logProgress(earlierBytes int64, elapsed time.Duration) {
+	p := f.currentProgress()
+	if perSecond := float64(p.Bytes-earlierBytes) / elapsed.Seconds(); perSecond > 0 && !f.chain.Once {
+		f.chain.Log.Info("the full backup goes on", "done", words.Size(uint64(p.Bytes)), "total", words.Size(uint64(p.TotalBytes)),
+			"rate", words.Size(uint64(perSecond))+"/s", "left", words.Elapsed(float64(p.TotalBytes-p.Bytes)/perSecond))
+	}
+}
+
+func (f *fullCopy) currentProgress() Progress {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.progress
 }
 
 func (f *fullCopy) checkpoint(ctx context.Context) error {

@@ -42,13 +42,14 @@ type eventLog struct {
 	rows, spare *repository.Builder
 	after       client.Revision // of the file that is being filled
 	handedOver  time.Time       // its predecessor
+	answered    time.Time       // when the watch last did
 
 	closed       atomic.Uint64             // all events up to this revision were collected
 	writingSince atomic.Pointer[time.Time] // nil: write waits
 }
 
 func (c *chain) newEventLog() *eventLog {
-	l := &eventLog{chain: c, batches: make(chan eventBatch), after: c.mu.position, handedOver: time.Now(),
+	l := &eventLog{chain: c, batches: make(chan eventBatch), after: c.mu.position, handedOver: time.Now(), answered: time.Now(),
 		rows: new(repository.Builder), spare: new(repository.Builder)}
 	l.closed.Store(uint64(l.after))
 	return l
@@ -114,7 +115,6 @@ func (l *eventLog) openWatch() (watch, error) {
 
 // next waits for the watch, and requests progress up to each new timestamp meanwhile. After an error the watch has ended.
 func (l *eventLog) next(ctx context.Context, w watch) (a watchAnswer) {
-	began := time.Now()
 	w.Next(func(events []shard.Event, closed client.Revision, err error) {
 		w.answers <- watchAnswer{events, closed, err}
 	})
@@ -133,12 +133,14 @@ func (l *eventLog) next(ctx context.Context, w watch) (a watchAnswer) {
 		l.closed.Store(uint64(l.timestamps.reached(0)))
 	case errors.Is(a.err, client.ErrCompacted):
 		a.err = l.broken("the cluster has discarded events above revision %d before they were backed up", l.closedUpTo())
-	case a.err == nil && time.Since(began) > stallIntervals*l.Tuning.Interval:
+	case a.err == nil && time.Since(l.answered) > stallIntervals*l.Tuning.Interval:
 		// A shard that had no majority may be back by a recovery. What follows must not enter this chain.
 		a.err = l.poll(ctx, &l.state.shards)
 	}
 	if a.err != nil {
 		w.Cancel(a.err)
+	} else {
+		l.answered = time.Now()
 	}
 	return a
 }

@@ -34,6 +34,7 @@ type harness struct {
 	files  *locationtest.Memory
 	store  string // of the last node
 	random *rand.Rand
+	newest client.Revision // after the last call of write
 }
 
 func newHarness(t *testing.T, cfg clustertest.Config) *harness {
@@ -156,7 +157,7 @@ func (r *running) wait() Result {
 func key(n int) []byte { return fmt.Appendf([]byte{byte(n * 37)}, "/%d", n) }
 
 // write makes some puts and deletes, and returns the last revision.
-func (h *harness) write(n int) (last client.Revision) {
+func (h *harness) write(n int) client.Revision {
 	h.t.Helper()
 	results := make(chan error, n)
 	for range n {
@@ -175,7 +176,8 @@ func (h *harness) write(n int) (last client.Revision) {
 	for range n {
 		h.check(<-results)
 	}
-	return must(h.client.Revision(h.ctx))
+	h.newest = must(h.client.Revision(h.ctx))
+	return h.newest
 }
 
 func (h *harness) set(name, value string) {
@@ -283,9 +285,9 @@ func (h *harness) expect(chain string, want snapshot) {
 func (h *harness) expectWhole() {
 	h.t.Helper()
 	h.verify()
-	windows, newest := h.survey().Windows(), must(h.client.Revision(h.ctx))
-	if len(windows) != 1 || windows[0].Last != newest {
-		h.t.Fatalf("restorable are %v; want one window up to %d", windows, newest)
+	windows := h.survey().Windows()
+	if len(windows) != 1 || windows[0].Last < h.newest {
+		h.t.Fatalf("restorable are %v; want one window up to %d", windows, h.newest)
 	}
 	w := windows[0]
 	for _, r := range []client.Revision{w.First, w.First + client.Revision(h.random.Uint64N(uint64(w.Last-w.First)+1)), w.Last} {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
@@ -39,12 +40,22 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	switch {
 	case err != nil && ctx.Err() != nil && !cfg.Once:
 		return Result{}, nil
+	case errors.Is(err, client.ErrDenied):
+		return Result{}, withoutTask(err)
 	case err != nil:
 		return Result{}, err
 	case cfg.Once:
 		return p.runOnce(ctx, repository.ChainID(record.backup.GetChain()))
 	}
 	return p.runContinuously(ctx, record)
+}
+
+// withoutTask returns a denial by itself. Which question came first does not matter to somebody who lacks the rights for all.
+func withoutTask(err error) error {
+	if denied, ok := errors.AsType[*client.DeniedError](err); ok {
+		return denied
+	}
+	return err
 }
 
 // start checks all that can be known beforehand, and opens the repository. It returns the cluster's record.

@@ -73,12 +73,14 @@ func TestTwoWriters(t *testing.T) {
 	first.files.Intercept(func(context.Context, locationtest.Operation) error { freeze(); return wait() })
 	h.write(50)
 	<-hangs
+	thaw := sync.OnceFunc(frozen.Unlock)
+	defer thaw()
 	second := h.start(impatient, func(cfg *Config) { cfg.Owner = "second" })
 	h.write(50)
 	if b := h.awaitRestorable(); !strings.HasPrefix(b.Owner, "second") {
 		t.Errorf("the owner is %q", b.Owner)
 	}
-	frozen.Unlock()
+	thaw()
 	h.write(50)
 	h.awaitRestorable()
 
