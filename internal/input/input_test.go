@@ -134,7 +134,7 @@ func TestEncodings(t *testing.T) {
 
 // FuzzValues checks that the canonical form of a value is read as that value, and that CR and blanks change nothing.
 func FuzzValues(f *testing.F) {
-	for _, text := range []string{"", "1", "1.5GiB", "512m", "1e30", "0x1p20", "1K", "1d12h", "2m 10s", "-5s", "106751d23h", "yes", `"'1'"`} {
+	for _, text := range []string{"", "1", "1.5GiB", "512m", "1e30", "0x1p20", "1K", "50MiB/s", "1d12h", "2m 10s", "-5s", "106751d23h", "yes", `"'1'"`} {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -144,6 +144,11 @@ func FuzzValues(f *testing.F) {
 		if n, err := ParseSize(text); err == nil {
 			if again, err := ParseSize(FormatSize(n)); err != nil || n < 0 || again != n {
 				t.Fatalf("%q is %d, and %q is %d, %v", text, n, FormatSize(n), again, err)
+			}
+		}
+		if n, err := ParseRate(text); err == nil {
+			if again, err := ParseRate(FormatSize(n) + "/s"); err != nil || n < 0 || again != n {
+				t.Fatalf("%q is %d a second, and then %d, %v", text, n, again, err)
 			}
 		}
 		if d, err := ParseDuration(text); err == nil {

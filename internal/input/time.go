@@ -57,7 +57,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if m := timeParts.FindStringSubmatch(strings.ToUpper(text)); m != nil {
 		local, zone := m[1]+m[2]+m[4], m[3]
 		if layout, ok := findLayout(local); ok {
-			return parseInZone(layout, local, zone, now.Location())
+			return instantIn(layout, local, zone, now.Location())
 		}
 	}
 	return time.Time{}, errTime
@@ -84,8 +84,8 @@ func findLayout(local string) (string, bool) {
 	return "", false
 }
 
-// parseInZone reads local, which has the layout, in the zone that was typed after it.
-func parseInZone(layout, local, zone string, here *time.Location) (time.Time, error) {
+// instantIn returns what local, which has the layout, means in the zone that was typed after it.
+func instantIn(layout, local, zone string, here *time.Location) (time.Time, error) {
 	in := func(l *time.Location) time.Time {
 		t, _ := time.ParseInLocation(layout, local, l) // findLayout has parsed it
 		return t

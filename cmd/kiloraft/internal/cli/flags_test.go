@@ -33,6 +33,11 @@ func FuzzFlags(f *testing.F) {
 				t.Fatalf("ID %q is %d, and then %d, %v", text, id, again, err)
 			}
 		}
+		if r, err := ParseRevision(text); err == nil {
+			if again, err := ParseRevision(output.Decimal(uint64(r))); err != nil || r == 0 || again != r {
+				t.Fatalf("revision %q is %d, and then %d, %v", text, r, again, err)
+			}
+		}
 		if key, err := ParseKey(text); err == nil {
 			if again, err := ParseKey(shard.FormatUserKey(key)); err != nil || string(again) != string(key) {
 				t.Fatalf("key %q is %q, and then %q, %v", text, key, again, err)
