@@ -84,3 +84,16 @@ func TestRestoreEndsWhileTheRecordsAreRead(t *testing.T) {
 		t.Error(a.err)
 	}
 }
+
+func FuzzDecodeGrants(f *testing.F) {
+	seed, _ := Grant{ID: 5, TTL: time.Hour, Owner: "ann"}.Import()
+	f.Add(seed.Key, seed.Value)
+	f.Fuzz(func(t *testing.T, key, value []byte) {
+		res := shard.Result{Rows: []shard.Row{{Key: key, Value: value}}}
+		page, _, pageErr := decodePage(res)
+		grants, _, err := DecodeGrants(res)
+		if (err == nil) != (pageErr == nil) || len(grants) > len(page) || len(grants) == 1 && (page[0].ending || grants[0].ID == clockID) {
+			t.Errorf("%+v, %v from %+v, %v", grants, err, page, pageErr)
+		}
+	})
+}

@@ -14,7 +14,9 @@ func backupHoldConfig(t *testing.T, seed uint64) Config {
 	cfg := config(t, seed)
 	cfg.Nodes, cfg.UserShards, cfg.Bootstrap, cfg.GC = 3, 2, new(false), &GCConfig{Retention: time.Second, VersionsPerSecond: 50_000}
 	cfg.Workload = &WorkloadConfig{Clients: 1, Concurrent: 1, Keys: 6, ValueBytes: 40, Think: 100 * time.Millisecond, RawClientInterval: time.Second}
-	cfg.Scenario = Scripted(func(script *Script) { backupStaysAway(upgrade{script, script.run.cluster, &script.run.checker.versions}) })
+	cfg.Scenario = Scripted(func(script *Script) {
+		backupStaysAway(upgrade{script, script.run.cluster, &script.run.checker.versions})
+	})
 	return cfg
 }
 
