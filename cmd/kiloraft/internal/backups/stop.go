@@ -2,9 +2,12 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -31,6 +34,9 @@ No file is deleted, and all that was restorable stays so. To pause a backup, sto
 		Args: cli.NoArguments,
 		RunE: cc.RunOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			r, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.StopBackup, &kiloraftpb.StopBackupRequest{})
+			if status.Code(err) == codes.Unimplemented {
+				return errors.New("the node runs a release without continuous backups; see `kiloraft upgrade status`")
+			}
 			if err != nil {
 				return err
 			}
