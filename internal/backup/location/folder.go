@@ -29,11 +29,15 @@ const (
 	// putAttemptsMax bounds how often Put loses its temporary file or its empty folder to the cleanup
 	// of another process.
 	putAttemptsMax = 8
+	// listedNamesMax bounds the names that a listing keeps of one pass over a folder. It holds up to twice as many, in about 50 MiB.
+	listedNamesMax = 1 << 18
+	readDirEntries = 1024
 )
 
 // A folder is a Location in the file system.
 type folder struct {
-	root string // absolute
+	root     string // absolute
+	namesMax int    // listedNamesMax, except in tests
 
 	// tree is held while folders are created and while empty ones are removed. So a Put never relies
 	// on a folder that another has not yet synced.
@@ -47,7 +51,7 @@ type folder struct {
 }
 
 func openFolder(root string) (Location, error) {
-	f := &folder{root: root}
+	f := &folder{root: root, namesMax: listedNamesMax}
 	info, err := os.Stat(root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -242,54 +246,91 @@ func (f *folder) List(ctx context.Context, prefix string) iter.Seq2[File, error]
 var errStopped = errors.New("stopped")
 
 // walk yields the files below dir, which is empty or ends with a slash.
+//
+// A month of events is millions of files in one folder. So it is read in several passes, each for the next names in order.
 func (f *folder) walk(ctx context.Context, dir, prefix string, yield func(File) bool) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	files, err := f.entries(dir, prefix)
-	if err != nil {
-		return err
-	}
-	for _, file := range files {
-		if strings.HasSuffix(file.Name, "/") {
-			if err := f.walk(ctx, file.Name, prefix, yield); err != nil {
+	for last := ""; ; {
+		names, err := f.namesAfter(ctx, dir, prefix, last)
+		if err != nil {
+			return err
+		}
+		for _, name := range names {
+			if err := f.visit(ctx, dir+name, prefix, yield); err != nil {
 				return err
 			}
-		} else if !yield(file) {
-			return errStopped
 		}
+		if len(names) < f.namesMax {
+			return nil
+		}
+		last = names[len(names)-1]
 	}
-	return nil
 }
 
-// entries returns the files of dir that match prefix, and the folders that may hold some. The name of
-// a folder ends with a slash, which sorts it where its files belong.
-func (f *folder) entries(dir, prefix string) ([]File, error) {
-	entries, err := os.ReadDir(f.path(dir))
-	if err != nil && !isAbsent(err) {
+// visit yields a file, or those of a folder.
+func (f *folder) visit(ctx context.Context, name, prefix string, yield func(File) bool) error {
+	if strings.HasSuffix(name, "/") {
+		return f.walk(ctx, name, prefix, yield)
+	}
+	switch info, err := os.Stat(f.path(name)); { // follows a link, as Get does
+	case isAbsent(err):
+	case err != nil:
+		return err
+	case info.Mode().IsRegular() && !yield(File{Name: name, Size: info.Size()}):
+		return errStopped
+	}
+	return ctx.Err()
+}
+
+// namesAfter returns the first namesMax names in dir that follow last: of files that match prefix, and of folders that may hold some.
+func (f *folder) namesAfter(ctx context.Context, dir, prefix, last string) (names []string, err error) {
+	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	var files []File
-	for _, entry := range entries {
-		name := dir + entry.Name()
-		matches := strings.HasPrefix(name, prefix)
-		// Only root may read the lost+found of a disk that is mounted here.
-		if isHidden(name) || name == "lost+found" || !matches && !strings.HasPrefix(prefix, name+"/") {
-			continue
+	file, err := os.OpenFile(f.path(dir), os.O_RDONLY|syscall.O_DIRECTORY, 0)
+	if isAbsent(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	keepFirst := func() []string {
+		slices.Sort(names)
+		return names[:min(len(names), f.namesMax)]
+	}
+	for {
+		entries, err := file.ReadDir(readDirEntries)
+		for _, entry := range entries {
+			if name, wanted := f.sortName(dir, prefix, entry); wanted && name > last {
+				names = append(names, name)
+			}
 		}
-		info, err := os.Stat(f.path(name)) // follows a link, as Get does
 		switch {
-		case isAbsent(err):
+		case err == io.EOF || isAbsent(err):
+			return keepFirst(), nil
 		case err != nil:
 			return nil, err
-		case info.IsDir():
-			files = append(files, File{Name: name + "/"})
-		case info.Mode().IsRegular() && matches:
-			files = append(files, File{Name: name, Size: info.Size()})
+		case len(names) >= 2*f.namesMax:
+			names = keepFirst()
 		}
 	}
-	slices.SortFunc(files, func(a, b File) int { return strings.Compare(a.Name, b.Name) })
-	return files, nil
+}
+
+// sortName returns the name of an entry of dir, and whether a listing of prefix wants it. The name of a folder ends with a
+// slash, which sorts it where its files belong.
+func (f *folder) sortName(dir, prefix string, entry fs.DirEntry) (name string, wanted bool) {
+	full, isFolder := dir+entry.Name(), entry.IsDir()
+	if isHidden(full) || full == "lost+found" { // only root may read the lost+found of a disk that is mounted here
+		return "", false
+	}
+	if entry.Type() == fs.ModeSymlink {
+		info, err := os.Stat(f.path(full)) // visit reports the error
+		isFolder = err == nil && info.IsDir()
+	}
+	if isFolder {
+		return entry.Name() + "/", strings.HasPrefix(full, prefix) || strings.HasPrefix(prefix, full+"/")
+	}
+	return entry.Name(), strings.HasPrefix(full, prefix)
 }
 
 func (f *folder) Delete(ctx context.Context, name string) error {

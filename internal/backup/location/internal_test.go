@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -21,6 +22,28 @@ func TestFileErrorsNameTheCause(t *testing.T) {
 		err := explainFileError(&fs.PathError{Op: "write", Path: temporaryPrefix + "1", Err: errno})
 		if text := err.Error(); !strings.Contains(text, phrase) || strings.Contains(text, temporaryPrefix) || !errors.Is(err, errno) {
 			t.Errorf("%v: %v", errno, err)
+		}
+	}
+}
+
+func TestLargeFolderIsListedInPasses(t *testing.T) {
+	f := &folder{root: t.TempDir()}
+	want := []string{"a-1", "a/1", "a/2", "a/3", "a/4", "a0", "b", "c", "d/e/1", "e", "f"}
+	for _, name := range want {
+		if err := errors.Join(os.MkdirAll(filepath.Dir(f.path(name)), 0o700), os.WriteFile(f.path(name), nil, 0o600)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for f.namesMax = 1; f.namesMax <= 4; f.namesMax++ {
+		var got []string
+		for file, err := range f.List(t.Context(), "") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got = append(got, file.Name)
+		}
+		if held, _ := f.namesAfter(t.Context(), "", "", ""); !slices.Equal(got, want) || len(held) > f.namesMax {
+			t.Errorf("with %d names a pass: %q; the first pass has %q", f.namesMax, got, held)
 		}
 	}
 }
