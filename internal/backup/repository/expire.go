@@ -19,8 +19,10 @@ const (
 
 // ExpireOptions say what Expire keeps.
 type ExpireOptions struct {
-	Chain ChainID       // the one that has just got a full backup
-	Spare ChainID       // another one that is still written and stays whole, or ""
+	Chain ChainID // the one that has just got a full backup
+	// Spare is the chain of a continuous backup, if Chain is that of a single one. It stays whole. So do the earlier chains of
+	// continuous backups, because their process may have a longer Keep.
+	Spare ChainID
 	Keep  time.Duration // every moment of this long before Now stays restorable
 	Now   time.Time
 }
@@ -49,6 +51,9 @@ func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, erro
 	horizon, copyHorizon := instantOf(o.Now.Add(-o.Keep)), instantOf(o.Now.Add(-max(o.Keep, copyGrace)))
 	base, trim := c.oldestToKeep(horizon, copyHorizon)
 	obsolete := s.obsoleteChains(c, o.Spare, horizon, copyHorizon)
+	if s.Chain(o.Spare) != nil {
+		obsolete = slices.DeleteFunc(obsolete, func(other *Chain) bool { return !other.hasExpiredWhole() && other.mayBeContinuous(ctx) })
+	}
 
 	var expired Expired
 	if !trim {
@@ -114,6 +119,12 @@ func (s *Survey) obsoleteChains(current *Chain, spare ChainID, horizon, copyHori
 		}
 	}
 	return obsolete
+}
+
+// mayBeContinuous is false if the chain is known to be a single backup, which has no record and so no counter.
+func (c *Chain) mayBeContinuous(ctx context.Context) bool {
+	last, err := c.LastEvents(ctx)
+	return err != nil || last.Counter != 0
 }
 
 // readBack reads all that a restore of the first revision of a full backup needs.

@@ -139,6 +139,27 @@ func TestOtherChainsExpire(t *testing.T) {
 	w.wantSound()
 }
 
+// The continuous backup keeps a month, and its chain broke ten days ago. A single one is taken with a week.
+func TestSingleBackupSparesEarlierChainsOfTheContinuousOne(t *testing.T) {
+	w := newWorld(t, nil)
+	w.daily(1)
+	w.writeEvents(Events{After: w.revision, UpTo: w.revision, Timestamps: []Timestamp{{w.revision, w.now.Add(time.Second)}}, Counter: 7})
+	w.newChain()
+	w.daily(10)
+	continuous := w.writer.Chain()
+	w.newChain()
+	w.fullBackup()
+	o := w.expireOptions(7 * day)
+	o.Spare = continuous
+	if expired := must(w.repository.Expire(t.Context(), o)); expired != (Expired{}) {
+		t.Errorf("%+v", expired)
+	}
+	o.Chain, o.Spare = continuous, ""
+	if expired := must(w.repository.Expire(t.Context(), o)); expired.Chains != 1 {
+		t.Errorf("the continuous backup itself: %+v", expired)
+	}
+}
+
 func TestNothingExpiresForDamagedBackup(t *testing.T) {
 	for _, kind := range []string{"range", "overflow", "policy"} {
 		w := newWorld(t, nil)
