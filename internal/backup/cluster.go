@@ -95,7 +95,7 @@ func (p *process) readSettings(ctx context.Context) (repository.Section, error) 
 
 func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {
 	if p.SkipUsers {
-		return repository.Policy{}, nil
+		return repository.Policy{Skipped: true}, nil
 	}
 	res, err := call(ctx, p.Admin.ExportPolicy, &pb.ExportPolicyRequest{})
 	if isUnknownMethod(err) {

@@ -156,8 +156,9 @@ func TestOnceWithOlderNodes(t *testing.T) {
 			for roles, change := range []func(*Config){func(cfg *Config) { oldBinary(cfg); cfg.SkipUsers = true }, func(*Config) {}} {
 				result, err := Run(h.ctx, h.config(once, change))
 				h.check(err)
-				if plan, _, _ := h.restore(repository.Goal{Chain: result.Chain}); len(plan.Policy.Roles) != roles {
-					t.Errorf("the roles are %v, want %d", plan.Policy.Roles, roles)
+				plan, _, _ := h.restore(repository.Goal{Chain: result.Chain})
+				if noted := strings.Contains(fmt.Sprint(plan.Notes), "without users"); len(plan.Policy.Roles) != roles || noted != (roles == 0) {
+					t.Errorf("the roles are %v, want %d; the notes are %q", plan.Policy.Roles, roles, plan.Notes)
 				}
 			}
 		})

@@ -25,7 +25,7 @@ func samplePolicy() Policy {
 	check(p.AddUser(auth.Root, nil, true))
 	check(p.GrantRole(auth.Root, auth.Root))
 	check(p.Enable([]byte(strings.Repeat("T", auth.TokenKeyBytes))))
-	return Policy{p}
+	return Policy{Policy: p}
 }
 
 var (
@@ -65,7 +65,7 @@ func samplePayloads() (samples []samplePayload) {
 		{Span{End: []byte("m"), Keys: 2, Bytes: 300}, 100, 0xabc, 400, true}, {Span{Start: []byte("m")}, 120, 0xdef, 56, false},
 	}.appendTo(newPayload()))
 	add("mark of expiry", newPayload())
-	for _, s := range []Section{Settings{"b": "2", "a": "1"}, samplePolicy(), sampleShards, sampleLeases} {
+	for _, s := range []Section{Settings{"b": "2", "a": "1"}, samplePolicy(), sampleShards, sampleLeases, Policy{Skipped: true}} {
 		section, buffer, err := s.encode()
 		add(section, must(buffer, err))
 	}

@@ -248,6 +248,9 @@ func (p *Plan) load(ctx context.Context) (err error) {
 	if p.State, err = c.readState(ctx, p.stateFiles); err != nil {
 		return err
 	}
+	if p.Policy.Skipped {
+		p.notef("this backup was taken without users and roles: a cluster that is restored from it has none, and its authentication is off")
+	}
 	return p.checkLastWitnesses(ctx)
 }
 

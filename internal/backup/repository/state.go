@@ -56,23 +56,43 @@ func decodeSettings(r *codec.Reader) Settings {
 
 // Policy is the users and roles. The key that signs tokens is never written, so TokenKey is empty after
 // reading, also if Enabled.
-type Policy struct{ auth.Policy }
+type Policy struct {
+	auth.Policy
+	Skipped bool // the backup has left them out, so the cluster may have had some
+}
+
+// The first byte of a Policy.
+const (
+	policyDisabled = iota
+	policyEnabled
+	policySkipped
+)
 
 func (p Policy) encode() (string, []byte, error) {
 	p.TokenKey = nil
 	record, err := p.Encode()
-	return sectionPolicy, codec.AppendBytes(appendFlag(newPayload(), p.Enabled), record), err
+	kind := byte(policyDisabled)
+	switch {
+	case p.Skipped:
+		kind = policySkipped
+	case p.Enabled:
+		kind = policyEnabled
+	}
+	return sectionPolicy, codec.AppendBytes(append(newPayload(), kind), record), err
 }
 
 func decodePolicy(r *codec.Reader) Policy {
-	enabled := readFlag(r)
+	kind := r.Byte()
+	if kind > policySkipped {
+		r.Fail("a policy is of the kind %d", kind)
+	}
 	p, err := auth.DecodePolicy(r.Bytes())
 	if err != nil {
 		r.Fail("%v", err)
 		return Policy{}
 	}
-	p.Enabled, p.TokenKey = enabled, nil
-	return Policy{*p}
+	p.Enabled, p.TokenKey = kind == policyEnabled, nil
+	return Policy{Policy: *p, Skipped: kind == policySkipped}
 }
 
 // Shards are the shards of users' keys, in order.
