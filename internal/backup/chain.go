@@ -47,8 +47,9 @@ type chain struct {
 	ticking    sync.Mutex // held while a timestamp is taken, so that they stay in order
 
 	// Owned by the function that run is given:
-	copy     *fullCopy // nil: no full backup is under way
-	lastFull repository.FullBackup
+	copy      *fullCopy // nil: no full backup is under way
+	lastFull  repository.FullBackup
+	nextAudit time.Time
 
 	mu struct {
 		sync.Mutex
@@ -62,7 +63,7 @@ type chain struct {
 }
 
 func (p *process) newChain(writer *repository.Writer, report *report, record *record) *chain {
-	c := &chain{process: p, writer: writer, report: report, record: record}
+	c := &chain{process: p, writer: writer, report: report, record: record, nextAudit: time.Now().Add(p.Tuning.ListInterval)}
 	c.mu.restorableFrom, c.mu.advanced = shard.MaxRevision, make(chan struct{})
 	c.timestamps.added = make(chan struct{}, 1)
 	c.state.init(c)

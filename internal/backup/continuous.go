@@ -227,7 +227,7 @@ func (o *owner) beginChain(ctx context.Context) error {
 }
 
 func (p *process) logBreak(broken *breakError) {
-	p.Log.Error("the chain is broken; a new one begins with a full backup, and the old one stays restorable", "chain", broken.chain, "cause", broken.cause)
+	p.Log.Error("the chain is broken; a new one begins with a full backup, and the files of the old one stay", "chain", broken.chain, "cause", broken.cause)
 }
 
 // release lets a standby take over at once. flushErr says why the last events may be missing.

@@ -11,6 +11,7 @@
 //	events.go       collect the watch; at each timestamp write what is closed into a file
 //	state.go        each minute: list shards and leases
 //	full.go         a full backup (copy.go) each day, or when the events outgrow the last one; then the expiry
+//	audit.go        between full backups: check that the files which a restore needs are still there
 //
 // A single backup is a chain of its own that ends with its first full backup. It needs no record, and works with older nodes.
 //
@@ -25,6 +26,7 @@
 // A chain is only of use if its events lead to the cluster's state. It ends, and a new one begins with a full backup, if
 //
 //   - the watch ends as compacted: the backup was away for longer than the retention and backup.hold;
+//   - files that a restore of the position needs were deleted or cut;
 //   - a shard's ConfVersion has jumped: a recovery loses writes without events;
 //   - the record's counter is below that in the last file of events, or the newest revision has gone back: the cluster was started
 //     from disk images.

@@ -26,6 +26,9 @@ func (c *chain) keepFullBackups(ctx context.Context) error {
 			}
 			expireAt, pause = time.Now(), c.Tuning.Interval
 		}
+		if err := c.auditIfDue(ctx); err != nil {
+			return err
+		}
 		if !expireAt.IsZero() && !time.Now().Before(expireAt) {
 			if expireAt = (time.Time{}); !c.tryToExpire(ctx) {
 				pause = min(2*pause, expiryPauseMax)
