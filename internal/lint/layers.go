@@ -55,7 +55,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Programs and tests that use a cluster of real processes.
 	"test/standin": {imports: []string{"internal/child"}},
 	"test/e2e":     {},
-	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/certs", "internal/child", "internal/clusterversion", "internal/words"}},
+	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/bench", "internal/certs", "internal/child", "internal/clusterversion", "internal/words"}},
 	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"internal/bench", "internal/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -57,6 +58,9 @@ type status struct {
 	Leaderless      int      `json:"leaderless"`
 	Problems        []string `json:"problems"`
 	Members         []member `json:"node_details"`
+	Backup          struct {
+		RestorableRevision shard.Revision `json:"restorable_revision"`
+	} `json:"backup"`
 }
 
 type member struct {

@@ -104,6 +104,11 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	if err := wl.checkWatchers(ctx); err != nil {
 		return fmt.Errorf("the watchers: %w", err)
 	}
+	if r.backup != nil {
+		if err := r.backup.check(ctx, wl.clients[0], r.cfg.seed); err != nil {
+			return fmt.Errorf("the backup: %w", err)
+		}
+	}
 	if wl.etcdWrites.Load() == 0 || wl.etcdReads.Load() == 0 {
 		return errors.New("no write or no read through etcd's API has succeeded")
 	}

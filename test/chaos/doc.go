@@ -9,7 +9,8 @@
 //   - disks: one or all are full and have space again, a lost disk whose node joins again, a WAL or a
 //     manifest that is damaged after SIGKILL, whose node has all that it had synced or refuses to start;
 //   - network: partitions, links blocked in one direction, bridges, delay, loss, unplugged nodes;
-//   - operators: splits, moves, leadership transfers, drains.
+//   - operators: splits, moves, leadership transfers, drains;
+//   - the continuous backup: its owner and its standby are killed, stopped and paused (backup.go).
 //
 // Finally everything is healed. The run passes if all of this holds:
 //
@@ -22,6 +23,8 @@
 //   - the cluster becomes healthy within a bound, with exactly its nodes as members;
 //   - every key has one shard;
 //   - the replicas of every shard have equal content (kiloraft debug check);
+//   - the backup catches up and passes `verify --deep`; ten revisions at which a client has read all keys are
+//     restored into new clusters, which then have the same keys, revisions and versions;
 //   - no process ended by itself.
 //
 // # Upgrades
@@ -32,7 +35,7 @@
 // selects. The duration is divided among the stages of upgrade.go. Under faults, the nodes get today's binary one
 // by one, go back, and get it again; then the upgrade is finalized. Each stage ends with healing, and with a check
 // of the nodes' versions and of all replicas. The old commit's client works throughout (old_client.go): on the same
-// keys and accounts as the others, and as one more watcher.
+// keys and accounts as the others, and as one more watcher. Such a run has no backup.
 //
 // # Where faults are injected
 //

@@ -12,6 +12,7 @@ import (
 type report struct {
 	cfg          config
 	workload     *workload // nil: the workload did not start
+	backup       *backup   // nil: the run has none
 	availability *availability
 	healing      time.Duration // time from healing the last fault until the cluster was healthy
 	shards       int           // whose replicas were compared
@@ -33,6 +34,9 @@ func (r *report) print(fs *failures, took time.Duration) {
 		b := &r.workload.bank
 		fmt.Printf("accounts: %d transfers done, %d undetermined, %d conflicts; the total was checked %d times\n", b.transfers.Load(), b.undetermined.Load(), b.conflicts.Load(), b.audits.Load())
 		fmt.Printf("watchers: %d, the first with %d events\n", r.workload.watcherCount(), r.workload.watchers.mirrors[0].events)
+		if b := r.backup; b != nil {
+			fmt.Printf("backup: %d faults of its processes; all keys were read %d times, and %d of these revisions restored\n", b.faults, len(b.reads)+1, b.restored)
+		}
 		fmt.Printf("healthy again after %v; replicas of %d shards compared; %v in all\n", r.healing.Round(10*time.Millisecond), r.shards, took.Round(time.Second))
 	}
 	for _, text := range fs.messages {

@@ -160,12 +160,12 @@ func (wl *workload) repeatReads(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	first, err := wl.scanAll(ctx, 0, client.ScanOptions{Revision: rev})
+	first, err := digestScan(ctx, wl.clients[0], client.ScanOptions{Revision: rev})
 	if err != nil {
 		return err
 	}
 	for i, o := range []client.ScanOptions{{Revision: rev, AnyReplica: true}, {Revision: rev, PageRows: 70}} {
-		again, err := wl.scanAll(ctx, i+1, o)
+		again, err := digestScan(ctx, wl.clients[(i+1)%len(wl.clients)], o)
 		if err != nil {
 			return err
 		}
@@ -184,15 +184,15 @@ type scanDigest struct {
 
 func (c scanDigest) String() string { return fmt.Sprintf("%d rows of hash %x", c.rows, c.hash) }
 
-// scanAll scans the whole keyspace.
-func (wl *workload) scanAll(ctx context.Context, i int, o client.ScanOptions) (c scanDigest, err error) {
+// digestScan returns the digest of a scan, with everything that a row has.
+func digestScan(ctx context.Context, reader *client.Client, o client.ScanOptions) (c scanDigest, err error) {
 	h := sha256.New()
-	for kv, err := range wl.clients[i%len(wl.clients)].Scan(ctx, o) {
+	for kv, err := range reader.Scan(ctx, o) {
 		if err != nil {
 			return c, err
 		}
 		c.rows++
-		fmt.Fprintf(h, "%d %q %d %q\n", c.rows, kv.Key, kv.Revision, kv.Value)
+		fmt.Fprintf(h, "%d %q %d %v %q\n", c.rows, kv.Key, kv.Revision, kv.KeyMeta, kv.Value)
 	}
 	c.hash = string(h.Sum(nil))
 	return c, nil

@@ -117,6 +117,13 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	if err := c.configure(ctx); err != nil {
 		return err
 	}
+	if cfg.old == nil { // earlier versions have no continuous backup
+		r.backup, err = startBackup(ctx, c)
+		defer r.backup.close()
+		if err != nil {
+			return err
+		}
+	}
 	a := newAvailability(keyRanges, time.Now(), func(keyRange int, d time.Duration) {
 		fs.logf("%-10s no operation succeeded in range %d for %.1f s", "", keyRange, d.Seconds())
 	})
@@ -141,7 +148,7 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	defer wl.watchers.running.Wait()
 	defer stopWatchers()
 	wl.startWatchers(watchCtx)
-	err = injectFaults(ctx, cfg, c, wl)
+	err = injectFaults(ctx, cfg, c, wl, r.backup)
 	switch {
 	case fs.failed():
 		return errFailed
@@ -170,13 +177,14 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 }
 
 // injectFaults returns when the run's duration is over, and all faults are healed.
-func injectFaults(ctx context.Context, cfg config, c *cluster, wl *workload) error {
+func injectFaults(ctx context.Context, cfg config, c *cluster, wl *workload, b *backup) error {
 	if cfg.old != nil {
 		u := upgrade{cluster: c, cfg: cfg, workload: wl, rnd: rand.New(rand.NewPCG(cfg.seed, 4))}
 		return u.run(ctx)
 	}
 	ctx, over := context.WithTimeout(ctx, cfg.duration)
 	defer over()
+	defer b.accompany(ctx, wl.clients[0], cfg.seed)()
 	f := nemesis{cluster: c, ctx: ctx, availability: wl.availability, kinds: cfg.kinds, logf: c.failures.logf}
 	f.run(cfg.seed)
 	return nil

@@ -24,6 +24,12 @@
 // The part `users` measures the first Kiloraft alone: the servers' CPU per get and put without and with authentication, and the p99 of
 // a user's calls without and with a flood of wrong passwords.
 //
+// The part `backup` gives each Kiloraft half the puts that it can serve, without and with a continuous backup. It notes the CPU per
+// put, and how far the backup is behind.
+//
+// The part `restore` is not among the default ones. It fills 10 GiB through etcd's API, backs them up, and restores them into
+// new nodes. It also notes the p99 of puts during a full copy, and the memory of each command.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

@@ -26,11 +26,14 @@ const (
 	largeRestWait = 5 * time.Minute
 )
 
-// largeConfig holds the flags of the part large.
+// largeConfig holds the flags of the parts large and restore.
 type largeConfig struct {
 	keys       uint64
 	valueBytes int
 }
+
+// bytes returns the size of all keys and values.
+func (l largeConfig) bytes() uint64 { return l.keys * uint64(fillKeyBytes+l.valueBytes) }
 
 // largeRead is a read over all keys. Its answer has their number.
 type largeRead struct {

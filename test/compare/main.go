@@ -41,6 +41,7 @@ type config struct {
 	workloads      []bench.Workload
 	overload, idle bool
 	users          bool
+	backupCost     bool
 	guarded        guardedConfig
 	jsonClients    []int    // empty without the part json
 	watchSteps     []string // empty without the part watch
@@ -59,6 +60,7 @@ type config struct {
 	kubernetes      bool
 	kubernetesNodes int
 	large           largeConfig   // zero without the part
+	restore         largeConfig   // zero without the part
 	survive         surviveConfig // zero without the part
 }
 
@@ -117,7 +119,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large and survive")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive and restore")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -131,7 +133,7 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
 	var large largeConfig
-	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the part large fills `N` keys")
+	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the parts large and restore fill `N` keys")
 	f.IntVar(&large.valueBytes, "large-bytes", 4096, "with values of `N` bytes; etcd gets "+strconv.Itoa(smallValueBytes))
 	var survive surviveConfig
 	f.IntVar(&survive.objects, "survive-objects", 10_000_000, "the part survive loads `N` objects")
@@ -160,6 +162,10 @@ func readFlags(args []string) (*config, error) {
 			c.overload = true
 		case name == usersPart:
 			c.users = true
+		case name == backupPart:
+			c.backupCost = true
+		case name == restorePart:
+			c.restore = large
 		case name == idlePart:
 			c.idle = true
 		case name == kubernetesPart:
@@ -177,7 +183,7 @@ func readFlags(args []string) (*config, error) {
 		case slices.Contains(bench.Workloads, w):
 			c.workloads = append(c.workloads, w)
 		default:
-			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s,%s,%s", name, f.Lookup("parts").DefValue, largePart, survivePart)
+			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s,%s,%s,%s", name, f.Lookup("parts").DefValue, largePart, survivePart, restorePart)
 		}
 	}
 	c.stores = strings.Split(*stores, ",")

@@ -65,6 +65,12 @@ func (c *config) expectedTime() time.Duration {
 	if c.users {
 		total += c.usersTime()
 	}
+	if c.backupCost {
+		total += startAndStop + time.Duration(c.rounds)*4*(c.duration+backupStartTime)
+	}
+	if c.restore.keys > 0 {
+		total += 4*startAndStop + time.Duration(c.rounds)*4*c.duration + 2*time.Duration(c.restore.bytes()/fillBytesPerSecond)*time.Second
+	}
 	stores := time.Duration(len(c.pair()))
 	if c.kubernetes {
 		total += time.Duration(c.rounds) * stores * (startAndStop + (searchSteps+2)*(c.kubernetesStep()+c.duration))
@@ -107,6 +113,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 			return fmt.Errorf("users, %w", err)
 		}
 	}
+	if c.backupCost {
+		if err := c.measureBackupCost(ctx, r); err != nil {
+			return fmt.Errorf("backup, %w", err)
+		}
+	}
 	if c.kubernetes {
 		if err := c.inTurns(c.pair(), func(s system, _ int) error { return c.measureKubernetes(ctx, r, s) }); err != nil {
 			return fmt.Errorf("kubernetes, %w", err)
@@ -134,8 +145,13 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	return c.measureLongParts(ctx, r)
 }
 
-// measureLongParts measures the parts large and survive, once for each store.
+// measureLongParts measures the parts large and survive, once for each store, and the part restore.
 func (c *config) measureLongParts(ctx context.Context, r *report) error {
+	if c.restore.keys > 0 {
+		if err := c.measureRestore(ctx, r); err != nil {
+			return fmt.Errorf("restore, %w", err)
+		}
+	}
 	for _, s := range c.pair() {
 		if c.large.keys > 0 {
 			err := withCluster(ctx, s, func(cluster *cluster) error { return (&largeTurn{c, &r.Large, s, cluster}).measure(ctx) })
@@ -155,7 +171,10 @@ func (c *config) measureLongParts(ctx context.Context, r *report) error {
 // checkLongParts returns an error if the disk is too small for them.
 func (c *config) checkLongParts() (err error) {
 	if c.large.keys > 0 {
-		err = checkSpace(largePart, c.large.keys*uint64(fillKeyBytes+c.large.valueBytes))
+		err = checkSpace(largePart, c.large.bytes())
+	}
+	if c.restore.keys > 0 {
+		err = errors.Join(err, checkSpace(restorePart, c.restore.bytes()*(clusterNodes+1)/clusterNodes)) // and the repository
 	}
 	if c.survive.objects > 0 {
 		err = errors.Join(err, checkSpace(survivePart, uint64(c.survive.objects)*uint64(standingKeyBytes+c.survive.valueBytes)))

@@ -47,11 +47,16 @@ func (c *config) pair() (list []system) {
 		list = append(list, c.etcdSystem())
 	}
 	if slices.Contains(c.stores, "kiloraft") {
-		s := c.kiloraftSystem(1, "--memory", strconv.Itoa(c.memoryMiB)+"MiB")
-		s.name = kiloraftName
-		list = append(list, s)
+		list = append(list, c.plainKiloraft())
 	}
 	return list
+}
+
+// plainKiloraft returns a Kiloraft as `kiloraft init` creates it, with -memory-mib.
+func (c *config) plainKiloraft() system {
+	s := c.kiloraftSystem(1, "--memory", strconv.Itoa(c.memoryMiB)+"MiB")
+	s.name = kiloraftName
+	return s
 }
 
 // notePeakMemory notes the most bytes that one node had resident.

@@ -135,6 +135,9 @@ type status struct {
 	Nodes           []struct {
 		Leaders int `json:"leaders"`
 	} `json:"node_details"`
+	Backup struct {
+		RestorableTime time.Time `json:"restorable_time"`
+	} `json:"backup"`
 }
 
 // readStatus returns an empty status if the cluster does not answer.
