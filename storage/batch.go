@@ -14,6 +14,7 @@ import (
 // over earlier ones; that includes range deletions. Keys and values are copied. Not safe
 // for concurrent use.
 type Batch struct {
+	engine *Engine
 	pebble *pebble.Batch // nil once consumed
 	// appended are the log entries in the batch. The entry cache may evict them once the
 	// batch is committed, because they can be read from the engine from then on.
@@ -22,7 +23,7 @@ type Batch struct {
 }
 
 // NewBatch returns an empty batch. The caller commits or closes it.
-func (e *Engine) NewBatch() *Batch { return &Batch{pebble: e.db.NewBatch()} }
+func (e *Engine) NewBatch() *Batch { return &Batch{engine: e, pebble: e.db.NewBatch()} }
 
 // Empty reports whether b holds no writes.
 func (b *Batch) Empty() bool { return b.pebble.Empty() }

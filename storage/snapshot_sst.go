@@ -39,11 +39,20 @@ type sstWriter struct {
 }
 
 func (e *Engine) newSSTWriter(id shard.ID) (*sstWriter, error) {
-	dir := e.fs.PathJoin(e.cfg.Dir, incomingDir)
-	if err := e.fs.MkdirAll(dir, 0o700); err != nil {
+	path, err := e.newIncomingPath(id)
+	if err != nil {
 		return nil, err
 	}
-	return &sstWriter{engine: e, pathPrefix: e.fs.PathJoin(dir, fmt.Sprintf("%d-%d", id, e.imports.Add(1)))}, nil
+	return &sstWriter{engine: e, pathPrefix: path}, nil
+}
+
+// newIncomingPath returns an unused path in incomingDir, which it creates.
+func (e *Engine) newIncomingPath(id shard.ID) (string, error) {
+	dir := e.fs.PathJoin(e.cfg.Dir, incomingDir)
+	if err := e.fs.MkdirAll(dir, 0o700); err != nil {
+		return "", err
+	}
+	return e.fs.PathJoin(dir, fmt.Sprintf("%d-%d", id, e.imports.Add(1))), nil
 }
 
 // add writes the next data record.

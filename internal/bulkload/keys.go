@@ -12,7 +12,7 @@ import (
 
 const (
 	readersMax  = 3  // spans that are read at the same time
-	requestsMax = 16 // that are being filled or under way; more than readersMax
+	requestsMax = 12 // that are being filled or under way; more than readersMax
 	// rowOverhead bounds the bytes of an encoded row beside its key and value.
 	rowOverhead = 48
 

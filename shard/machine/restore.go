@@ -47,7 +47,7 @@ func (m *Machine) beginRestore(c *shard.Command) raftgroup.Result {
 	case s.LastRevision > shard.InitialRevision || len(s.Parts) > 0 || len(s.Decisions) > 0:
 		return m.refuseBegin("has been written to")
 	}
-	s.Restore = restore
+	s.Restore, m.turn.beganRestore = restore, true
 	return m.shardEnd()
 }
 
@@ -66,7 +66,13 @@ func (m *Machine) restore(b *storage.Batch, c *shard.Command) raftgroup.Result {
 		}
 	}
 	for row := range rows.All() {
-		m.writeVersion(b, row.Revision, row.Key, storage.VersionHeader{KeyMeta: row.KeyMeta}, row.Value)
+		m.count(row.Key, row.Value)
+	}
+	if m.turn.beganRestore { // until the begin is committed, rows must not be visible or survive a crash
+		b.PutRows(rows)
+	} else {
+		b.IngestRows(&s.Descriptor, rows)
+		m.turn.closeView() // a write may follow the end in this turn
 	}
 	return raftgroup.Result{}
 }

@@ -160,3 +160,36 @@ func TestMalformedRowsRollTheEntryBack(t *testing.T) {
 	}
 	f.batch.Close()
 }
+
+// largeRows returns a row of key d that is large enough to be ingested.
+func largeRows() shard.Command {
+	rows := shard.RestoreRows(nil).Append([]byte("d"), make([]byte, shard.RestoreBytes), 900, shard.KeyMeta{CreateRevision: 2, Version: 7})
+	return shard.Command{Kind: shard.KindRestore, Restore: 1, Value: rows}
+}
+
+func TestRowsAreNotVisibleBeforeTheBegin(t *testing.T) {
+	f := newFixture(t, userState())
+	defer f.close()
+	empty := goldenData(t, f)
+	f.must(operation(0, 2, beginRestore(1)))
+	f.must(operation(0, 2, largeRows()))
+	if goldenData(t, f) != empty {
+		t.Error("a row is visible before the turn of the begin has ended")
+	}
+	f.end()
+}
+
+func TestIngestedKeysGoOnInTheTurnOfTheEnd(t *testing.T) {
+	f := newFixture(t, userState())
+	defer f.close()
+	f.must(operation(0, 2, beginRestore(1)))
+	f.end()
+	f.m.committed() // as a look-up earlier in the turn does
+	f.must(operation(0, 2, largeRows()))
+	f.must(operation(0, 2, endRestore(1)))
+	res := f.must(versioned(1002, 1, batch("", "d=new ?b..x", "")))
+	f.end()
+	if got := res.Detail.(*shard.Result).Results[1].Rows[0].KeyMeta; got != (shard.KeyMeta{CreateRevision: 2, Version: 8}) {
+		t.Errorf("the put records %+v", got)
+	}
+}

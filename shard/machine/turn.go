@@ -16,6 +16,8 @@ type turn struct {
 	versions batchIndex                  // of versioned keys
 	values   map[string]unversionedValue // of unversioned keys
 	undo     []undoRecord                // what the current entry has replaced in values
+
+	beganRestore bool
 }
 
 type unversionedValue struct {
@@ -70,7 +72,7 @@ func (t *turn) closeView() {
 
 func (t *turn) reset() {
 	t.closeView()
-	t.versions = batchIndex{}
+	t.versions, t.beganRestore = batchIndex{}, false
 	clear(t.values)
 	t.beginEntry()
 }
