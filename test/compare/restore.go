@@ -61,10 +61,11 @@ func (c *config) measureRestore(ctx context.Context, r *report) error {
 	})
 }
 
-// fillThroughEtcdAPI writes random values in a random order of the keys, in transactions. It returns the seconds.
+// fillThroughEtcdAPI writes random values in a random order of the keys, 512 puts at a time. It returns the seconds.
 func (t *backupTurn) fillThroughEtcdAPI(ctx context.Context) (seconds float64, err error) {
 	task := t.task(t.cluster, bench.Get, 1)
 	task.Fill, task.Keys, task.ValueBytes, task.Settle, task.Duration = true, t.restore.keys, t.restore.valueBytes, 0, time.Millisecond
+	task.FillByPuts = true
 	logf("%-10s  filling %s keys of %s B", kiloraftName, words.Count(task.Keys), words.Count(uint64(task.ValueBytes)))
 	result, err := runLoad(ctx, t.etcd, task)
 	if err := errors.Join(t.cluster.exitError(), err); err != nil {

@@ -2,9 +2,12 @@ package load
 
 import (
 	"context"
+	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -29,6 +32,19 @@ func fill(ctx context.Context, store Client, c bench.Config) ([]float64, error) 
 		return nil, err
 	}
 	return rates.perSecond(float64(c.Keys) / fillSections), nil
+}
+
+// singlePuts is a client that writes each pair with a put of its own.
+type singlePuts struct{ Client }
+
+func (s singlePuts) MultiPut(ctx context.Context, pairs []client.KeyValue, _ ...client.CallOption) ([]shard.Revision, []error) {
+	revisions, errs := make([]shard.Revision, len(pairs)), make([]error, len(pairs))
+	var all sync.WaitGroup
+	for i, p := range pairs {
+		all.Go(func() { revisions[i], errs[i] = s.Put(ctx, p.Key, p.Value) })
+	}
+	all.Wait()
+	return revisions, errs
 }
 
 // fillRates finds the times at which the sections of a fill have ended.

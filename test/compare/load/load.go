@@ -35,9 +35,10 @@ type Task struct {
 	Clients    int            `json:"clients"`
 	Keys       uint64         `json:"keys"`
 	ValueBytes int            `json:"value_bytes"`
-	Fill       bool           `json:"fill"`   // write all keys first
-	Settle     time.Duration  `json:"settle"` // pause after that, in which stores flush and compact
-	Warmup     time.Duration  `json:"warmup"` // 0: none
+	Fill       bool           `json:"fill"`         // write all keys first
+	FillByPuts bool           `json:"fill_by_puts"` // with a call for each key, as Kubernetes does
+	Settle     time.Duration  `json:"settle"`       // pause after that, in which stores flush and compact
+	Warmup     time.Duration  `json:"warmup"`       // 0: none
 	Duration   time.Duration  `json:"duration"`
 	Seed       uint64         `json:"seed"`
 	// Rate is the number of operations per second that are due. Those for which no client is free in time
@@ -115,7 +116,11 @@ func (t *Task) measure(ctx context.Context, store Client) (*Result, error) {
 	var fillRates []float64
 	if t.Fill {
 		var err error
-		if fillRates, err = fill(ctx, store, c); err != nil {
+		filled := store
+		if t.FillByPuts {
+			filled = singlePuts{store}
+		}
+		if fillRates, err = fill(ctx, filled, c); err != nil {
 			return nil, err
 		}
 		time.Sleep(t.Settle)
