@@ -55,7 +55,7 @@ spec:
             - --to=s3://backups/production-1 # each cluster needs its own, also a restored one
             - --s3-endpoint=https://s3.example.org # for Amazon's S3, give --s3-region instead
             - --keep=7d
-            - --rate=50MiB/s
+            - --rate=100MiB/s
           # There are no probes: a process can live and save nothing. The cluster raises the alarm.
           resources:
             requests: {cpu: 250m, memory: 512Mi}

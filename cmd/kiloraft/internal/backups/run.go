@@ -34,7 +34,7 @@ type runRecord struct {
 }
 
 // defaultRate is what a full backup may read in a second.
-const defaultRate = 50 << 20
+const defaultRate = 100 << 20
 
 // backupRun is one run of `backup run`.
 type backupRun struct {
