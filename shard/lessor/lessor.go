@@ -205,6 +205,7 @@ func (t *term) load(first shard.LeaseID, records []record) {
 				return
 			}
 			t.takeOver(append(records, page...))
+			t.suspendIfRestoring() // the restore may have asked a predecessor, and no further command may come
 			t.mayConfirm = true
 			t.confirm()
 		})

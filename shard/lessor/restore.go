@@ -39,12 +39,11 @@ func (t *term) mayLoad(before catalog.RestorePhase) bool {
 	return !t.suspended
 }
 
-// mayServe reports whether commands are served, and suspends the term if a restore has begun.
-func (t *term) mayServe() bool {
+// suspendIfRestoring suspends a term that has no leases, if a restore has begun.
+func (t *term) suspendIfRestoring() {
 	if !t.suspended && len(t.leases) == 0 && t.restorePhase().Running() {
 		t.suspend()
 	}
-	return !t.suspended
 }
 
 // suspend lasts until Lessor.currentTerm replaces the term, which every step may do.

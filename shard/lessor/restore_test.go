@@ -54,6 +54,23 @@ func TestNoLeaseEndsInARestore(t *testing.T) {
 	}
 }
 
+func TestLeaderElectedWhileARestoreBeginsGetsItsLeases(t *testing.T) {
+	w, phase := newWorld(0), catalog.RestoreBeginning
+	w.follow(&phase)
+	if a := w.ask(shard.KindDeadLeases, 1); a.err != shard.ErrRestoring {
+		t.Fatalf("the restore's question: %v", a.err)
+	}
+	w.nextTerm()
+	w.Advance(restorePoll)
+	phase = catalog.RestoreLoading
+	w.importLease(t, Grant{ID: 1, TTL: time.Hour})
+	phase = catalog.RestoreFinished
+	w.Advance(restorePoll)
+	if a := w.ask(shard.KindKeepAlive, 1); a.err != nil || a.Leases[0].TTL != time.Hour {
+		t.Errorf("the restored lease: %+v", a)
+	}
+}
+
 func TestLessorWithLeasesIgnoresABeginningRestore(t *testing.T) {
 	w, phase := newWorld(0), catalog.RestoreNone
 	w.follow(&phase)

@@ -7,7 +7,7 @@ import (
 // serve carries out a request after the leadership was confirmed for it. A request that has to wait for the write of a
 // record is served again afterwards.
 func (t *term) serve(q *request) {
-	if !t.mayServe() {
+	if t.suspendIfRestoring(); t.suspended {
 		t.fail(q, shard.ErrRestoring)
 		return
 	}
