@@ -67,6 +67,8 @@ type Recovery struct {
 	// UnappliedSplit is a split in the log that is not applied, or nil. Recover refuses a plan
 	// that has one.
 	UnappliedSplit *UnappliedSplit
+	// Restoring: a restore has begun in the replica, and its log lacks the end. Recover refuses the plan.
+	Restoring bool
 }
 
 // PlanRecovery returns a plan for each shard that has a replica in the store, given the
@@ -123,6 +125,9 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 	p := Recovery{Before: d, Old: own, Applied: state.Applied, AppliedTerm: state.AppliedTerm, Committed: max(hs.Commit, state.Applied),
 		Last: last, LastTerm: lastTerm, LastRevision: state.LastRevision}
 	if p.UnappliedSplit, err = findUnappliedSplit(log, state.Applied, d); err != nil {
+		return Recovery{}, err
+	}
+	if p.Restoring, err = staysRestoring(log, &state); err != nil {
 		return Recovery{}, err
 	}
 	remaining := []shard.Replica{own}

@@ -357,6 +357,48 @@ func TestRecoveryRefusesAnUnappliedSplit(t *testing.T) {
 	}
 }
 
+func TestRecoveryRefusesARestoringReplica(t *testing.T) {
+	begin := shard.Command{Kind: shard.KindBeginRestore, Restore: 7, Revision: 1000, Key: shard.UserSpan().Start}
+	end := shard.Command{Kind: shard.KindEndRestore, Restore: 7, Key: begin.Key}
+	restore := shard.Restore{ID: 7, Threshold: 1000}
+	for _, c := range []struct {
+		name    string
+		restore shard.Restore
+		last    shard.Revision
+		log     []shard.Command
+		refused bool
+	}{
+		{name: "restoring", restore: restore, last: shard.InitialRevision, refused: true},
+		{name: "the begin is in the log", last: shard.InitialRevision, log: []shard.Command{begin}, refused: true},
+		{name: "the end is in the log, and a late begin", restore: restore, last: shard.InitialRevision, log: []shard.Command{end, begin}},
+		{name: "a begin that will be refused", last: 50, log: []shard.Command{begin}},
+		{name: "restored", restore: restore, last: 1001},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			e, env := openTestStore(t)
+			log, err := e.OpenLog(2, 2)
+			if err != nil {
+				t.Fatal(err)
+			}
+			w, state, b := &unappliedLog{raftgrouptest.NewTail(log, 2), 1}, stateOf(t, e, 2), e.NewBatch()
+			w.appendCommands(c.log...)
+			state.Restore, state.LastRevision = c.restore, c.last
+			b.PutReplicaState(2, &state)
+			if err := w.Stage(b, 10); err != nil {
+				t.Fatal(err)
+			}
+			waitDurable(t, func(done func()) error { return e.CommitSync(b, 0, done) })
+			plans, err := PlanRecovery(e, env, []shard.NodeID{1, 3})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := plans[1].Refusal(); (err != nil) != c.refused {
+				t.Errorf("the refusal is %v", err)
+			}
+		})
+	}
+}
+
 // TestApplyLogsEndsParts: a transaction was acknowledged when it was decided, and its other values are still in
 // a part.
 func TestApplyLogsEndsParts(t *testing.T) {

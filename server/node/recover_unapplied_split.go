@@ -57,7 +57,10 @@ func findUnappliedSplit(log *storage.Log, applied uint64, d shard.Descriptor) (f
 // Refusal returns why Recover refuses the plan and what to do instead, or nil.
 func (p *Recovery) Refusal() error {
 	s := p.UnappliedSplit
-	if s == nil {
+	switch {
+	case s == nil && p.Restoring:
+		return restoringRefusal(p.Before.ID)
+	case s == nil:
 		return nil
 	}
 	instead := fmt.Sprintf("recover it from a store that has applied the split, where the shard's epoch has version %d or higher", s.Epoch.Version+1)

@@ -21,7 +21,7 @@ const (
 	NoReplica                     // the store lacks a named shard
 	NothingLost                   // no shard of the store has lost its majority
 	LostNodeRuns                  // a node that is declared lost runs; Request.Force overrides it
-	StoreLacksSplit               // the store has a shard as it was before a split; see Shard.Refusal. With Request.Force the cluster is not asked
+	StoreLacksSplit               // the store has a shard as it was before a split or within a restore; see Shard.Refusal. With Request.Force the cluster is not asked
 	LossUnproven                  // the lost nodes may run at other addresses; see Plan.Doubt
 	OtherCluster                  // the copy to restore is of another cluster
 )

@@ -101,7 +101,7 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 			"A shard is refused if nodes that run say that it was split later: clients would not find what is recovered here. If " +
 			"no other node runs, compare the shard's EPOCH in all stores that are left, with --dry-run. It is SPLITS.MEMBERSHIP, " +
 			"e.g. 5.12. Use the store with the highest first number. A replica with a split in its log that it has not applied is " +
-			"refused, too.",
+			"refused, too, and so is one in which a restore or an import has not ended.",
 		Example: `  kiloraft debug recover --store ./n3 --lost 1 --lost 2 --dry-run
   kiloraft debug recover --store ./n3 --lost 1 --lost 2 --join 10.0.0.7:7400,10.0.0.8:7400`,
 		Args: cli.NoArguments,
