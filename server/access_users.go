@@ -62,6 +62,7 @@ var userTable = map[string]userAccess{
 	pb.Cluster_ExplainPlacement_FullMethodName: rootUser | unlessInsecure,
 
 	pb.Admin_ExportPolicy_FullMethodName: rootOrAdmin, // it shows the hashes of passwords
+	pb.Admin_ExportLeases_FullMethodName: rootOrAdmin, // it shows the leases of all users, and their names
 
 	healthpb.Health_Check_FullMethodName: noIdentity,
 	healthpb.Health_List_FullMethodName:  noIdentity,

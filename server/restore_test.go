@@ -282,14 +282,19 @@ func TestLeasesAndUsersDuringARestore(t *testing.T) {
 	x.expectRefusal(err, "is not an export")
 	succeed(x.admin.EndRestore(x.ctx, &pb.EndRestoreRequest{Id: id}))
 
-	if got := succeed(x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{})); !proto.Equal(got, &pb.ExportLeasesResponse{Leases: leases}) {
+	token := succeed(etcdpb.NewAuthClient(x.conn).Authenticate(x.ctx, &etcdpb.AuthenticateRequest{Name: auth.Root, Password: "secret"})).Token
+	asRoot := metadata.AppendToOutgoingContext(x.ctx, "token", token)
+	if _, err := x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{}); status.Code(err) != codes.PermissionDenied {
+		t.Errorf("an export of leases without a user: %v", err)
+	}
+	if got := succeed(x.admin.ExportLeases(asRoot, &pb.ExportLeasesRequest{})); !proto.Equal(got, &pb.ExportLeasesResponse{Leases: leases}) {
 		t.Errorf("%d leases, and then %d", len(got.Leases), got.NextId)
 	}
 	ids := []uint64{9999, 9}
 	for _, l := range leases[7:] {
 		ids = append(ids, l.Id)
 	}
-	if some := succeed(x.admin.ExportLeases(x.ctx, &pb.ExportLeasesRequest{Ids: ids})); !proto.Equal(some, &pb.ExportLeasesResponse{Leases: leases[7:]}) {
+	if some := succeed(x.admin.ExportLeases(asRoot, &pb.ExportLeasesRequest{Ids: ids})); !proto.Equal(some, &pb.ExportLeasesResponse{Leases: leases[7:]}) {
 		t.Errorf("%d leases by their IDs", len(some.Leases))
 	}
 	succeed(0, x.client.Revoke(x.ctx, 9))
@@ -300,8 +305,7 @@ func TestLeasesAndUsersDuringARestore(t *testing.T) {
 	if _, err := x.admin.ExportPolicy(x.ctx, &pb.ExportPolicyRequest{}); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("an export without a user: %v", err)
 	}
-	token := succeed(etcdpb.NewAuthClient(x.conn).Authenticate(x.ctx, &etcdpb.AuthenticateRequest{Name: auth.Root, Password: "secret"})).Token
-	got := succeed(x.admin.ExportPolicy(metadata.AppendToOutgoingContext(x.ctx, "token", token), &pb.ExportPolicyRequest{})).Policy
+	got := succeed(x.admin.ExportPolicy(asRoot, &pb.ExportPolicyRequest{})).Policy
 	stored := succeed(auth.DecodeExport(got)).TokenKey
 	record := succeed(await.Result(x.ctx, func(done func(*catalog.PolicyRecord, error)) {
 		x.catalog.ReadPolicy(&catalog.PolicyRecord{}, time.Minute, done)

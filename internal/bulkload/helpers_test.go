@@ -128,7 +128,7 @@ func checkSample(t *testing.T, cluster *clustertest.Cluster, result Result) {
 		t.Errorf("the revision is %d", r)
 	}
 	conn := cluster.Conn()
-	leases := must(pb.NewAdminClient(conn).ExportLeases(ctx, &pb.ExportLeasesRequest{})).Leases
+	leases := must(pb.NewAdminClient(cluster.ConnAs("root", rootPassword)).ExportLeases(ctx, &pb.ExportLeasesRequest{})).Leases
 	if len(leases) != 2 || leases[0].Id != 7 || leases[0].Owner != "root" || leases[1].TtlNanos != int64(2*time.Hour) {
 		t.Errorf("leases: %v", leases)
 	}
