@@ -91,7 +91,8 @@ func (w *keyWriter) readSpan(ctx context.Context, index int, span Span) error {
 			}
 			filled = amount{}
 		}
-		rows = rows.Append(kv.Key, kv.Value, kv.Revision, kv.KeyMeta)
+		// In a cluster that began with store format 1, the first write has the initial revision. Shards take no such row.
+		rows = rows.Append(kv.Key, kv.Value, max(kv.Revision, shard.InitialRevision+1), kv.KeyMeta)
 		filled.add(amount{keys: 1, bytes: int64(size)})
 	}
 	w.start(ctx, index, rows, &chunk{amount: filled, next: span.End, endsSpan: true})

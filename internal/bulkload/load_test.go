@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"strings"
 	"sync"
@@ -336,5 +337,22 @@ func TestRefusals(t *testing.T) {
 	refused("a filled cluster", target, other, notNew)
 	if again := must(Load(ctx, target, sample(nil), Options{})); !again.AlreadyDone || again.Keys != sampleKeys {
 		t.Errorf("the same load again: %+v", again)
+	}
+}
+
+func TestKeyAtTheInitialRevision(t *testing.T) {
+	t.Parallel()
+	target := targetOf(clustertest.Start(t, clustertest.Config{}), nil)
+	first := client.KeyValue{Key: []byte("first"), Value: []byte("v"), Revision: shard.InitialRevision}
+	first.CreateRevision, first.Version = shard.InitialRevision, 1
+	source := Source{Identity: "converted", FirstRevision: sampleFirst, Spans: []Span{{}},
+		Keys: func(context.Context, []byte, []byte) iter.Seq2[client.KeyValue, error] {
+			return func(yield func(client.KeyValue, error) bool) { yield(first, nil) }
+		}}
+	if _, err := Load(t.Context(), target, source, Options{}); err != nil {
+		t.Fatal(err)
+	}
+	if got := must(target.Client.Get(t.Context(), first.Key)); string(got.Value) != "v" || got.Revision != shard.InitialRevision+1 || got.KeyMeta != first.KeyMeta {
+		t.Errorf("got %+v", got)
 	}
 }
