@@ -31,3 +31,20 @@ func TestLostFilesBreakTheChain(t *testing.T) {
 		h.expect(h.awaitRestorable().Chain, want)
 	}
 }
+
+// A bucket without the first file still accepts new ones.
+func TestNothingIsRestorableWithoutTheRepository(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	h.start(func(cfg *Config) { cfg.Tuning.ListInterval = 50 * time.Millisecond })
+	old := h.awaitRestorable()
+	first := must(h.files.Get(h.ctx, "repository"))
+	h.files.Remove("repository")
+	h.awaitRecord("the loss is reported", func(b *pb.Backup) bool {
+		return b.RestorableUnixNanos == 0 && strings.Contains(b.Trouble, "cannot find the repository")
+	})
+	h.check(h.files.Put(h.ctx, "repository", first))
+	if b := h.awaitRestorable(); b.Chain != old.Chain {
+		t.Errorf("after chain %s the record is {%v}", old.Chain, b)
+	}
+}

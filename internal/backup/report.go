@@ -21,6 +21,8 @@ type report struct {
 	copying    *Progress            // nil: no full backup is under way
 	full       Progress             // of the last complete one
 
+	repositoryGone bool // nothing is restorable until it is back
+
 	// Troubles besides calls that fail, the most urgent first:
 	stall     func() string // why the events do not advance; may be nil
 	unexpired string        // why old backups stay
@@ -64,7 +66,7 @@ func (r *report) describe(failure string) *pb.Backup {
 		failure = r.stall()
 	}
 	b := &pb.Backup{Chain: string(r.chain), Position: uint64(r.position), Trouble: strings.ToValidUTF8(cmp.Or(failure, r.unexpired, r.broke), "?")}
-	if r.restorable.Revision != 0 {
+	if r.restorable.Revision != 0 && !r.repositoryGone {
 		b.RestorableRevision, b.RestorableUnixNanos = uint64(r.restorable.Revision), max(r.restorable.Time.UnixNano(), 1)
 	}
 	if r.copying != nil {

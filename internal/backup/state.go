@@ -3,6 +3,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,9 +56,7 @@ func (s *state) init(c *chain) {
 	s.policy.task, s.policy.read = "read the users and roles", c.readPolicy
 	s.shards.task, s.shards.read = "list the shards", c.listShards
 	s.leases.task, s.leases.read = "list the leases", c.listLeases
-	s.presence.task, s.presence.read = "find the repository", func(ctx context.Context) (repository.Section, error) {
-		return nil, c.repository.Check(ctx)
-	}
+	s.presence.task, s.presence.read = "find the repository", c.findRepository
 }
 
 func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy} }
@@ -115,6 +114,16 @@ func (c *chain) keepPolling(ctx context.Context, s *section) error {
 			return err
 		}
 	}
+}
+
+// findRepository withdraws what is restorable while the location answers, and its first file is gone or damaged. No restore could
+// open the repository then.
+func (c *chain) findRepository(ctx context.Context) (repository.Section, error) {
+	err := c.repository.Check(ctx)
+	if gone := errors.Is(err, repository.ErrNoRepository) || errors.Is(err, repository.ErrDamaged); gone || err == nil {
+		c.report.update(func(r *report) { r.repositoryGone = gone })
+	}
+	return nil, err
 }
 
 // listShards breaks the chain if a shard was recovered since the last listing. A recovery loses writes without events.
