@@ -14,11 +14,11 @@ import (
 //
 // # Tables that keep large values
 //
-// Pebble ingests no blob files, so the tables of a snapshot hold all values, as do those from before cluster version 4. Once
+// Pebble ingests no blob files, so the tables of a snapshot or a restore hold all values, as do those from before cluster version 4. Once
 // such a table meets one with references, its compactions copy the values from table to table. An excise leaves another kind
 // of table behind: the values of its lost part count as garbage, but no rewrite of their blob files drops them.
 //
-// So a pass over all tables follows each start, once version 4 is active, and snapshots. It waits until these have
+// So a pass over all tables follows each start, once version 4 is active, snapshots and restores. It waits until these have
 // ceased, because a node that catches up has no time to spare. Each step compacts a run of such tables. Pebble compacts a table
 // of the last level only if a newer one overlaps it, so the step first deletes a key that never exists from each. A table of
 // one key has no room for that, and gets one on either side. If Pebble drops these on their way down, the table waits for the

@@ -15,7 +15,7 @@ import (
 
 var comparer = &cockroachkvs.Comparer
 
-// incomingDir is the subfolder of the store's folder for the SST files of imports.
+// incomingDir is the subfolder of the store's folder for the SST files of imports and of restored rows.
 const incomingDir = "incoming"
 
 // sstBytes is the size of the content from which an import begins its next file.

@@ -17,7 +17,7 @@
 //
 //  1. Apply gets the entries in the order of the log, each once.
 //  2. The writes of a turn, from the first Apply to EndApply, are committed together or
-//     not at all.
+//     not at all. Only the rows of a restore may be stored earlier (restore.go).
 //  3. Published is called when these writes are visible to new views. Until then the machine
 //     reads them from the batch.
 //  4. Garbage collection removes only versions of keys that cannot be read at any revision from

@@ -10,6 +10,9 @@ package machine
 // breaks both rules, so nothing may depend on its data: it refuses writes here, and its replicas refuse reads. Its last
 // revision stays shard.InitialRevision, which is below every row. So a digest covers no row, and garbage collection does not begin.
 //
+// For the same reason rows may reach the store before the batch of their turn, as a table that skips the WAL. After a crash their
+// entry is applied again.
+//
 // The end raises the GC threshold above all rows, and the last revision above the threshold. From then on the rules hold again:
 // the shard looks like one whose whole history was collected.
 //
