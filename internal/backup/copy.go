@@ -24,6 +24,9 @@ const (
 	copiers = 8
 	// busyCopiersMax bounds those that scan or compress. The others wait for the location. More would delay the cluster's writes.
 	busyCopiersMax = 2
+	// From yieldRevisionsPerSecond on, the copy gives way to the cluster's writes: one copier is busy at a time, with smaller pages.
+	yieldRevisionsPerSecond = 200
+	yieldPageBytesMax       = 256 << 10
 	// A page occupies a node for a few milliseconds. With a low rate it is smaller, so that the load is even.
 	pageBytesMax   = 1 << 20
 	pageBytesMin   = 4 << 10
@@ -170,7 +173,7 @@ func (f *fullCopy) copySpans(ctx context.Context, queue <-chan repository.Span) 
 // It ends when the file is full, and after half a Tuning.ListInterval, so that a slow copy has something to resume from. It also
 // ends if its revision is compacted: what it has read stays true.
 func (f *fullCopy) scan(ctx context.Context, span repository.Span, rows *repository.Builder) (revision client.Revision, rest []byte, err error) {
-	options := client.ScanOptions{Start: span.Start, End: span.End, PageRows: shard.PageRowsMax, PageBytes: f.pageBytes}
+	options := client.ScanOptions{Start: span.Start, End: span.End, PageRows: shard.PageRowsMax}
 	for began := time.Now(); ; {
 		page, resume, err := f.readPage(ctx, &options)
 		switch {
@@ -205,10 +208,12 @@ var errRevisionGone = errors.New("the revision of the range is compacted")
 // That revision comes from the meta shard. A shard's latest state could lack a write below the start of the copy that is still on its
 // way, and the events would not bring it.
 func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (page []client.KeyValue, resume []byte, err error) {
-	if err := f.busy.Acquire(ctx, 1); err != nil {
+	var weight int64
+	weight, options.PageBytes = f.pace()
+	if err := f.busy.Acquire(ctx, weight); err != nil {
 		return nil, nil, context.Cause(ctx)
 	}
-	defer f.busy.Release(1)
+	defer f.busy.Release(weight)
 	gone, isFirst := false, options.Revision == 0
 	err = f.chain.retry.do(ctx, "read the keys", func(ctx context.Context) (err error) {
 		if isFirst && planted.On(planted.RangeAtLatest) {
@@ -234,6 +239,14 @@ func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (p
 	return page, resume, err
 }
 
+// pace returns how much of busy a copier takes, and the size of its page.
+func (f *fullCopy) pace() (weight int64, pageBytes int) {
+	if f.chain.timestamps.revisionsPerSecond() >= yieldRevisionsPerSecond {
+		return busyCopiersMax, min(f.pageBytes, yieldPageBytesMax)
+	}
+	return 1, f.pageBytes
+}
+
 func (f *fullCopy) throttle(ctx context.Context, size int) error {
 	for ; size > 0; size -= f.pageBytes {
 		if err := sleep(ctx, f.limiter.ReserveN(time.Now(), min(size, f.pageBytes)).Delay()); err != nil {
@@ -248,11 +261,12 @@ func (f *fullCopy) writeRange(ctx context.Context, rows *repository.Builder, spa
 	if err != nil {
 		return err
 	}
-	if err := f.busy.Acquire(ctx, 1); err != nil {
+	weight, _ := f.pace()
+	if err := f.busy.Acquire(ctx, weight); err != nil {
 		return context.Cause(ctx)
 	}
 	file, r, err := f.chain.writer.SealRange(rows, f.start, span, revision, leases)
-	f.busy.Release(1)
+	f.busy.Release(weight)
 	if err == nil {
 		err = f.chain.writer.Put(ctx, file)
 	}

@@ -37,6 +37,8 @@ type timestampQueue struct {
 	waiting []stamp // in order
 	serial  uint64
 	highest client.Revision // that the cluster is known to have reached
+	last    stamp           // that was added
+	rate    float64         // revisions per second between it and the one before
 }
 
 func (q *timestampQueue) add(t repository.Timestamp, u urgency) (serial uint64) {
@@ -47,12 +49,23 @@ func (q *timestampQueue) add(t repository.Timestamp, u urgency) (serial uint64) 
 		q.waiting = slices.DeleteFunc(q.waiting, func(s stamp) bool { i++; return i%2 == 0 && s.urgency == routine })
 	}
 	q.serial++
-	q.waiting = append(q.waiting, stamp{Timestamp: t, serial: q.serial, taken: time.Now(), urgency: u})
+	s := stamp{Timestamp: t, serial: q.serial, taken: time.Now(), urgency: u}
+	if q.serial > 1 {
+		q.rate = float64(s.Revision-q.last.Revision) / s.taken.Sub(q.last.taken).Seconds()
+	}
+	q.waiting, q.last = append(q.waiting, s), s
 	select {
 	case q.added <- struct{}{}:
 	default:
 	}
 	return q.serial
+}
+
+// revisionsPerSecond returns how fast the cluster was written before the last timestamp.
+func (q *timestampQueue) revisionsPerSecond() float64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.rate
 }
 
 // reached returns the highest revision that the cluster is known to have reached, after it has noted one.
