@@ -62,6 +62,7 @@ func closedSet() []struct {
 			Leaders: []shard.LeaderHint{{Replica: 4, Node: 2, Term: 9, Address: "127.0.0.1:7402"}}}, codes.Aborted},
 		{&shard.NotReadyError{Shard: 7, Reason: "replica 4 is not caught up"}, codes.FailedPrecondition},
 		{&shard.NoClusterError{WaitsFor: "`kiloraft init`"}, codes.Unavailable},
+		{shard.ErrRestoring, codes.Unavailable},
 		{&shard.DiskFullError{Node: 3}, codes.ResourceExhausted},
 		{&shard.InternalError{Reason: "boom"}, codes.Internal},
 		{&shard.DeniedError{Reason: "an admin is needed"}, codes.PermissionDenied},
