@@ -7,7 +7,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -37,8 +36,8 @@ func fill(ctx context.Context, store Client, c bench.Config) ([]float64, error) 
 // singlePuts is a client that writes each pair with a put of its own.
 type singlePuts struct{ Client }
 
-func (s singlePuts) MultiPut(ctx context.Context, pairs []client.KeyValue, _ ...client.CallOption) ([]shard.Revision, []error) {
-	revisions, errs := make([]shard.Revision, len(pairs)), make([]error, len(pairs))
+func (s singlePuts) MultiPut(ctx context.Context, pairs []client.KeyValue, _ ...client.CallOption) ([]client.Revision, []error) {
+	revisions, errs := make([]client.Revision, len(pairs)), make([]error, len(pairs))
 	var all sync.WaitGroup
 	for i, p := range pairs {
 		all.Go(func() { revisions[i], errs[i] = s.Put(ctx, p.Key, p.Value) })
