@@ -46,7 +46,7 @@ profile: build ## record the CPU profile with which releases are optimized (a mi
 demo: build ## build, then run a three-node cluster in a temporary folder until Ctrl-C
 	@bin/kiloraft demo $(ARGS)
 
-# The longest package begins first, and the others run beside it.
+# The longest packages begin first, and the others run beside them.
 test: ## test the packages, a few simulated clusters and real processes; other targets have the longer suites
 	$(GO) test $(ARGS) ./test/e2e ./test/sim ./...
 
