@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
@@ -53,7 +54,7 @@ func expectCoverage(t *testing.T, lines []string) {
 	t.Logf("%d lines are the same: %v", len(lines), counts)
 	wanted := []string{"membership", "retry", "lease", "dead-lease", "deletes-leased", "ranges", "else", "refused"}
 	for kind := range 256 {
-		if shard.Kind(kind).IsWrite() {
+		if c := (shard.Command{Kind: shard.Kind(kind)}); c.Kind.IsWrite() && c.ClusterVersion() == clusterversion.V1 {
 			wanted = append(wanted, fmt.Sprintf("kind=%d", kind))
 		}
 	}
