@@ -70,7 +70,7 @@ func (b *backup) restoreAndCompare(ctx context.Context, store string, want snaps
 		return err
 	}
 	defer p.Kill()
-	if err := b.runCLI(ctx, "init", "--replicas", "1", "--endpoints", address, "--timeout", startTimeout.String()); err != nil {
+	if err := b.runCLI(ctx, "init", "--endpoints", address, "--timeout", startTimeout.String()); err != nil {
 		return err
 	}
 	if err := b.runCLI(ctx, "restore", "--from", b.repository, "--key-file", b.keyFile, "--revision", fmt.Sprint(want.revision), "--endpoints", address); err != nil {
