@@ -22,11 +22,6 @@ import (
 const (
 	// copiers is the number of range files that are under way. Each takes Tuning.FileBytes and a page.
 	copiers = 8
-	// busyCopiersMax bounds those that scan or compress. The others wait for the location. More would delay the cluster's writes.
-	busyCopiersMax = 2
-	// From yieldRevisionsPerSecond on, the copy gives way to the cluster's writes: one copier is busy at a time, with smaller pages.
-	yieldRevisionsPerSecond = 200
-	yieldPageBytesMax       = 256 << 10
 	// A page occupies a node for a few milliseconds. With a low rate it is smaller, so that the load is even.
 	pageBytesMax   = 1 << 20
 	pageBytesMin   = 4 << 10
@@ -208,12 +203,12 @@ var errRevisionGone = errors.New("the revision of the range is compacted")
 // That revision comes from the meta shard. A shard's latest state could lack a write below the start of the copy that is still on its
 // way, and the events would not bring it.
 func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (page []client.KeyValue, resume []byte, err error) {
-	var weight int64
-	weight, options.PageBytes = f.pace()
-	if err := f.busy.Acquire(ctx, weight); err != nil {
-		return nil, nil, context.Cause(ctx)
+	turn, err := f.beginTurn(ctx)
+	if err != nil {
+		return nil, nil, err
 	}
-	defer f.busy.Release(weight)
+	defer turn.end(ctx)
+	options.PageBytes = turn.pageBytes
 	gone, isFirst := false, options.Revision == 0
 	err = f.chain.retry.do(ctx, "read the keys", func(ctx context.Context) (err error) {
 		if isFirst && planted.On(planted.RangeAtLatest) {
@@ -239,34 +234,17 @@ func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (p
 	return page, resume, err
 }
 
-// pace returns how much of busy a copier takes, and the size of its page.
-func (f *fullCopy) pace() (weight int64, pageBytes int) {
-	if f.chain.timestamps.revisionsPerSecond() >= yieldRevisionsPerSecond {
-		return busyCopiersMax, min(f.pageBytes, yieldPageBytesMax)
-	}
-	return 1, f.pageBytes
-}
-
-func (f *fullCopy) throttle(ctx context.Context, size int) error {
-	for ; size > 0; size -= f.pageBytes {
-		if err := sleep(ctx, f.limiter.ReserveN(time.Now(), min(size, f.pageBytes)).Delay()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 func (f *fullCopy) writeRange(ctx context.Context, rows *repository.Builder, span repository.Span, revision client.Revision) error {
 	leases, err := f.chain.leasesOf(ctx, rows)
 	if err != nil {
 		return err
 	}
-	weight, _ := f.pace()
-	if err := f.busy.Acquire(ctx, weight); err != nil {
-		return context.Cause(ctx)
+	turn, err := f.beginTurn(ctx)
+	if err != nil {
+		return err
 	}
 	file, r, err := f.chain.writer.SealRange(rows, f.start, span, revision, leases)
-	f.busy.Release(weight)
+	turn.end(ctx)
 	if err == nil {
 		err = f.chain.writer.Put(ctx, file)
 	}

@@ -163,6 +163,7 @@ func (l *eventLog) take(ctx context.Context, a watchAnswer) error {
 	}
 	closed := max(l.closedUpTo(), a.closed)
 	l.closed.Store(uint64(closed))
+	l.timestamps.noteWatched(closed)
 	if planted.On(planted.CutUnclosed) {
 		closed = max(closed, l.timestamps.reached(0))
 	}

@@ -39,6 +39,7 @@ type timestampQueue struct {
 	highest client.Revision // that the cluster is known to have reached
 	last    stamp           // that was added
 	rate    float64         // revisions per second between it and the one before
+	watched client.Revision // up to which the watch has come
 }
 
 func (q *timestampQueue) add(t repository.Timestamp, u urgency) (serial uint64) {
@@ -61,10 +62,20 @@ func (q *timestampQueue) add(t repository.Timestamp, u urgency) (serial uint64) 
 	return q.serial
 }
 
-// revisionsPerSecond returns how fast the cluster was written before the last timestamp.
+func (q *timestampQueue) noteWatched(r client.Revision) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.watched = r
+}
+
+// revisionsPerSecond returns how fast the cluster was written before the last timestamp. A burst that the watch has seen since
+// counts at once, as the writes of a whole second.
 func (q *timestampQueue) revisionsPerSecond() float64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.watched > q.last.Revision {
+		return max(q.rate, float64(q.watched-q.last.Revision))
+	}
 	return q.rate
 }
 
