@@ -58,7 +58,9 @@ func (p *Process) AwaitLog(phrases ...string) {
 func (p *Process) Wait() Output {
 	p.T.Helper()
 	if !p.EndsWithin(Patience) {
-		p.T.Fatalf("the process still runs after %v", Patience)
+		_ = p.Signal(syscall.SIGQUIT) // it prints its goroutines, and ends
+		p.EndsWithin(Patience)
+		p.T.Fatalf("the process still ran after %v:\n%s", Patience, p.Log())
 	}
 	return Output{subprocess.Output{Stderr: p.Log(), Code: p.State().ExitCode()}}
 }
