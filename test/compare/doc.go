@@ -30,6 +30,12 @@
 // The part `restore` is not among the default ones. It fills 10 GiB through etcd's API, backs them up, and restores them into
 // new nodes. It also notes the p99 of puts during a full copy, and the memory of each command.
 //
+// The parts `delete` and `merge` are not among the default ones either. The first deletes a million keys with one call while other keys are
+// written, and revokes a lease with 100,000 keys, in etcd and in Kiloraft. -merge selects the steps of the second:
+//
+//	churn   the p99 at half load, without and with twenty splits and twenty merges in a minute
+//	shrink  how 1,000 shards that placement has made merge after a delete of all keys, and the disk space
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

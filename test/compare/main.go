@@ -62,6 +62,8 @@ type config struct {
 	large           largeConfig   // zero without the part
 	restore         largeConfig   // zero without the part
 	survive         surviveConfig // zero without the part
+	deletes         deleteConfig  // zero without the part
+	merges          mergeConfig   // zero without the part
 }
 
 func main() {
@@ -119,7 +121,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive and restore")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, delete and merge")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -129,7 +131,7 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")
 	f.Uint64Var(&c.keys, "keys", 100_000, "`N` different keys")
-	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts kubernetes, large and survive")
+	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts kubernetes, large, survive and delete")
 	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
 	var large largeConfig
@@ -139,6 +141,15 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&survive.objects, "survive-objects", 10_000_000, "the part survive loads `N` objects")
 	f.IntVar(&survive.valueBytes, "survive-bytes", 256, "of `N` bytes each")
 	f.DurationVar(&survive.downtime, "survive-downtime", 30*time.Second, "and starts the killed node again after `DURATION`")
+	var deletes deleteConfig
+	f.IntVar(&deletes.keys, "delete-keys", 1_000_000, "the part delete deletes a range of `N` keys")
+	f.IntVar(&deletes.shards, "delete-shards", 48, "in `N` shards of Kiloraft")
+	f.IntVar(&deletes.rate, "delete-rate", 1000, "while other keys get `N` puts per second")
+	f.IntVar(&deletes.leasedKeys, "delete-leased-keys", 100_000, "and then revokes a lease with `N` keys")
+	var merges mergeConfig
+	mergeSteps := f.String("merge", churnStep+","+shrinkStep, "measure these `STEPS` of the part merge")
+	f.DurationVar(&merges.duration, "merge-duration", time.Minute, "its step churn spreads twenty splits and twenty merges over `DURATION`")
+	f.IntVar(&merges.shards, "merge-shards", 1000, "its step shrink begins with `N` shards")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -156,6 +167,7 @@ func readFlags(args []string) (*config, error) {
 	if c.idleShards, err = splitNumbers(*idleShards, 10_000); err != nil {
 		return nil, fmt.Errorf("-idle-shards: %w", err)
 	}
+	merges.steps = strings.Split(*mergeSteps, ",")
 	for name := range strings.SplitSeq(*parts, ",") {
 		switch w := bench.Workload(name); {
 		case name == overloadPart:
@@ -174,6 +186,10 @@ func readFlags(args []string) (*config, error) {
 			c.large = large
 		case name == survivePart:
 			c.survive = survive
+		case name == deletePart:
+			c.deletes = deletes
+		case name == mergePart:
+			c.merges = merges
 		case w == load.Guarded:
 			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
 		case name == jsonPart:
@@ -183,7 +199,8 @@ func readFlags(args []string) (*config, error) {
 		case slices.Contains(bench.Workloads, w):
 			c.workloads = append(c.workloads, w)
 		default:
-			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s,%s,%s,%s", name, f.Lookup("parts").DefValue, largePart, survivePart, restorePart)
+			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s", name,
+				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, deletePart, mergePart}, ","))
 		}
 	}
 	c.stores = strings.Split(*stores, ",")
@@ -195,6 +212,10 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("-o: it is %q and must be table or json", *output)
 	case slices.ContainsFunc(c.watchSteps, unknownWatchStep):
 		return nil, fmt.Errorf("-watch: it is %q and must be some of %s", *steps, f.Lookup("watch").DefValue)
+	case slices.ContainsFunc(merges.steps, unknownMergeStep):
+		return nil, fmt.Errorf("-merge: it is %q and must be some of %s", *mergeSteps, f.Lookup("merge").DefValue)
+	case merges.duration < time.Second || merges.duration > time.Hour:
+		return nil, fmt.Errorf("-merge-duration: it is %v and must be between a second and an hour", merges.duration)
 	case c.watchEvents < 1 || c.watchEvents > 10_000_000:
 		return nil, fmt.Errorf("-watch-events: it is %d and must be between 1 and 10000000", c.watchEvents)
 	case c.rounds < 1 || c.rounds > 100:
@@ -214,6 +235,11 @@ func readFlags(args []string) (*config, error) {
 		checkBounds("-kubernetes-nodes", c.kubernetesNodes, 50, 1_000_000),
 		checkBounds("-large-keys", large.keys, 1000, 1_000_000_000),
 		checkBounds("-large-bytes", large.valueBytes, 1, 1<<20),
+		checkBounds("-delete-keys", deletes.keys, 1000, 20_000_000),
+		checkBounds("-delete-shards", deletes.shards, 2, 1000),
+		checkBounds("-delete-rate", deletes.rate, 1, 1_000_000),
+		checkBounds("-delete-leased-keys", deletes.leasedKeys, 1, 20_000_000),
+		checkBounds("-merge-shards", merges.shards, shrunkShards, 10_000),
 		checkBounds("-survive-objects", survive.objects, 1, 900_000_000),
 		checkBounds("-survive-bytes", survive.valueBytes, 32, 1<<20))
 }

@@ -81,6 +81,10 @@ func (c *config) expectedTime() time.Duration {
 	if c.survive.objects > 0 {
 		total += stores * (startAndStop + 2*c.kubernetesStep() + 2*c.survive.downtime + time.Duration(c.survive.objects/fillKeysPerSecond)*time.Second)
 	}
+	if c.deletes.keys > 0 {
+		total += time.Duration(c.rounds) * stores * (startAndStop + c.duration + time.Duration((c.deletes.keys+c.deletes.leasedKeys)/fillKeysPerSecond)*time.Second)
+	}
+	total += time.Duration(len(c.merges.steps)) * (startAndStop + 2*c.merges.duration)
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
@@ -145,8 +149,16 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	return c.measureLongParts(ctx, r)
 }
 
-// measureLongParts measures the parts large and survive, once for each store, and the part restore.
+// measureLongParts measures the parts large and survive, once for each store, and the parts delete, merge and restore.
 func (c *config) measureLongParts(ctx context.Context, r *report) error {
+	if c.deletes.keys > 0 {
+		if err := c.inTurns(c.pair(), func(s system, _ int) error { return c.measureDeletes(ctx, r, s) }); err != nil {
+			return fmt.Errorf("delete, %w", err)
+		}
+	}
+	if err := c.measureMerges(ctx, r); err != nil {
+		return fmt.Errorf("merge, %w", err)
+	}
 	if c.restore.keys > 0 {
 		if err := c.measureRestore(ctx, r); err != nil {
 			return fmt.Errorf("restore, %w", err)

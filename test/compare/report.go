@@ -36,6 +36,8 @@ type report struct {
 	Kubernetes     namedFigures    `json:"kubernetes"`
 	Large          namedFigures    `json:"large"`
 	Survive        namedFigures    `json:"survive"`
+	Delete         namedFigures    `json:"delete"`
+	Merge          namedFigures    `json:"merge"`
 	KubernetesRuns []kubernetesRun `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }
 
@@ -56,7 +58,7 @@ type figure struct {
 
 func newReport(c *config) (*report, error) {
 	r := &report{Seconds: c.duration.Seconds(), Figures: []*figure{}, Watch: namedFigures{}, Overload: []overloadFigures{}, Idle: []idleFigures{},
-		Kubernetes: namedFigures{}, Large: namedFigures{}, Survive: namedFigures{}, KubernetesRuns: []kubernetesRun{}}
+		Kubernetes: namedFigures{}, Large: namedFigures{}, Survive: namedFigures{}, Delete: namedFigures{}, Merge: namedFigures{}, KubernetesRuns: []kubernetesRun{}}
 	for _, s := range c.systems() {
 		r.Systems = append(r.Systems, s.name)
 	}
@@ -178,7 +180,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 // tables returns the tables that have more than their heading.
 func (r *report) tables() [][][]string {
 	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
-		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed")}
+		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.mergeTable()}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 

@@ -119,9 +119,14 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 
 // pausePlacement keeps a Kiloraft from splitting, for figures that are about a number of shards.
 func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
-	pause := subprocess.Command(ctx, c.kiloraft, "placement", "pause", "--endpoints", cluster.nodes[0].address)
-	if text, err := pause.CombinedOutput(); err != nil {
-		return fmt.Errorf("kiloraft placement pause: %w: %s", err, text)
+	return c.command(ctx, cluster, "placement", "pause")
+}
+
+// command runs a command of Kiloraft at the first node. args begins with its two words.
+func (c *config) command(ctx context.Context, cluster *cluster, args ...string) error {
+	cmd := subprocess.Command(ctx, c.kiloraft, append(args, "--endpoints", cluster.nodes[0].address)...)
+	if text, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("kiloraft %s %s: %w: %s", args[0], args[1], err, text)
 	}
 	return nil
 }
