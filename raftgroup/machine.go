@@ -12,7 +12,7 @@ type Position struct {
 }
 
 // Result is the outcome of one applied operation. On the node that proposed the operation,
-// Proposal.Done receives it. The group itself uses only Child.
+// Proposal.Done receives it. The group itself uses only Child and Absorbed.
 type Result struct {
 	Revision shard.Revision
 	Found    bool
@@ -23,6 +23,9 @@ type Result struct {
 	// Child is the first state of a shard that the operation splits off; nil if it is not a split.
 	// The descriptor of this shard ends where the child's span begins.
 	Child *storage.ReplicaState
+	// Absorbed is the last descriptor of a shard that the operation merges into this one; nil if it is not the commit of a merge.
+	// That descriptor is frozen, and the span of this shard ends where its span ends.
+	Absorbed *shard.Descriptor
 }
 
 // Member is a replica that a descriptor lists.

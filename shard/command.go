@@ -42,7 +42,7 @@ const (
 	// KindCompareDigest makes each replica compare its digest with the leader's, in Value.
 	KindComputeDigest Kind = 12
 	KindCompareDigest Kind = 13 // DigestIndex, DigestApplied, Value
-	// KindSplit splits the shard at Key: ConfVersion, Child, ChildKeys, ChildBytes. See Split.
+	// KindSplit splits the shard at Key: ConfVersion, Child, ChildKeys, ChildBytes. With Remove the child is Mergeable. See Split.
 	KindSplit Kind = 14
 
 	// Kinds of transactions over several shards.
@@ -66,7 +66,7 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
 	}
-	if c.Watch&WatchBatched != 0 {
+	if c.Watch&WatchBatched != 0 || c.Kind == KindSplit && c.Remove {
 		return clusterversion.V6
 	}
 	return max(kinds[c.Kind].since, clusterversion.V1)
@@ -178,6 +178,7 @@ type Command struct {
 	Age Revision
 
 	Restore     RestoreID     // of the kinds of a restore (restore.go)
+	Merge       *MergeCommand // of the kinds of a merge (merge_command.go)
 	Transaction *Transaction  // of KindPrepare to KindForget
 	Leases      *LeaseRequest // of the kinds about leases (lease.go)
 }
@@ -252,6 +253,8 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendLeaseRequest(b, c.Leases)
 	case KindBeginRestore, KindRestore, KindEndRestore:
 		b = appendRestore(b, c)
+	case KindMerge, KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge, KindKeep, KindMergeReady:
+		b = appendMergeCommand(b, c)
 	case KindAllocate:
 		b = codec.AppendUvarints(b, c.Limit)
 	case KindSetGCThreshold, KindCompact, KindAdvanceRevision:
@@ -333,6 +336,8 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Leases = r.leaseRequest()
 	case KindBeginRestore, KindRestore, KindEndRestore:
 		r.restore(c)
+	case KindMerge, KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge, KindKeep, KindMergeReady:
+		r.mergeCommand(c)
 	case KindAllocate:
 		c.Limit = r.Uvarint()
 	case KindComputeDigest:

@@ -42,6 +42,10 @@ func (c *Command) Check() error {
 		if err := c.checkRestore(); err != nil {
 			return err
 		}
+	case KindMerge, KindFreeze, KindThaw, KindKeep, KindMergeReady:
+		if err := c.checkMerge(); err != nil {
+			return err
+		}
 	case KindCompact:
 	case KindAdvanceRevision:
 		if c.Revision > AdvanceRevisionMax {
@@ -139,7 +143,8 @@ func (c *Command) RoutingKey() []byte {
 // Within reports whether all keys of a command, or its range, lie in s.
 func (c *Command) Within(s Span) bool {
 	switch c.Kind {
-	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget:
+	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget,
+		KindBeginMerge, KindCommitMerge, KindAbortMerge, KindEndMerge:
 		return true
 	case KindRestore:
 		return RestoreRows(c.Value).within(s)

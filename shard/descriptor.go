@@ -53,6 +53,12 @@ type Descriptor struct {
 	Replicas []Replica // in ascending order of ID
 	// NextReplica is larger than the IDs of all replicas that the shard ever had.
 	NextReplica ReplicaID
+
+	// The fields from here on belong to cluster version 6. They are zero in the directory and in errors.
+
+	// Mergeable says that placement chose the start key, and may remove that border again. Other borders are kept.
+	Mergeable bool
+	Merge     Merge
 }
 
 // IsJoint reports whether the configuration is joint.
@@ -133,13 +139,37 @@ const (
 	// descriptorFormat stays 1 for good in the directory and in errors: clients of every release decode
 	// descriptors there.
 	descriptorFormat = 1
+	// mergeDescriptorFormat has Mergeable and Merge, then the fields of format 1. Only nodes decode it.
+	mergeDescriptorFormat = 2
 	// maxReplicas bounds the replicas of a descriptor. A shard usually has three.
 	maxReplicas = 64
 )
 
-// AppendDescriptor appends the encoding of d to b.
+// AppendDescriptor appends the encoding of d that clients decode to b. It lacks Mergeable and Merge.
 func AppendDescriptor(b []byte, d *Descriptor) []byte {
-	b = append(b, descriptorFormat)
+	return appendDescriptorFields(append(b, descriptorFormat), d)
+}
+
+// AppendReplicatedDescriptor appends the encoding of all fields of d to b. It is that of AppendDescriptor if the others are zero.
+func AppendReplicatedDescriptor(b []byte, d *Descriptor) []byte {
+	m := &d.Merge
+	if !d.Mergeable && m.Phase == NoMerge {
+		return AppendDescriptor(b, d)
+	}
+	var flags byte
+	if d.Mergeable {
+		flags = descriptorMergeable
+	}
+	b = append(b, mergeDescriptorFormat, flags, byte(m.Phase))
+	if m.Phase != NoMerge {
+		b = codec.AppendUvarints(b, uint64(m.ID.Left), m.ID.ConfVersion, uint64(m.Right), m.RightEpoch.Version, m.RightEpoch.ConfVersion)
+	}
+	return appendDescriptorFields(b, d)
+}
+
+const descriptorMergeable = 1 << 0
+
+func appendDescriptorFields(b []byte, d *Descriptor) []byte {
 	b = binary.AppendUvarint(b, uint64(d.ID))
 	b = codec.AppendBytes(b, d.Span.Start)
 	b = codec.AppendBytes(b, d.Span.End)
@@ -155,13 +185,37 @@ func AppendDescriptor(b []byte, d *Descriptor) []byte {
 // with b.
 func DecodeDescriptor(b []byte) (Descriptor, error) {
 	r := newReader(b)
-	d := r.descriptor()
+	r.Format(descriptorFormat)
+	d := r.descriptorFields()
 	return d, r.Done()
 }
 
-func (r *reader) descriptor() Descriptor {
+// DecodeReplicatedDescriptor decodes what AppendReplicatedDescriptor appended. The result shares no memory with b.
+func DecodeReplicatedDescriptor(b []byte) (Descriptor, error) {
+	r := newReader(b)
+	d := r.replicatedDescriptor()
+	return d, r.Done()
+}
+
+func (r *reader) replicatedDescriptor() Descriptor {
+	if r.Format(descriptorFormat, mergeDescriptorFormat) != mergeDescriptorFormat {
+		return r.descriptorFields()
+	}
+	flags, m := r.Byte(), Merge{Phase: MergePhase(r.Byte())}
+	if r.Err() == nil && (flags&^descriptorMergeable != 0 || m.Phase > MergeFrozen || flags == 0 && m.Phase == NoMerge) {
+		r.Fail("a descriptor of format %d with flags %#x and phase %d", mergeDescriptorFormat, flags, m.Phase)
+	}
+	if m.Phase != NoMerge {
+		m.ID = MergeID{Left: ID(r.Uvarint()), ConfVersion: r.Uvarint()}
+		m.Right, m.RightEpoch = ID(r.Uvarint()), Epoch{Version: r.Uvarint(), ConfVersion: r.Uvarint()}
+	}
+	d := r.descriptorFields()
+	d.Mergeable, d.Merge = flags&descriptorMergeable != 0, m
+	return d
+}
+
+func (r *reader) descriptorFields() Descriptor {
 	var d Descriptor
-	r.Format(descriptorFormat)
 	d.ID = ID(r.Uvarint())
 	d.Span.Start = r.copyBytes()
 	d.Span.End = r.copyBytes()

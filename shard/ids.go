@@ -76,15 +76,15 @@ func ParseClusterID(s string) (ClusterID, error) {
 	return id, nil
 }
 
-// Epoch is the version of a descriptor. Version grows with splits: parent and child both get
-// the parent's version plus one. ConfVersion grows with membership changes. Both start at 1.
+// Epoch is the version of a descriptor. Version grows when the span changes: after a split, parent and child both
+// have the parent's version plus one. ConfVersion grows with membership changes and with each step of a merge. Both start at 1.
 type Epoch struct {
 	Version     uint64
 	ConfVersion uint64
 }
 
 // FirstVersion is the version of a shard that still has its first span: it was neither
-// split nor created by a split.
+// split nor merged, nor created by a split.
 const FirstVersion = 1
 
 func (e Epoch) String() string {

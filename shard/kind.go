@@ -23,6 +23,7 @@ const (
 	changesLease
 	compacts
 	restores
+	aboutMerge
 )
 
 // kinds has an entry for every Kind. A number without an entry is refused in requests and in logs.
@@ -75,6 +76,16 @@ var kinds = [256]struct {
 	KindBeginRestore: {"begin-restore", SenderNode, clusterversion.V6, logged | restores},
 	KindRestore:      {"restore", SenderClient, clusterversion.V6, logged | restores},
 	KindEndRestore:   {"end-restore", SenderNode, clusterversion.V6, logged | restores},
+
+	KindMerge:       {"merge", SenderNode, clusterversion.V6, aboutMerge},
+	KindBeginMerge:  {"begin-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
+	KindFreeze:      {"freeze", SenderNode, clusterversion.V6, logged | aboutMerge},
+	KindCommitMerge: {"commit-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
+	KindAbortMerge:  {"abort-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
+	KindThaw:        {"thaw", SenderNode, clusterversion.V6, logged | aboutMerge},
+	KindEndMerge:    {"end-merge", SenderLeader, clusterversion.V6, logged | aboutMerge},
+	KindKeep:        {"keep", SenderNode, clusterversion.V6, logged | aboutMerge},
+	KindMergeReady:  {"merge-ready", SenderNode, clusterversion.V6, aboutMerge},
 }
 
 // Name returns the kind's name, such as "delete-range". It is empty for a number that is no kind.
@@ -106,6 +117,10 @@ func (k Kind) ChangesLease() bool { return kinds[k].traits&changesLease != 0 }
 // IsAboutRestore reports whether commands of this kind belong to a restore. They take no revision, and a second
 // effect changes nothing.
 func (k Kind) IsAboutRestore() bool { return kinds[k].traits&restores != 0 }
+
+// IsAboutMerge reports whether commands of this kind belong to a merge, or say whether one may remove a border. They take no
+// revision, and a second effect changes nothing.
+func (k Kind) IsAboutMerge() bool { return kinds[k].traits&aboutMerge != 0 }
 
 // Compacts reports whether commands of this kind may advance the compacted revision. After a lost
 // answer they are repeated with the retry mark. A second effect changes nothing.

@@ -70,14 +70,18 @@ func DecodeMembershipChange(b []byte) (MembershipChange, error) {
 }
 
 // Apply returns the descriptor after the change. It returns a WrongShardError if d has
-// another epoch, and an InvalidError if the change does not fit d. It is deterministic: the
-// leader calls it before it proposes the change, and every replica when it applies it.
+// another epoch, a NotReadyError while d is open or frozen in a merge, and an InvalidError if the change
+// does not fit d. It is deterministic: the leader calls it before it proposes the change, and every replica when it applies it.
 func (m *MembershipChange) Apply(d *Descriptor) (Descriptor, error) {
 	refuse := func(reason string) (Descriptor, error) {
 		return Descriptor{}, &InvalidError{Field: "membership change", Reason: reason}
 	}
 	if m.Shard != d.ID || m.Epoch != d.Epoch && !planted.On(planted.EpochNotChecked) {
 		return Descriptor{}, &WrongShardError{Shard: m.Shard, Descriptors: []Descriptor{*d}}
+	}
+	// A new member would meet the commit of the merge without the data of the other shard.
+	if phase := d.Merge.Phase; phase == MergeOpen && !planted.On(planted.MoveWhileOpen) || phase == MergeFrozen && !planted.On(planted.MoveWhileFrozen) {
+		return Descriptor{}, d.merging()
 	}
 	if len(m.Changes) == 0 {
 		return refuse("changes nothing")

@@ -14,11 +14,13 @@ type Split struct {
 	Epoch Epoch
 	Key   []byte // full key, at which the child starts
 	Child ID     // an ID that no shard ever had
+	// Mergeable is that of the child. It needs cluster version 6.
+	Mergeable bool
 }
 
 // Apply returns the descriptors of parent and child after the split. The child has the same
 // replicas, with the same IDs. Apply returns a WrongShardError if d has another epoch, a
-// NotReadyError if d is joint, and an InvalidError if the split does not fit d otherwise. It is
+// NotReadyError if d is joint or merges, and an InvalidError if the split does not fit d otherwise. It is
 // deterministic: the leader calls it before it proposes the split, and every replica when it
 // applies it. The results share memory with s and d.
 func (s *Split) Apply(d *Descriptor) (parent, child Descriptor, err error) {
@@ -32,7 +34,7 @@ func (s *Split) Apply(d *Descriptor) (parent, child Descriptor, err error) {
 		return parent, child, &InvalidError{Field: "split", Reason: fmt.Sprintf("gives the child the ID %d", s.Child)}
 	}
 	parent, child = *d, *d
-	child.ID = s.Child
+	child.ID, child.Mergeable = s.Child, s.Mergeable
 	parent.Span.End, child.Span.Start = s.Key, s.Key
 	parent.Epoch.Version++
 	child.Epoch.Version++
@@ -50,6 +52,8 @@ type SplitRequest struct {
 	Epoch Epoch
 	Keys  [][]byte // full keys in ascending order; a child starts at each
 	Child ID       // the child at Keys[i] gets the ID Child+i, which no shard ever had
+	// Mergeable says that placement chose the keys, and may remove these borders again. A leader ignores it before cluster version 6.
+	Mergeable bool
 }
 
 // Splits returns the splits in the order in which they are to be applied, and the descriptors after
@@ -66,7 +70,7 @@ func (q *SplitRequest) Splits(d *Descriptor) (splits []Split, after []Descriptor
 	parent, after := *d, make([]Descriptor, 1+n)
 	epoch := q.Epoch
 	for i := n - 1; i >= 0; i-- {
-		s := Split{Shard: q.Shard, Epoch: epoch, Key: q.Keys[i], Child: q.Child + ID(i)}
+		s := Split{Shard: q.Shard, Epoch: epoch, Key: q.Keys[i], Child: q.Child + ID(i), Mergeable: q.Mergeable}
 		if parent, after[1+i], err = s.Apply(&parent); err != nil {
 			return nil, nil, err
 		}
@@ -97,6 +101,8 @@ func (d *Descriptor) CheckSplit(key []byte) error {
 		return refuse("lies outside shard %d, which covers [%s, %s)", d.ID, FormatKey(d.Span.Start), FormatKey(d.Span.End))
 	case d.IsJoint():
 		return &NotReadyError{Shard: d.ID, Reason: "its configuration is joint; it can be split when that is left"}
+	case d.Merge.Phase != NoMerge:
+		return d.merging()
 	}
 	return nil
 }

@@ -218,7 +218,7 @@ func appendReplicaState(b []byte, s *ReplicaState) []byte {
 	}
 	b = codec.AppendUvarints(b, s.Applied, s.AppliedTerm, uint64(s.LastRevision), uint64(s.GCThreshold), s.Versions, s.Bytes)
 	b = codec.AppendUvarints(b, uint64(len(s.Parts)), uint64(len(s.Decisions)))
-	return shard.AppendDescriptor(shard.AppendAttemptID(b, s.Fence), &s.Descriptor)
+	return shard.AppendReplicatedDescriptor(shard.AppendAttemptID(b, s.Fence), &s.Descriptor)
 }
 
 // decodeReplicaState decodes what appendReplicaState appended. The parts and decisions have records of
@@ -240,7 +240,7 @@ func decodeReplicaState(b []byte) (ReplicaState, transactionCounts, error) {
 		return ReplicaState{}, counts, r.Err()
 	}
 	var err error
-	s.Descriptor, err = shard.DecodeDescriptor(descriptor)
+	s.Descriptor, err = shard.DecodeReplicatedDescriptor(descriptor)
 	return s, counts, err
 }
 

@@ -135,6 +135,26 @@ const (
 	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
 	RestoreAfterEnd             Bug = "restore-after-end: late rows are written"
 	ThresholdAtRestored         Bug = "threshold-at-R: old revisions can be read"
+	CommitAfterAbort            Bug = "commit-after-abort: an aborted merge is committed"
+	FrozenWrites                Bug = "frozen-writes: a frozen shard applies writes"
+	FrozenReads                 Bug = "frozen-reads: a frozen shard serves reads"
+	MoveWhileOpen               Bug = "move-while-open: left changes its members"
+	MoveWhileFrozen             Bug = "move-while-frozen: right changes its members"
+	MajorityReady               Bug = "majority-ready: not every node is waited for"
+	ReadyUnsynced               Bug = "ready-unsynced: a crash takes the freeze back"
+	ReadyAnyFreeze              Bug = "ready-any-freeze: frozen for an earlier merge"
+	ReadyWithoutLeft            Bug = "ready-without-left: nothing pins right"
+	ReadyDuringSnapshot         Bug = "ready-during-snapshot: right may be replaced"
+	ThawByTimeout               Bug = "thaw-by-timeout: right thaws before the abort"
+	ThawAnyMerge                Bug = "thaw-any-merge: a late thaw ends the next merge"
+	ThawNoFence                 Bug = "thaw-no-fence: a late freeze takes effect"
+	VersionNotMax               Bug = "version-not-max: right's version is ignored"
+	LastNotMax                  Bug = "last-not-max: right's last revision is ignored"
+	AbsorbedBySpan              Bug = "absorbed-by-span: a late parent absorbs its child"
+	SecondShareDropped          Bug = "second-share-dropped: taken for a repetition"
+	SpansOverlap                Bug = "spans-overlap: keys are located twice"
+	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
+	RecentKept                  Bug = "recent-kept: left remembers keys from before a split"
 	SessionTaken                Bug = "session-taken: a client supersedes a node"
 	SessionOfUserTaken          Bug = "session-taken: a user supersedes another"
 	SentBeforeGate              Bug = "sent-before-gate: the newest version in headers"
@@ -197,6 +217,8 @@ func Bugs() []Bug {
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
+		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
+		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
 		GatewayAsNode, CrossSitePut, ReboundHost,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,

@@ -208,6 +208,8 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 		return m.restore(b, &c), nil
 	case shard.KindEndRestore:
 		return m.endRestore(&c), nil
+	case shard.KindBeginMerge, shard.KindFreeze, shard.KindCommitMerge, shard.KindAbortMerge, shard.KindThaw, shard.KindEndMerge, shard.KindKeep:
+		return m.applyMerge(&c), nil
 	}
 	if c.System() {
 		return m.applyUnversioned(b, &c)
@@ -230,13 +232,16 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	if h.EpochVersion != d.Epoch.Version && !planted.On(planted.EpochNotChecked) || !within {
 		return &shard.WrongShardError{Shard: d.ID, Descriptors: []shard.Descriptor{*d}}
 	}
+	if d.IsFrozen() && !planted.On(planted.FrozenWrites) {
+		return RefusalWhileFrozen(c.Kind)
+	}
 	if c.Kind == shard.KindComputeDigest || c.Kind == shard.KindCompareDigest || c.Kind == shard.KindSplit {
 		return nil
 	}
 	if d.Span.Start[0] == shard.SystemKeyspace {
 		return refuseUnversioned(h, c)
 	}
-	if c.Kind.IsAboutRestore() {
+	if c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge() {
 		return nil
 	}
 	if m.state.Restoring() && WaitsForRestore(c.Kind) {

@@ -108,9 +108,6 @@ func readHeader(r *codec.Reader) Header {
 	return h
 }
 
-// IsSplit reports whether a logged operation splits the shard. It looks at the kind alone.
-func IsSplit(op []byte) bool { return KindOf(op) == shard.KindSplit }
-
 // KindOf returns the kind of a logged operation's command, and decodes no more of it.
 func KindOf(op []byte) shard.Kind {
 	r := codec.NewReader(op)

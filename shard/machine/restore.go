@@ -32,13 +32,13 @@ import (
 )
 
 // WaitsForRestore reports whether a restoring shard refuses commands of a kind. It takes those that touch no key. Among them
-// are those that end a transaction: the transaction may hold a part in a shard that has refused the begin.
+// are those that end a transaction: the transaction may hold a part in a shard that has refused the begin. merge.go has the rules for merges.
 func WaitsForRestore(kind shard.Kind) bool {
 	switch kind {
 	case shard.KindComputeDigest, shard.KindCompareDigest, shard.KindSplit, shard.KindResolve, shard.KindFence, shard.KindForget:
 		return false
 	}
-	return !kind.IsAboutRestore()
+	return !kind.IsAboutRestore() && !kind.IsAboutMerge()
 }
 
 func (m *Machine) beginRestore(c *shard.Command) raftgroup.Result {
@@ -47,6 +47,8 @@ func (m *Machine) beginRestore(c *shard.Command) raftgroup.Result {
 	case s.Restore == restore:
 	case s.Restore.ID != 0:
 		return m.refuseBegin("belongs to another restore, or to one that was cancelled")
+	case s.Descriptor.Merge.Phase == shard.MergeOpen:
+		return raftgroup.Result{Err: shard.ErrBusy}
 	case s.LastRevision > shard.InitialRevision || len(s.Parts) > 0 || len(s.Decisions) > 0:
 		return m.refuseBegin("has been written to")
 	}

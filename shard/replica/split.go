@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -27,6 +28,7 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 		done(nil, r.notLeader())
 		return
 	}
+	q.Mergeable = q.Mergeable && r.store.gate.IsActive(clusterversion.V6)
 	splits, after, err := q.Splits(d)
 	if err != nil {
 		done(nil, err)
@@ -94,7 +96,7 @@ func (p *splitProposals) propose(term uint64, splits []shard.Split, shares []flo
 	keys, bytes := p.r.Estimate()
 	for i, s := range splits {
 		share := shares[len(shares)-1-i]
-		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion,
+		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion, Remove: s.Mergeable,
 			ChildKeys: uint64(float64(keys) * share), ChildBytes: uint64(float64(bytes) * share)}
 		p.r.proposeInternal(term, s.Epoch.Version, &c, func(res raftgroup.Result, err error) {
 			if err == nil {

@@ -36,7 +36,7 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if x := m.source.Load(); x != nil {
 		x.applying(machine.KindOf(op))
 	}
-	restoring := m.machine.State().Restoring()
+	restoring, epoch := m.machine.State().Restoring(), m.machine.State().Descriptor.Epoch
 	res, err := m.machine.Apply(b, position, op)
 	if m.machine.State().Restoring() != restoring {
 		m.restoreChanged()
@@ -46,14 +46,19 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	}
 	if res.Child != nil {
 		m.children = append(m.children, res.Child)
+	}
+	if m.machine.State().Descriptor.Epoch != epoch {
 		m.beginDescriptorChange()
 	}
 	return res, err
 }
 
 // MayWait reports whether a follower may apply an operation later. A split has to create the child
-// on a majority of the nodes before the child can serve anybody.
-func (m stateMachine) MayWait(op []byte) bool { return !machine.IsSplit(op) }
+// on a majority of the nodes before the child can serve anybody. A merge waits for every node.
+func (m stateMachine) MayWait(op []byte) bool {
+	kind := machine.KindOf(op)
+	return kind != shard.KindSplit && !kind.IsAboutMerge()
+}
 
 // beginDescriptorChange begins a write of the seqlock before the batch that changes the
 // descriptor can be committed. Published ends it.

@@ -74,7 +74,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		return
 	}
 	switch {
-	case c.System() || c.Kind.IsAboutRestore():
+	case c.System() || c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge():
 		w.proposeWithoutRevision()
 	case c.Kind == shard.KindBatch && !c.Within(r.descriptor.Load().Span):
 		s.beginTransaction(w, c)
@@ -178,10 +178,10 @@ const tombstoneBytes = shard.KeyBytesMax + 64
 // delete-range those of the tombstones that it becomes.
 //
 // Some writes take nothing, because those that use up the budget may be waiting for them: for the write to the system
-// keyspace that advances the upper bound of revisions, or for the end of a transaction's part.
+// keyspace that advances the upper bound of revisions, or for the end of a transaction's part or of a merge.
 func budgetBytes(q *shard.Request, c *shard.Command) int {
 	switch {
-	case c.System() || c.Kind == shard.KindResolve || c.Kind == shard.KindFence:
+	case c.System() || c.Kind == shard.KindResolve || c.Kind == shard.KindFence || c.Kind.IsAboutMerge():
 		return 0
 	case c.Kind == shard.KindDeleteRange:
 		return len(q.Command) + int(c.Limit)*tombstoneBytes

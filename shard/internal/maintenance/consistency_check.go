@@ -284,7 +284,7 @@ func digestedState(s *storage.ReplicaState) []byte {
 	if s.Restore.ID != 0 {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(s.Restore.ID)), uint64(s.Restore.Threshold))
 	}
-	return shard.AppendDescriptor(b, &s.Descriptor)
+	return shard.AppendReplicatedDescriptor(b, &s.Descriptor)
 }
 
 // leaderDigestApplied stores the leader's digest. It runs on the group's turn.
