@@ -156,6 +156,9 @@ func TestEveryKindNeedsItsRight(t *testing.T) {
 		if kind != shard.KindFindLeased {
 			c.Leases.Closed = 0
 		}
+		if kind.IsAboutMerge() {
+			c.Merge = &shard.MergeCommand{}
+		}
 		if kind.IsAboutRestore() {
 			c.Restore, c.Revision, c.Value = 1, restoreThreshold, restoreKeys(0, 1, 1).Value
 		}
