@@ -15,8 +15,8 @@ const (
 	//
 	// A watch with several subscriptions names itself in Op.Sequence. From cluster version 4 on their responses
 	// say more. With Found the subscription is a member of the watch's bundle on this stream, until a response
-	// without it. Count, unless it is 0, is the revision from which the shard's events are exclusive: no other
-	// shard has written at their revisions.
+	// without it. Count, unless it is 0, is the revision from which the shard's events are exclusive: no key
+	// outside the subscription's span was written at their revisions.
 	KindWatch Kind = 21
 	// KindWatchControl is sent with the request ID of a subscription, and gets no response of its own. It
 	// adds Bytes to the credit, and asks for a response that is closed up to Revision. Remove ends the

@@ -1,6 +1,7 @@
 package storage
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -18,10 +19,16 @@ import (
 //
 // Positions are small, so one pass serves many pages of events. Both steps skip the tables and blocks that have
 // no version in the wanted revisions, by Pebble's block properties.
+//
+// Within one revision the two orders agree. A list that lies within one passes only over its own keys, so the cost of reading a large
+// delete is linear however small the lists are.
 
 // ListHistory lists the versions of a span in the user keyspace, from a position up to a revision. The list ends
 // earlier if it would take more than bytesMax, but never before its first version.
 func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard.Revision, bytesMax int) (h History, err error) {
+	if from.Revision == upTo {
+		span.Start = shard.MaxKey(span.Start, from.Key)
+	}
 	v = v.between(from.Revision, upTo, false)
 	defer func() { err = errors.Join(err, v.Close()) }()
 	if err := v.prepareSpan(span); err != nil {
@@ -36,6 +43,8 @@ func (v *View) ListHistory(span shard.Span, from shard.EventPosition, upTo shard
 			return h, err
 		}
 		switch {
+		case list.End.Revision == from.Revision && bytes.Compare(p.Key, list.End.Key) >= 0:
+			ok = false
 		case p.Compare(from) < 0:
 			ok, newer = v.it.NextPrefix(), 0
 		case p.Compare(list.End) < 0:

@@ -187,6 +187,11 @@ const (
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
+	HoldAfterAdvance            Bug = "hold-after-advance: a watch is closed beyond a large delete that holds its keys"
+	FloorNotRaised              Bug = "floor-not-raised: the events of a sweep are looked for in the ring"
+	FragmentRepeated            Bug = "fragment-repeated: a resumed subscription repeats the beginning of a revision"
+	EndedWithoutClosing         Bug = "ended-without-closing: a feed ends without telling its closed revision"
+	ExclusiveBeyondSpan         Bug = "exclusive-beyond-span: two subscriptions in one shard divide a revision"
 	CutUnclosed                 Bug = "cut-unclosed: a file of events ends at a revision that is not closed"
 	ClockReadFirst              Bug = "clock-read-first: a timestamp's time precedes its revision"
 	RangeAtLatest               Bug = "range-at-latest: a range is copied from a shard's latest state"
@@ -206,6 +211,7 @@ func Bugs() []Bug {
 		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
+		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,

@@ -102,7 +102,7 @@ func (n *Node) watchGauges() []Gauge {
 	}
 	return []Gauge{
 		{"watches", "Watches on shards that this node leads. A watch counts once for each shard.", float64(stats.Subscriptions)},
-		{"watches_behind", "Watches that wait for their client to read, or for events from the disk.", float64(stats.Behind)},
+		{"watches_behind", "Watches that wait for their client to read, for events from the disk, or for a large delete.", float64(stats.Behind)},
 		{"watches_held_back", "Watches that wait until a shard that this node leads has finished its writes and transactions up to a revision.", float64(heldBack)},
 		{"watches_held_back_seconds", "The longest time for which a shard has been holding back watches.", longest.Seconds()},
 		{"watches_held_back_shard", "ID of the shard that has been holding back watches for the longest time. 0: none.", float64(slowest)},

@@ -77,3 +77,14 @@ func TestBundleEndsWithItsMembers(t *testing.T) {
 		t.Errorf("responses %+v, bundles %v", c.responses, c.h.stream.bundles)
 	}
 }
+
+// After a merge a watch has two subscriptions in one shard. Its client must not deliver a revision when it has the events of one.
+func TestRevisionOfTwoSubscriptionsIsNotExclusive(t *testing.T) {
+	c := newBundleClient(t, 3)
+	c.h.exclusive = true
+	c.h.put(0)
+	c.h.put(0, 1)
+	if own := c.responses[1]; len(own) != 2 || own[0].Count != 1 || own[1].Count != 3 {
+		t.Errorf("responses %+v", own)
+	}
+}

@@ -35,16 +35,22 @@
 // that far (history.go). A watch that begins in the past is the same case. Below the GC threshold it is
 // served only if its span has not changed there ([QuietSource]).
 //
+// # A large delete
+//
+// A sweep writes the tombstones of one revision for seconds. The feed's closed revision passes it, and a [Hold] stops the
+// subscriptions of its keys (hold.go). Its events never enter the ring. They are read from the disk like any that a client has missed.
+//
 // # What ends a feed
 //
-// A feed belongs to one term and one span. Another leader or a split ends it with all its subscriptions.
-// Clients subscribe again from the revision that they were last told to be closed.
+// A feed belongs to one term and one span. Another leader, a split or a merge ends it with all its subscriptions.
+// Clients subscribe again from the revision that they were last told to be closed. After a merge a watch may have several
+// subscriptions in one shard.
 //
 // # Invariants
 //
 //   - A subscription was sent exactly the selected events before its position, in order. None of them is above
-//     the feed's closed revision.
-//   - A ring has every published event above its floor. The disk has every closed event above the GC threshold.
+//     the feed's closed revision, or above a hold that overlaps its span.
+//   - A ring has every published event above its floor. The disk has every closed event above the GC threshold that is not held.
 //   - All state belongs to the hub's queue, except what its lock guards. Leaders and streams only leave mail.
 //   - Rings, mail, lists of history and subscriptions are each bounded for the whole node.
 package feed

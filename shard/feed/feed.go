@@ -2,9 +2,12 @@ package feed
 
 import (
 	"container/list"
+	"iter"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -34,11 +37,15 @@ type QuietSource interface {
 
 // Update is what a source has applied since its last one.
 type Update struct {
-	Events []shard.Event  // in any order; all are above the closed revisions of earlier updates
+	Events []shard.Event  // in any order; all are above the closed revisions of earlier updates, or were held by them
 	Last   shard.Revision // no applied event is above it
 	Closed shard.Revision // counts if it is above those of earlier updates
 	// Exclusive: no other shard has written at the revision of one of the events.
 	Exclusive bool
+	// Holds are all current exceptions to Closed. Pointers that differ from those of the last update cost a pass over all subscriptions.
+	Holds []*Hold
+	// Floor: applied events up to it may be missing in this update and in earlier ones. Those of sweeps are.
+	Floor shard.Revision
 }
 
 // Feed distributes the events of one source. Its exported methods are safe for concurrent use and never block.
@@ -48,8 +55,9 @@ type Feed struct {
 	source Source
 
 	// Guarded by the hub's lock:
-	mail      feedMail
-	published bool // there was an update
+	mail           feedMail
+	published      bool // there was an update
+	publishedHolds []*Hold
 
 	// Owned by the hub's queue:
 	subscriptions spanIndex // empty once the feed has ended
@@ -58,12 +66,14 @@ type Feed struct {
 	shared        shard.Revision // the events above it are exclusive
 	asked         shard.Revision // of the last CloseUpTo
 	waiting       list.List      // live subscriptions that want a revision above closed
+	holds         []*Hold
+	held          list.List // subscriptions that wait for the end of one
 	touched       []*subscription
 
-	prompt   atomic.Int64 // subscriptions without shard.WatchBatched
-	needed   atomic.Uint64
-	heldBack atomic.Int64 // the length of waiting
-	askedAt  atomic.Int64
+	prompt     atomic.Int64 // subscriptions without shard.WatchBatched
+	needed     atomic.Uint64
+	heldBack   atomic.Int64 // the lengths of waiting and held
+	heldBackAt atomic.Int64
 }
 
 type feedMail struct {
@@ -75,7 +85,7 @@ type feedMail struct {
 	err           error
 }
 
-// Publish hands an update to the feed, which keeps the events but not their slice. The first update has no events.
+// Publish hands an update to the feed, which keeps the holds and the events, but not the slice of the latter. The first update has no events.
 func (f *Feed) Publish(u Update) {
 	bytes := sizeOf(u.Events)
 	h, m := f.hub, &f.mail
@@ -91,7 +101,10 @@ func (f *Feed) Publish(u Update) {
 		m.bytes += bytes
 		h.mailBytes += bytes
 	}
-	m.closed = max(m.closed, u.Closed)
+	if !planted.On(planted.FloorNotRaised) {
+		m.floor = max(m.floor, u.Floor)
+	}
+	m.closed, f.publishedHolds = max(m.closed, u.Closed), u.Holds
 	if !mayWait {
 		f.unlockAndWake()
 		return
@@ -120,7 +133,7 @@ func (f *Feed) Needed() shard.Revision { return shard.Revision(f.needed.Load()) 
 // HeldBack returns the number of watches that wait until the shard is closed, and how long the source has been at it.
 func (f *Feed) HeldBack() (watches int, since time.Duration) {
 	if watches = int(f.heldBack.Load()); watches > 0 {
-		since = f.hub.cfg.Env.Now() - time.Duration(f.askedAt.Load())
+		since = f.hub.cfg.Env.Now() - time.Duration(f.heldBackAt.Load())
 	}
 	return watches, since
 }
@@ -139,7 +152,7 @@ func (f *Feed) listLocked() {
 
 func (f *Feed) takeMail() {
 	f.hub.mu.Lock()
-	m := f.mail
+	m, holds := f.mail, f.publishedHolds
 	f.mail = feedMail{}
 	f.hub.mailBytes -= m.bytes
 	f.hub.mu.Unlock()
@@ -149,13 +162,32 @@ func (f *Feed) takeMail() {
 	f.shared = max(f.shared, m.shared)
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
+	before, holdsChanged := f.closed, !slices.Equal(holds, f.holds)
+	if m.closed > f.closed && planted.On(planted.HoldAfterAdvance) {
+		f.advance(m.closed)
+	}
+	if holdsChanged {
+		f.setHolds(holds)
+	}
 	if m.closed > f.closed {
 		f.advance(m.closed)
 	}
+	if holdsChanged || slices.ContainsFunc(holds, func(h *Hold) bool { return h.UpTo > before }) {
+		f.resumeHeld()
+	}
 	if m.err != nil {
-		for _, s := range f.subscriptions.all() {
-			s.end(m.err)
+		f.end(m.err)
+	}
+}
+
+// end tells quiet subscriptions the closed revision first. They resume from there, and a merged shard has the higher one of two GC
+// thresholds.
+func (f *Feed) end(err error) {
+	for _, s := range f.subscriptions.all() {
+		if s.state == live && s.closed() < f.closed && !planted.On(planted.EndedWithoutClosing) {
+			s.sendClosed()
 		}
+		s.end(err)
 	}
 }
 
@@ -181,12 +213,14 @@ func (f *Feed) advance(closed shard.Revision) {
 // distribute offers events to the live subscriptions of their keys.
 func (f *Feed) distribute(events []shard.Event) {
 	var matches []*subscription
-	for i := range events {
-		matches = f.subscriptions.appendContaining(matches[:0], events[i].Key)
-		for _, s := range matches {
-			if s.state == live && s.wants(&events[i]) && s.offerRevision(events[i:]) && !s.touched {
-				s.touched = true
-				f.touched = append(f.touched, s)
+	for revision := range revisionsOf(events) {
+		for i := range revision {
+			matches = f.subscriptions.appendContaining(matches[:0], revision[i].Key)
+			for _, s := range matches {
+				if s.state == live && s.wants(&revision[i]) && s.offerRevision(revision, i) && !s.touched {
+					s.touched = true
+					f.touched = append(f.touched, s)
+				}
 			}
 		}
 	}
@@ -197,6 +231,20 @@ func (f *Feed) distribute(events []shard.Event) {
 	}
 	clear(f.touched)
 	f.touched = f.touched[:0]
+}
+
+// revisionsOf divides events, which are in order, by their revisions.
+func revisionsOf(events []shard.Event) iter.Seq[[]shard.Event] {
+	return func(yield func([]shard.Event) bool) {
+		for start, end := 0, 0; start < len(events); start = end {
+			for end < len(events) && events[end].Revision == events[start].Revision {
+				end++
+			}
+			if !yield(events[start:end]) {
+				return
+			}
+		}
+	}
 }
 
 // await tells a live subscription, or its bundle, when the feed is closed up to the revision that it wants, which was allocated.
@@ -216,7 +264,9 @@ func (f *Feed) await(s *subscription) {
 		for e := f.waiting.Front(); e != nil; e = e.Next() {
 			f.asked = max(f.asked, e.Value.(*subscription).wanted)
 		}
-		f.askedAt.Store(int64(f.hub.cfg.Env.Now()))
+		if f.held.Len() == 0 {
+			f.heldBackAt.Store(int64(f.hub.cfg.Env.Now()))
+		}
 		f.source.CloseUpTo(f.asked)
 	}
 	s.waitIn(&f.waiting)
@@ -255,6 +305,7 @@ func (f *Feed) add(s *subscription) {
 	if s.flags&shard.WatchBatched == 0 {
 		f.prompt.Add(1)
 	}
+	s.limit = f.limitOf(s.span)
 	f.subscriptions.add(s, f.hub.nextSerial())
 }
 

@@ -256,3 +256,14 @@ func TestBatchedEventsWaitOnlyWhileNobodyNeedsThem(t *testing.T) {
 	h.put(4)
 	expect("after its end", 4)
 }
+
+func TestFeedThatEndsTellsItsClosedRevision(t *testing.T) {
+	h := newHarness(t, 0)
+	quiet := h.subscribe(shard.Span{Start: key(0), End: key(1)}, 0, 0, 1000)
+	h.run()
+	h.close(1000)
+	h.feed.End(shard.ErrBusy)
+	if h.run(); quiet.closed != 1000 || quiet.err != shard.ErrBusy {
+		t.Errorf("%+v", quiet)
+	}
+}

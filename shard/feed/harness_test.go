@@ -25,6 +25,9 @@ type harness struct {
 
 	feed                            *Feed
 	newest, last, closed, threshold shard.Revision
+	holds                           []*Hold
+	floor                           shard.Revision
+	exclusive                       bool
 	values                          map[string]*shard.Event
 	events                          []shard.Event // all, with their previous values
 }
@@ -89,7 +92,7 @@ func (h *harness) Read(at shard.Revision, read func(*storage.View) error) error 
 
 func (h *harness) publish(events []shard.Event) {
 	if h.feed != nil {
-		h.feed.Publish(Update{Events: events, Last: h.last, Closed: h.closed})
+		h.feed.Publish(Update{Events: events, Last: h.last, Closed: h.closed, Holds: h.holds, Floor: h.floor, Exclusive: h.exclusive})
 	}
 }
 

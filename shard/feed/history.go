@@ -64,7 +64,7 @@ type piece struct {
 func (r *historyReader) begin() {
 	for r.running < historyReadsMax && r.waiting.Len() > 0 {
 		s := first(&r.waiting)
-		p := &page{subscription: s, from: s.next, upTo: s.feed.closed, history: r.forget(s)}
+		p := &page{subscription: s, from: s.next, upTo: s.reach(), history: r.forget(s)}
 		if s.listReach >= s.next.Revision {
 			p.upTo = min(p.upTo, s.listReach)
 		}
@@ -139,6 +139,7 @@ func (r *historyReader) deliver(p *page) {
 			break
 		}
 		for i := range x.events {
+			s.shared = x.events[i].Revision // a page does not show the shard's other keys
 			s.add(&x.events[i])
 		}
 		sent += x.n

@@ -75,7 +75,7 @@ func NewHub(cfg Config) *Hub {
 // Stats are figures of a hub for metrics.
 type Stats struct {
 	Subscriptions int64  // one for each watch and shard
-	Behind        int64  // subscriptions that wait for their client or for the disk
+	Behind        int64  // subscriptions that wait for their client, the disk or a large delete
 	RingBytes     int64  // of all rings
 	Events        uint64 // sent so far
 	DiskReads     uint64 // pages of history read so far

@@ -28,6 +28,8 @@ type subscription struct {
 	// next is the position of the first event that may not have been sent. A live subscription has no event between
 	// it and the feed's closed revision.
 	next       shard.EventPosition
+	limit      shard.Revision // a hold keeps its span from closing above it; shard.MaxRevision: none does
+	shared     shard.Revision // like Feed.shared, for the events of its shard outside its span
 	credit     int
 	wanted     shard.Revision // the client waits to hear that this is closed
 	unsent     []*shard.Event // of the next response; empty between steps
@@ -51,10 +53,11 @@ const (
 	live                  // it is offered events when they become closed
 	stalled               // it is behind, and waits for its client
 	reading               // it is behind, and waits for the disk
+	held                  // it is behind, and waits for a large delete (hold.go)
 	ended
 )
 
-func (s state) isBehind() bool { return s == stalled || s == reading }
+func (s state) isBehind() bool { return s == stalled || s == reading || s == held }
 
 // subscriptionMail is the sum of a client's commands, so a flood of them takes no memory.
 type subscriptionMail struct {
@@ -114,7 +117,7 @@ func (s *subscription) takeMail() {
 // catchUp goes on from the subscription's position, as far as its credit and the ring allow.
 func (s *subscription) catchUp() {
 	f := s.feed
-	if s.next.Revision <= min(f.ring.floor, f.closed) {
+	if s.next.Revision <= min(f.ring.floor, s.reach()) {
 		if !s.maySend() {
 			s.stall()
 			return
@@ -126,11 +129,18 @@ func (s *subscription) catchUp() {
 		return
 	}
 	f.hub.history.forget(s)
-	events := f.ring.between(s.next, f.closed)
-	for i := range events {
-		if s.span.Contains(events[i].Key) && s.wants(&events[i]) && !s.offer(&events[i]) {
-			return
+	for events := range revisionsOf(f.ring.between(s.next, s.reach())) {
+		for i := range events {
+			if s.span.Contains(events[i].Key) && s.wants(&events[i]) {
+				if s.noteShared(events); !s.offer(&events[i]) {
+					return
+				}
+			}
 		}
+	}
+	if s.isLimited() {
+		s.hold()
+		return
 	}
 	s.setState(live)
 	s.sendClosed()
@@ -155,14 +165,23 @@ func (s *subscription) wants(e *shard.Event) bool {
 	return e.Revision >= s.next.Revision && s.flags.Selects(e)
 }
 
-// offerRevision offers the wanted ones of the events that have the revision of the first, which is wanted. It returns false
+// noteShared is called before the events of one revision are offered. They are not exclusive to the subscription if some lie outside its
+// span: after a merge its watch may have another subscription in this shard, which the client must wait for.
+func (s *subscription) noteShared(events []shard.Event) {
+	if n := len(events); n > 1 && !(s.span.Contains(events[0].Key) && s.span.Contains(events[n-1].Key)) && !planted.On(planted.ExclusiveBeyondSpan) {
+		s.shared = events[0].Revision
+	}
+}
+
+// offerRevision offers the wanted ones of the events of one revision. start is the index of the first of these. It returns false
 // like offer.
 //
 // A client can neither deliver nor drop the beginning of a revision. So if some events had to be sent, the rest follow at once,
 // before any other subscription begins.
-func (s *subscription) offerRevision(events []shard.Event) bool {
+func (s *subscription) offerRevision(events []shard.Event, start int) bool {
 	revision := events[0].Revision
-	for i := 0; i < len(events) && events[i].Revision == revision && s.span.Contains(events[i].Key); i++ {
+	s.noteShared(events)
+	for i := start; i < len(events) && s.span.Contains(events[i].Key); i++ {
 		if s.wants(&events[i]) && !s.offer(&events[i]) {
 			return false
 		}
@@ -224,7 +243,7 @@ func (s *subscription) skipTo(p shard.EventPosition) {
 
 // sendClosed is called when a subscription was offered all closed events.
 func (s *subscription) sendClosed() {
-	s.skipTo(after(s.feed.closed))
+	s.skipTo(after(s.reach()))
 	s.send()
 }
 
@@ -242,7 +261,7 @@ func (s *subscription) send() {
 	s.clearUnsent()
 	res := shard.Result{Revision: s.closed(), Value: b}
 	if s.watch != 0 {
-		res.Found, res.Count = s.updateMembership(), uint64(s.feed.shared+1)
+		res.Found, res.Count = s.updateMembership(), uint64(max(s.feed.shared, s.shared)+1)
 	}
 	s.reply(shard.Response{ID: s.id, Result: res})
 }
@@ -301,7 +320,7 @@ func (s *subscription) waitIn(l *list.List) {
 	if s.waitsIn, s.element = l, nil; l != nil {
 		s.element = l.PushBack(s)
 	}
-	s.feed.heldBack.Store(int64(s.feed.waiting.Len()))
+	s.feed.heldBack.Store(int64(s.feed.waiting.Len() + s.feed.held.Len()))
 }
 
 func first(l *list.List) *subscription { return l.Front().Value.(*subscription) }

@@ -137,6 +137,11 @@ const nativeRightsTests = "simulated clients have all rights; shard/replica's te
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
 	planted.DescriptorNotRechecked:      "a read is one step of a run; shard/replica's tests cover it",
+	planted.HoldAfterAdvance:            "shard/feed's tests cover it",
+	planted.FloorNotRaised:              "likewise",
+	planted.EndedWithoutClosing:         "likewise",
+	planted.ExclusiveBeyondSpan:         "likewise",
+	planted.FragmentRepeated:            "router's tests cover it",
 	planted.ForeignRevoke:               "runs have no users of leases; shard/lessor's tests cover it",
 	planted.LeaseKeysUnchecked:          "likewise",
 	planted.LeaseEndsInRestore:          "runs import no leases; shard/lessor's tests cover it",
