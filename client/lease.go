@@ -119,7 +119,7 @@ func (c *Client) lastDetached(ctx context.Context, id LeaseID, after, upTo Revis
 	case <-ctx.Done():
 		return 0, ctx.Err()
 	}
-	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes})
+	w, err := c.Watch(ctx, WatchOptions{From: after + 1, Previous: true, BufferBytes: searchBufferBytes, Fragments: true})
 	if err != nil {
 		return 0, err
 	}

@@ -25,9 +25,12 @@ type WatchOptions struct {
 
 	// ProgressInterval is how long Next waits for events before it requests progress; 0: forever.
 	ProgressInterval time.Duration
-	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Later ones wait on the nodes' disks. A revision is
-	// always held whole.
+	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Later ones wait on the nodes' disks. Without Fragments
+	// a revision is held whole, and that of a large delete takes about 300 bytes for each key.
 	BufferBytes int
+	// Fragments lets a revision that exceeds BufferBytes arrive in several responses. The watch then holds about twice BufferBytes
+	// at most, whatever is deleted. See WatchResponse.Fragment.
+	Fragments bool
 	// Meter, if not nil, lets many watches share a bound. It is told by how many bytes the memory of the watch has grown or
 	// shrunk: about 2 KiB for each shard, and the events that wait for Next. The sum is 0 soon after the end. It runs on
 	// the client's event loop and must not block. An error ends the watch.
@@ -52,11 +55,14 @@ type CompactedError = shard.CompactedError
 
 // WatchResponse is the next part of a watch. It belongs to the caller.
 type WatchResponse struct {
-	// Events are in order of revision, and of key within one. A revision is never divided between responses. There are
-	// none in a report of progress.
+	// Events are in order of revision, and of key within one. A revision is divided between responses only with
+	// WatchOptions.Fragments. There are none in a report of progress.
 	Events []Event
 	// Revision says how far the watch has come: all events up to it were delivered. It is never in the future.
 	Revision Revision
+	// Fragment says that the last events are only some of those of Revision+1. The next response continues with more of them. A new
+	// watch from Revision+1 delivers them all again.
+	Fragment bool
 }
 
 // Watcher is an open watch. One goroutine at a time may call Next. The other methods are safe for concurrent use.
@@ -81,7 +87,7 @@ type watchAnswer struct {
 // an InvalidError if the range is empty or inverted.
 //
 // The watcher delivers every event once, in the one order of all writes, whichever shards hold the keys. It goes on by
-// itself after splits, moves, elections and lost connections. While a shard of the range has no majority, it waits.
+// itself after splits, merges, moves, elections and lost connections. While a shard of the range has no majority, it waits.
 func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 	options, err := o.routerOptions()
 	if err == nil && o.From == 0 {
@@ -101,7 +107,8 @@ func (c *Client) Watch(ctx context.Context, o WatchOptions) (*Watcher, error) {
 }
 
 func (o *WatchOptions) routerOptions() (router.WatchOptions, error) {
-	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes, Meter: o.Meter}
+	r := router.WatchOptions{Span: shard.Span{Start: shard.UserKey(o.Start), End: shard.UserSpan().End}, After: o.From - 1, BufferBytes: o.BufferBytes,
+		Fragments: o.Fragments, Meter: o.Meter}
 	if o.Previous {
 		r.Flags |= shard.WatchPrevious
 	}
@@ -157,6 +164,7 @@ func (w *Watcher) responseOf(a watchAnswer) (WatchResponse, error) {
 	for i := range a.events {
 		res.Events[i] = eventOf(&a.events[i])
 	}
+	res.Fragment = len(a.events) > 0 && a.events[len(a.events)-1].Revision > a.closed
 	return res, nil
 }
 

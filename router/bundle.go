@@ -31,6 +31,12 @@ func (s *subscription) join(conn *connection) {
 	}
 	b.members++
 	s.bundle, b.closed = b, min(b.closed, s.closed)
+	s.leaveLoose()
+}
+
+// leaveLoose removes a subscription from its watch's list of loose ones.
+func (s *subscription) leaveLoose() {
+	w := s.watch
 	last := len(w.loose) - 1
 	moved := w.loose[last]
 	w.loose[s.looseIndex], moved.looseIndex = moved, s.looseIndex

@@ -3,6 +3,7 @@ package router
 import (
 	"bytes"
 	"container/heap"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -17,11 +18,14 @@ import (
 //   - Responses to the earlier attempt are ignored from the moment when it has failed. Its request ID is forgotten then.
 //
 // The node sends events while it has credit, which is the free part of this subscription's share of the buffer. Events that
-// are not closed take no room there. So the subscription that holds the others back always gets credit.
+// are not closed take no room there, unless they can be delivered as fragments (watch_fragment.go). So the subscription that holds
+// the others back always gets credit.
 type subscription struct {
 	watch   *Watch
 	span    shard.Span
 	request Request
+
+	before, after *subscription // its neighbours in order of key; nil at the ends
 
 	closed     shard.Revision // its bundle and the watch's frontier may be above it
 	shared     shard.Revision // closed events above it are exclusive (watch_merge.go)
@@ -70,11 +74,12 @@ func (s *subscription) resume(end []byte) {
 	s.closed = max(s.closed, w.frontier)
 	if !planted.On(planted.UnclosedEventsKept) {
 		w.bytes -= s.openSize
+		w.openBytes -= s.openSize
 		clear(s.events[s.complete:])
 		s.events, s.openSize = s.events[:s.complete], 0
 	}
 	if bytes.Compare(end, s.span.End) < 0 {
-		w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
+		w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed).link(s, s.after)
 		w.serveLater()
 		w.bytes -= s.idleBytes()
 		s.span.End = end
@@ -102,10 +107,16 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 		w.fail(err)
 		return
 	}
+	repeated := before
+	for ; repeated < len(s.events) && w.isRepeated(s.events[repeated]); repeated++ {
+		s.credit -= s.events[repeated].Size(w.options.Flags)
+	}
+	s.events = slices.Delete(s.events, before, repeated)
 	for i := before; i < len(s.events); i++ {
 		size := s.events[i].Size(w.options.Flags)
 		s.credit -= size
 		s.openSize += size
+		w.openBytes += size
 		w.bytes += size
 		w.wanted = max(w.wanted, s.events[i].Revision)
 	}
@@ -130,6 +141,7 @@ func (s *subscription) completeUpTo(closed shard.Revision) {
 	for ; s.complete < len(s.events) && s.events[s.complete].Revision <= closed; s.complete++ {
 		size := s.events[s.complete].Size(s.watch.options.Flags)
 		s.openSize -= size
+		s.watch.openBytes -= size
 		s.closedSize += size
 	}
 	if before == 0 && s.complete > 0 {
@@ -161,7 +173,14 @@ func (s *subscription) renewLater() {
 // renew renews the credit when half of the share is free.
 func (s *subscription) renew() {
 	s.renewing = false
-	if free := s.share() - s.closedSize - s.credit; free > s.share()/2 && s.isHeard() {
+	w, share, used := s.watch, s.share(), s.closedSize+s.credit
+	if w.crowded {
+		used += s.openSize
+	}
+	if w.current == s { // all others wait for its round trips
+		share = max(share, firstCreditMax)
+	}
+	if free := share - used; free > share/2 && s.isHeard() {
 		s.credit += free
 		s.request.conn.sendControl(watchControl{id: s.request.id, credit: free})
 	}

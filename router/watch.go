@@ -17,6 +17,9 @@ type WatchOptions struct {
 	Flags shard.WatchFlags
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Each shard may exceed its share by one revision.
 	BufferBytes int
+	// Fragments lets Next divide a revision that exceeds BufferBytes. The watch then holds about twice as much at most, or 16 KiB
+	// and one event for each shard if that is more.
+	Fragments bool
 	// AskInterval is the least time between two rounds of questions to the nodes. Events wait for that much longer, and the nodes
 	// work less. A request for progress does not wait.
 	AskInterval time.Duration
@@ -56,6 +59,7 @@ type Watch struct {
 	loose         []*subscription // in no bundle
 	renewals      []*subscription // may be owed credit
 	merger
+	divider
 	gapEnds  time.Duration    // of the wait for the revision after the frontier; 0: it has not begun
 	askTimer timer            // ends the wait for gapEnds or nextAsk
 	nextAsk  time.Duration    // with WatchOptions.AskInterval
@@ -94,6 +98,9 @@ func (r *Router) Watch(o WatchOptions) (*Watch, error) {
 // Next calls done once, when there are events or requested progress. The events are in order of revision and key, and
 // belong to the caller. With them it has all events up to closed, which was allocated. done must not block. Next must
 // not be called again before done.
+//
+// With WatchOptions.Fragments the last events may be above closed. They are a fragment of the next revision. The following
+// answers continue it, and each has at least one of its events, until one closes it.
 //
 // An error ends the watch: a shard.CompactedError, an InvalidError if a node has too many watches of this router, an
 // error of a replica whose disk fails, a DeniedError, that of Meter, the cause of Cancel, or ErrClosed. The watch outlasts
@@ -165,20 +172,25 @@ func (r *Router) serveWatches() {
 
 func (w *Watch) serve() {
 	w.setDrained(false)
-	for ; w.err == nil && w.started < len(w.subscriptions); w.started++ {
-		w.router.start(&w.subscriptions[w.started].request) // adds one for what lies beyond its shard
-	}
-	if w.err == nil {
+	if w.startSubscriptions(); w.err == nil {
 		w.advance()
+		w.startSubscriptions()
 	}
 	if w.err != nil {
 		for _, s := range w.subscriptions {
 			s.cancel()
 		}
 		w.router.timers.clear(&w.askTimer)
-		w.subscriptions, w.loose, w.renewals, w.merger, w.bytes = nil, nil, nil, merger{}, 0
+		w.subscriptions, w.loose, w.renewals, w.bytes = nil, nil, nil, 0
+		w.merger, w.divider = merger{}, divider{}
 		w.meter()
 		w.answer(nil, 0)
+	}
+}
+
+func (w *Watch) startSubscriptions() {
+	for ; w.err == nil && w.started < len(w.subscriptions); w.started++ {
+		w.router.start(&w.subscriptions[w.started].request) // adds one for what lies beyond its shard
 	}
 }
 
@@ -192,6 +204,7 @@ func (w *Watch) advance() {
 		closed = min(closed, b.closed)
 	}
 	w.merger.advance(closed)
+	w.updateCrowded()
 	if w.next != nil {
 		w.deliver()
 	} else {
@@ -199,6 +212,7 @@ func (w *Watch) advance() {
 	}
 	for _, s := range w.renewals {
 		s.renew()
+		w.coalesce(s)
 	}
 	w.renewals = w.renewals[:0]
 	if w.frontier > before || w.frontier >= w.wanted {
@@ -250,7 +264,14 @@ func (w *Watch) ask() {
 }
 
 func (w *Watch) deliver() {
-	events, frontier := w.takeReady(), w.frontier
+	if w.crowded {
+		w.takeFragment()
+	}
+	events, frontier := w.keepLastBack(w.takeReady()), w.frontier
+	if len(events) == 0 && w.isDividing() {
+		w.meter()
+		return
+	}
 	requests := len(w.progress)
 	w.progress = slices.DeleteFunc(w.progress, func(r shard.Revision) bool { return r <= frontier })
 	if frontier == w.options.After { // which may be in the future

@@ -13,8 +13,9 @@ import (
 //
 //   - All subscriptions are closed up to a revision. That takes a question to each node.
 //   - A subscription is closed up to the revision that follows the frontier, and has an event there that is exclusive: no
-//     transaction over several shards has written it. A revision is allocated once, so no other shard has an event at it. A
-//     watch has one subscription in each shard, because shards never merge.
+//     transaction over several shards has written it. A revision is allocated once, so no other shard has an event at it. After
+//     a merge a watch may have several subscriptions in one shard. The node calls no event exclusive whose revision has others outside
+//     the subscription's span.
 //
 // So a watch that sees all writes of the cluster asks nothing, as long as their revisions arrive in order. With concurrent
 // writers they do not. The missing revision is then most likely on its way, and a question would only wait for the same write.
@@ -52,11 +53,17 @@ func (m *merger) advance(closed shard.Revision) {
 		if len(m.heads) == 1 {
 			revision = m.frontier
 		}
-		if m.take(s, revision); s.complete == 0 {
-			heap.Pop(&m.heads)
-		} else {
-			heap.Fix(&m.heads, 0)
-		}
+		m.takeHead(revision)
+	}
+}
+
+// takeHead is take for the subscription with the first event.
+func (m *merger) takeHead(upTo shard.Revision) {
+	s := m.heads[0]
+	if m.take(s, upTo); s.complete == 0 {
+		heap.Pop(&m.heads)
+	} else {
+		heap.Fix(&m.heads, 0)
 	}
 }
 

@@ -39,6 +39,6 @@
 //  3. The record's position and restorable timestamp are backed by durable files. Settings and users are durable up to that timestamp,
 //     and no listing is overdue.
 //  4. A manifest is written after its events and the state, and a chain enters the record after its first files.
-//  5. Memory is bounded in bytes: two files of events, eight of ranges, and the buffer of the watch, which holds a revision whole.
-//     A location that fails blocks the writers (retry.go).
+//  5. Memory is bounded in bytes: two files of events, eight of ranges, and the buffer of the watch. A larger revision arrives in fragments
+//     and goes into overflow files. A location that fails blocks the writers (retry.go).
 package backup

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -40,9 +41,10 @@ type eventLog struct {
 
 	// Owned by collect:
 	rows, spare *repository.Builder
-	after       client.Revision // of the file that is being filled
-	handedOver  time.Time       // its predecessor
-	answered    time.Time       // when the watch last did
+	after       client.Revision     // of the file that is being filled
+	last        shard.EventPosition // of the last event that was collected; it may be in a fragment, above closed
+	handedOver  time.Time           // its predecessor
+	answered    time.Time           // when the watch last did
 
 	closed       atomic.Uint64             // all events up to this revision were collected
 	writingSince atomic.Pointer[time.Time] // nil: write waits
@@ -102,7 +104,7 @@ func (l *eventLog) collect(ctx context.Context) error {
 }
 
 func (l *eventLog) openWatch() (watch, error) {
-	options := router.WatchOptions{Span: shard.UserSpan(), After: l.closedUpTo(), BufferBytes: l.Tuning.WatchBytes, AskInterval: askInterval}
+	options := router.WatchOptions{Span: shard.UserSpan(), After: l.closedUpTo(), BufferBytes: l.Tuning.WatchBytes, Fragments: true, AskInterval: askInterval}
 	if l.version >= clusterversion.V6 {
 		options.Flags = shard.WatchBatched
 	}
@@ -150,8 +152,10 @@ func (l *eventLog) take(ctx context.Context, a watchAnswer) error {
 	for i := range a.events {
 		e := &a.events[i]
 		var err error
-		switch beginsRevision := i == 0 || e.Revision > a.events[i-1].Revision; {
-		case beginsRevision && l.rows.Size() >= l.Tuning.FileBytes:
+		switch {
+		case e.Compare(l.last) <= 0: // a new watch repeats the fragments of its predecessor
+			continue
+		case e.Revision > l.last.Revision && l.rows.Size() >= l.Tuning.FileBytes:
 			err = l.handOver(ctx, e.Revision-1)
 		case l.rows.Size() >= 2*l.Tuning.FileBytes:
 			err = l.overflow(ctx)
@@ -160,14 +164,16 @@ func (l *eventLog) take(ctx context.Context, a watchAnswer) error {
 			return err
 		}
 		l.rows.AddEvent(client.Event{KeyValue: client.KeyValue{Key: e.Key[1:], Value: e.Value, Revision: e.Revision, KeyMeta: e.KeyMeta}, Deleted: e.Deleted()})
+		l.last = e.EventPosition
 	}
+	l.last.Key = bytes.Clone(l.last.Key) // an event's key keeps its frame in memory
 	closed := max(l.closedUpTo(), a.closed)
 	l.closed.Store(uint64(closed))
 	l.timestamps.noteWatched(closed)
 	if planted.On(planted.CutUnclosed) {
 		closed = max(closed, l.timestamps.reached(0))
 	}
-	if l.isDue(closed) {
+	if l.last.Revision <= closed && l.isDue(closed) {
 		return l.handOver(ctx, closed)
 	}
 	return nil
@@ -240,7 +246,7 @@ func (c *chain) writeEvents(ctx context.Context, b eventBatch) error {
 	if err != nil {
 		return err
 	}
-	events, bytes := repository.Events{After: b.after, UpTo: b.upTo}, b.rows.Size()
+	events, size := repository.Events{After: b.after, UpTo: b.upTo}, b.rows.Size()
 	for _, s := range b.stamps {
 		events.Timestamps = append(events.Timestamps, s.Timestamp)
 	}
@@ -252,7 +258,7 @@ func (c *chain) writeEvents(ctx context.Context, b eventBatch) error {
 		err = c.writer.Put(ctx, file)
 	}
 	if err == nil {
-		c.advance(b, bytes)
+		c.advance(b, size)
 	}
 	return err
 }
@@ -264,7 +270,7 @@ func (l *eventLog) stall() string {
 		return fmt.Sprintf("the location is slow: a file of events has been under way for %s", words.Elapsed(time.Since(*since).Seconds()))
 	}
 	if s, found := l.timestamps.firstAbove(l.closedUpTo()); found && time.Since(s.taken) > patience {
-		return fmt.Sprintf("the events after revision %d are %s late: a shard has no majority, or the backup is catching up",
+		return fmt.Sprintf("the events after revision %d are %s late: a shard has no majority or sweeps a large delete, or the backup is catching up",
 			l.closedUpTo(), words.Elapsed(time.Since(s.taken).Seconds()))
 	}
 	return ""

@@ -141,15 +141,25 @@ func (c *chain) listShards(ctx context.Context) (repository.Section, error) {
 	return shards, nil
 }
 
-// findRecovered returns a shard whose ConfVersion has jumped above that of the earlier shard with its start key. A child inherits the
-// ConfVersion of its parent.
+// findRecovered returns a shard whose ConfVersion has jumped above those of all earlier shards that it overlaps. A child inherits the
+// ConfVersion of its parent, and a merged shard the higher one of two.
 func findRecovered(earlier, later repository.Shards) (repository.Shard, bool) {
-	for _, s := range later {
+	for n, s := range later {
 		i, found := slices.BinarySearchFunc(earlier, s.Start, func(e repository.Shard, key []byte) int { return bytes.Compare(e.Start, key) })
 		if !found {
 			i--
 		}
-		if i >= 0 && s.ConfVersion >= earlier[i].ConfVersion+shard.RecoveryJump {
+		if i < 0 {
+			continue
+		}
+		var inherited uint64
+		for _, e := range earlier[i:] {
+			if n+1 < len(later) && bytes.Compare(e.Start, later[n+1].Start) >= 0 {
+				break
+			}
+			inherited = max(inherited, e.ConfVersion)
+		}
+		if s.ConfVersion >= inherited+shard.RecoveryJump {
 			return s, true
 		}
 	}

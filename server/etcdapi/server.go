@@ -65,6 +65,7 @@ type Server struct {
 	budget      *admission.Budget
 	watchBudget *admission.EvictingBudget
 	watchGroups watchGroups
+	joinSlot    chan struct{} // has an element while a large revision is joined
 	monitor     monitor
 	handlers    sync.WaitGroup // goroutines of streams
 }
@@ -77,6 +78,7 @@ func New(cfg Config) *Server {
 		budget:      admission.NewBudget(calls),
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
+		joinSlot:    make(chan struct{}, 1),
 		monitor:     monitor{calls: map[*call]time.Time{}},
 	}
 }

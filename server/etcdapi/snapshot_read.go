@@ -98,7 +98,7 @@ func (r *snapshotReader) addKey(kv *client.KeyValue) error {
 }
 
 func (r *snapshotReader) moveToNewest(ctx context.Context) error {
-	watcher, err := r.client.Watch(ctx, client.WatchOptions{End: r.cursor, From: r.revision + 1})
+	watcher, err := r.client.Watch(ctx, client.WatchOptions{End: r.cursor, From: r.revision + 1, Fragments: true})
 	if err != nil {
 		return err
 	}
@@ -108,7 +108,7 @@ func (r *snapshotReader) moveToNewest(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for r.revision < newest {
+	for divided := false; r.revision < newest || divided; {
 		response, err := watcher.Next()
 		if err != nil {
 			return err
@@ -123,7 +123,7 @@ func (r *snapshotReader) moveToNewest(ctx context.Context) error {
 				return err
 			}
 		}
-		r.revision = max(r.revision, response.Revision)
+		r.revision, divided = max(r.revision, response.Revision), response.Fragment
 	}
 	return nil
 }

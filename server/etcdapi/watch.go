@@ -5,7 +5,7 @@ package etcdapi
 //
 // Invariants:
 //   - A watch gets "created", then its events in order, and nothing after "canceled".
-//   - A revision is divided only into fragments. Nothing is sent between them.
+//   - A revision is divided only into fragments. Nothing is sent between them (watch_large.go).
 //   - A watch has one delivery in the stream at a time. If the client does not read, the watch's buffer fills, and later
 //     events wait on the disks.
 //   - Requests, watches and their events count in the stream's reservation.
@@ -83,7 +83,8 @@ type watcher interface {
 	Close()
 }
 
-// deliverFunc takes the next events of a watch, with which it has all up to closed. It does not block.
+// deliverFunc takes the next events of a watch, with which it has all up to closed. Those above closed are a fragment, as in a
+// client.WatchResponse. It does not block.
 type deliverFunc func(list eventList, closed client.Revision, err error)
 
 type watch struct {
@@ -96,11 +97,13 @@ type watch struct {
 	// compacted is the compacted revision when the watch began. Its events have no prev_kv, as in etcd: what they replaced is
 	// compacted. Kubernetes' tests rely on that.
 	compacted client.Revision
+	divided   bool // its last response was a fragment
 }
 
 // delivery is a result of watcher.next.
 type delivery struct {
 	eventList
+	joined joinedEvents // precede the list
 	closed client.Revision
 	watch  *watch
 	err    error
@@ -245,7 +248,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	start, end := keys.bounds()
 	o := client.WatchOptions{Start: start, End: end, From: client.Revision(q.StartRevision), Previous: q.PrevKv,
 		NoPuts: slices.Contains(q.Filters, pb.WatchCreateRequest_NOPUT), NoDeletes: slices.Contains(q.Filters, pb.WatchCreateRequest_NODELETE),
-		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin)}
+		BufferBytes: max(watchBufferBytesMax/(len(s.watches)+1), watchBufferBytesMin), Fragments: true}
 	if o.From == 0 {
 		o.From = s.known.Newest + 1
 	}
@@ -301,38 +304,56 @@ func (s *watchStream) add(q *pb.WatchCreateRequest, opened watcher) {
 }
 
 // cancel ends a watch. compacted is 0 if its client has asked for that.
-func (s *watchStream) cancel(w *watch, compacted client.Revision) {
+func (s *watchStream) cancel(w *watch, compacted client.Revision) { s.cancelBecause(w, compacted, "") }
+
+func (s *watchStream) cancelBecause(w *watch, compacted client.Revision, reason string) {
 	w.Close()
 	delete(s.watches, w.id)
 	s.connection.Watches.Add(-1)
 	delete(s.progress.behind, w)
 	s.memory.Release(watchBytes)
-	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted)})
+	s.send(max(s.known.Newest, s.progress.told), &pb.WatchResponse{WatchId: w.id, Canceled: true, CompactRevision: int64(compacted), CancelReason: reason})
 }
 
 // next asks for the next delivery of a watch.
 func (s *watchStream) next(w *watch) {
 	w.next(func(list eventList, closed client.Revision, err error) {
-		d := delivery{eventList: list, closed: closed, watch: w, err: err, bytes: sizeOfEvents(list.events)}
-		if d.bytes > 0 && d.bytes < s.watchBudget.BytesMax()/2 { // a larger revision may never fit
-			s.memory.SetResumable()
-		}
+		d := s.newDelivery(w, list, closed, err)
 		s.deliveries.Put(d, d.bytes)
 	})
+}
+
+func (s *watchStream) newDelivery(w *watch, list eventList, closed client.Revision, err error) delivery {
+	d := delivery{eventList: list, closed: closed, watch: w, err: err, bytes: sizeOfEvents(list.events)}
+	if d.bytes > 0 && d.bytes < s.watchBudget.BytesMax()/2 { // a larger one may never fit
+		s.memory.SetResumable()
+	}
+	return d
 }
 
 func (s *watchStream) serveDeliveries() {
 	deliveries, _ := s.deliveries.Take() // each releases its own bytes
 	for i := range deliveries {
+		w := deliveries[i].watch
 		s.deliver(deliveries[i])
 		deliveries[i] = delivery{}
+		for w.divided && s.watches[w.id] == w && s.ctx.Err() == nil {
+			s.deliver(s.await(w))
+		}
 	}
 }
 
 func (s *watchStream) deliver(d delivery) {
 	w := d.watch
-	switch compacted, isCompacted := errors.AsType[*client.CompactedError](d.err); {
+	if d.joined.bytes > 0 {
+		s.release(s.ctx, d.joined.bytes) // their response counts by itself
+	}
+	compacted, isCompacted := errors.AsType[*client.CompactedError](d.err)
+	tooLarge, isTooLarge := errors.AsType[*tooLargeError](d.err)
+	switch {
 	case s.watches[w.id] != w:
+	case isTooLarge:
+		s.cancelBecause(w, tooLarge.revision+1, tooLarge.Error())
 	case isCompacted:
 		if s.refresh() {
 			s.cancel(w, max(s.known.Compacted, compacted.Threshold+1))
@@ -343,33 +364,40 @@ func (s *watchStream) deliver(d delivery) {
 		s.fail(d.err)
 	case w.meetsCompacted(d.events):
 		s.cancel(w, s.known.Compacted)
+	case d.endsInFragment() && !w.fragment:
+		whole, fragment := d.cutAbove(d.closed)
+		s.sendEvents(delivery{eventList: whole, joined: d.joined, closed: d.closed, watch: w})
+		go s.join(delivery{eventList: fragment, closed: d.closed, watch: w, bytes: d.bytes})
+		return
 	default:
-		s.sendEvents(w, d.eventList)
-		s.progress.advance(w, d.closed)
-		s.notifyIfDue(w)
-		s.next(w)
+		if s.sendEvents(d); !w.divided {
+			s.notifyIfDue(w)
+			s.next(w)
+		}
 	}
 	s.memory.Release(d.bytes)
 }
 
-// sendEvents sends whole revisions. A header has the revision of the last event: some clients resume after the one, and some
+// sendEvents sends the events of a delivery. A header has the revision of the last event: some clients resume after the one, and some
 // after the other.
-func (s *watchStream) sendEvents(w *watch, list eventList) {
-	for divided := false; len(list.events) > 0; {
+func (s *watchStream) sendEvents(d delivery) {
+	w, list := d.watch, d.eventList
+	for ; len(list.events) > 0; d.joined = (joinedEvents{}) {
 		events := list.events
 		n := responseLength(events, w.fragment)
-		for divided && events[n-1].Revision > events[0].Revision { // clients join fragments under the header of the first one
+		for w.divided && events[n-1].Revision > events[0].Revision { // clients join fragments under the header of the first one
 			n--
 		}
 		last := events[n-1].Revision
-		divided = n < len(events) && events[n].Revision == last
-		res := &pb.WatchResponse{Header: s.header(last), WatchId: w.id, Fragment: divided}
-		s.sendMessage(&eventsResponse{WatchResponse: res, list: list.slice(0, n), compacted: w.compacted})
+		w.divided = last > d.closed || n < len(events) && events[n].Revision == last
+		res := &pb.WatchResponse{Header: s.header(last), WatchId: w.id, Fragment: w.divided}
+		s.sendMessage(&eventsResponse{WatchResponse: res, joined: d.joined, list: list.slice(0, n), compacted: w.compacted})
 		list, s.progress.told = list.slice(n, len(events)), max(s.progress.told, last)
 		if w.notify != notifyNever {
 			w.notify = notifyActive
 		}
 	}
+	s.progress.advance(w, d.closed)
 }
 
 // responseLength returns how many events the next response has: what fits, and at least a revision or, with fragments, an event.

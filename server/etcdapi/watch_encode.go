@@ -4,6 +4,8 @@ package etcdapi
 // event share its bytes (watch_share.go).
 
 import (
+	"sort"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -55,9 +57,16 @@ func (l eventList) slice(start, end int) eventList {
 	return l
 }
 
+// cutAbove divides a list into its events up to a revision, and the rest.
+func (l eventList) cutAbove(r client.Revision) (upTo, above eventList) {
+	n := sort.Search(len(l.events), func(i int) bool { return l.events[i].Revision > r })
+	return l.slice(0, n), l.slice(n, len(l.events))
+}
+
 // eventsResponse is a WatchResponse whose events follow its other fields. It implements tailedMessage.
 type eventsResponse struct {
 	*pb.WatchResponse
+	joined    joinedEvents // precede the list
 	list      eventList
 	compacted client.Revision // events up to it have no prev_kv
 }
@@ -73,7 +82,8 @@ func (r *eventsResponse) isEncoded(i int) bool {
 	return r.list.encoded != nil && r.list.events[i].Revision > r.compacted
 }
 
-func (r *eventsResponse) tailSize() (size int) {
+func (r *eventsResponse) tailSize() int {
+	size := r.joined.bytes
 	for i := range r.list.events {
 		if e := &r.list.events[i]; r.isEncoded(i) {
 			size += len(r.list.encoded[i])
@@ -85,6 +95,9 @@ func (r *eventsResponse) tailSize() (size int) {
 }
 
 func (r *eventsResponse) appendTail(b []byte) []byte {
+	for _, chunk := range r.joined.chunks {
+		b = append(b, chunk...)
+	}
 	for i := range r.list.events {
 		if e := &r.list.events[i]; r.isEncoded(i) {
 			b = append(b, r.list.encoded[i]...)

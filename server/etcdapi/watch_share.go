@@ -13,8 +13,11 @@ package etcdapi
 // The source waits for nobody. A member whose queue is full is detached and loses the queue. When its stream asks for more, it
 // opens a watcher after its position, and attaches anew. If the source fails, all members do that, and each meets its own error.
 //
+// A revision that the source delivers in fragments is not shared, because a member cannot change its watcher within one. All members
+// are detached, and attach again above it.
+//
 // Invariants:
-//   - A member was delivered exactly the events up to its position.
+//   - A member was delivered exactly the events up to its position, and perhaps fragments of the next revision by its own watcher.
 //   - The queue of an attached member has every event above attachedAt and its position, up to the source's closed revision.
 //   - A queue counts in its stream's reservation, as if it were not shared. It holds at most the watch's buffer, or one delivery.
 //     A delivery of several revisions exceeds the buffer only while the stream holds little. So a burst slows a stream with many
@@ -24,7 +27,6 @@ package etcdapi
 import (
 	"context"
 	"errors"
-	"sort"
 	"sync"
 	"sync/atomic"
 
@@ -66,7 +68,7 @@ type watchGroupKey struct {
 
 func (k *watchGroupKey) options(after client.Revision, bufferBytes int, meter func(int) error) client.WatchOptions {
 	return client.WatchOptions{Start: []byte(k.start), End: []byte(k.end), Previous: k.previous, NoPuts: k.noPuts, NoDeletes: k.noDeletes,
-		From: after + 1, BufferBytes: bufferBytes, Meter: meter}
+		From: after + 1, BufferBytes: bufferBytes, Fragments: true, Meter: meter}
 }
 
 type watchGroup struct {
@@ -76,7 +78,7 @@ type watchGroup struct {
 	mu      sync.Mutex // also guards the members
 	members map[*groupMember]struct{}
 	source  clientWatcher   // nil: there is none
-	closed  client.Revision // of the source
+	closed  client.Revision // of the source, or the revision whose fragments it drops
 	asked   client.Revision // the source reports when it is closed up to this
 }
 
@@ -96,6 +98,7 @@ type groupMember struct {
 	position client.Revision
 	progress client.Revision // was requested and not reported; 0: none
 	own      clientWatcher   // nil: there is none
+	divided  bool            // the last response of own was a fragment
 	waiting  deliverFunc     // for the queue
 
 	attached    bool
@@ -156,12 +159,22 @@ func (all *watchGroups) meter(bytesMax int) func(int) error {
 func (g *watchGroup) read(source clientWatcher) {
 	source.NextFunc(func(res client.WatchResponse, err error) {
 		if err != nil {
-			g.sourceEnded()
+			g.detachAll(func() { g.source = nil })
 			return
 		}
-		g.distribute(encodeEvents(res.Events), res.Revision)
+		g.take(res)
 		g.read(source)
 	})
+}
+
+// take distributes the whole revisions of the source's response. Only the source changes g.closed.
+func (g *watchGroup) take(res client.WatchResponse) {
+	_, fresh := eventList{events: res.Events}.cutAbove(g.closed)
+	whole, fragment := fresh.cutAbove(res.Revision)
+	g.distribute(encodeEvents(whole.events), res.Revision)
+	if len(fragment.events) > 0 {
+		g.detachAll(func() { g.closed = res.Revision + 1 })
+	}
 }
 
 func (g *watchGroup) distribute(list eventList, closed client.Revision) {
@@ -181,10 +194,11 @@ func (g *watchGroup) distribute(list eventList, closed client.Revision) {
 	detached.resume()
 }
 
-func (g *watchGroup) sourceEnded() {
+// detachAll changes the group and detaches its members, under one lock.
+func (g *watchGroup) detachAll(change func()) {
 	detached := detachedMembers{}
 	g.mu.Lock()
-	g.source = nil
+	change()
 	for m := range g.members { //order-free: members are independent
 		detached.addLocked(m)
 	}
@@ -226,6 +240,7 @@ func (m *groupMember) next(done deliverFunc) {
 		own.NextFunc(func(res client.WatchResponse, err error) {
 			g.mu.Lock()
 			m.advanceLocked(res.Revision)
+			m.divided = res.Fragment
 			g.mu.Unlock()
 			done(eventList{events: res.Events}, res.Revision, err)
 		})
@@ -237,7 +252,7 @@ func (m *groupMember) chooseLocked() error {
 	if _, isMember := m.group.members[m]; !isMember {
 		return client.ErrClosed
 	}
-	if m.attachLocked(); m.attached && m.position >= m.attachedAt {
+	if m.attachLocked(); m.attached && m.position >= m.attachedAt && !m.divided {
 		m.closeOwnLocked()
 		return nil
 	}
@@ -331,7 +346,7 @@ func (m *groupMember) flushLocked() {
 // takeQueueLocked empties the queue, and returns its events above the member's position.
 func (m *groupMember) takeQueueLocked() (all eventList) {
 	for _, l := range m.queue {
-		l = l.slice(sort.Search(len(l.events), func(i int) bool { return l.events[i].Revision > m.position }), len(l.events))
+		_, l = l.cutAbove(m.position)
 		if len(all.events) == 0 {
 			all = l // it has no spare capacity, so the next append copies it
 		} else {

@@ -21,6 +21,7 @@ type shareTest struct {
 	reach    client.Revision   // the most revisions of a delivery
 	watchers []*clusterWatcher // the open ones
 	opened   int
+	divides  func() bool // whether the next revision comes as a fragment first; nil: never
 }
 
 // clusterWatcher delivers when the test lets it.
@@ -29,6 +30,7 @@ type clusterWatcher struct {
 	position, wanted client.Revision
 	done             func(client.WatchResponse, error)
 	err              error
+	divided          bool // it has delivered the first event of the next revision
 }
 
 func newShareTest(t *testing.T) *shareTest {
@@ -49,9 +51,13 @@ func (w *clusterWatcher) Close()                                          { w.er
 func (w *clusterWatcher) step() bool {
 	res := client.WatchResponse{Revision: min(w.position+w.x.reach, w.x.newest)}
 	for r := w.position + 1; r <= res.Revision; r++ {
-		if r%3 != 0 {
-			res.Events = append(res.Events, client.Event{KeyValue: client.KeyValue{Key: []byte("k"), Revision: r}})
-		}
+		res.Events = append(res.Events, eventsAt(r)...)
+	}
+	if w.divided {
+		res.Events = res.Events[1:]
+	}
+	if next := res.Revision + 1; w.done != nil && next <= w.x.newest && len(eventsAt(next)) > 1 && w.x.divides != nil && w.x.divides() {
+		res.Events, res.Fragment = append(res.Events, eventsAt(next)[0]), true
 	}
 	if w.err != nil {
 		w.x.watchers = slices.DeleteFunc(w.x.watchers, func(other *clusterWatcher) bool { return other == w })
@@ -64,8 +70,20 @@ func (w *clusterWatcher) step() bool {
 	if w.done, w.position = nil, max(w.position, res.Revision); reports {
 		w.wanted = 0
 	}
+	w.divided = res.Fragment
 	done(res, w.err)
 	return true
+}
+
+func eventsAt(r client.Revision) []client.Event {
+	events := []client.Event{{KeyValue: client.KeyValue{Key: []byte("k"), Revision: r}}, {KeyValue: client.KeyValue{Key: []byte("l"), Revision: r}}}
+	switch {
+	case r%3 == 0:
+		return nil
+	case r%7 == 0:
+		return events
+	}
+	return events[:1]
 }
 
 // memberReader checks what a member delivers.
@@ -75,7 +93,8 @@ type memberReader struct {
 	closed, wanted client.Revision
 	waiting, ended bool
 	last           eventList
-	held           int // in the reservation, like a delivery in a stream's queue
+	fragment       []client.Event // of the revision after closed
+	held           int            // in the reservation, like a delivery in a stream's queue
 }
 
 func (x *shareTest) join(after client.Revision) *memberReader {
@@ -96,16 +115,14 @@ func (r *memberReader) read() {
 		if r.ended {
 			return
 		}
-		var got, want []client.Revision
-		for _, e := range list.events {
-			got = append(got, e.Revision)
-		}
+		whole, fragment := eventList{events: slices.Concat(r.fragment, list.events)}.cutAbove(closed)
+		got, want := whole.events, []client.Event{}
 		for revision := r.closed + 1; revision <= closed; revision++ {
-			if revision%3 != 0 {
-				want = append(want, revision)
-			}
+			want = append(want, eventsAt(revision)...)
 		}
-		if err != nil || !r.waiting || closed > r.x.newest || !slices.Equal(got, want) || list.encoded != nil && len(list.encoded) != len(got) {
+		r.fragment = fragment.events
+		same := func(a, b client.Event) bool { return a.Revision == b.Revision && a.Key[0] == b.Key[0] }
+		if err != nil || !r.waiting || closed > r.x.newest || !slices.EqualFunc(got, want, same) || list.encoded != nil && len(list.encoded) != len(got) {
 			r.x.t.Fatalf("after %d: %v, closed up to %d of %d: %v", r.closed, got, closed, r.x.newest, err)
 		}
 		r.closed, r.waiting, r.last = max(r.closed, closed), false, list
@@ -200,6 +217,7 @@ func TestMembersGetExactlyTheirEvents(t *testing.T) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			x, random := newShareTest(t), rand.New(rand.NewPCG(seed, 0))
+			x.divides = func() bool { return random.IntN(2) == 0 }
 			var readers []*memberReader
 			for range 1000 {
 				switch n := random.IntN(100); {

@@ -24,11 +24,19 @@ type streamTest struct {
 }
 
 type fakeWatcher struct {
-	done   deliverFunc
-	wanted client.Revision
+	done    deliverFunc
+	wanted  client.Revision
+	planned [][]client.Revision // deliveries that follow at once: the closed revision, and those of the events
 }
 
-func (w *fakeWatcher) next(done deliverFunc)               { w.done = done }
+func (w *fakeWatcher) next(done deliverFunc) {
+	if w.done = done; len(w.planned) > 0 {
+		d := w.planned[0]
+		w.planned = w.planned[1:]
+		w.deliver(d[0], d[1:]...)
+	}
+}
+
 func (w *fakeWatcher) RequestProgressTo(r client.Revision) { w.wanted = r }
 func (w *fakeWatcher) Close()                              {}
 
@@ -38,7 +46,7 @@ func watchReservation(budgetBytes int) *admission.EvictableReservation {
 
 func newStreamTest(t *testing.T) *streamTest {
 	memory := watchReservation(watchBudgetBytesMax)
-	s, x := &Server{watchBudget: memory.Budget()}, &streamTest{t: t}
+	s, x := &Server{watchBudget: memory.Budget(), budget: admission.NewBudget(joinedFraction * watchResponseBytes * 4), joinSlot: make(chan struct{}, 1)}, &streamTest{t: t}
 	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
 	x.watchStream = s.newWatchStream(authn.NewContext(t.Context(), authn.Trusted), memory, x)
 	x.known.Newest = 10
@@ -56,6 +64,9 @@ func (x *streamTest) SendMsg(message any) error {
 	var revisions []int64
 	for _, e := range res.Events {
 		revisions = append(revisions, e.Kv.ModRevision)
+	}
+	if res.CompactRevision != 0 {
+		x.sent = append(x.sent, fmt.Sprintf("%d compacted at %d", res.WatchId, res.CompactRevision))
 	}
 	if !res.Created && !res.Canceled {
 		x.sent = append(x.sent, fmt.Sprintf("%d%v@%d%s", res.WatchId, revisions, res.Header.Revision, map[bool]string{true: "+"}[res.Fragment]))

@@ -60,7 +60,7 @@ func watchCommand(cc *cli.Context) *cobra.Command {
 
 func (f *watchFlags) options(args []string, oneKey bool) (client.WatchOptions, error) {
 	r, err := scanRange(args, f.prefix)
-	o := client.WatchOptions{Start: r.start, End: r.end, From: f.from.revision, Previous: f.previous}
+	o := client.WatchOptions{Start: r.start, End: r.end, From: f.from.revision, Previous: f.previous, Fragments: true}
 	switch {
 	case err != nil:
 	case f.once && o.From == 0:
@@ -103,7 +103,7 @@ func printWatch(ctx context.Context, cc *cli.Context, c *client.Client, o client
 				return err
 			}
 		}
-		if err := out.Flush(); err != nil || once && res.Revision >= last {
+		if err := out.Flush(); err != nil || once && res.Revision >= last && !res.Fragment {
 			return err
 		}
 	}

@@ -1,0 +1,16 @@
+//go:build planted
+
+package router_test
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.FragmentRepeated, Test: TestResumeWithinRevision},
+	})
+}

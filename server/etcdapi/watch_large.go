@@ -1,0 +1,114 @@
+package etcdapi
+
+// The revision of a large delete may not fit into the buffer of a watch. Its watcher then delivers fragments
+// (client.WatchOptions.Fragments):
+//
+//   - A watch with "fragment" sends each at once. etcd's clients join fragments without looking at their watch's ID, so the stream sends
+//     nothing else until the last one.
+//   - Any other watch needs the revision in one response. A goroutine joins the fragments in their encoded form, which for a delete is
+//     a fifth of the decoded one. The stream goes on meanwhile. If the response would exceed its bound, the watch is cancelled as compacted
+//     above that revision, and its client reads the keys again.
+//
+// Several responses without "fragment" would have no bound. But a client that loses its stream between two of them resumes after
+// their revision, and never learns that it has missed events.
+//
+// Joined fragments count in the budget of calls, as their response will. The budget of watches evicts its largest stream, which would
+// always be the one that is nearest to its end. For the same reason a node joins one large revision at a time.
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/client"
+)
+
+const (
+	// joinedFraction: one response may fill this fraction of the budget of calls. A connection may hold half of it.
+	joinedFraction = 3
+	// modestJoinedBytes may be joined beside other revisions.
+	modestJoinedBytes = 256 << 10
+)
+
+// errNoRoomToJoin has a code after which etcd's clients resume their watches.
+var errNoRoomToJoin = status.Error(codes.Unavailable, "the node has no memory for the events of a large revision at the moment; watch again after the last revision received")
+
+// tooLargeError ends a watch without "fragment" that meets a revision whose response would exceed bytesMax.
+type tooLargeError struct {
+	revision client.Revision
+	bytesMax int
+}
+
+func (e *tooLargeError) Error() string {
+	return fmt.Sprintf("the events of revision %d have more than %d bytes, the limit of one response; watch with the option fragment, or raise --memory", e.revision, e.bytesMax)
+}
+
+// joinedEvents is the beginning of a revision, as fields of a WatchResponse.
+type joinedEvents struct {
+	chunks [][]byte
+	bytes  int // in the reservation of the call
+}
+
+// endsInFragment reports whether the next delivery continues the last revision of this one.
+func (d *delivery) endsInFragment() bool {
+	return len(d.events) > 0 && d.events[len(d.events)-1].Revision > d.closed
+}
+
+// await waits for the next delivery of a watch. The caller releases its bytes.
+func (s *watchStream) await(w *watch) delivery {
+	arrived := make(chan delivery, 1)
+	w.next(func(list eventList, closed client.Revision, err error) {
+		arrived <- s.newDelivery(w, list, closed, err)
+	})
+	select {
+	case d := <-arrived:
+		if err := s.memory.Reserve(d.bytes); err != nil {
+			return delivery{watch: w, err: err}
+		}
+		return d
+	case <-s.ctx.Done():
+		return delivery{watch: w, err: context.Cause(s.ctx)}
+	}
+}
+
+// join collects a revision, beginning with the fragment that d consists of. It gives the stream the delivery that closes the revision,
+// with the earlier fragments in its field joined. It runs beside the stream's goroutine.
+func (s *watchStream) join(d delivery) {
+	var joined joinedEvents
+	w, revision, hasSlot := d.watch, d.events[0].Revision, false
+	for d.err == nil && d.closed < revision {
+		err := s.addFragment(&joined, d)
+		s.memory.Release(d.bytes)
+		if err == nil && !hasSlot && joined.bytes > modestJoinedBytes {
+			select {
+			case s.joinSlot <- struct{}{}:
+				hasSlot = true
+			case <-s.ctx.Done():
+			}
+		}
+		if d = (delivery{watch: w, err: err}); err == nil {
+			d = s.await(w)
+		}
+	}
+	if hasSlot {
+		<-s.joinSlot
+	}
+	d.joined = joined
+	s.memory.Release(d.bytes) // the queue reserves them again
+	s.deliveries.Put(d, d.bytes)
+}
+
+func (s *watchStream) addFragment(joined *joinedEvents, d delivery) error {
+	fragment := eventsResponse{list: d.eventList, compacted: d.watch.compacted}
+	size := fragment.tailSize()
+	if bytesMax := s.budget.BytesMax() / joinedFraction; joined.bytes+size > bytesMax {
+		return &tooLargeError{revision: d.events[0].Revision, bytesMax: bytesMax}
+	}
+	if s.reserve(s.ctx, size) != nil {
+		return errNoRoomToJoin
+	}
+	joined.chunks, joined.bytes = append(joined.chunks, fragment.appendTail(make([]byte, 0, size))), joined.bytes+size
+	return nil
+}
