@@ -16,7 +16,8 @@ type applyWork struct {
 	changes  []raftpb.ConfChangeV2 // accepted by the machine, in order
 	removed  []Member              // replicas that these changes remove
 	children []splitChild
-	advanced bool // the applied position has moved
+	absorbed *shard.Descriptor // of the shard that these entries merge into this one; nil if none
+	advanced bool              // the applied position has moved
 	err      error
 
 	// The last membership change that this replica had proposed, if one was applied.
@@ -72,7 +73,7 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 		if e.Index != g.applied.Index+1 {
 			panic(fmt.Sprintf("raftgroup: shard %d applies entry %d after %d", g.shard, e.Index, g.applied.Index))
 		}
-		proposals, children, mark := len(r.applied), len(w.children), b.Savepoint()
+		proposals, children, absorbed, mark := len(r.applied), len(w.children), w.absorbed, b.Savepoint()
 		if err = g.applyEntry(r, b, w, e); err != nil {
 			// The batch is still committed, for the entries and groups before this entry. What
 			// this entry has staged must not be part of it: the applied position stays before
@@ -80,7 +81,7 @@ func (g *Group) apply(r *round, b *storage.Batch, w *applyWork) error {
 			b.RollBack(mark)
 			r.applied = r.applied[:proposals]
 			g.host.releaseChildIDs(w.children[children:])
-			w.children = w.children[:children]
+			w.children, w.absorbed = w.children[:children], absorbed
 			err = fmt.Errorf("apply entry %d of term %d: %w", e.Index, e.Term, err)
 			break
 		}
@@ -125,6 +126,12 @@ func (g *Group) applyEntry(r *round, b *storage.Batch, w *applyWork, e *raftpb.E
 				return err
 			}
 		}
+		if res.Absorbed != nil {
+			if err := g.host.engine.StageMerge(b, res.Absorbed); err != nil {
+				return err
+			}
+			w.absorbed = res.Absorbed
+		}
 		if own != nil {
 			r.applied = append(r.applied, appliedProposal{own.proposals[i], res})
 		}
@@ -147,6 +154,7 @@ func (r *round) finishApply(w *applyWork) {
 	if w.advanced {
 		g.machine.Published()
 	}
+	g.host.releaseAbsorbed(w.absorbed)
 	for i := w.firstProposal; i < w.endProposal; i++ {
 		g.host.finishProposal(r.applied[i].proposal, r.applied[i].result, nil)
 	}

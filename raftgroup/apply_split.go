@@ -28,7 +28,7 @@ import (
 // to another worker, which is not stopped for this. So the child's ID is reserved within the
 // round: meanwhile no group of the child is created by a message, and none is erased.
 //
-// Invariant: of the shards that overlap, at most one has a state in a store. While the parent
+// Invariant: of the shards that overlap, at most one has a state in a store, not counting absorbed ones. While the parent
 // covers the span no snapshot of the child is accepted (Config.ReserveSpan), so a replica of the
 // child has no state before the split is applied.
 
@@ -62,8 +62,11 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 		b.DeleteSpan(d.Span)
 		return nil
 	}
-	if err := h.engine.InheritCollected(b, w.group.shard, d); err != nil {
-		return err
+	// After a merge in the same batch the stored summary lacks the right shard's tombstones. The child gets none then, which is safe.
+	if w.absorbed == nil {
+		if err := h.engine.InheritCollected(b, w.group.shard, d); err != nil {
+			return err
+		}
 	}
 	h.reservedChildren[d.ID] = !planted.On(planted.ChildIDNotReserved)
 	b.PutChildReplica(m.ID, state)

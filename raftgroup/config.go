@@ -31,6 +31,11 @@ type Config struct {
 	// free.
 	ReserveSpan func(state *storage.ReplicaState) (release func(), err error)
 
+	// Pinned reports whether this node's replica of a shard is frozen for a merge that is open in the published state of the left
+	// shard's replica. ReserveSpan refuses snapshots of such a replica, and lets one of the left shard overlap it (merge.go).
+	// Pinned must not block. Default: none is.
+	Pinned func(id shard.ID) bool
+
 	// Covers reports whether a replica of another shard than id covers key on this node. It must
 	// not block. Default: none does.
 	Covers func(id shard.ID, key []byte) bool
@@ -137,6 +142,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.ReserveSpan == nil {
 		c.ReserveSpan = func(*storage.ReplicaState) (func(), error) { return func() {}, nil }
+	}
+	if c.Pinned == nil {
+		c.Pinned = func(shard.ID) bool { return false }
 	}
 	if c.Covers == nil {
 		c.Covers = func(shard.ID, []byte) bool { return false }

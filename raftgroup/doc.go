@@ -54,6 +54,8 @@
 //     A replica that missed the notice inquires (inquiry.go).
 //   - Splits (apply_split.go): each node creates its replica of the child when it applies the
 //     split. No data moves and no snapshot is sent.
+//   - Merges (merge.go): each node gives the data of its frozen replica of the right shard to its replica of the
+//     left one when that applies the merge, or installs a snapshot from after it.
 //   - Snapshots (snapshot_send.go, snapshot_receive.go, snapshot_install.go): the content is
 //     read when the transport is ready to send it. Large ones are ingested on a queue of
 //     their own while the group is parked.
@@ -64,8 +66,8 @@
 //     earlier writes of its group had been committed (sync.go).
 //   - An entry's append is in the WAL before its apply. Data and applied index are applied in
 //     one batch (apply.go).
-//   - A replica's records are written on its own group's turn only. The one exception is the
-//     first state of a split's child, which holds neither term nor vote (apply_split.go).
+//   - A replica's records are written on its own group's turn only. The exceptions hold neither term nor vote: the
+//     first state of a split's child (apply_split.go), and the tombstone of an absorbed replica (merge.go).
 //   - A read is confirmed by a lease, or by a ReadIndex whose context was never used before, and only
 //     while this replica leads and has applied an entry of its term (read.go).
 //   - While a leader has a lease, no leader of a later term is elected. This relies on clocks that run
@@ -89,7 +91,7 @@
 // repeats them. config.go has all other bounds.
 //
 // The package decodes no command: an operation is a byte slice, and a Result's revision only passes through. Of keys it knows
-// the spans of descriptors, which splits divide and snapshots replace.
+// the spans of descriptors, which splits divide, merges join and snapshots replace.
 //
 // # Reading order
 //
@@ -99,7 +101,7 @@
 //   - support.go, promise.go, lease.go, sleep.go: why most groups send nothing
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
-//     removal.go, inquiry.go, apply_split.go: what placement asks for
+//     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for
 //   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go: followers that
 //     lag behind
 //   - message.go, send.go, receive.go: bytes between nodes

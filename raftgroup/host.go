@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -82,19 +83,23 @@ func NewHost(cfg Config) (*Host, error) {
 	return h, nil
 }
 
-// Load starts every replica that the store has records of. It is called once. Messages that arrive
+// Load starts every replica that the store has records of, and erases the absorbed ones. It is called once. Messages that arrive
 // before it returns are dropped: they would create uninitialized replicas in place of those that
 // are still to be loaded.
 func (h *Host) Load() error {
 	if err := h.support.load(); err != nil {
 		return fmt.Errorf("read how long other nodes were supported: %w", err)
 	}
-	records, err := h.engine.Replicas()
+	records, err := h.engine.ReplicasWithAbsorbed()
 	if err != nil {
 		return fmt.Errorf("list replicas: %w", err)
 	}
 	for _, r := range records {
-		if _, err := h.create(r.Shard, r.Replica, r.Initialized); err != nil {
+		_, err := h.create(r.Shard, r.Replica, r.Initialized)
+		if errors.Is(err, ErrRemoved) {
+			err = h.eraseAbsorbed(r.Shard)
+		}
+		if err != nil {
 			return fmt.Errorf("load replica %d of shard %d: %w", r.Replica, r.Shard, err)
 		}
 	}

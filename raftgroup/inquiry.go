@@ -11,7 +11,8 @@ import (
 // A replica that was removed while its node was away may never get a notice: its leader has
 // forgotten it, and as a learner it sends nothing that a member would answer. So a replica that
 // has heard of no leader for long asks the nodes, one after the other, whether it was removed. A
-// replica that has stopped does so too.
+// replica that has stopped does so too. And so does one that stays frozen, whoever leads it: a
+// majority of its shard may be orphans (merge.go).
 //
 // It asks the nodes of the members that it knows first, because they learn of a removal first.
 // Then it asks all other nodes, because every one of those members may have left the shard too.
@@ -34,7 +35,7 @@ type inquiry struct {
 func (r *removal) heardLeader(m *raftpb.Message) {
 	switch m.Type {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
-		if m.Term >= r.g.raft.term.Load() {
+		if m.Term >= r.g.raft.term.Load() && !r.frozen {
 			r.inquiry = inquiry{lastLeader: r.g.clock}
 		}
 	}
@@ -44,10 +45,13 @@ func (r *removal) heardLeader(m *raftpb.Message) {
 func (r *removal) inquire() {
 	g, q := r.g, &r.inquiry
 	timeout := uint64(g.host.cfg.ElectionTicks)
+	if frozen := g.isFrozen(); frozen != r.frozen {
+		r.frozen, *q = frozen, inquiry{lastLeader: g.clock}
+	}
 	if g.clock-q.lastLeader < inquiryAfterTimeouts*timeout || g.clock < q.nextAt {
 		return
 	}
-	if _, leads := g.raft.leads(); leads && g.stopped == nil {
+	if _, leads := g.raft.leads(); leads && g.stopped == nil && !r.frozen {
 		*q = inquiry{lastLeader: g.clock}
 		return
 	}

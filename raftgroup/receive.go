@@ -55,9 +55,7 @@ func (h *Host) receiveOther(node shard.NodeID, e *envelope) {
 	case found && e.inquiry:
 		g.removal.notifyIfRemoved(e.from, node)
 	case e.inquiry:
-		if t, _, err := h.engine.Tombstone(e.shard); err == nil && t.NextReplica == noneAllowed {
-			h.notifyRemoved(e.shard, shard.Replica{ID: e.from, Node: node}, noneAllowed)
-		}
+		h.notifyIfShardEnded(e.shard, shard.Replica{ID: e.from, Node: node})
 	case found && e.to == g.replica:
 		g.removal.learn(e.nextAllowed)
 	}

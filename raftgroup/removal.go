@@ -12,7 +12,7 @@ import (
 // A replica is erased when there is evidence that it was removed from its shard. The evidence
 // must stay true forever, because nothing brings the data back, except after a recovery
 // (set_aside.go). Replica IDs are given in ascending order and never twice, so there are two kinds of
-// it, besides a recovery that has given up the whole shard (Host.GiveUp):
+// it, besides the end of the whole shard by a recovery (Host.GiveUp) or a merge (merge.go):
 //
 //   - An applied descriptor does not list the replica, and its next replica ID is higher. No
 //     later descriptor will list it (shard.Descriptor.WasRemoved). The replica finds this in its
@@ -43,6 +43,8 @@ type removal struct {
 	// copied: it is complete.
 	copying, copied atomic.Bool
 	inquiry         inquiry
+	frozen          bool // as of the last tick; used on the turn only
+	pinned          bool // the last attempt to erase the replica found it pinned; used on the turn only
 }
 
 // wasRemoved reports whether d, which may be nil, proves that a replica was removed.
@@ -125,11 +127,23 @@ const noneAllowed shard.ReplicaID = positionMax - 1
 // shard. The caller has proof of that (shard.Descriptor.GaveUp). The replica's store is set aside first.
 // The message to another node may be lost; the caller repeats it as long as the node reports the
 // replica. GiveUp is safe for concurrent use.
-func (h *Host) GiveUp(id shard.ID, r shard.Replica) {
+func (h *Host) GiveUp(id shard.ID, r shard.Replica) { h.remove(id, r, noneAllowed) }
+
+// remove passes evidence of its removal to a replica on this node or another one.
+func (h *Host) remove(id shard.ID, r shard.Replica, nextAllowed shard.ReplicaID) {
 	if r.Node != h.cfg.Node {
-		h.notifyRemoved(id, r, noneAllowed)
+		h.notifyRemoved(id, r, nextAllowed)
 	} else if g, found := h.Group(id); found && g.replica == r.ID {
-		g.removal.learn(noneAllowed)
+		g.removal.learn(nextAllowed)
+	}
+}
+
+// notifyIfShardEnded answers the inquiry of a replica whose shard has none here. Only two kinds of tombstones say anything about
+// other nodes: that of a shard which was given up, and a merged one.
+func (h *Host) notifyIfShardEnded(id shard.ID, r shard.Replica) {
+	t, _, err := h.engine.Tombstone(id)
+	if err == nil && (t.NextReplica == noneAllowed || t.Merged && r.ID < t.NextReplica) {
+		h.notifyRemoved(id, r, t.NextReplica)
 	}
 }
 
@@ -168,7 +182,7 @@ func (r *removal) erase(nextAllowed shard.ReplicaID) {
 		g.stop(ErrRemoved, &shard.WrongShardError{Shard: g.shard})
 		g.machine.Stopped(ErrRemoved)
 	}
-	if r.awaitsCopy(nextAllowed) {
+	if r.pinned = g.isPinned(); r.pinned || r.awaitsCopy(nextAllowed) {
 		return
 	}
 	if h.eraseReplica(g, nextAllowed) {

@@ -94,5 +94,7 @@ func (r *removal) awaitsCopy(nextAllowed shard.ReplicaID) bool {
 }
 
 // atRest reports whether the replica's removal needs no further turn for now. A replica that waits
-// for a copy of the store continues with a tick.
-func (r *removal) atRest() bool { return r.erased.Load() || r.copying.Load() && !r.copied.Load() }
+// for a copy of the store, or for the end of a pin, continues with a tick.
+func (r *removal) atRest() bool {
+	return r.erased.Load() || r.pinned || r.copying.Load() && !r.copied.Load()
+}

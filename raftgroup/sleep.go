@@ -113,7 +113,7 @@ func (g *Group) mayRest() bool {
 // hasWork reports whether anything is under way that counts time by the group's clock.
 func (g *Group) hasWork() bool {
 	return len(g.proposals.pending)+len(g.proposals.waiting) > 0 || g.reads.any() || g.transfer != nil || g.joint.active ||
-		g.incomingSnapshot.parked() || g.outgoingSnapshots.any() || g.removal.nextAllowedReplica() != 0 || g.standAt != 0
+		g.incomingSnapshot.parked() || g.outgoingSnapshots.any() || g.removal.nextAllowedReplica() != 0 || g.standAt != 0 || g.isFrozen()
 }
 
 // isQuiet reports whether this leader has a lease, and no member lacks anything.

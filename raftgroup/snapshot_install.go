@@ -45,6 +45,7 @@ func (s *incomingSnapshot) stageInstall(r *round, m *raftpb.Message) {
 	old, ok, err := g.host.engine.ReplicaState(g.shard)
 	if err == nil && ok {
 		accepted.oldSpan = old.Descriptor.Span
+		accepted.absorbed, err = accepted.data.AbsorbRight(&old.Descriptor)
 	}
 	if err == nil && accepted.data.Small() {
 		err = s.installSmall(m)
@@ -119,6 +120,7 @@ func (s *incomingSnapshot) takeOver() {
 	g.applied = Position{Index: r.state.Applied, Term: r.state.AppliedTerm}
 	state := r.state
 	g.machine.InstallEnd(&state)
+	g.host.releaseAbsorbed(r.absorbed)
 	g.loadMembers()
 	g.proposals.resolveInstalled()
 	s.close(r)

@@ -35,8 +35,9 @@ type receivedSnapshot struct {
 	// releaseSpan gives back what Config.ReserveSpan has reserved; nil if nothing is.
 	releaseSpan func()
 
-	responses []raftpb.Message // of the MsgStorageAppend that installs it
-	oldSpan   shard.Span       // covered by the replica before
+	responses []raftpb.Message  // of the MsgStorageAppend that installs it
+	oldSpan   shard.Span        // covered by the replica before
+	absorbed  *shard.Descriptor // of the replica that the installation absorbs; nil if none
 }
 
 // ReceiveSnapshot opens a sink for a snapshot, or refuses it. A group receives one snapshot at a
@@ -173,7 +174,10 @@ func (k *snapshotSink) passToGroup() error {
 		return err
 	}
 	k.snapshot.releaseSpan = release
-	if err = k.g.push(func(m *mail) { m.snapshot = k.snapshot }); err != nil {
+	if err = k.g.refuseIfAbsorbed(); err == nil {
+		err = k.g.push(func(m *mail) { m.snapshot = k.snapshot })
+	}
+	if err != nil {
 		k.g.incomingSnapshot.discard(k.snapshot)
 	}
 	return err

@@ -9,7 +9,7 @@ package storage
 //
 // Invariant: a collected tombstone is at or below the summary's UnknownUpTo, or in a range whose revision is not below its own. For a
 // replica without a summary all up to the GC threshold is unknown. The summary is written with the deletions, and goes with the data
-// into snapshots and to the children of splits. Replicas of a shard may have different ones.
+// into snapshots, to the children of splits and to the left shards of merges. Replicas of a shard may have different ones.
 
 import (
 	"bytes"
@@ -54,8 +54,10 @@ func (c *Collected) Narrow(span shard.Span) {
 }
 
 // Add adds the tombstones of garbage.
-func (c *Collected) Add(g *Garbage) {
-	all := slices.Concat(c.ranges, g.tombstones)
+func (c *Collected) Add(g *Garbage) { c.addRanges(g.tombstones) }
+
+func (c *Collected) addRanges(ranges []collectedRange) {
+	all := slices.Concat(c.ranges, ranges)
 	slices.SortStableFunc(all, func(a, b collectedRange) int { return bytes.Compare(a.first, b.first) })
 	all = joinRanges(all, func(_ int, before, next collectedRange) bool { return bytes.Compare(next.first, before.last) <= 0 })
 	if len(all) > collectedRangesMax {
@@ -119,6 +121,24 @@ func (e *Engine) InheritCollected(b *Batch, parent shard.ID, child *shard.Descri
 		b.PutCollected(child.ID, c)
 	}
 	return err
+}
+
+// joinCollected returns the summary of a replica that has the data of several. Neither of them collects anything meanwhile.
+func (e *Engine) joinCollected(states ...*ReplicaState) (*Collected, error) {
+	joined := new(Collected)
+	for _, s := range states {
+		c, err := e.Collected(s.Descriptor.ID)
+		if err != nil {
+			return nil, err
+		}
+		if c == nil {
+			c = &Collected{UnknownUpTo: s.GCThreshold}
+		}
+		c.Narrow(s.Descriptor.Span)
+		joined.UnknownUpTo = max(joined.UnknownUpTo, c.UnknownUpTo)
+		joined.addRanges(c.ranges)
+	}
+	return joined, nil
 }
 
 func appendCollected(b []byte, c *Collected) []byte {

@@ -47,7 +47,8 @@
 //	                                           belong to
 //	0x01 'r' shard(8) 0x03 0x00                commit: commit index, and the replica ID that it
 //	                                           belongs to
-//	0x01 'r' shard(8) 0x04 0x00                replica tombstone: lowest replica ID allowed here
+//	0x01 'r' shard(8) 0x04 0x00                replica tombstone: lowest replica ID allowed here;
+//	                                           from version 6 on, whether the shard was absorbed (merge.go)
 //	0x01 'r' shard(8) 0x05 0x00                child: ID of the replica that a split created
 //	0x01 'r' shard(8) 0x06 attempt(24) 0x00    part of a transaction (transaction_records.go)
 //	0x01 'r' shard(8) 0x07 attempt(24) 0x00    decision of a transaction
@@ -65,7 +66,7 @@
 // last placement operation of each shard. They are unversioned because revisions are allocated
 // by that very shard.
 //
-// Data is ordered by key and not by shard, so a split moves no data.
+// Data is ordered by key and not by shard, so neither a split nor a merge moves data.
 //
 // Every value begins with a format byte. Decoders refuse formats, flags and kinds that
 // they do not know. Golden files under testdata pin the bytes of each record. New ones

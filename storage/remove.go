@@ -12,7 +12,7 @@ import (
 // StageRemoval stages the removal of a shard's replica from this node. It deletes the
 // replica's records, log and data, and writes a replica tombstone that forbids every ID
 // below next. An existing one is never lowered. A shard without any records gets its
-// tombstone, too.
+// tombstone, too. The data of an absorbed replica stays, because it is another shard's (merge.go).
 //
 // All of that is one batch. A crash leaves either the whole replica, which is then told of
 // its removal again, or only the tombstone. If the data were deleted first, the replica
@@ -20,7 +20,7 @@ import (
 // nothing would delete the data any more.
 //
 // Call it on the group's own turn, and not while a snapshot of the shard is being
-// installed: the snapshot's data would remain.
+// installed: the snapshot's data would remain. Nor while another replica may absorb this one.
 func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error {
 	state, initialized, err := e.ReplicaState(id)
 	if err != nil {
@@ -44,12 +44,13 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 	b.delete(recordKey(id, collectedRecord))
 	b.deleteRange(transactionBounds(id))
 	b.deleteRange(recordKey(id, logRecords), recordKey(id, afterLogRecords))
-	if initialized {
+	if initialized && (!old.absorbs(&state.Descriptor) || planted.On(planted.AbsorbedDeletesData)) {
 		lower, upper := spanBounds(state.Descriptor.Span)
 		b.deleteRange(lower, upper)
 	}
-	if !planted.On(planted.TombstoneNotWritten) {
-		b.PutTombstone(id, Tombstone{NextReplica: max(next, old.NextReplica)})
+	// A higher tombstone is not a merged one: the merge proves nothing about the replicas of a later recovery.
+	if next > old.NextReplica && !planted.On(planted.TombstoneNotWritten) {
+		b.PutTombstone(id, Tombstone{NextReplica: next})
 	}
 	return nil
 }

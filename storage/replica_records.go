@@ -70,6 +70,9 @@ type ReplicaRecord struct {
 type Tombstone struct {
 	// NextReplica is the lowest ID that a replica of the shard may have here.
 	NextReplica shard.ReplicaID
+	// Merged: another shard has absorbed this one, so all replicas below NextReplica are removed, on every node (merge.go). It
+	// belongs to cluster version 6.
+	Merged bool
 }
 
 // voteState is the vote record.
@@ -87,25 +90,40 @@ type commitState struct {
 
 // Replicas returns all replicas with records in the store, in the order of their shards. It
 // includes replicas without a state, which may have voted. A shard with nothing but a
-// replica tombstone has no replica.
-func (e *Engine) Replicas() ([]ReplicaRecord, error) {
+// replica tombstone has no replica. Neither has one that a merge has absorbed here.
+func (e *Engine) Replicas() ([]ReplicaRecord, error) { return e.replicas(withoutAbsorbed) }
+
+// ReplicasWithAbsorbed is like Replicas, and includes absorbed replicas whose records were not removed yet.
+func (e *Engine) ReplicasWithAbsorbed() ([]ReplicaRecord, error) { return e.replicas(withAbsorbed) }
+
+// replicaFilter says which replicas are listed.
+type replicaFilter int
+
+const (
+	withoutAbsorbed replicaFilter = iota
+	withAbsorbed
+)
+
+func (e *Engine) replicas(filter replicaFilter) ([]ReplicaRecord, error) {
 	lower, upper := replicaBounds()
 	it, err := e.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return nil, err
 	}
-	found, err := collectReplicas(it)
+	found, err := collectReplicas(it, filter)
 	return found, errors.Join(err, it.Close())
 }
 
-func collectReplicas(it *pebble.Iterator) ([]ReplicaRecord, error) {
+func collectReplicas(it *pebble.Iterator, filter replicaFilter) ([]ReplicaRecord, error) {
 	var found []ReplicaRecord
 	var current ReplicaRecord
+	var tombstone Tombstone // of current
 	finish := func() error {
 		if current.Initialized && current.Replica == 0 {
 			return malformed("shard %d has a replicated state and no record with the ID of its replica", current.Shard)
 		}
-		if current.Replica != 0 {
+		absorbed := tombstone.Merged && current.Replica < tombstone.NextReplica
+		if current.Replica != 0 && (!absorbed || filter == withAbsorbed) {
 			found = append(found, current)
 		}
 		return nil
@@ -119,27 +137,23 @@ func collectReplicas(it *pebble.Iterator) ([]ReplicaRecord, error) {
 			if err := finish(); err != nil {
 				return nil, err
 			}
-			current = ReplicaRecord{Shard: id}
+			current, tombstone = ReplicaRecord{Shard: id}, Tombstone{}
 		}
 		switch kind {
 		case stateRecord:
 			current.Initialized = true
-		case voteRecord:
-			value, err := it.ValueAndErr()
-			if err != nil {
-				return nil, err
+		case tombstoneRecord:
+			if tombstone, err = decodeAt(it, decodeTombstone); err != nil {
+				return nil, fmt.Errorf("replica tombstone of shard %d: %w", id, err)
 			}
-			vote, err := decodeVote(value)
+		case voteRecord:
+			vote, err := decodeAt(it, decodeVote)
 			if err != nil {
 				return nil, fmt.Errorf("term and vote of shard %d: %w", id, err)
 			}
 			current.Replica = vote.Replica
 		case childRecord:
-			value, err := it.ValueAndErr()
-			if err != nil {
-				return nil, err
-			}
-			child, err := decodeChildRecord(value)
+			child, err := decodeAt(it, decodeChildRecord)
 			if err != nil {
 				return nil, fmt.Errorf("child record of shard %d: %w", id, err)
 			}
@@ -272,14 +286,21 @@ func decodeCommit(b []byte) (commitState, error) {
 	return c, r.Done()
 }
 
+// mergedTombstoneFormat is the format of a merged tombstone. It has the same fields as recordFormat.
+const mergedTombstoneFormat byte = 2
+
 func appendTombstone(b []byte, t Tombstone) []byte {
-	return codec.AppendUvarints(append(b, recordFormat), uint64(t.NextReplica))
+	format := recordFormat
+	if t.Merged {
+		format = mergedTombstoneFormat
+	}
+	return codec.AppendUvarints(append(b, format), uint64(t.NextReplica))
 }
 
 func decodeTombstone(b []byte) (Tombstone, error) {
 	r := newReader(b)
-	r.Format(recordFormat)
-	t := Tombstone{NextReplica: shard.ReplicaID(r.Uvarint())}
+	format := r.Format(recordFormat, mergedTombstoneFormat)
+	t := Tombstone{NextReplica: shard.ReplicaID(r.Uvarint()), Merged: format == mergedTombstoneFormat}
 	return t, r.Done()
 }
 

@@ -20,7 +20,7 @@ const smallSnapshotBytes = 256 << 10
 // the next Open removes what a crash has left there.
 //
 // Not safe for concurrent use. From before the first Install or StageInstall on, the owner
-// makes sure that no other replica's span overlaps the snapshot's.
+// makes sure that no other replica's span overlaps the snapshot's, except that of AbsorbRight.
 type Import struct {
 	engine  *Engine
 	shard   shard.ID
@@ -28,8 +28,9 @@ type Import struct {
 
 	state     ReplicaState
 	counts    transactionCounts
-	collected *Collected // nil: the sender has none
-	sequence  uint64     // of the next chunk
+	collected *Collected        // nil: the sender has none
+	absorbed  *shard.Descriptor // of the replica that the installation absorbs; nil: none (merge.go)
+	sequence  uint64            // of the next chunk
 	totals    totals
 	finished  bool
 	failed    error // the first error; no chunk is accepted after it

@@ -21,7 +21,7 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 	if !i.Small() {
 		return fmt.Errorf("import into shard %d: its content is not small", i.shard)
 	}
-	for _, bounds := range boundsOutside(old, i.state.Descriptor.Span) {
+	for _, bounds := range boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span) {
 		b.deleteRange(bounds.lower, bounds.upper)
 	}
 	lower, upper := spanBounds(i.state.Descriptor.Span)
@@ -39,6 +39,9 @@ func (i *Import) StageInstall(b *Batch, old shard.Span) error {
 	b.PutCollected(i.shard, i.collected)
 	b.PutReplicaState(i.shard, &i.state)
 	b.putAnchor(i.shard, i.state.Applied, i.state.AppliedTerm)
+	if i.absorbed != nil {
+		b.PutTombstone(i.absorbed.ID, mergedTombstone(i.absorbed))
+	}
 	return nil
 }
 
@@ -66,13 +69,18 @@ func (i *Import) Install(old shard.Span) error {
 			return i.failInstall(err)
 		}
 	}
-	for _, bounds := range boundsOutside(old, i.state.Descriptor.Span) {
+	for _, bounds := range boundsOutside(i.replacedSpan(old), i.state.Descriptor.Span) {
 		if err := i.ssts.deleteRange(bounds.lower, bounds.upper); err != nil {
 			return i.failInstall(err)
 		}
 	}
 	if err := i.ssts.writeRecords(i.shard, &i.state, i.collected); err != nil {
 		return i.failInstall(err)
+	}
+	if i.absorbed != nil {
+		if err := i.ssts.writeTombstone(i.absorbed.ID, mergedTombstone(i.absorbed)); err != nil {
+			return i.failInstall(err)
+		}
 	}
 	// An ingest is durable when it returns, independently of the WAL. Without this sync a
 	// crash could keep the new state and lose a vote record that was committed before it.

@@ -126,6 +126,14 @@ func (w *sstWriter) writeRecords(id shard.ID, state *ReplicaState, collected *Co
 	return errors.Join(err, w.writer.Set(logKey(id, state.Applied), appendAnchor(nil, state.AppliedTerm)), w.close())
 }
 
+// writeTombstone writes a file with nothing but the replica tombstone of another shard.
+func (w *sstWriter) writeTombstone(id shard.ID, t Tombstone) error {
+	if err := w.open(); err != nil {
+		return err
+	}
+	return errors.Join(w.writer.Set(recordKey(id, tombstoneRecord), appendTombstone(nil, t)), w.close())
+}
+
 // removeFiles removes all files that the engine has not ingested.
 func (w *sstWriter) removeFiles() error {
 	err := w.close()

@@ -51,6 +51,12 @@ const (
 	UnclosedEventsKept          Bug = "keep-buffer: events kept when resuming"
 	EarlierAttemptHeard         Bug = "no-generation: earlier subscription heard"
 	FailedAttemptHeard          Bug = "late-generation: heard until the next is sent"
+	PinnedErased                Bug = "pinned-erased: a frozen replica is erased while its left neighbour may still absorb it"
+	PinnedInstalls              Bug = "pinned-installs: such a replica accepts a snapshot"
+	AbsorbedDeletesData         Bug = "absorbed-deletes-data: an absorbed replica is erased with its data"
+	NoTakeOver                  Bug = "no-take-over: a snapshot from after a merge may not overlap the frozen replica"
+	TakeOverLeaks               Bug = "take-over-leaks: such a snapshot leaves what the frozen replica has beyond its end"
+	EraseBeforeInstall          Bug = "erase-before-install: the frozen replica is erased before such a snapshot is installed"
 	TombstoneNotWritten         Bug = "tombstone not written"
 	RemovalNotAnnounced         Bug = "removal not announced"
 	VoterRemovedAtOnce          Bug = "voter removed without demotion"
@@ -213,6 +219,7 @@ func Bugs() []Bug {
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,
 		UnclosedEventsKept, EarlierAttemptHeard, FailedAttemptHeard,
+		PinnedErased, PinnedInstalls, AbsorbedDeletesData, NoTakeOver, TakeOverLeaks, EraseBeforeInstall,
 		TombstoneNotWritten, RemovalNotAnnounced, VoterRemovedAtOnce, CommitNotTold,
 		SplitOverwritesVote, ChildBelowLastRevision, GCThresholdNotCopied, SplitIgnoresTombstone, ChildIDNotReserved, ChildSpanNotReserved,
 		SupportCountedFromAnswer, NoMarginForDrift, EndedEpochExtended, NoSilenceAfterStart, VoteInSpiteOfPromise, LeaseByOneHalf, LeaseAfterTransfer, NoTermAfterTransfer, NoRelease, FollowerSleepsUnsupported, SleepWithoutRound, EndOfSupportUnnoticed, SleeperNeverAsks,

@@ -4,7 +4,7 @@
 //
 // # Use
 //
-// Make one Store per node, give its NewMachine, ReserveSpan and Covers to the raft host, and
+// Make one Store per node, give its NewMachine, ReserveSpan, Pinned and Covers to the raft host, and
 // close it when done. Open a [Stream] for each client stream, and call its Execute for each
 // request:
 //

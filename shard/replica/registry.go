@@ -100,10 +100,10 @@ func (g *registry) inOrder() *sortedReplicas {
 	return s
 }
 
-// overlapping returns a shard other than id that has a replica here whose span overlaps span.
-func (g *registry) overlapping(id shard.ID, span shard.Span) (shard.ID, bool) {
+// overlapping returns a shard that has a replica here whose span overlaps span, and is not among the exceptions.
+func (g *registry) overlapping(span shard.Span, except ...shard.ID) (shard.ID, bool) {
 	for _, r := range g.all() {
-		if d := r.descriptor.Load(); d != nil && d.ID != id && d.Span.Overlaps(span) {
+		if d := r.descriptor.Load(); d != nil && d.Span.Overlaps(span) && !slices.Contains(except, d.ID) {
 			return d.ID, true
 		}
 	}

@@ -13,7 +13,8 @@ import (
 // reserved from before raft may accept the snapshot until it is installed.
 //
 // Invariant: no reserved span overlaps another one, or the span of another shard's replica. The
-// installation of a snapshot clears its span first, and would remove the other replica's data.
+// installation of a snapshot clears its span first, and would remove the other replica's data. The one
+// exception is a replica that the installation absorbs (pin.go).
 type spanReservations struct {
 	mu        sync.Mutex
 	snapshots map[shard.ID]shard.Span // of snapshots that are being received
@@ -29,6 +30,9 @@ func (s *Store) ReserveSpan(state *storage.ReplicaState) (release func(), err er
 	g := &s.reservations
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if s.Pinned(id) && !planted.On(planted.PinnedInstalls) {
+		return nil, fmt.Errorf("the replica of shard %d is frozen for a merge that may be committed: %w", id, shard.ErrBusy)
+	}
 	for other, taken := range g.snapshots { //order-free: any conflict refuses
 		if other == id || taken.Overlaps(span) {
 			return nil, fmt.Errorf("the snapshot's span is reserved for one of shard %d: %w", other, shard.ErrBusy)
@@ -39,7 +43,7 @@ func (s *Store) ReserveSpan(state *storage.ReplicaState) (release func(), err er
 			return nil, fmt.Errorf("the snapshot's span is that of shard %d, which a split has just created: %w", other, shard.ErrBusy)
 		}
 	}
-	if other, ok := s.replicas.overlapping(id, span); ok {
+	if other, ok := s.replicas.overlapping(span, id, s.absorbedBy(&state.Descriptor)); ok {
 		return nil, fmt.Errorf("the snapshot's span overlaps that of the replica of shard %d: %w", other, shard.ErrBusy)
 	}
 	if g.snapshots == nil {

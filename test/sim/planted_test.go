@@ -136,6 +136,12 @@ const nativeRightsTests = "simulated clients have all rights; shard/replica's te
 
 // pendingBugs are bugs that a simulation cannot find, with the reason.
 var pendingBugs = map[planted.Bug]string{
+	planted.PinnedErased:                "it needs an exact order of steps; shard/replica's tests cover it",
+	planted.PinnedInstalls:              "likewise",
+	planted.AbsorbedDeletesData:         "likewise",
+	planted.NoTakeOver:                  "likewise",
+	planted.TakeOverLeaks:               "likewise",
+	planted.EraseBeforeInstall:          "likewise",
 	planted.DescriptorNotRechecked:      "a read is one step of a run; shard/replica's tests cover it",
 	planted.HoldAfterAdvance:            "shard/feed's tests cover it",
 	planted.FloorNotRaised:              "likewise",

@@ -27,7 +27,8 @@ import (
 // on the read pool and removed on the group's turn, during which no snapshot is installed. It is
 // removed only if the replica's seqlock has not changed since before the view was opened.
 //
-// Invariant: no version is removed before the GC threshold that allows it is published.
+// Invariant: no version is removed before the GC threshold that allows it is published. A frozen replica
+// removes nothing, because its data may be its left neighbour's already.
 //
 // # When
 //
@@ -93,7 +94,7 @@ type partOutcome int
 const (
 	partDone      partOutcome = iota
 	partDiscarded             // descriptor or data have changed: try the part again
-	partFailed                // the replica or the disk has stopped
+	partFailed                // the replica is frozen, or it or the disk has stopped
 )
 
 // gcState is what is kept of a replica's last run.
@@ -161,7 +162,7 @@ const (
 func (t *Tracker) gcNeed() gcNeed {
 	s, status := &t.gc, t.replica.Status()
 	threshold, last := status.GCThreshold, status.LastRevision
-	if d := status.Descriptor; d == nil || threshold == 0 || d.Span.Start[0] == shard.SystemKeyspace || !status.Stable {
+	if d := status.Descriptor; d == nil || threshold == 0 || d.Span.Start[0] == shard.SystemKeyspace || !status.Stable || d.IsFrozen() {
 		return gcNotNeeded
 	}
 	if !s.ran || s.countsStale.Load() {
@@ -206,6 +207,11 @@ func (w *collector) findGarbage() {
 	}
 	if !status.Stable {
 		w.partEnded(partDiscarded)
+		return
+	}
+	if status.Descriptor.IsFrozen() {
+		t.gc.countsStale.Store(true) // the run begins again if the merge is aborted
+		w.partEnded(partFailed)
 		return
 	}
 	span := shard.Span{Start: shard.MaxKey(run.next, status.Descriptor.Span.Start), End: status.Descriptor.Span.End}

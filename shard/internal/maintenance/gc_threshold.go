@@ -131,7 +131,7 @@ func (t *Tracker) proposeThreshold(until time.Duration, compacted shard.Revision
 	h, status := &t.history, t.replica.Status()
 	threshold := max(min(h.revisionAt(until, compacted), status.NeededByWatches), h.revisionAt(until-watchHoldMax, compacted))
 	threshold = min(threshold, t.allowedByBackup(until, compacted), max(compacted, 1)-1)
-	if !status.Leading || status.Descriptor == nil || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
+	if !status.Leading || status.Descriptor == nil || status.Descriptor.IsFrozen() || threshold <= status.GCThreshold || !h.proposing.CompareAndSwap(false, true) {
 		return
 	}
 	// The replicated state shows the outcome. If the proposal is lost, the next tick repeats it.
