@@ -54,6 +54,18 @@ type Garbage struct {
 	Kept    int // versions read that are not garbage
 	// Keys counts the keys that have a value, Bytes their size and that of the newest values, as View.Sizes does.
 	Keys, Bytes uint64
+	Deleted     DeletedKeys
+}
+
+// DeletedKeys counts the keys whose newest version is a tombstone above the GC threshold.
+type DeletedKeys struct {
+	Keys uint64
+	UpTo shard.Revision // all their versions are garbage once the threshold reaches it
+}
+
+// Add adds other keys.
+func (d *DeletedKeys) Add(other DeletedKeys) {
+	d.Keys, d.UpTo = d.Keys+other.Keys, max(d.UpTo, other.UpTo)
 }
 
 // Deletes returns the number of versions to delete.
@@ -126,6 +138,7 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 	var valueRevision shard.Revision // of that version, if a marker refers to it
 	shadowed := false                // the newest version at or below the threshold was read
 	var live shard.Revision          // of that version, unless it is a tombstone
+	var deleted DeletedKeys
 	kept, above, liveBytes := 0, 0, 0
 	for same := true; same; {
 		s.garbage.Visited++
@@ -140,6 +153,9 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 			}
 			switch {
 			case rev > threshold:
+				if o.tombstone && !o.marker {
+					deleted = DeletedKeys{Keys: 1, UpTo: rev}
+				}
 			case o.marker:
 				garbage = true
 			default:
@@ -180,6 +196,7 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 		s.truncate(first + 1)
 	}
 	s.garbage.Kept += kept
+	s.garbage.Deleted.Add(deleted)
 	if liveBytes > 0 {
 		s.garbage.Keys++
 		s.garbage.Bytes += uint64(liveBytes)

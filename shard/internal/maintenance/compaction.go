@@ -18,6 +18,7 @@ import (
 //
 // C is never above the newest revision, so the cluster's last write is held back until there is another. The
 // node with its leader reads C again once per retention. No other node of an idle cluster sends anything.
+// But if that write was a large delete, or a disk is low on space, the node spends a revision to free the space.
 //
 // The maintenance queue owns the fields.
 type compaction struct {
@@ -28,15 +29,22 @@ type compaction struct {
 	aged      shard.Revision // the newest C that thresholds may follow
 }
 
+// heldBackKeysMax is the number of deleted keys of a node whose versions may stay for as long as the cluster is idle.
+const heldBackKeysMax = 1000
+
 // advanceThresholds samples all replicas, proposes the thresholds that C allows, and advances C for the others.
 func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	if now-c.learnedAt >= c.m.interval()/2 {
 		c.aged = c.learned
 	}
 	var due, dueOfLeaders shard.Revision
+	var heldBack uint64 // deleted keys that wait for C
 	for _, t := range c.m.cfg.Store.Trackers() {
 		t.history.record(t.replica, now, retention)
 		t.proposeThreshold(now-retention, c.aged)
+		if deleted := t.gc.deleted; deleted.UpTo == c.learned {
+			heldBack += deleted.Keys
+		}
 		own := t.history.revisionAt(now-retention, shard.MaxRevision)
 		if due = max(due, own); t.replica.Status().Leading {
 			dueOfLeaders = max(dueOfLeaders, own)
@@ -44,7 +52,7 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	}
 	switch {
 	case c.asking || c.aged != c.learned || due == 0:
-	case due == c.learned && (c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
+	case due == c.learned && (heldBack > heldBackKeysMax || c.m.diskPressure.Load() > 0 || c.m.cfg.Store.AnyDiskFull()):
 		c.advancePast(due)
 	case dueOfLeaders == 0 || dueOfLeaders < c.learned:
 	case due > c.learned || now-c.learnedAt >= retention:
@@ -53,8 +61,8 @@ func (c *compaction) advanceThresholds(now, retention time.Duration) {
 	}
 }
 
-// advancePast spends a revision to advance C above the last write. That may be a delete which is to free
-// a full disk, and no put can follow it before it has. The disk may be that of another node, which leads nothing.
+// advancePast spends a revision to advance C above the last write. That may be a large delete, or one which is to free
+// a full disk, so that no put can follow it. The disk may be that of another node, which leads nothing.
 func (c *compaction) advancePast(due shard.Revision) {
 	revisions := c.m.cfg.Revisions
 	c.asking = true

@@ -36,6 +36,10 @@ import (
 // to the threshold since the last run. Then each removal pays for looking at a few versions, and
 // at most a third of what is stored is garbage. It is less on a disk that is low on space.
 //
+// A large delete writes all its tombstones at one revision, which the threshold passes in one step. A run
+// before that step finds no garbage, but counts the deleted keys. If they are many, the next run begins
+// when the threshold has passed them.
+//
 // If a shard is not written any more, a smaller amount of garbage would stay forever. A final run
 // removes it, once no version of a key is above the threshold. It is the only one until the shard
 // is written again, so a shard without garbage is not read again and again. All final runs
@@ -80,6 +84,7 @@ type gcRun struct {
 	collected uint64  // versions removed so far
 
 	versions, keys, bytes uint64 // that stay in the store
+	deleted               storage.DeletedKeys
 
 	// The current part:
 	garbage  storage.Garbage
@@ -100,11 +105,11 @@ const (
 // gcState is what is kept of a replica's last run.
 type gcState struct {
 	ran                     bool
-	threshold               shard.Revision
 	reached                 revisionSample
-	versionsLeft, bytesLeft uint64 // after the run; bytes are estimated
-	removed                 uint64 // versions, by all runs since the tables were compacted
-	reclaim                 bool   // reclaimer is to look at the replica
+	versionsLeft, bytesLeft uint64              // after the run; bytes are estimated
+	deleted                 storage.DeletedKeys // that the run had to leave
+	removed                 uint64              // versions, by all runs since the tables were compacted
+	reclaim                 bool                // reclaimer is to look at the replica
 
 	// countsStale: a snapshot was installed or the shard was split since the run. There may be any
 	// amount of garbage. It is set on the group's turn.
@@ -170,7 +175,9 @@ func (t *Tracker) gcNeed() gcNeed {
 	}
 	reached, m := &t.history.reached, t.m
 	switch {
-	case threshold <= s.threshold || reached.versions <= s.reached.versions:
+	case s.deleted.Keys > m.toleratedGarbage(s.versionsLeft)/4 && threshold >= s.deleted.UpTo: // each has two versions
+		return gcWorthwhile
+	case reached.versions <= s.reached.versions:
 		return gcNotNeeded
 	case reached.versions-s.reached.versions >= m.toleratedGarbage(s.versionsLeft)/2 || reached.bytes-s.reached.bytes >= m.toleratedGarbage(s.bytesLeft)/2:
 		return gcWorthwhile
@@ -282,6 +289,7 @@ func (w *collector) continueRun() {
 		run.versions += uint64(run.garbage.Kept)
 		run.keys += run.garbage.Keys
 		run.bytes += run.garbage.Bytes
+		run.deleted.Add(run.garbage.Deleted)
 		run.removals += run.partCost()
 		run.collected += uint64(run.removed)
 		if run.garbage.Resume == nil {
@@ -318,7 +326,7 @@ func (w *collector) resume() {
 func (w *collector) finish() {
 	run := w.run
 	s := &run.t.gc
-	s.ran, s.threshold, s.reached, s.versionsLeft = true, run.threshold, run.reached, run.versions
+	s.ran, s.reached, s.versionsLeft, s.deleted = true, run.reached, run.versions, run.deleted
 	s.bytesLeft = run.bytes / max(run.keys, 1) * run.versions
 	s.estimate.Store(s.estimate.Load().updated(run.keys, run.bytes, &run.state))
 	s.removed += run.collected

@@ -57,6 +57,9 @@ func (h *revisionHistory) record(replica Replica, now, retention time.Duration) 
 	}
 	last := revisionSample{takenAt: -1 << 62, revision: s.GCThreshold}
 	if n := len(h.samples); n > 0 {
+		if newest := &h.samples[n-1]; newest.revision == s.LastRevision {
+			newest.versions, newest.bytes = s.Versions, s.Bytes // a sweep and a merge add versions without a new revision
+		}
 		last = h.samples[n-1]
 	}
 	if s.LastRevision > last.revision && now-last.takenAt >= retention/20 {
