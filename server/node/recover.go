@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -27,8 +28,8 @@ import (
 //     descriptor for the later one, and membership changes that wait in the log are refused.
 //
 // The epoch's version must stay. Writes that wait in the log name it, and some of them may
-// have been acknowledged. Therefore a replica whose log has an unapplied split is not
-// recovered (recover_unapplied_split.go).
+// have been acknowledged. Therefore a replica whose log has an unapplied split or merge is not
+// recovered (recover_unapplied.go). A merge that is under way is aborted (recover_merge.go).
 //
 // The jump is random. If an operator recovers a shard from two stores by mistake, one of them has
 // the higher IDs, and the other finds there the proof of its removal. With equal jumps each would
@@ -67,6 +68,11 @@ type Recovery struct {
 	// UnappliedSplit is a split in the log that is not applied, or nil. Recover refuses a plan
 	// that has one.
 	UnappliedSplit *UnappliedSplit
+	// UnappliedMerge is the same for the commit of a merge.
+	UnappliedMerge *UnappliedMerge
+	// MergesWith is the other shard of a merge that this store's replicas could still commit, or 0. Recover refuses
+	// one of the two plans without the other.
+	MergesWith shard.ID
 	// Restoring: a restore has begun in the replica, and its log lacks the end. Recover refuses the plan.
 	Restoring bool
 }
@@ -98,6 +104,7 @@ func PlanRecovery(e *storage.Engine, environment env.Env, lost []shard.NodeID) (
 		}
 		plans = append(plans, p)
 	}
+	pairMerges(plans)
 	return plans, nil
 }
 
@@ -124,9 +131,11 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 	}
 	p := Recovery{Before: d, Old: own, Applied: state.Applied, AppliedTerm: state.AppliedTerm, Committed: max(hs.Commit, state.Applied),
 		Last: last, LastTerm: lastTerm, LastRevision: state.LastRevision}
-	if p.UnappliedSplit, err = findUnappliedSplit(log, state.Applied, d); err != nil {
+	unapplied, err := findUnappliedChanges(log, &state)
+	if err != nil {
 		return Recovery{}, err
 	}
+	p.UnappliedSplit, p.UnappliedMerge = unapplied.split, unapplied.merge
 	if p.Restoring, err = staysRestoring(log, &state); err != nil {
 		return Recovery{}, err
 	}
@@ -143,6 +152,7 @@ func planRecovery(e *storage.Engine, environment env.Env, r storage.ReplicaRecor
 	}
 	p.MajorityRemains = isMajority(d.Replicas, remaining)
 	p.After = d.Clone()
+	p.After.Merge = recoveredMerge(d.Merge)
 	// Twice, because this replica may lack some of the changes that count.
 	jump := 2 * shard.RecoveryJump * (1 + environment.Uint64()%shard.RecoveryJump)
 	p.New = d.NextReplica + shard.ReplicaID(jump)
@@ -173,7 +183,7 @@ func isMajority(all, remaining []shard.Replica) bool {
 // done is called once the result is durable. A plan with a Refusal is an error.
 func Recover(e *storage.Engine, plans []Recovery, done func()) error {
 	for i := range plans {
-		if err := plans[i].Refusal(); err != nil {
+		if err := cmp.Or(plans[i].Refusal(), plans[i].RefusalAmong(plans)); err != nil {
 			return err
 		}
 	}

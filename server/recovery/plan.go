@@ -38,7 +38,7 @@ type NodeSearch struct {
 type Request struct {
 	Lost   []shard.NodeID // the nodes that are lost for good
 	Shards []shard.ID     // empty: all that have lost their majority
-	Force  bool           // recover Shards even if a majority may be left or a lost node runs, and do not ask the cluster for later splits
+	Force  bool           // recover Shards even if a majority may be left or a lost node runs, and do not ask the cluster for later splits and merges
 }
 
 // Plan is what a recovery would do.
@@ -81,6 +81,7 @@ func Prepare(ctx context.Context, store Store, cluster Cluster, request Request)
 		}
 		refuseEarlierVersions(shards, known)
 	}
+	refuseHalvesOfMerges(shards)
 	return &Plan{Shards: shards, Doubt: doubtLoss(found), store: store}, nil
 }
 

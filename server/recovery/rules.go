@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -21,7 +22,7 @@ const (
 	NoReplica                     // the store lacks a named shard
 	NothingLost                   // no shard of the store has lost its majority
 	LostNodeRuns                  // a node that is declared lost runs; Request.Force overrides it
-	StoreLacksSplit               // the store has a shard as it was before a split or within a restore; see Shard.Refusal. With Request.Force the cluster is not asked
+	StoreLacksSplit               // the store has a shard as it was before a split or merge, or within a restore, or half a merge is named; see Shard.Refusal. With Request.Force the cluster is not asked
 	LossUnproven                  // the lost nodes may run at other addresses; see Plan.Doubt
 	OtherCluster                  // the copy to restore is of another cluster
 )
@@ -73,15 +74,49 @@ func refuseRunningNodes(found NodeSearch) error {
 		"addresses have changed", strings.Join(found.Running, "; "))
 }
 
-// refuseEarlierVersions sets the refusal of each shard that the cluster has split since. The directory
+// refuseEarlierVersions sets the refusal of each shard that the cluster has split or merged since. The directory
 // would never accept what is recovered, and the shard's keys would be out of reach for good.
 func refuseEarlierVersions(shards []Shard, known []*pb.ShardInfo) {
-	for i, s := range shards {
-		for _, k := range known {
-			if d := k.GetDescriptor_(); d.GetId() == uint64(s.Before.ID) && d.GetEpoch().GetVersion() > s.Before.Epoch.Version && shards[i].Refusal == nil {
-				shards[i].Refusal = fmt.Errorf("shard %d cannot be recovered from this store: the cluster has split it since, and clients would not find it; "+
-					"recover it from a store where its epoch has version %d, which is %d here", s.Before.ID, d.GetEpoch().GetVersion(), s.Before.Epoch.Version)
+	for _, k := range known {
+		d := k.GetDescriptor_()
+		later := shard.Descriptor{ID: shard.ID(d.GetId()), Span: shard.Span{Start: d.GetStart(), End: d.GetEnd()},
+			Epoch: shard.Epoch{Version: d.GetEpoch().GetVersion(), ConfVersion: d.GetEpoch().GetConfVersion()}}
+		for i := range shards {
+			if s := &shards[i]; s.Refusal == nil {
+				s.Refusal = refusalBy(&later, &s.Before)
 			}
+		}
+	}
+}
+
+// refusalBy returns why a descriptor that the cluster knows rules out the recovery of a shard, or nil.
+func refusalBy(known, stored *shard.Descriptor) error {
+	if known.Absorbed(stored) {
+		return fmt.Errorf("shard %d cannot be recovered from this store: the cluster has merged it since, and its keys begin in shard %d; "+
+			"recover that shard from a store where its epoch has version %d", stored.ID, known.ID, known.Epoch.Version)
+	}
+	if known.ID != stored.ID || known.Epoch.Version <= stored.Epoch.Version {
+		return nil
+	}
+	change := "split it"
+	if bytes.Compare(known.Span.End, stored.Span.End) > 0 {
+		change = "merged its neighbour into it"
+	}
+	return fmt.Errorf("shard %d cannot be recovered from this store: the cluster has %s since, and clients would not find it; "+
+		"recover it from a store where its epoch has version %d, which is %d here", stored.ID, change, known.Epoch.Version, stored.Epoch.Version)
+}
+
+// refuseHalvesOfMerges sets the refusal of each shard that is being merged with one which is refused or not selected.
+func refuseHalvesOfMerges(shards []Shard) {
+	var recoverable []node.Recovery
+	for _, s := range shards {
+		if s.Refusal == nil {
+			recoverable = append(recoverable, s.Recovery)
+		}
+	}
+	for i := range shards {
+		if s := &shards[i]; s.Refusal == nil {
+			s.Refusal = s.RefusalAmong(recoverable)
 		}
 	}
 }

@@ -45,6 +45,8 @@ type recoveryRecord struct {
 	MajorityIsLeft bool                    `json:"majority_may_be_left"` // the others and this one may be a majority
 	// UnappliedSplit is a split in the replica's log. The shard cannot be recovered from this store.
 	UnappliedSplit *splitEntryRecord `json:"unapplied_split,omitempty"`
+	UnappliedMerge *mergeEntryRecord `json:"unapplied_merge,omitempty"` // likewise
+	MergesWith     uint64            `json:"merges_with,omitempty"`     // the shard of a merge that the recovery of both aborts
 	Recovered      bool              `json:"recovered"`
 
 	plan recovery.Shard
@@ -57,6 +59,12 @@ type splitEntryRecord struct {
 	NewShard uint64 `json:"new_shard"`
 }
 
+// mergeEntryRecord is a log entry that commits a merge, as JSON.
+type mergeEntryRecord struct {
+	Index         uint64 `json:"index"`
+	AbsorbedShard uint64 `json:"absorbed_shard"`
+}
+
 func newRecoveryRecord(p recovery.Shard) recoveryRecord {
 	r := recoveryRecord{Shard: uint64(p.Before.ID), Keyspace: "user", Start: shard.FormatKey(p.Before.Span.Start), End: shard.FormatKey(p.Before.Span.End),
 		Epoch:    cluster.EpochRecord{Version: p.Before.Epoch.Version, ConfVersion: p.Before.Epoch.ConfVersion},
@@ -64,9 +72,12 @@ func newRecoveryRecord(p recovery.Shard) recoveryRecord {
 		Replica:  uint64(p.Old.ID), Role: p.Old.Role.String(), NewReplica: uint64(p.New),
 		Applied: p.Applied, AppliedTerm: p.AppliedTerm, Committed: p.Committed, Last: p.Last, LastTerm: p.LastTerm,
 		NotCommitted: p.Last - p.Committed, Revision: uint64(p.LastRevision),
-		Lost: cluster.ReplicaRecords(p.Lost), Others: cluster.ReplicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, plan: p}
+		Lost: cluster.ReplicaRecords(p.Lost), Others: cluster.ReplicaRecords(p.Others), MajorityIsLeft: p.MajorityRemains, MergesWith: uint64(p.MergesWith), plan: p}
 	if s := p.UnappliedSplit; s != nil {
 		r.UnappliedSplit = &splitEntryRecord{s.Index, shard.FormatKey(s.Key), uint64(s.Child)}
+	}
+	if m := p.UnappliedMerge; m != nil {
+		r.UnappliedMerge = &mergeEntryRecord{m.Index, uint64(m.Right)}
 	}
 	if p.Before.ID == shard.MetaID {
 		r.Keyspace = "system"
@@ -98,10 +109,11 @@ func debugRecoverCommand(cc *cli.Context) *cobra.Command {
 			"node of the cluster answers, silence proves little, and you have to confirm that the disks are destroyed.\n\n" +
 			"Recover each shard from one store only, and make sure that the lost nodes never run again: a majority of lost " +
 			"replicas would serve the shard a second time.\n\n" +
-			"A shard is refused if nodes that run say that it was split later: clients would not find what is recovered here. If " +
+			"A shard is refused if nodes that run say that it was split or merged later: clients would not find what is recovered here. If " +
 			"no other node runs, compare the shard's EPOCH in all stores that are left, with --dry-run. It is SPLITS.MEMBERSHIP, " +
-			"e.g. 5.12. Use the store with the highest first number. A replica with a split in its log that it has not applied is " +
-			"refused, too, and so is one in which a restore or an import has not ended.",
+			"e.g. 5.12, and merges count as splits. Use the store with the highest first number. A replica with a split or a merge in " +
+			"its log that it has not applied is refused, too, and so is one in which a restore or an import has not ended. Two shards " +
+			"that are being merged are recovered together, and stay two shards.",
 		Example: `  kiloraft debug recover --store ./n3 --lost 1 --lost 2 --dry-run
   kiloraft debug recover --store ./n3 --lost 1 --lost 2 --join 10.0.0.7:7400,10.0.0.8:7400`,
 		Args: cli.NoArguments,
@@ -217,7 +229,7 @@ func (n remainingNodes) ListShards(ctx context.Context, addresses []string) ([]*
 	defer c.Close()
 	list, err := c.ListShards(ctx, &kiloraftpb.ListShardsRequest{})
 	if err != nil {
-		return nil, fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split later: %w", err)
+		return nil, fmt.Errorf("nothing was done: other nodes run, and do not say whether the shards were split or merged later: %w", err)
 	}
 	return list.GetShards(), nil
 }
@@ -269,6 +281,9 @@ func writeRecovery(w io.Writer, self uint64, records []recoveryRecord) {
 		}
 		if r.plan.Refusal != nil {
 			fmt.Fprintf(w, "\nNOT FROM THIS STORE: %v\n", r.plan.Refusal)
+		}
+		if m := r.plan.Before.Merge; m.Phase == shard.MergeOpen && r.plan.Refusal == nil {
+			fmt.Fprintf(w, "\nshard %d was about to absorb shard %d: that merge is aborted.\n", r.Shard, m.Right)
 		}
 		if len(r.Others) > 0 {
 			fmt.Fprintf(w, "\nshard %d has replicas on nodes that are not named as lost: %s. Look at them with --dry-run: if one has a later\n"+
