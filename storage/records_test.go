@@ -278,7 +278,7 @@ func FuzzChildRecord(f *testing.F) {
 func FuzzCommit(f *testing.F) { fuzzDecoder(f, decodeCommit, appendCommit, golden("commit")) }
 
 func FuzzTombstone(f *testing.F) {
-	fuzzDecoder(f, decodeTombstone, appendTombstone, golden("tombstone"))
+	fuzzDecoder(f, decodeTombstone, appendTombstone, golden("tombstone"), appendTombstone(nil, Tombstone{NextReplica: 5, Merged: true}))
 }
 
 func FuzzEntry(f *testing.F) {

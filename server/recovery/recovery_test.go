@@ -51,6 +51,13 @@ func TestRules(t *testing.T) {
 	running := world{plans: usual.plans, found: NodeSearch{Running: []string{"node 1 runs at n1:1"}}}
 	alone := world{plans: usual.plans, found: NodeSearch{Silent: silent}}
 	behind := world{plans: []node.Recovery{lost, plan(8), plan(9)}, found: NodeSearch{Others: others}, known: []*pb.ShardInfo{known(5, 4), known(8, 3)}}
+	left, right, committing := plan(10), plan(11), plan(10)
+	left.MergesWith, right.MergesWith, committing.MergesWith = 11, 10, 11
+	committing.UnappliedMerge = &node.UnappliedMerge{Right: 11, Index: 97}
+	left.Before.Span, right.Before.Span = shard.Span{Start: []byte("\x02a"), End: []byte("\x02m")}, shard.Span{Start: []byte("\x02m"), End: []byte("\x02z")}
+	merging := world{plans: []node.Recovery{lost, left, right}}
+	merged := world{plans: merging.plans, found: behind.found, known: []*pb.ShardInfo{known(10, 4)}}
+	merged.known[0].Descriptor_.Start, merged.known[0].Descriptor_.End = left.Before.Span.Start, right.Before.Span.End
 	for _, c := range []struct {
 		name      string
 		world     world
@@ -72,6 +79,11 @@ func TestRules(t *testing.T) {
 		{name: "silence, and another node answers", world: world{plans: usual.plans, found: NodeSearch{Silent: silent, Others: others}}, recovered: ids{5}},
 		{name: "an unapplied split", world: world{plans: []node.Recovery{split}}, refusal: &Refusal{StoreLacksSplit, nil, split.Refusal().Error()}},
 		{name: "an unapplied split in one of two", world: world{plans: []node.Recovery{lost, split}}, refusal: &Refusal{StoreLacksSplit, ids{5}, split.Refusal().Error()}},
+		{name: "a merge", world: merging, recovered: ids{5, 10, 11}},
+		{name: "half a merge, by force", world: merging, request: Request{Shards: ids{5, 11}, Force: true}, refusal: &Refusal{StoreLacksSplit, ids{5}, "without shard 10"}},
+		{name: "an unapplied merge", world: world{plans: []node.Recovery{lost, committing, right}}, refusal: &Refusal{StoreLacksSplit, ids{5}, "merges shard 11 into it"}},
+		{name: "a later merge", world: merged, refusal: &Refusal{StoreLacksSplit, ids{5}, "has merged its neighbour into it since"}},
+		{name: "an absorbed shard", world: merged, request: Request{Shards: ids{11}}, refusal: &Refusal{StoreLacksSplit, nil, "its keys begin in shard 10"}},
 		{name: "a later split", world: behind, refusal: &Refusal{StoreLacksSplit, ids{8, 9}, "shard 5 cannot be recovered from this store: the cluster has split it since, " +
 			"and clients would not find it; recover it from a store where its epoch has version 4, which is 3 here"}},
 	} {

@@ -101,6 +101,9 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
 		{Bug: planted.BlindDelete, Test: TestDeleteLeased},
 
+		{Bug: planted.PinnedInstalls, Test: TestOnlyAnOpenLeftReplicaPins},
+		{Bug: planted.NoTakeOver, Test: TestSnapshotOverlapsOnlyThePinnedReplica},
+
 		{Bug: planted.SystemScan, Test: TestUsersReadOnlyPublicRecords},
 		{Bug: planted.DeleteRangeUnread, Test: TestEveryKindNeedsItsRight},
 		{Bug: planted.ElseUnchecked, Test: TestEveryKindNeedsItsRight},
