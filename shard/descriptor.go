@@ -243,5 +243,8 @@ func (r *reader) descriptorFields() Descriptor {
 	return d
 }
 
-// WasRecovered reports whether the shard, or one that it was split from, was ever recovered after a lost majority.
-func (d *Descriptor) WasRecovered() bool { return ReplicaID(0).RecoveredBefore(d.NextReplica) }
+// WasRecovered reports whether the shard, or one that it was split from or has absorbed, was ever recovered after a lost majority.
+// A merge passes on only the ConfVersion of the absorbed shard.
+func (d *Descriptor) WasRecovered() bool {
+	return ReplicaID(0).RecoveredBefore(d.NextReplica) || d.Epoch.ConfVersion >= RecoveryJump
+}

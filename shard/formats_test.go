@@ -244,6 +244,12 @@ func TestAcceptedDescriptors(t *testing.T) {
 	l.Values("replica with role", b, len(b)-1, decode)
 	l.Extension("descriptor", b, decode)
 
+	d.Mergeable, d.Merge = true, Merge{Phase: MergeOpen}
+	b, decode = AppendReplicatedDescriptor(nil, &d), goldentest.ErrorOf(DecodeReplicatedDescriptor)
+	l.Values("replicated descriptor of format", b, 0, decode)
+	l.Flags("replicated descriptor with flag", b, 1, decode)
+	l.Values("replicated descriptor in phase", b, 2, decode)
+
 	// A change ends with its kind, replica and node.
 	b, decode = AppendMembershipChange(nil, &MembershipChange{Changes: []Change{{Kind: LeaveJoint}}}), goldentest.ErrorOf(DecodeMembershipChange)
 	l.Values("membership change of format", b, 0, decode)

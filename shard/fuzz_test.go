@@ -26,6 +26,9 @@ func FuzzDecodeCommand(f *testing.F) {
 		f.Add(b)
 		f.Add(b[:len(b)/2])
 	}
+	for _, c := range mergeCommands(f) {
+		f.Add(AppendCommand(nil, &c))
+	}
 	f.Add(AppendCommand(nil, sampleLeaseCommand(KindFindLeased)))
 	f.Add([]byte{})
 	f.Add(bytes.Repeat([]byte{0xff}, 40))

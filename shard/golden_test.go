@@ -228,7 +228,8 @@ func sameCommand(a, b *Command) bool {
 			predicates += fmt.Sprint(c.Compares[i].Predicate)
 			c.Compares[i].Predicate = nil
 		}
-		c.Transaction, c.Leases = nil, nil // printed, they would be addresses
+		predicates += fmt.Sprint(c.Merge)
+		c.Transaction, c.Leases, c.Merge = nil, nil, nil // printed, they would be addresses
 		return fmt.Sprintf("%+v %+v %+v %s", c, t, leases, predicates)
 	}
 	return text(*a) == text(*b)
