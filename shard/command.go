@@ -42,7 +42,7 @@ const (
 	// KindCompareDigest makes each replica compare its digest with the leader's, in Value.
 	KindComputeDigest Kind = 12
 	KindCompareDigest Kind = 13 // DigestIndex, DigestApplied, Value
-	// KindSplit splits the shard at Key: ConfVersion, Child, ChildKeys, ChildBytes. With Remove the child is Mergeable. See Split.
+	// KindSplit splits the shard at Key: ConfVersion, Child, ChildKeys, ChildBytes, Mergeable. See Split.
 	KindSplit Kind = 14
 
 	// Kinds of transactions over several shards.
@@ -66,7 +66,7 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
 	}
-	if c.Watch&WatchBatched != 0 || c.Kind == KindSplit && c.Remove {
+	if c.Watch&WatchBatched != 0 || c.Mergeable {
 		return clusterversion.V6
 	}
 	return max(kinds[c.Kind].since, clusterversion.V1)
@@ -168,6 +168,7 @@ type Command struct {
 	ConfVersion           uint64
 	Child                 ID
 	ChildKeys, ChildBytes uint64
+	Mergeable             bool
 
 	// For KindBatch: Then is executed if all Compares hold, otherwise Else. KindEvaluate, KindPrepare
 	// and KindDecide have the share of one shard.
@@ -184,14 +185,15 @@ type Command struct {
 }
 
 const (
-	flagRetry    = 1 << 0
-	flagReverse  = 1 << 1
-	flagKeysOnly = 1 << 2
-	flagAbsent   = 1 << 3
-	flagRemove   = 1 << 4
-	flagAny      = 1 << 5
-	flagNoWait   = 1 << 6
-	flagCount    = 1 << 7
+	flagRetry     = 1 << 0
+	flagReverse   = 1 << 1
+	flagKeysOnly  = 1 << 2
+	flagAbsent    = 1 << 3
+	flagRemove    = 1 << 4
+	flagAny       = 1 << 5
+	flagNoWait    = 1 << 6
+	flagCount     = 1 << 7 // of KindScan
+	flagMergeable = 1 << 7 // of KindSplit
 )
 
 // MarkRetry sets the retry mark of an encoded command.
@@ -207,6 +209,9 @@ func AppendCommand(b []byte, c *Command) []byte {
 		if f.set {
 			flags |= f.bit
 		}
+	}
+	if c.Mergeable {
+		flags |= flagMergeable
 	}
 	b = append(b, byte(c.Kind), flags)
 	b = binary.BigEndian.AppendUint64(b, uint64(c.Op.Session))
@@ -274,7 +279,7 @@ func DecodeCommand(b []byte, c *Command) error {
 	r := newReader(b)
 	*c = Command{Kind: Kind(r.Byte())}
 	flags := r.Byte()
-	if flags&flagCount != 0 && c.Kind != KindScan {
+	if flags&flagCount != 0 && c.Kind != KindScan && c.Kind != KindSplit {
 		r.Fail("command flags %#x", flags)
 	}
 	c.Retry = flags&flagRetry != 0
@@ -348,6 +353,7 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.DigestApplied = r.Uvarint()
 		c.Value = r.Rest()
 	case KindSplit:
+		c.CountOnly, c.Mergeable = false, flags&flagMergeable != 0
 		c.ConfVersion = r.Uvarint()
 		c.Child = ID(r.Uvarint())
 		c.ChildKeys = r.Uvarint()

@@ -186,7 +186,7 @@ func mergeCommands(t testing.TB) []Command {
 	begin.Revision, begin.Remove, freeze.Revision = 300, true, 301
 	commit.Merge.Frozen = FrozenState{LastRevision: 301, GCThreshold: 200, Versions: 40, Bytes: 5000, Fence: AttemptID{250, 11, 2}, Restore: Restore{ID: 77, Threshold: 100}}
 	return []Command{NewMerge(&left, &right), begin, freeze, commit, open.MergeStep(KindAbortMerge), open.MergeStep(KindThaw), open.MergeStep(KindEndMerge),
-		NewKeep(&right), open.MergeStep(KindMergeReady), {Kind: KindSplit, Key: []byte("\x02c"), ConfVersion: 20, Child: 10, Remove: true}}
+		NewKeep(&right), open.MergeStep(KindMergeReady), {Kind: KindSplit, Key: []byte("\x02c"), ConfVersion: 20, Child: 10, Mergeable: true}}
 }
 
 func TestFormatOfMerges(t *testing.T) {

@@ -55,6 +55,11 @@ func drawCommand(t *rapid.T) Command {
 	case KindSplit:
 		c.Key, c.ConfVersion, c.Child = drawBytes(t, "key"), rapid.Uint64().Draw(t, "conf version"), ID(rapid.Uint64().Draw(t, "child"))
 		c.ChildKeys, c.ChildBytes = rapid.Uint64().Draw(t, "keys"), rapid.Uint64().Draw(t, "bytes")
+		c.Mergeable = rapid.Bool().Draw(t, "mergeable")
+	case KindKeep:
+		c.Key, c.ConfVersion, c.Remove = drawBytes(t, "key"), rapid.Uint64().Draw(t, "conf version"), rapid.Bool().Draw(t, "remove")
+	case KindBeginMerge, KindFreeze, KindCommitMerge, KindAbortMerge, KindThaw, KindEndMerge:
+		drawMerge(t, &c)
 	case KindEvaluate:
 		c.Revision = drawRevision(t, "revision")
 		drawBatch(t, &c)
@@ -65,6 +70,20 @@ func drawCommand(t *rapid.T) Command {
 		drawTransaction(t, &c)
 	}
 	return c
+}
+
+func drawMerge(t *rapid.T, c *Command) {
+	number := func(name string) uint64 { return rapid.Uint64().Draw(t, name) }
+	m := &MergeCommand{ID: MergeID{ID(number("left")), number("conf version")}}
+	c.Merge, c.Key, c.Revision = m, drawBytes(t, "key"), drawRevision(t, "revision")
+	if hasRightDescriptor(c.Kind) {
+		m.Right = sampleDescriptor()
+	}
+	m.Right.ID, m.Right.Epoch = ID(number("right")), Epoch{number("right's version"), number("right's conf version")}
+	if c.Kind == KindCommitMerge {
+		m.Right.Merge = m.in(MergeFrozen)
+		m.Frozen = FrozenState{LastRevision: drawRevision(t, "last"), GCThreshold: drawRevision(t, "threshold"), Versions: number("versions"), Bytes: number("bytes")}
+	}
 }
 
 func drawTransaction(t *rapid.T, c *Command) {

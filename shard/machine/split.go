@@ -11,7 +11,7 @@ import (
 
 // SplitOf returns the split that a logged command of KindSplit describes.
 func SplitOf(id shard.ID, h *Header, c *shard.Command) shard.Split {
-	return shard.Split{Shard: id, Epoch: shard.Epoch{Version: h.EpochVersion, ConfVersion: c.ConfVersion}, Key: bytes.Clone(c.Key), Child: c.Child, Mergeable: c.Remove}
+	return shard.Split{Shard: id, Epoch: shard.Epoch{Version: h.EpochVersion, ConfVersion: c.ConfVersion}, Key: bytes.Clone(c.Key), Child: c.Child, Mergeable: c.Mergeable}
 }
 
 // split splits the shard. The descriptor changes at once, also for the rest of the same

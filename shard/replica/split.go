@@ -96,7 +96,7 @@ func (p *splitProposals) propose(term uint64, splits []shard.Split, shares []flo
 	keys, bytes := p.r.Estimate()
 	for i, s := range splits {
 		share := shares[len(shares)-1-i]
-		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion, Remove: s.Mergeable,
+		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion, Mergeable: s.Mergeable,
 			ChildKeys: uint64(float64(keys) * share), ChildBytes: uint64(float64(bytes) * share)}
 		p.r.proposeInternal(term, s.Epoch.Version, &c, func(res raftgroup.Result, err error) {
 			if err == nil {
