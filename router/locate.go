@@ -4,12 +4,13 @@ import (
 	"bytes"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Locate finds the shards that hold the given keys, which are in order and do not overlap. done is called
-// once, from a step, with the spans of the shards in order; they may be out of date. Its error is
-// ErrClosed, or a GaveUpError if that takes longer than timeout.
+// once, from a step, with the spans of the shards in order; they may be out of date, and never overlap.
+// Its error is ErrClosed, or a GaveUpError if that takes longer than timeout.
 func (r *Router) Locate(keys []shard.KeyRange, timeout time.Duration, done func(spans []shard.Span, err error)) {
 	if !r.addEvent(event{run: func() {
 		l := &location{router: r, keys: keys, until: r.now + timeout, done: done}
@@ -44,6 +45,10 @@ func (l *location) next() {
 			return
 		}
 		span := route.Descriptor.Span
+		// A merge may have become known since the span before was found. Its keys must not be located twice.
+		if n := len(l.spans); n > 0 && !planted.On(planted.SpansOverlap) {
+			span.Start = shard.MaxKey(span.Start, l.spans[n-1].End)
+		}
 		l.spans = append(l.spans, span)
 		for len(l.keys) > 0 && bytes.Compare(l.keys[0].Start, span.End) < 0 {
 			if end := l.keys[0].End; end != nil && bytes.Compare(span.End, end) < 0 {

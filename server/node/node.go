@@ -176,7 +176,7 @@ func New(cfg Config) (*Node, error) {
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.store = replica.NewStore(replica.Config{
-		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
+		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
 		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,

@@ -47,6 +47,7 @@ type Config struct {
 	Leases      Leases         // nil: no lease is alive
 	Lessor      Lessor         // nil if this node never keeps the leases
 	Shards      Shards         // carries out the commands of transactions, on this node, too
+	Router      Router         // carries out those of merges
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool

@@ -30,6 +30,10 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		s.findLeased(q, c.Leases, reply)
 		return
 	}
+	if err == nil && c.Kind == shard.KindMergeReady {
+		s.serveMergeReady(q.ID, c.Merge, reply)
+		return
+	}
 	if err == nil && (c.Kind == shard.KindWatch || c.Kind == shard.KindWatchControl) {
 		if err = s.watch(q, &c, st, reply); err == nil {
 			return
@@ -52,6 +56,12 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 			s.readBatch(q, &c, reply)
 			return
 		}
+	case c.Kind == shard.KindMerge:
+		r.serveMerge(q.ID, &c, reply)
+		return
+	case c.Kind == shard.KindFreeze:
+		r.serveFreeze(q, &c, reply)
+		return
 	case c.Kind.IsWrite():
 		s.write(r, q, &c, st, reply)
 		return
@@ -113,6 +123,9 @@ func (s *Store) admit(t *shard.Target, c *shard.Command) (*Replica, error) {
 		return nil, err
 	}
 	if err := r.checkRestoring(c); err != nil {
+		return nil, err
+	}
+	if err := checkFrozen(d, c); err != nil {
 		return nil, err
 	}
 	if !c.Within(d.Span) {

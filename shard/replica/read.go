@@ -224,6 +224,9 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 	if rd.r.restoring.Load() {
 		return shard.Result{}, shard.ErrRestoring
 	}
+	if d.IsFrozen() && !planted.On(planted.FrozenReads) {
+		return shard.Result{}, shard.ErrBusy
+	}
 	at, err := rd.revision()
 	if err != nil {
 		return shard.Result{}, err

@@ -30,6 +30,7 @@ type Replica struct {
 	machine            *machine.Machine
 	descriptorChanging bool                    // by a batch that is not published yet
 	children           []*storage.ReplicaState // states of the shards that splits in that batch create
+	merged             *mergedSize             // nil unless that batch commits a merge
 	resultBytes        int                     // read by this turn's batches, for their replies
 	batch              *storage.Batch          // to which operations are being applied; nil between turns
 	batchStart         storage.Savepoint       // where these operations begin
@@ -51,13 +52,14 @@ type Replica struct {
 	allocator revisionAllocator
 	blocked   blockedQueue
 	resolver  resolver
+	merge     *mergeRun                  // nil if none is under way; owned by the transactions' queue
 	source    atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
-	splitting atomic.Bool                // a split waits for the end of transactions, and none may begin
+	splitting atomic.Bool                // a split or a freeze waits for the end of transactions, and none may begin
 
 	counts  countState
 	tracker *maintenance.Tracker
 
-	// changeInFlight: a membership change or a split is proposed and has no outcome yet.
+	// changeInFlight: a membership change, a split or a freeze is proposed and has no outcome yet.
 	changeInFlight atomic.Bool
 }
 

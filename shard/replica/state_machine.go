@@ -47,6 +47,9 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	if res.Child != nil {
 		m.children = append(m.children, res.Child)
 	}
+	if res.Absorbed != nil {
+		m.mergeCommitted(res.Absorbed)
+	}
 	if m.machine.State().Descriptor.Epoch != epoch {
 		m.beginDescriptorChange()
 	}
@@ -132,6 +135,7 @@ func (m stateMachine) Published() {
 	}
 	if m.descriptorChanging {
 		m.descriptorChanging = false
+		m.mergePublished()
 		m.childrenCreated()
 		m.narrowCountIndex()
 		m.publishDescriptor()
@@ -183,6 +187,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.indexIfLarge()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
+		m.mergeMayNeedLeader()
 	}
 	if m.shardID == shard.MetaID && l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
 		m.store.cfg.MetaLeaderChanged(l)

@@ -17,6 +17,7 @@ import (
 type sizeEstimate struct {
 	keys, bytes            uint64
 	versions, bytesWritten uint64 // written until then
+	summed                 bool   // by a merge, from estimates that may never have been counted
 
 	keysPerVersion float64 // keys added per version written, from 0 (only overwrites) to 1
 	bytesPerByte   float64 // bytes added per byte written, likewise
@@ -73,7 +74,7 @@ func (t *Tracker) Count() bool {
 	status := t.replica.Status()
 	state, initialized := t.replica.State()
 	e := t.gc.estimate.Load()
-	if !status.Stable || !initialized || t.shardID == shard.MetaID || e == nil && state.Versions == 0 || e != nil && (e.versions == state.Versions || e.keys > measurePartKeys) {
+	if !status.Stable || !initialized || t.shardID == shard.MetaID || e == nil && state.Versions == 0 || e != nil && (e.versions == state.Versions && !e.summed || e.keys > measurePartKeys) {
 		return false
 	}
 	v := t.m.openView()
@@ -95,6 +96,16 @@ func (t *Tracker) ChildCreated(child *storage.ReplicaState) {
 	keys, bytes := t.Estimate()
 	state, _ := t.replica.State()
 	t.gc.estimate.Store(t.gc.estimate.Load().rebased(keys-min(keys, child.Versions), bytes-min(bytes, child.Bytes), &state))
+	t.gc.countsStale.Store(true)
+}
+
+// Merged replaces the estimate by the sum of those of both shards, and makes the next GC run count the garbage anew. It runs on
+// the group's turn: the state after the merge is published, and the descriptor is not.
+func (t *Tracker) Merged(keys, bytes uint64) {
+	state, _ := t.replica.State()
+	e := t.gc.estimate.Load().rebased(keys, bytes, &state)
+	e.summed = true
+	t.gc.estimate.Store(e)
 	t.gc.countsStale.Store(true)
 }
 
