@@ -66,6 +66,7 @@ var counterHelp = map[string]string{
 	"revision_reallocations_total":  "Writes that needed another revision because theirs was stale.",
 	"transactions_total":            "Transactions over several shards that this node has committed as the leader of the deciding shard.",
 	"transaction_conflicts_total":   "Attempts of transactions that ended because of a conflict. Most transactions begin another one.",
+	"keys_swept_total":              "Keys that large deletes have removed, in shards that this node has led.",
 	"parts_recovered_total":         "Parts of transactions whose outcome this node had to ask for, because nobody brought it.",
 	"blocked_reads_total":           "Times that a read waited for the end of a transaction's part.",
 	"blocked_writes_total":          "Times that a write waited for the end of a transaction's part.",

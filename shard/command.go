@@ -66,6 +66,9 @@ func (c *Command) ClusterVersion() clusterversion.Version {
 	if c.Leases != nil && (c.Leases.User != "" || c.Leases.Ownerless) {
 		return clusterversion.V5
 	}
+	if c.DeletesAll() || c.Transaction != nil && len(c.Transaction.Parts) > TransactionShardsMax {
+		return clusterversion.V6
+	}
 	if c.Watch&WatchBatched != 0 || c.Mergeable {
 		return clusterversion.V6
 	}
@@ -93,12 +96,14 @@ func (c *Command) MayWrite() bool {
 }
 
 // HasRanges reports whether the command writes a range, or is a batch with an operation or a compare on one.
+// KindDeleteAll does not count, because applying it reads nothing.
 func (c *Command) HasRanges() bool {
 	switch c.Kind {
 	case KindDeleteRange:
 		return true
 	case KindBatch, KindPrepare:
-		return slices.ContainsFunc(c.Compares, func(x Compare) bool { return x.End != nil }) || c.anyOp(func(o *BatchOp) bool { return o.End != nil })
+		return slices.ContainsFunc(c.Compares, func(x Compare) bool { return x.End != nil }) ||
+			c.anyOp(func(o *BatchOp) bool { return o.End != nil && o.Kind != KindDeleteAll })
 	}
 	return false
 }
@@ -180,7 +185,7 @@ type Command struct {
 
 	Restore     RestoreID     // of the kinds of a restore (restore.go)
 	Merge       *MergeCommand // of the kinds of a merge (merge_command.go)
-	Transaction *Transaction  // of KindPrepare to KindForget
+	Transaction *Transaction  // of KindPrepare to KindForget, and KindSweep
 	Leases      *LeaseRequest // of the kinds about leases (lease.go)
 }
 
@@ -254,6 +259,8 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = appendBatch(codec.AppendUvarints(b, uint64(c.Revision)), c)
 	case KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
 		b = appendTransaction(b, c)
+	case KindSweep:
+		b = appendSweep(b, c)
 	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
 		b = appendLeaseRequest(b, c.Leases)
 	case KindBeginRestore, KindRestore, KindEndRestore:
@@ -337,6 +344,8 @@ func DecodeCommand(b []byte, c *Command) error {
 		r.batch(c)
 	case KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
 		r.transaction(c)
+	case KindSweep:
+		r.sweep(c)
 	case KindGrant, KindRevoke, KindKeepAlive, KindTimeToLive, KindLeaseKeys, KindListLeases, KindDeadLeases, KindEndOrphans, KindFindLeased:
 		c.Leases = r.leaseRequest()
 	case KindBeginRestore, KindRestore, KindEndRestore:

@@ -36,13 +36,13 @@ type Compare struct {
 
 // BatchOp is one operation of a batch. It sees what the operations before it have done.
 type BatchOp struct {
-	Kind  Kind   // KindPut, KindDelete, KindDeleteLeased, KindGet, or for a range KindScan or KindDeleteRange
+	Kind  Kind   // KindPut, KindDelete, KindDeleteLeased, KindGet, or for a range KindScan, KindDeleteRange or KindDeleteAll
 	Key   []byte // full key; the start of a range
 	End   []byte // of a range
 	Value []byte // KindPut
 
-	Lease    LeaseID  // KindPut, KindDeleteLeased
-	Revision Revision // KindDeleteLeased
+	Lease    LeaseID  // KindPut, KindDeleteLeased, KindDeleteAll
+	Revision Revision // KindDeleteLeased, KindDeleteAll
 
 	// For KindScan:
 	Limit    uint64 // rows; 0: all of the range
@@ -123,6 +123,8 @@ func appendBatchOp(b []byte, o *BatchOp) []byte {
 		b = codec.AppendUvarints(b, uint64(o.Lease), uint64(o.Revision))
 	case KindDeleteRange:
 		b = codec.AppendBytes(b, o.End)
+	case KindDeleteAll:
+		b = codec.AppendUvarints(codec.AppendBytes(b, o.End), uint64(o.Lease), uint64(o.Revision))
 	case KindScan:
 		b = codec.AppendBytes(b, o.End)
 		var flags byte
@@ -184,6 +186,8 @@ func (r *reader) batchOps(n uint64) []BatchOp {
 		case KindDelete, KindGet:
 		case KindDeleteRange:
 			o.End = r.Bytes()
+		case KindDeleteAll:
+			o.End, o.Lease, o.Revision = r.Bytes(), r.lease(), r.revision()
 		case KindScan:
 			o.End = r.Bytes()
 			flags := r.Byte()
@@ -244,7 +248,7 @@ func (c *Command) checkBatch() error {
 	if most := RequestBytesMax - batchOverhead; bytes > most {
 		return InputBatch.Invalidf("has %s bytes, the limit is %s", words.Count(bytes), words.Count(most))
 	}
-	return nil
+	return c.checkDeleteAll()
 }
 
 // The most bytes that the encoding of a batch adds to its keys and values: for each element,
@@ -278,7 +282,7 @@ func (o *BatchOp) check() error {
 			return InputBatch.Invalidf("has an operation on one key with the end of a range")
 		}
 		return checkBatchKey(o.Key, o.Value)
-	case KindScan, KindDeleteRange:
+	case KindScan, KindDeleteRange, KindDeleteAll:
 		if o.Limit > PageRowsMax {
 			return &InvalidError{Field: "limit", Reason: fmt.Sprintf("of a range in a batch is %d rows, at most %s are possible", o.Limit, words.Count(PageRowsMax))}
 		}

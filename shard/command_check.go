@@ -143,7 +143,7 @@ func (c *Command) RoutingKey() []byte {
 // Within reports whether all keys of a command, or its range, lie in s.
 func (c *Command) Within(s Span) bool {
 	switch c.Kind {
-	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget,
+	case KindSetGCThreshold, KindAllocate, KindCompact, KindAdvanceRevision, KindComputeDigest, KindCompareDigest, KindSplit, KindForget, KindSweep,
 		KindBeginMerge, KindCommitMerge, KindAbortMerge, KindEndMerge:
 		return true
 	case KindRestore:

@@ -275,6 +275,7 @@ func TestLimitsOfFormats(t *testing.T) {
 	l.Add("%d rows of a page", PageRowsMax)
 	l.Add("%d compares and operations of a batch", BatchOpsMax)
 	l.Add("%d shards of a transaction", TransactionShardsMax)
+	l.Add("%d bytes of the keys of a decision", DecisionBytesMax)
 	l.Add("%d keys of a deleted range", DeleteRangeMax)
 	l.Add("%d versions of a deleted range", DeleteRangeVersionsMax)
 	l.Add("%d revisions of an allocation", AllocateMax)

@@ -48,13 +48,14 @@ func FuzzDecodePart(f *testing.F) {
 	for _, s := range sampleCommands() {
 		f.Add(AppendPart(nil, &Part{Prepare: s.c, Last: 300, Held: true}))
 	}
+	f.Add(AppendPart(nil, sampleSweep()))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, err := DecodePart(b)
 		if refused(t, err) {
 			return
 		}
 		again, err := DecodePart(AppendPart(nil, p))
-		if err != nil || !sameCommand(&again.Prepare, &p.Prepare) || again.Last != p.Last || again.Held != p.Held {
+		if err != nil || !sameCommand(&again.Prepare, &p.Prepare) || again.Last != p.Last || again.Held != p.Held || !bytes.Equal(again.Cursor, p.Cursor) {
 			t.Fatalf("%+v became %+v, %v", p, again, err)
 		}
 	})

@@ -41,9 +41,9 @@ func putLeases(ops []BatchOp) (leases []LeaseID) {
 	return leases
 }
 
-// DeletesLeased reports whether a batch has an operation of KindDeleteLeased.
+// DeletesLeased reports whether a batch has an operation of KindDeleteLeased, or of KindDeleteAll with a lease.
 func (c *Command) DeletesLeased() bool {
-	return c.anyOp(func(o *BatchOp) bool { return o.Kind == KindDeleteLeased })
+	return c.anyOp(func(o *BatchOp) bool { return o.Kind == KindDeleteLeased || o.Kind == KindDeleteAll && o.Lease != 0 })
 }
 
 // checkLeaseOf checks the lease that an operation on keys names.
@@ -53,7 +53,7 @@ func checkLeaseOf(kind Kind, lease LeaseID) error {
 		return &InvalidError{Field: "lease", Reason: "has an ID of more than 63 bits"}
 	case lease == 0 && kind == KindDeleteLeased:
 		return &InvalidError{Field: "lease", Reason: "is missing in a delete that depends on it"}
-	case lease != 0 && kind != KindPut && kind != KindDeleteLeased:
+	case lease != 0 && kind != KindPut && kind != KindDeleteLeased && kind != KindDeleteAll:
 		return &InvalidError{Field: "lease", Reason: "is set for an operation that is not a put"}
 	}
 	return nil

@@ -56,6 +56,9 @@ var kinds = [256]struct {
 	KindDecide:   {"decide", SenderLeader, clusterversion.V1, logged},
 	KindForget:   {"forget", SenderLeader, clusterversion.V1, logged},
 
+	KindDeleteAll: {"delete-all", SenderClient, clusterversion.V6, 0}, // only within a batch
+	KindSweep:     {"sweep", SenderLeader, clusterversion.V6, logged},
+
 	KindWatch:        {"watch", SenderClient, clusterversion.V1, 0},
 	KindWatchControl: {"watch-control", SenderClient, clusterversion.V1, 0},
 
@@ -97,7 +100,7 @@ func (k Kind) Sender() Sender { return kinds[k].sender }
 // IsWrite reports whether commands of this kind go through the log, also those that write no keys.
 func (k Kind) IsWrite() bool { return kinds[k].traits&logged != 0 }
 
-// IsInternal reports whether only a shard's leader proposes commands of this kind, and they write no keys.
+// IsInternal reports whether only a shard's leader proposes commands of this kind, and they take no revision.
 func (k Kind) IsInternal() bool { return k.Sender() == SenderLeader && k != KindDecide }
 
 // IsTransactional reports whether commands of this kind belong to a transaction over several shards, and

@@ -68,6 +68,9 @@ func drawCommand(t *rapid.T) Command {
 		drawBatch(t, &c)
 	case KindPrepare, KindResolve, KindFence, KindDecide, KindForget:
 		drawTransaction(t, &c)
+	case KindSweep:
+		c.Transaction = &Transaction{Attempt: AttemptID{Counter: rapid.Uint64().Draw(t, "attempt")}}
+		c.Start, c.End, c.Value = drawBytes(t, "cursor"), drawBytes(t, "next cursor"), drawBytes(t, "keys")
 	}
 	return c
 }
@@ -129,12 +132,14 @@ func drawBatch(t *rapid.T, c *Command) {
 	}
 	for _, ops := range []*[]BatchOp{&c.Then, &c.Else} {
 		for range rapid.IntRange(0, 3).Draw(t, "operations") {
-			o := BatchOp{Kind: rapid.SampledFrom([]Kind{KindPut, KindDelete, KindGet, KindScan, KindDeleteRange}).Draw(t, "operation"), Key: drawBytes(t, "key")}
+			o := BatchOp{Kind: rapid.SampledFrom([]Kind{KindPut, KindDelete, KindGet, KindScan, KindDeleteRange, KindDeleteAll}).Draw(t, "operation"), Key: drawBytes(t, "key")}
 			switch o.Kind {
 			case KindPut:
 				o.Value = drawBytes(t, "value")
 			case KindDeleteRange:
 				o.End = drawBytes(t, "end")
+			case KindDeleteAll:
+				o.End, o.Lease, o.Revision = drawBytes(t, "end"), LeaseID(drawRevision(t, "lease")), drawRevision(t, "revision")
 			case KindScan:
 				o.End, o.Limit = drawBytes(t, "end"), rapid.Uint64().Draw(t, "limit")
 				o.Reverse, o.KeysOnly = rapid.Bool().Draw(t, "reverse"), rapid.Bool().Draw(t, "keys only")

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // A transaction is a batch whose keys lie in several shards. The shard of its anchor decides it
@@ -108,7 +107,7 @@ func (r *reader) transaction(c *Command) {
 	case KindDecide:
 		t.Age, t.Held, t.Since = ReadAttemptID(&r.Reader), r.bool(), r.revision()
 		t.Elsewhere = BatchSize{Rows: r.Uvarint(), Bytes: r.Uvarint(), Deleted: r.Uvarint()}
-		t.Parts = r.keys(TransactionShardsMax)
+		t.Parts = r.partKeys()
 		r.batch(c)
 		return
 	case KindResolve:
@@ -125,10 +124,10 @@ func (r *reader) bool() bool {
 	return v == 1
 }
 
-// keys reads a list of at most max keys.
-func (r *reader) keys(max uint64) [][]byte {
+// partKeys reads a key of each shard with a part.
+func (r *reader) partKeys() [][]byte {
 	n := r.Uvarint()
-	if n > max {
+	if n > uint64(min(r.Len(), DecisionBytesMax)) {
 		r.Fail("%d keys", n)
 		return nil
 	}
@@ -137,88 +136,6 @@ func (r *reader) keys(max uint64) [][]byte {
 		keys = append(keys, r.Bytes())
 	}
 	return keys
-}
-
-// Part is what an attempt of a transaction holds in a shard that does not decide it. It is part of the
-// replicated state, and is never modified.
-type Part struct {
-	Prepare Command  // of KindPrepare
-	Last    Revision // the shard's last revision when the part was prepared
-	Held    bool     // all compares in the shard hold
-	bytes   int
-}
-
-// NewPart returns a part that shares no memory with the command.
-func NewPart(prepare *Command, last Revision, held bool) *Part {
-	p, err := DecodePart(AppendPart(nil, &Part{Prepare: *prepare, Last: last, Held: held}))
-	if err != nil {
-		panic(fmt.Sprintf("a part that was just encoded: %v", err))
-	}
-	return p
-}
-
-// Attempt returns the attempt that the part belongs to.
-func (p *Part) Attempt() AttemptID { return p.Prepare.Transaction.Attempt }
-
-// Bytes returns about how much memory the part takes.
-func (p *Part) Bytes() int { return p.bytes }
-
-// Blocks reports whether an operation has to wait for the end of the part: it could write a key that the
-// part names, or reads one that the part could write. All keys that the operation names count, in
-// whichever list: even its marker would hide the part's version.
-func (p *Part) Blocks(c *Command) bool {
-	return c.anyKeys(func(r KeyRange, written bool) bool {
-		return p.Prepare.anyKeys(func(own KeyRange, ownWritten bool) bool {
-			return (written && !planted.On(planted.PartReadsNotBlocked) || ownWritten) && r.Overlaps(own)
-		})
-	})
-}
-
-// anyKeys reports whether is holds for a key or range of a user's command, which the command may write or
-// only reads.
-func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
-	switch c.Kind {
-	case KindPut, KindDelete:
-		return is(KeyRange{Start: c.Key}, true)
-	case KindGet:
-		return is(KeyRange{Start: c.Key}, false)
-	case KindFindLeased:
-		return is(KeyRange{c.Start, c.End}, false)
-	case KindDeleteRange, KindScan:
-		if c.Kind == KindScan && planted.On(planted.ScanWaitsForPageOnly) {
-			return is(KeyRange{Start: c.Start}, false) // a page of one row
-		}
-		return is(KeyRange{c.Start, c.End}, c.Kind == KindDeleteRange)
-	}
-	for i := range c.Compares {
-		if is(c.Compares[i].keys(), false) {
-			return true
-		}
-	}
-	return c.anyOp(func(o *BatchOp) bool { return is(o.keys(), o.IsWrite()) })
-}
-
-// AppendPart appends the encoding of p to b.
-func AppendPart(b []byte, p *Part) []byte {
-	b = codec.AppendUvarints(appendBool(b, p.Held), uint64(p.Last))
-	return AppendCommand(b, &p.Prepare)
-}
-
-// DecodePart decodes what AppendPart appended. The part shares no memory with b.
-func DecodePart(b []byte) (*Part, error) {
-	r := newReader(bytes.Clone(b))
-	p := &Part{Held: r.bool(), Last: r.revision(), bytes: len(b)}
-	command := r.Rest()
-	if r.Err() != nil {
-		return nil, r.Err()
-	}
-	if err := DecodeCommand(command, &p.Prepare); err != nil {
-		return nil, err
-	}
-	if p.Prepare.Kind != KindPrepare {
-		return nil, fmt.Errorf("%w: a part with a command of kind %d", ErrMalformed, p.Prepare.Kind)
-	}
-	return p, nil
 }
 
 // Decision is the proof that a transaction was decided. The deciding shard keeps it until no shard
@@ -242,6 +159,6 @@ func AppendDecision(b []byte, d *Decision) []byte {
 // DecodeDecision decodes what AppendDecision appended. The decision shares no memory with b.
 func DecodeDecision(b []byte) (*Decision, error) {
 	r := newReader(bytes.Clone(b))
-	d := &Decision{Attempt: ReadAttemptID(&r.Reader), Held: r.bool(), Revision: r.revision(), Parts: r.keys(TransactionShardsMax)}
+	d := &Decision{Attempt: ReadAttemptID(&r.Reader), Held: r.bool(), Revision: r.revision(), Parts: r.partKeys()}
 	return d, r.Done()
 }

@@ -50,7 +50,8 @@
 //	0x01 'r' shard(8) 0x04 0x00                replica tombstone: lowest replica ID allowed here;
 //	                                           from version 6 on, whether the shard was absorbed (merge.go)
 //	0x01 'r' shard(8) 0x05 0x00                child: ID of the replica that a split created
-//	0x01 'r' shard(8) 0x06 attempt(24) 0x00    part of a transaction (transaction_records.go)
+//	0x01 'r' shard(8) 0x06 attempt(24) 0x00    part of a transaction (transaction_records.go); from
+//	                                           version 6 on also a sweep, with its cursor
 //	0x01 'r' shard(8) 0x07 attempt(24) 0x00    decision of a transaction
 //	0x01 'r' shard(8) 0x09 0x00                summary of collected tombstones, from version 3 on (collected.go)
 //	0x01 'r' shard(8) 0x10 index(8) 0x00       raft log: an anchor, then entries
@@ -84,7 +85,8 @@
 // # Deleted keys
 //
 // A tombstone stays until garbage collection removes it (gc.go). Reads of ranges jump over long runs of
-// deleted keys that an earlier read has passed (dead_spans.go), so they cost what the keys with values do.
+// deleted keys that an earlier read has passed (dead_spans.go), so they cost what the keys with values do. A large delete
+// writes ordinary tombstones, for the keys that View.NextSweepStep lists.
 //
 // # Large values
 //

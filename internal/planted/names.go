@@ -121,6 +121,11 @@ const (
 	GCThresholdPassesParts      Bug = "GC threshold passes a part"
 	DigestPassesParts           Bug = "digest covers what a part may still write"
 	NobodyGivesWay              Bug = "transactions wait for each other whatever their age"
+	SweepAborted                Bug = "sweep-aborted: a late answer ends a sweep"
+	CursorIgnored               Bug = "cursor-ignored: a repeated step is applied"
+	FreedBeforeStep             Bug = "freed-before-step: keys are free once they are listed"
+	WaitRestarted               Bug = "wait-restarted: each change of parts renews the time to wait"
+	LeasedKeyFree               Bug = "leased-key-free: a key of an ending lease may be written"
 	SplitKeepsCutSegment        Bug = "count: a split keeps the segment that it cuts"
 	LatePartNotCounted          Bug = "count: a part below the last revision is not recorded"
 	SnapshotKeepsCounts         Bug = "count: a snapshot leaves the index as it is"
@@ -226,6 +231,7 @@ func Bugs() []Bug {
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
+		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,

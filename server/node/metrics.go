@@ -53,7 +53,8 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"transactions_running", "Transactions over several shards that this node coordinates now.", float64(replicas.TransactionsRunning)},
 		{"parts_held", "Parts of transactions without an outcome yet, in shards that this node leads. They block keys.", float64(replicas.PartsHeld)},
 		{"oldest_part_seconds", "Age of the oldest of these parts. Above 10 seconds `kiloraft doctor` names it, and what to do.", replicas.OldestPart.Seconds()},
-		{"operations_blocked", "Reads and writes that wait now for the end of such a part.", float64(replicas.Blocked)},
+		{"sweeps", "Large deletes that are removing their keys, in shards that this node leads. The keys that are left are blocked.", float64(replicas.Sweeps)},
+		{"operations_blocked", "Reads and writes that wait now for a part of a transaction, or for a sweep.", float64(replicas.Blocked)},
 		{"incoming_bytes", "Bytes of received raft messages that are not processed yet.", float64(host.IncomingBytes)},
 	}
 	all = append(all, n.watchGauges()...)

@@ -29,7 +29,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -65,6 +65,8 @@ type Config struct {
 	RowCacheBytes int64
 	// Counts is replica.Config.Counts.
 	Counts replica.CountConfig
+	// Sweeps is replica.Config.Sweeps.
+	Sweeps replica.SweepConfig
 	// WriteBytesMax is replica.Config.WriteBytesMax.
 	WriteBytesMax int64
 	// RaftQueueBytesMax is raftgroup.Config.ProposalBytesMax and IncomingBytesMax.
@@ -178,7 +180,7 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, WriteBytesMax: cfg.WriteBytesMax,
+		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, Sweeps: cfg.Sweeps, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})

@@ -211,6 +211,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 		"transactions_total":          float64(replicas.Transactions),
 		"transaction_conflicts_total": float64(replicas.TransactionConflicts),
 		"parts_recovered_total":       float64(replicas.PartsRecovered),
+		"keys_swept_total":            float64(replicas.KeysSwept),
 		"blocked_reads_total":         float64(replicas.BlockedReads),
 		"blocked_writes_total":        float64(replicas.BlockedWrites),
 

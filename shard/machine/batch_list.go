@@ -31,6 +31,8 @@ func (l *batchList) run(ops []shard.BatchOp) (err error) {
 		case shard.KindPut, shard.KindDelete:
 			l.writes = append(l.writes, *o)
 			res.Revision = shard.OwnRevision
+		case shard.KindDeleteAll: // a sweep deletes the keys
+			res.Revision = shard.OwnRevision
 		case shard.KindDeleteLeased:
 			err = l.deleteLeased(o, res)
 		case shard.KindGet:

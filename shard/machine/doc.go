@@ -41,7 +41,12 @@
 // # Restores
 //
 // A shard that was never written can be filled with rows that keep their revisions (restore.go). Only then do versions
-// arrive in another order than that of their revisions.
+// arrive in another order than that of their revisions, apart from those of transactions.
+//
+// # Large deletes
+//
+// A transaction with shard.KindDeleteAll leaves a sweep in each of its shards. The leader lists the keys, and each step writes
+// their tombstones at the transaction's revision without reading them (sweep.go).
 //
 // # Exactly once
 //

@@ -202,6 +202,8 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 		return m.fence(&c), nil
 	case shard.KindForget:
 		return m.forget(b, &c), nil
+	case shard.KindSweep:
+		return m.sweep(b, &c)
 	case shard.KindBeginRestore:
 		return m.beginRestore(&c), nil
 	case shard.KindRestore:
@@ -248,7 +250,7 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 		return shard.ErrRestoring
 	}
 	switch c.Kind {
-	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget:
+	case shard.KindSetGCThreshold, shard.KindPrepare, shard.KindResolve, shard.KindFence, shard.KindForget, shard.KindSweep:
 		return nil
 	case shard.KindPut, shard.KindDelete, shard.KindBatch, shard.KindDeleteRange, shard.KindDecide:
 	default:
@@ -277,14 +279,20 @@ func refuseUnversioned(h *Header, c *shard.Command) error {
 // revision. A refusal leaves the last revision as it was, and so does a retry that finds an
 // earlier attempt.
 func (m *Machine) applyVersioned(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
+	if c.DeletesAll() {
+		return raftgroup.Result{Err: errNotATransaction}, nil
+	}
 	if c.Retry {
 		if res, decided, err := m.earlierResult(h, c); err != nil || decided {
 			return res, err
 		}
 	}
+	if len(m.state.Parts) > 0 && !planted.On(planted.PartsIgnoredAtApply) {
+		if refusal, err := m.blocked(c); refusal != nil || err != nil {
+			return raftgroup.Result{Err: refusal}, err
+		}
+	}
 	switch {
-	case len(m.state.Parts) > 0 && m.blocked(c) && !planted.On(planted.PartsIgnoredAtApply):
-		return raftgroup.Result{Err: ErrBlocked}, nil
 	case len(c.Compares) > 0 && c.NewestCompared() >= h.Revision:
 		return raftgroup.Result{Err: shard.ErrFutureRevision}, nil
 	case c.Kind == shard.KindPut || c.Kind == shard.KindDelete:

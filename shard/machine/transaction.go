@@ -22,9 +22,45 @@ var (
 	ErrFenced = errors.New("the attempt of the transaction is over")
 )
 
-// blocked reports whether a part of a transaction blocks a command.
-func (m *Machine) blocked(c *shard.Command) bool {
-	return slices.ContainsFunc(m.state.Parts, func(p *shard.Part) bool { return p.Blocks(c) })
+// BlockedByValueError is ErrBlocked by a part that deletes the keys of a lease, one of which the operation names.
+// The leader cannot tell that from the part alone.
+type BlockedByValueError struct{ Attempt shard.AttemptID }
+
+func (e *BlockedByValueError) Error() string { return ErrBlocked.Error() }
+
+// Unwrap returns ErrBlocked.
+func (e *BlockedByValueError) Unwrap() error { return ErrBlocked }
+
+// blocked returns the refusal of a command that a part of a transaction blocks.
+func (m *Machine) blocked(c *shard.Command) (refusal, err error) {
+	for _, p := range m.state.Parts {
+		byValue := false
+		blocks := p.BlocksByValue(c, func(key []byte) bool {
+			var v version
+			v, err = m.valueVersionAt(key, shard.MaxRevision)
+			byValue = p.DeletesValue(v.header.Lease, v.rev) && !planted.On(planted.LeasedKeyFree)
+			return byValue || err != nil
+		})
+		switch {
+		case err != nil:
+			return nil, err
+		case byValue:
+			return &BlockedByValueError{Attempt: p.Attempt()}, nil
+		case blocks:
+			return ErrBlocked, nil
+		}
+	}
+	return nil, nil
+}
+
+func (m *Machine) addPart(b *storage.Batch, p *shard.Part) {
+	m.state.Parts = m.state.WithPart(p)
+	b.PutPart(m.state.Descriptor.ID, p)
+}
+
+func (m *Machine) removePart(b *storage.Batch, a shard.AttemptID) {
+	m.state.Parts = m.state.WithoutPart(a)
+	b.DeletePart(m.state.Descriptor.ID, a)
 }
 
 // prepare evaluates the shard's share of a batch and keeps a part, which blocks all keys of the share.
@@ -43,8 +79,8 @@ func (m *Machine) prepare(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 				return raftgroup.Result{Err: refusal}, err
 			}
 		}
-		if m.blocked(c) {
-			return raftgroup.Result{Err: ErrBlocked}, nil
+		if refusal, err := m.blocked(c); refusal != nil || err != nil {
+			return raftgroup.Result{Err: refusal}, err
 		}
 	}
 	res, refusal, err := m.evaluateLists(&share, shard.MaxRevision)
@@ -54,9 +90,7 @@ func (m *Machine) prepare(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 	case before != nil:
 		res.Found = res.Found && before.Held
 	default:
-		p := shard.NewPart(c, m.state.LastRevision, res.Found)
-		m.state.Parts = m.state.WithPart(p)
-		b.PutPart(m.state.Descriptor.ID, p)
+		m.addPart(b, shard.NewPart(c, m.state.LastRevision, res.Found))
 	}
 	return raftgroup.Result{Found: res.Found, Detail: &res}, nil
 }
@@ -102,12 +136,13 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 			return raftgroup.Result{Err: refusal}, err
 		}
 	}
-	switch {
-	case t.Attempt.Compare(m.state.Fence) <= 0 && !planted.On(planted.FenceIgnored):
+	if t.Attempt.Compare(m.state.Fence) <= 0 && !planted.On(planted.FenceIgnored) {
 		return raftgroup.Result{Err: ErrFenced}, nil
-	case m.blocked(c) && !planted.On(planted.DecideIgnoresParts):
-		return raftgroup.Result{Err: ErrBlocked}, nil
-	case max(c.NewestCompared(), t.Since) >= h.Revision:
+	}
+	if refusal, err := m.blocked(c); refusal != nil && !planted.On(planted.DecideIgnoresParts) || err != nil {
+		return raftgroup.Result{Err: refusal}, err
+	}
+	if max(c.NewestCompared(), t.Since) >= h.Revision {
 		return raftgroup.Result{Err: shard.ErrFutureRevision}, nil
 	}
 	held, refusal, err := m.hold(c.Compares, shard.MaxRevision)
@@ -129,31 +164,41 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 		return raftgroup.Result{}, err
 	}
 	if l.written(c.RoutingKey()) == nil && !planted.On(planted.NoMarkerForDecision) {
-		// A later attempt finds the decision at the anchor.
+		// A later attempt finds the decision at the anchor. A sweep may replace the marker by a tombstone with the same ID.
 		if err := m.writeMarker(b, h.Revision, c); err != nil {
 			return raftgroup.Result{}, err
 		}
 	}
-	d := &shard.Decision{Attempt: t.Attempt, Revision: h.Revision, Held: held}
-	for _, key := range t.Parts {
-		d.Parts = append(d.Parts, slices.Clone(key))
+	if c.DeletesAll() {
+		m.beginSweep(b, &shard.Transaction{Attempt: t.Attempt, Age: t.Age, Anchor: c.RoutingKey(), Op: c.Op, StartRevision: c.StartRevision}, ops, h.Revision)
 	}
-	m.state.Decisions = m.state.WithDecision(d)
-	b.PutDecision(m.state.Descriptor.ID, d)
+	if len(t.Parts) > 0 || !c.DeletesAll() { // nobody asks for the decision of a large delete within one shard
+		m.keepDecision(b, &shard.Decision{Attempt: t.Attempt, Revision: h.Revision, Held: held}, t.Parts)
+	}
 	m.state.LastRevision = h.Revision
 	return raftgroup.Result{Revision: h.Revision, Found: held, Detail: &shard.Result{Revision: h.Revision, Found: held, Results: l.results}}, nil
 }
 
+func (m *Machine) keepDecision(b *storage.Batch, d *shard.Decision, parts [][]byte) {
+	for _, key := range parts {
+		d.Parts = append(d.Parts, slices.Clone(key))
+	}
+	m.state.Decisions = m.state.WithDecision(d)
+	b.PutDecision(m.state.Descriptor.ID, d)
+}
+
 // resolve ends a part, whose list is carried out at the revision of the decision, or not at all. Without a
-// part it does nothing: an earlier command has ended it.
+// part it does nothing: an earlier command has ended it. Large deletes of the list leave a sweep, which only its last
+// step ends.
 //
 // The revision may be below the last one. Then no read has seen a state in between: it would have waited
 // for the part. But it is above all other versions of the part's keys, because the part has blocked them.
 func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result, error) {
 	p := m.state.Part(c.Transaction.Attempt)
-	if p == nil {
+	if p == nil || p.IsSweep() && (c.Revision != 0 || !planted.On(planted.SweepAborted)) {
 		return raftgroup.Result{}, nil
 	}
+	m.removePart(b, p.Attempt())
 	// The revision was allocated after the prepare was applied. So if it is not above the revision of then, a
 	// late copy of the prepare has left the part, and the decision was carried out before.
 	if c.Revision > p.Last {
@@ -174,9 +219,8 @@ func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 		if !planted.On(planted.ResolveBelowLastRevision) && (len(l.writes) > 0 || !planted.On(planted.ResolveOfReadsForgotten)) {
 			m.state.LastRevision = max(m.state.LastRevision, c.Revision)
 		}
+		m.beginSweep(b, p.Prepare.Transaction, ops, c.Revision)
 	}
-	m.state.Parts = m.state.WithoutPart(p.Attempt())
-	b.DeletePart(m.state.Descriptor.ID, p.Attempt())
 	return raftgroup.Result{}, nil
 }
 

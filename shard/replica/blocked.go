@@ -76,7 +76,7 @@ func (q *blockedQueue) proposeResolves() {
 // precedesLocked reports whether a transaction has to give way to a part. One that is decided waits for nobody,
 // so anybody may wait for it.
 func (q *blockedQueue) precedesLocked(p *shard.Part, t *shard.Transaction) bool {
-	return p.Prepare.Transaction.Age.Compare(t.Age) < 0 &&
+	return !p.IsSweep() && p.Prepare.Transaction.Age.Compare(t.Age) < 0 &&
 		!slices.ContainsFunc(q.resolves, func(d deferredResolve) bool { return d.attempt == p.Attempt() })
 }
 
@@ -102,11 +102,12 @@ func (r *Replica) publishParts(parts []*shard.Part) {
 }
 
 // blockingParts returns the published parts that block a command. A prepare that is repeated because its answer was
-// lost does not wait for its own part.
-func (r *Replica) blockingParts(c *shard.Command) (blocking []*shard.Part) {
+// lost does not wait for its own part. A part that deletes the keys of a lease blocks single keys only if it is the
+// holder, which has refused the command before.
+func (r *Replica) blockingParts(c *shard.Command, holder shard.AttemptID) (blocking []*shard.Part) {
 	if parts := r.parts.Load(); parts != nil {
 		for _, p := range *parts {
-			if p.Blocks(c) && (c.Transaction == nil || c.Transaction.Attempt != p.Attempt()) {
+			if p.BlocksByValue(c, func([]byte) bool { return p.Attempt() == holder }) && (c.Transaction == nil || c.Transaction.Attempt != p.Attempt()) {
 				blocking = append(blocking, p)
 			}
 		}
@@ -126,7 +127,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 		q.mu.Unlock()
 		return false
 	}
-	blocking := q.r.blockingParts(&c)
+	blocking := q.r.blockingParts(&c, w.holder)
 	wait := len(blocking) > 0
 	if c.Transaction != nil && !c.Transaction.Alone && !planted.On(planted.NobodyGivesWay) {
 		wait = wait && !slices.ContainsFunc(blocking, func(p *shard.Part) bool { return q.precedesLocked(p, c.Transaction) })
@@ -159,7 +160,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 func (q *blockedQueue) addRead(rd *read) bool {
 	defer q.proposeResolves()
 	q.mu.Lock()
-	blocked := q.r.leadership.Load().Leading && rd.blockedBy(q.r.parts.Load())
+	blocked := q.r.leadership.Load().Leading && rd.blockedBy(q.r.parts.Load(), func(p *shard.Part, _ []byte) bool { return p.Attempt() == rd.holder })
 	late := blocked && !q.mayWaitLocked(&rd.blockedUntil)
 	if blocked && !late {
 		q.r.store.stats.blockedReads.Add(1)
@@ -186,7 +187,7 @@ func (q *blockedQueue) count() int {
 // one that is blocked for the first time. The timer alone would miss an operation that is looking again when it fires.
 func (q *blockedQueue) mayWaitLocked(deadline *time.Duration) bool {
 	now := q.r.store.cfg.Env.Now()
-	if *deadline == 0 {
+	if *deadline == 0 || planted.On(planted.WaitRestarted) {
 		*deadline = now + blockedMax
 	}
 	if *deadline <= now {

@@ -87,6 +87,7 @@ type Config struct {
 	FeedBytes     int   // see feed.Config.MemoryBytes
 	RowCacheBytes int64 // for the values that gets have read; default 32 MiB
 	Counts        CountConfig
+	Sweeps        SweepConfig
 
 	// Initial values of settings; see SetRetention, SetGCRate and SetCheckInterval.
 	Retention     time.Duration // default 10 minutes
@@ -107,6 +108,7 @@ func (c *Config) setDefaults() {
 	orInt(&c.RowCacheBytes, 32<<20)
 	orInt(&c.GCRate, 50_000)
 	c.Counts.setDefaults()
+	c.Sweeps.setDefaults()
 	if c.ScanPool == nil {
 		c.ScanPool = c.DiskPool
 	}

@@ -72,6 +72,11 @@
 // transaction.go explains the protocol. A batch that can only read is read at one revision, without locks
 // (evaluate.go).
 //
+// # A large delete
+//
+// A batch with shard.KindDeleteAll is a transaction that deletes any number of keys at one revision. After the decision each of its
+// shards removes its keys in bounded steps. The comment of sweep.go explains the protocol.
+//
 // # A restore
 //
 // A restoring shard takes rows that keep their revisions, and serves nothing else. restore.go lists what that means for reads,

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
 )
 
 // leasedKeysSearch serves a KindFindLeased for all shards that this node leads.
@@ -21,6 +22,8 @@ import (
 // That is what a scan at the revision waits for (read_at_revision.go). So each shard gets a read that waits like a scan
 // of its whole span, and reads nothing. Under a leader's lease that takes no message, and the group sleeps on. Then one
 // view serves all shards. A shard that takes too long is left out, so that it does not hold back the others.
+//
+// No shard waits for a sweep, or all leases would end late. The keys that the sweep has yet to reach count as deleted.
 type leasedKeysSearch struct {
 	store   *Store
 	request *shard.LeaseRequest
@@ -122,6 +125,10 @@ func (f *leasedKeysSearch) stopWaiting() {
 
 func (f *leasedKeysSearch) readKeys() {
 	slices.SortFunc(f.closed, searchedShard.compare)
+	var sweeps []*shard.Part // noted before the view is opened
+	for _, x := range f.closed {
+		sweeps = append(sweeps, x.r.sweeps()...)
+	}
 	v := f.store.cfg.Engine.NewView()
 	var res shard.LeaseResult
 	for _, x := range f.closed {
@@ -134,5 +141,27 @@ func (f *leasedKeysSearch) readKeys() {
 		i := sort.Search(len(res.Spans), func(i int) bool { return bytes.Compare(key, res.Spans[i].End) < 0 })
 		return i < len(res.Spans) && res.Spans[i].Contains(key)
 	})
+	if err == nil && len(sweeps) > 0 {
+		res.Keys, err = withoutSwept(v, res.Keys, sweeps)
+	}
 	f.done(&res, errors.Join(err, v.Close()))
+}
+
+// withoutSwept removes the keys whose values in a view some sweeps delete.
+func withoutSwept(v *storage.View, keys []shard.LeasedKey, sweeps []*shard.Part) (left []shard.LeasedKey, err error) {
+	for _, k := range keys {
+		get := shard.Command{Kind: shard.KindGet, Key: k.Key}
+		swept := slices.ContainsFunc(sweeps, func(p *shard.Part) bool {
+			if err != nil || !p.Blocks(&get) {
+				return false
+			}
+			var written shard.Revision
+			_, written, err = v.LeaseOf(k.Key)
+			return p.DeletesValue(k.Lease, written)
+		})
+		if !swept {
+			left = append(left, k)
+		}
+	}
+	return left, err
 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -31,7 +32,7 @@ const OldPartAge = 10 * time.Second
 // OldParts returns the old parts that the replica holds as a leader. Without any, Count is 0.
 func (r *Replica) OldParts() (old OldParts) {
 	for _, p := range r.heldParts() {
-		if p.Age < OldPartAge {
+		if p.Age < OldPartAge || p.IsSweep() {
 			continue
 		}
 		old.Count++
@@ -43,6 +44,11 @@ func (r *Replica) OldParts() (old OldParts) {
 		old.Blocked = r.blocked.count()
 	}
 	return old
+}
+
+// Sweeps returns the sweeps of the replica. Their Age includes the time before the decision.
+func (r *Replica) Sweeps() []HeldPart {
+	return slices.DeleteFunc(r.heldParts(), func(p HeldPart) bool { return !p.IsSweep() })
 }
 
 func (r *Replica) heldParts() (held []HeldPart) {
@@ -63,16 +69,19 @@ func (r *Replica) heldParts() (held []HeldPart) {
 	return held
 }
 
-// addPartStats adds the parts that this node's leaders hold, and the operations that wait for them.
+// addPartStats adds the parts and sweeps that this node's leaders hold, and the operations that wait for them.
 func (s *Store) addPartStats(stats *Stats) {
 	for _, r := range s.replicas.all() {
 		if r.parts.Load() == nil || !r.leadership.Load().Leading {
 			continue
 		}
-		held := r.heldParts()
-		stats.PartsHeld += int64(len(held))
 		stats.Blocked += int64(r.blocked.count())
-		for _, p := range held {
+		for _, p := range r.heldParts() {
+			if p.IsSweep() {
+				stats.Sweeps++
+				continue
+			}
+			stats.PartsHeld++
 			stats.OldestPart = max(stats.OldestPart, p.Age)
 		}
 	}

@@ -49,6 +49,9 @@ func (s *Store) checkWidth(c *shard.Command) error {
 	v := s.openView()
 	k := widthCheck{view: v, left: shard.DeleteRangeVersionsMax, tombstones: !s.gate.IsActive(clusterversion.V3)}
 	k.command(c)
+	if most := s.cfg.Sweeps.SmallDeleteKeysMax; most > 0 && !c.Retry && s.gate.IsActive(clusterversion.V6) {
+		k.limitDeletes(c, most)
+	}
 	if err := v.Close(); k.err == nil {
 		k.err = err
 	}
@@ -92,7 +95,7 @@ func (k *widthCheck) command(c *shard.Command) {
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
 			switch o := &ops[i]; {
-			case o.End == nil:
+			case o.End == nil || o.Kind == shard.KindDeleteAll:
 			case o.IsWrite():
 				k.walk(shard.Span{Start: o.Key, End: o.End}, written)
 			case o.Limit == 0:
@@ -100,6 +103,16 @@ func (k *widthCheck) command(c *shard.Command) {
 			default:
 				k.scan(o)
 			}
+		}
+	}
+}
+
+// limitDeletes makes a batch too wide if its delete-ranges hold more than some keys.
+func (k *widthCheck) limitDeletes(c *shard.Command, keysMax int) {
+	k.left = min(k.left, keysMax)
+	for _, o := range slices.Concat(c.Then, c.Else) {
+		if o.Kind == shard.KindDeleteRange {
+			k.walk(shard.Span{Start: o.Key, End: o.End}, shard.MaxRevision)
 		}
 	}
 }

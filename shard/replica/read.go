@@ -25,6 +25,7 @@ type read struct {
 	confirmed    bool                // the leadership, and the commit index of then is applied
 	buildWait    buildWait           // of a count; see countBuilder
 	blockedUntil time.Duration       // see blockedQueue
+	holder       shard.AttemptID     // of the last part that deletes a value which the read has found
 
 	// When the read came to each stage, for slowRequests.
 	arrivedAt, waitedAt, queuedAt, servedAt time.Duration
@@ -158,7 +159,7 @@ func (rd *read) serve(v view) {
 	if planted.On(planted.PartsNotedAfterView) {
 		rd.parts = r.parts.Load()
 	}
-	if rd.parts != nil && rd.blockedBy(rd.parts) && (r.leadership.Load().Leading || !planted.On(planted.FollowersIgnoreParts)) {
+	if rd.parts != nil && rd.blockedIn(v) && (r.leadership.Load().Leading || !planted.On(planted.FollowersIgnoreParts)) {
 		rd.waitForParts()
 		return
 	}
@@ -183,11 +184,38 @@ func (rd *read) serve(v view) {
 }
 
 // blockedBy reports whether one of some parts may still write what the read returns. One that was prepared at
-// the read's revision or later writes above it.
-func (rd *read) blockedBy(parts *[]*shard.Part) bool {
+// the read's revision or later writes above it. isDeleted is that of shard.Part.BlocksByValue.
+func (rd *read) blockedBy(parts *[]*shard.Part, isDeleted func(p *shard.Part, key []byte) bool) bool {
 	c := &rd.command
 	return parts != nil && slices.ContainsFunc(*parts, func(p *shard.Part) bool {
-		return (c.Revision == 0 && !planted.On(planted.ReadsIgnoreParts) || p.Last < c.Revision && !planted.On(planted.ReadsAtRevisionIgnoreParts)) && p.Blocks(c)
+		if p.IsSweep() && c.Kind == shard.KindFindLeased {
+			return false // the search leaves out what the sweep deletes
+		}
+		return (c.Revision == 0 && !planted.On(planted.ReadsIgnoreParts) || p.Last < c.Revision && !planted.On(planted.ReadsAtRevisionIgnoreParts)) &&
+			p.BlocksByValue(c, func(key []byte) bool { return isDeleted(p, key) })
+	})
+}
+
+// blockedIn reports whether the parts that the read has noted block it, by the values that it would return. The newest value
+// would not do: a step may have deleted it since, above the revision to read at. v is nil if the row is cached.
+func (rd *read) blockedIn(v view) bool {
+	at := rd.command.Revision
+	switch {
+	case at == 0 && rd.command.Kind == shard.KindGet:
+		at = shard.MaxRevision
+	case at == 0:
+		at = rd.lastRevision
+	}
+	return rd.blockedBy(rd.parts, func(p *shard.Part, key []byte) bool {
+		row, err := rd.cached.row, error(nil)
+		if v != nil {
+			row, _, err = v.Row(key, at)
+		}
+		if err == nil && !p.DeletesValue(row.Lease, row.Revision) {
+			return false
+		}
+		rd.holder = p.Attempt()
+		return true
 	})
 }
 

@@ -17,7 +17,7 @@ import (
 //
 // Lock order: spanReservations.mu and registry.mu before the locks of the registry's parts.
 // countBuilder.mu before that of a keycount.Index.
-// All others are leaves (those of revisionAllocator, blockedQueue, resolver, seqlock and readQueue,
+// All others are leaves (those of revisionAllocator, blockedQueue, resolver, sweeper, seqlock and readQueue,
 // and publishedMu). None is held while a callback runs.
 type Replica struct {
 	store     *Store
@@ -52,7 +52,8 @@ type Replica struct {
 	allocator revisionAllocator
 	blocked   blockedQueue
 	resolver  resolver
-	merge     *mergeRun                  // nil if none is under way; owned by the transactions' queue
+	merge     *mergeRun // nil if none is under way; owned by the transactions' queue
+	sweeping  sweepState
 	source    atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
 	splitting atomic.Bool                // a split or a freeze waits for the end of transactions, and none may begin
 

@@ -163,6 +163,9 @@ func (x *resolver) look() {
 	}
 	x.forget = nil
 	for _, p := range s.Parts {
+		if p.IsSweep() && !planted.On(planted.SweepAborted) {
+			continue // it has its outcome, and the decision may be forgotten
+		}
 		if now-x.seen[p.Attempt()] >= partAgeMin && !x.busy[p.Attempt()] {
 			x.busy[p.Attempt()] = true
 			x.askForOutcome(p, l.Term)

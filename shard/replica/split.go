@@ -17,7 +17,7 @@ import (
 //   - a NotLeaderError,
 //   - the applied descriptor's refusal of q: a WrongShardError, which carries that descriptor, if
 //     q is for another epoch, an InvalidError, or a NotReadyError: for example, a transaction over several
-//     shards has not ended within a second,
+//     shards has not ended within a second, or the shard is sweeping,
 //   - an error that wraps ErrDropped while another change is under way,
 //   - ErrUndetermined.
 //
@@ -52,7 +52,7 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 	var try func()
 	ended := func(err error) {
 		var notReady *shard.NotReadyError
-		if errors.As(err, &notReady) && r.store.cfg.Env.Now()-began < splitWaitMax {
+		if errors.As(err, &notReady) && r.store.cfg.Env.Now()-began < splitWaitMax && len(r.sweeps()) == 0 {
 			r.store.cfg.Env.AfterFunc(splitWaitInterval, r.store.timerQueue, try)
 			return
 		}
@@ -65,6 +65,10 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 		done(after, nil)
 	}
 	try = func() {
+		if len(r.sweeps()) > 0 {
+			ended(&shard.NotReadyError{Shard: r.shardID, Reason: "a large delete is removing its keys; try again when that has ended"})
+			return
+		}
 		if s, _ := r.State(); len(s.Parts)+len(s.Decisions) > 0 {
 			ended(&shard.NotReadyError{Shard: r.shardID, Reason: "a transaction over several shards has not ended"})
 			return

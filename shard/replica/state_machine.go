@@ -146,6 +146,7 @@ func (m stateMachine) Published() {
 	}
 	m.indexIfLarge()
 	m.updateFeed()
+	m.store.sweeper.request(m.Replica)
 }
 
 // InstallBegin is called before the installation of a snapshot changes any data.
@@ -188,6 +189,7 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
 		m.mergeMayNeedLeader()
+		m.store.sweeper.request(m.Replica)
 	}
 	if m.shardID == shard.MetaID && l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
 		m.store.cfg.MetaLeaderChanged(l)

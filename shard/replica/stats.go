@@ -17,6 +17,7 @@ type Stats struct {
 	Reallocations               uint64 // of revisions that were stale when they were applied
 	ReadRetries                 uint64 // because a descriptor changed or a snapshot was installed
 	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that
+	KeysSwept                   uint64 // deleted by the steps of large deletes that this node has proposed
 	GCThresholdsProposed        uint64
 	GCRuns                      uint64 // that went through a whole replica
 	VersionsCollected           uint64 // versions of keys that GC has removed
@@ -30,6 +31,7 @@ type Stats struct {
 	// Requests that are outstanding now, and their bytes:
 	Reads, ReadBytes, Writes, WriteBytes int64
 	CountIndexBytes                      int64 // memory of the indexes of counts
+	Sweeps                               int64 // of large deletes, in shards that this node leads
 	// Transactions that this node coordinates now, parts that its leaders hold, operations that wait
 	// for them, and the age of the oldest part.
 	TransactionsRunning, PartsHeld, Blocked int64
@@ -43,7 +45,7 @@ type ErrorStats struct {
 
 type counters struct {
 	puts, deletes, systemWrites, gets, scans, reallocations, readRetries atomic.Uint64
-	keysWalked, keysIndexed                                              atomic.Uint64
+	keysWalked, keysIndexed, keysSwept                                   atomic.Uint64
 	batches, rangeDeletes                                                atomic.Uint64
 	transactions, transactionConflicts, partsRecovered                   atomic.Uint64
 	blockedReads, blockedWrites                                          atomic.Uint64
@@ -133,7 +135,7 @@ func (s *Store) Stats() Stats {
 		GCThresholdsProposed: m.GCThresholdsProposed, GCRuns: m.GCRuns, VersionsCollected: m.VersionsCollected,
 		Transactions: c.transactions.Load(), TransactionConflicts: c.transactionConflicts.Load(), PartsRecovered: c.partsRecovered.Load(),
 		BlockedReads: c.blockedReads.Load(), BlockedWrites: c.blockedWrites.Load(), TransactionsRunning: c.transactionsRunning.Load(),
-		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
+		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), KeysSwept: c.keysSwept.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
 		Digests: m.Digests, ChecksSame: m.ChecksSame, ChecksDiffer: m.ChecksDiffer,
 		Errors: ErrorStats{
 			Invalid: failed(errorInvalid), NotLeader: failed(errorNotLeader), WrongShard: failed(errorWrongShard),

@@ -29,6 +29,7 @@ type Store struct {
 	stats         counters
 	slow          slowRequests
 	transactions  transactions
+	sweeper       sweeper
 	feeds         *feed.Hub
 
 	fullNodes     atomic.Pointer[[]shard.NodeID] // nil if no disk is full
@@ -62,6 +63,7 @@ func NewStore(cfg Config) *Store {
 	s.previous.init(s)
 	s.slow.init(&cfg)
 	s.transactions.init(s)
+	s.sweeper.store = s
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")

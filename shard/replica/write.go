@@ -50,6 +50,7 @@ type writeAttempt struct {
 	transaction  *transaction  // nil for a write within one shard
 	blockedUntil time.Duration // see blockedQueue; with age
 	age          shard.AttemptID
+	holder       shard.AttemptID // of the last machine.BlockedByValueError
 
 	stream     *Stream // nil if the request belongs to no stream
 	prev, next *write  // on the stream; under its lock
@@ -240,6 +241,9 @@ func (w *write) done(res raftgroup.Result, err error) {
 	case errors.Is(res.Err, machine.ErrStaleRevision):
 		w.reallocate()
 	case errors.Is(res.Err, machine.ErrBlocked):
+		if byValue, ok := res.Err.(*machine.BlockedByValueError); ok {
+			w.holder = byValue.Attempt
+		}
 		w.allocations = 0
 		w.repeat(w.enter)
 	case w.transaction != nil:

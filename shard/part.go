@@ -1,0 +1,141 @@
+package shard
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/planted"
+)
+
+// Part is what an attempt of a transaction holds in a shard that does not decide it, or a sweep in any shard
+// (sweep.go). It is part of the replicated state, and is never modified.
+type Part struct {
+	Prepare Command  // of KindPrepare
+	Last    Revision // the shard's last revision when the part was prepared; of a sweep, the one before SweepRevision
+	Held    bool     // all compares in the shard hold
+	Cursor  []byte   // of a sweep: the full key below which it has deleted all; otherwise nil
+	bytes   int
+}
+
+// NewPart returns a part that shares no memory with the command.
+func NewPart(prepare *Command, last Revision, held bool) *Part {
+	return (&Part{Prepare: *prepare, Last: last, Held: held}).clone()
+}
+
+func (p *Part) clone() *Part {
+	p, err := DecodePart(AppendPart(nil, p))
+	if err != nil {
+		panic(fmt.Sprintf("a part that was just encoded: %v", err))
+	}
+	return p
+}
+
+// Attempt returns the attempt that the part belongs to.
+func (p *Part) Attempt() AttemptID { return p.Prepare.Transaction.Attempt }
+
+// Bytes returns about how much memory the part takes.
+func (p *Part) Bytes() int { return p.bytes }
+
+// Blocks reports whether an operation has to wait for the end of the part: it could write a key that the
+// part names, or reads one that the part could write. All keys that the operation names count, in
+// whichever list: even its marker would hide the part's version.
+//
+// A sweep does not block the keys behind its cursor. A part that deletes the keys of a lease is taken to
+// write all keys of its ranges; see BlocksByValue.
+func (p *Part) Blocks(c *Command) bool {
+	return p.BlocksByValue(c, func([]byte) bool { return true })
+}
+
+// BlocksByValue is Blocks for a caller that knows the values. A part that deletes the keys of a lease blocks
+// a single key in its ranges only if isDeleted holds for the key; see DeletesValue.
+func (p *Part) BlocksByValue(c *Command, isDeleted func(key []byte) bool) bool {
+	return c.anyKeys(func(r KeyRange, written bool) bool {
+		written = written && !planted.On(planted.PartReadsNotBlocked)
+		if written && slices.ContainsFunc(p.Prepare.Compares, func(x Compare) bool { return r.Overlaps(x.keys()) }) {
+			return true
+		}
+		return p.Prepare.anyOp(func(o *BatchOp) bool {
+			if own, left := p.unswept(o.keys()); !left || !written && !o.IsWrite() || !r.Overlaps(own) {
+				return false
+			}
+			return o.Kind != KindDeleteAll || o.Lease == 0 || r.End != nil || isDeleted(r.Start)
+		})
+	})
+}
+
+// anyKeys reports whether is holds for a key or range of a user's command, which the command may write or
+// only reads.
+func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
+	switch c.Kind {
+	case KindPut, KindDelete:
+		return is(KeyRange{Start: c.Key}, true)
+	case KindGet:
+		return is(KeyRange{Start: c.Key}, false)
+	case KindFindLeased:
+		return is(KeyRange{c.Start, c.End}, false)
+	case KindDeleteRange, KindScan:
+		if c.Kind == KindScan && planted.On(planted.ScanWaitsForPageOnly) {
+			return is(KeyRange{Start: c.Start}, false) // a page of one row
+		}
+		return is(KeyRange{c.Start, c.End}, c.Kind == KindDeleteRange)
+	}
+	for i := range c.Compares {
+		if is(c.Compares[i].keys(), false) {
+			return true
+		}
+	}
+	return c.anyOp(func(o *BatchOp) bool { return is(o.keys(), o.IsWrite()) })
+}
+
+// Flags of an encoded part.
+const (
+	partHeld  = 1 << 0
+	partSweep = 1 << 1 // the cursor follows the revision; from cluster version 6 on
+)
+
+// AppendPart appends the encoding of p to b.
+func AppendPart(b []byte, p *Part) []byte {
+	var flags byte
+	if p.Held {
+		flags |= partHeld
+	}
+	if p.IsSweep() {
+		flags |= partSweep
+	}
+	b = codec.AppendUvarints(append(b, flags), uint64(p.Last))
+	if p.IsSweep() {
+		b = codec.AppendBytes(b, p.Cursor)
+	}
+	return AppendCommand(b, &p.Prepare)
+}
+
+// DecodePart decodes what AppendPart appended. The part shares no memory with b.
+func DecodePart(b []byte) (*Part, error) {
+	r := newReader(bytes.Clone(b))
+	flags := r.Byte()
+	if flags&^(partHeld|partSweep) != 0 {
+		r.Fail("a part with flags %#x", flags)
+	}
+	p := &Part{Held: flags&partHeld != 0, Last: r.revision(), bytes: len(b)}
+	if flags&partSweep != 0 {
+		p.Cursor = r.Bytes()
+	}
+	command := r.Rest()
+	if r.Err() != nil {
+		return nil, r.Err()
+	}
+	if err := DecodeCommand(command, &p.Prepare); err != nil {
+		return nil, err
+	}
+	if p.Prepare.Kind != KindPrepare {
+		return nil, fmt.Errorf("%w: a part with a command of kind %d", ErrMalformed, p.Prepare.Kind)
+	}
+	if flags&partSweep != 0 {
+		if err := p.checkSweep(); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
