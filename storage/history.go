@@ -120,6 +120,9 @@ func (r *eventReader) read(p shard.EventPosition) (e shard.Event, size int, err 
 		source = r.flushed
 	}
 	h, value, rev, _, err := source.VersionAt(p.Key, p.Revision)
+	if err == nil && h.Marker && source == r.flushed { // a sweep may have replaced the marker of its own decision
+		h, value, rev, _, err = r.all.VersionAt(p.Key, p.Revision)
+	}
 	switch {
 	case err != nil:
 		return e, 0, err

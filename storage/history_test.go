@@ -130,3 +130,22 @@ func TestHistorySkipsTablesOfOtherRevisions(t *testing.T) {
 		must(narrow.Close())
 	}
 }
+
+func TestHistoryHasTheTombstoneThatReplacesAMarker(t *testing.T) {
+	e, key := open(t, Config{}), userKey("a")
+	commit(t, e, func(b *Batch) {
+		b.PutVersion(key, 2, VersionHeader{KeyMeta: shard.KeyMeta{}.AfterPut(2, 0)}, nil)
+		b.PutVersion(key, 3, VersionHeader{Marker: true, ValueRevision: 2}, nil)
+	})
+	must(e.db.Flush())
+	commit(t, e, func(b *Batch) {
+		b.PutVersion(key, 3, VersionHeader{Tombstone: true, KeyMeta: shard.KeyMeta{Version: 1}}, nil)
+	})
+	v := e.NewView()
+	defer v.Close()
+	h, err := v.ListHistory(shard.UserSpan(), shard.EventPosition{Revision: 3}, 3, 1<<10)
+	must(err)
+	if events, _, err := v.ReadEvents(h, 0, 10, 1<<10); err != nil || len(events) != 1 || !events[0].Deleted() {
+		t.Errorf("events %+v: %v", events, err)
+	}
+}

@@ -43,7 +43,11 @@ import (
 // Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events. The
 // router of a node names only revisions that it has got from the cluster.
 //
-// Invariant: a closed revision is published after all events up to it, and never for a span that a split has changed.
+// The parts of large deletes are exceptions that the feed keeps (watch_holds.go). A merge ends the feeds of both shards: right's when it is
+// frozen, because left may write its keys from then on.
+//
+// Invariant: a closed revision is published after all events up to it that are not held, and never for a span that a split or a merge
+// has changed.
 type feedSource struct {
 	r      *Replica
 	target shard.Target
@@ -56,6 +60,7 @@ type feedSource struct {
 	shared    bool           // a transaction over several shards may have written in that batch
 	confirmed shard.Revision // is closed once parts have ended
 	parts     []*shard.Part
+	holds     feedHolds
 }
 
 var _ feed.QuietSource = (*feedSource)(nil)
@@ -186,7 +191,7 @@ func (x *feedSource) ReadQuiet(span shard.Span, start shard.Revision, flags shar
 func (x *feedSource) withView(read func(*storage.View) error) error {
 	r := x.r
 	sequence, ok := r.seq.begin()
-	if !ok || r.descriptor.Load().Epoch.Version != x.target.EpochVersion {
+	if d := r.descriptor.Load(); !ok || d.Epoch.Version != x.target.EpochVersion || d.IsFrozen() {
 		return shard.ErrDropped
 	}
 	v := r.store.cfg.Engine.NewView()
@@ -212,24 +217,34 @@ func (r *Replica) updateFeed() {
 // applying is called before an operation is applied.
 func (x *feedSource) applying(kind shard.Kind) {
 	x.shared = x.shared || kind == shard.KindDecide || kind == shard.KindResolve
+	if kind == shard.KindSweep {
+		x.holds.stepping(x.r.machine.State().Parts)
+	}
 }
 
 func (x *feedSource) publish() {
 	s, confirmed := x.r.machine.State(), x.confirmed
 	for _, p := range x.parts {
-		if s.Part(p.Attempt()) != nil && !planted.On(planted.ClosedInSpiteOfParts) {
+		if s.Part(p.Attempt()) != nil && !isLargeDelete(p) && !planted.On(planted.ClosedInSpiteOfParts) {
 			confirmed = min(confirmed, p.Last)
 		}
 	}
 	if confirmed == x.confirmed {
 		x.parts = nil
 	}
-	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, s.LastFinalRevision()), Exclusive: !x.shared})
+	final := s.LastRevision
+	for _, p := range s.Parts {
+		if !isLargeDelete(p) {
+			final = min(final, p.Last)
+		}
+	}
+	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, final), Exclusive: !x.shared,
+		Holds: x.holds.update(s.Parts), Floor: x.holds.floor})
 	x.events, x.shared = nil, false
 	x.withoutParts.Store(len(s.Parts) == 0 || planted.On(planted.SettledInSpiteOfParts))
 }
 
-// endIfOver ends the feed if the replica has another term or span or is restoring, and reports whether it did.
+// endIfOver ends the feed if the replica has another term or span, or is restoring or frozen, and reports whether it did.
 func (x *feedSource) endIfOver() bool {
 	switch r, l, d := x.r, x.r.leadership.Load(), x.r.descriptor.Load(); {
 	case !l.Leading || l.Term != x.target.Term:
@@ -238,6 +253,9 @@ func (x *feedSource) endIfOver() bool {
 		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
 	case r.restoring.Load():
 		x.end(shard.ErrRestoring)
+	case d.IsFrozen():
+		x.publish() // Freeze has raised the last revision for quiet watches
+		x.end(shard.ErrBusy)
 	default:
 		return false
 	}
