@@ -83,21 +83,13 @@ func (ck *Checker) checkNoOrphans(node string, e *storage.Engine) {
 // between replicas.
 func (ck *Checker) checkVersions(node string, v *storage.View, s *storage.ReplicaState) {
 	m := ck.writes.model
-	for _, key := range m.keys {
-		if !s.Descriptor.Span.Contains([]byte(key)) {
-			continue
-		}
+	for _, key := range m.keysIn(s.Descriptor.Span) {
 		held, err := heldVersions(v, key)
 		if err != nil {
 			ck.Fail("%s shard %d: reading the versions of %q: %v", node, s.Descriptor.ID, key, err)
 			return
 		}
-		last := s.LastRevision
-		for _, p := range s.Parts {
-			if p.Blocks(&shard.Command{Kind: shard.KindPut, Key: []byte(key)}) {
-				last = min(last, p.Last) // the transaction may be decided, and not resolved here
-			}
-		}
+		last, held := ck.writes.sweeps.settled(s, key, held)
 		if why := m.differs(key, held, s.GCThreshold, last); why != "" {
 			ck.Fail("%s has wrong versions of %q in shard %d at index %d, with GC threshold %d: %s", node, key, s.Descriptor.ID, s.Applied, s.GCThreshold, why)
 			return

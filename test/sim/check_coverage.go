@@ -9,10 +9,11 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// coverage is the newest applied descriptor of every shard.
+// coverage is the newest applied descriptor of every shard that was not absorbed.
 type coverage struct {
-	newest  []shard.Descriptor // in order of span
-	changed bool               // a span changed since the last check
+	newest        []shard.Descriptor // in order of span
+	changed       bool               // a span changed since the last check
+	formerBorders [][]byte           // the start keys of absorbed shards
 }
 
 // newestDescriptors returns the descriptors of all shards. The caller must not change them.
@@ -32,6 +33,12 @@ func (ck *Checker) setInitialShards(ds []shard.Descriptor) {
 func (ck *Checker) recordDescriptor(node string, d *shard.Descriptor) {
 	c := &ck.coverage
 	i := slices.IndexFunc(c.newest, func(n shard.Descriptor) bool { return n.ID == d.ID })
+	if merge := ck.merges.absorbed[d.ID]; merge != nil {
+		if last := merge.right.Epoch; d.Epoch.Version > last.Version || d.Epoch.ConfVersion > last.ConfVersion {
+			ck.Fail("%s shard %d goes on to epoch %v, and shard %d has absorbed it at epoch %v", node, d.ID, d.Epoch, merge.commit.shard, last)
+		}
+		return
+	}
 	if i < 0 {
 		c.newest, c.changed = append(c.newest, d.Clone()), true
 		c.sort()
@@ -41,7 +48,7 @@ func (ck *Checker) recordDescriptor(node string, d *shard.Descriptor) {
 	switch {
 	case d.Epoch.Version == was.Epoch.Version && !d.Span.Equal(was.Span):
 		ck.Fail("%s shard %d: version %d has the span %v, and %v elsewhere", node, d.ID, d.Epoch.Version, d.Span, was.Span)
-	case d.Epoch == was.Epoch && !bytes.Equal(shard.AppendDescriptor(nil, d), shard.AppendDescriptor(nil, was)):
+	case d.Epoch == was.Epoch && !bytes.Equal(shard.AppendReplicatedDescriptor(nil, d), shard.AppendReplicatedDescriptor(nil, was)):
 		ck.Fail("%s shard %d: epoch %v has the descriptor %v, and %v elsewhere", node, d.ID, d.Epoch, *d, *was)
 	case d.Epoch.Version > was.Epoch.Version:
 		*was, c.changed = d.Clone(), true
@@ -49,6 +56,27 @@ func (ck *Checker) recordDescriptor(node string, d *shard.Descriptor) {
 	case d.Epoch.Version == was.Epoch.Version && d.Epoch.ConfVersion > was.Epoch.ConfVersion:
 		*was = d.Clone()
 	}
+}
+
+// remove forgets an absorbed shard.
+func (c *coverage) remove(id shard.ID) {
+	if i := slices.IndexFunc(c.newest, func(d shard.Descriptor) bool { return d.ID == id }); i >= 0 {
+		c.formerBorders = append(c.formerBorders, c.newest[i].Span.Start)
+		c.newest, c.changed = slices.Delete(slices.Clone(c.newest), i, i+1), true // a caller may hold the old ones
+	}
+}
+
+// smallestSpanAround returns the span between the nearest borders that there ever were around a key.
+func (c *coverage) smallestSpanAround(key []byte) shard.Span {
+	span := c.newest[slices.IndexFunc(c.newest, func(d shard.Descriptor) bool { return d.Span.Contains(key) })].Span
+	for _, border := range c.formerBorders {
+		if bytes.Compare(border, key) <= 0 {
+			span.Start = shard.MaxKey(span.Start, border)
+		} else {
+			span.End = shard.MinKey(span.End, border)
+		}
+	}
+	return span
 }
 
 func (c *coverage) sort() {

@@ -17,9 +17,8 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	switch {
 	case err == nil, errors.As(err, new(*client.GaveUpError)):
 	case errors.Is(err, shard.ErrSpansShards), errors.As(err, &lost) && lost.BySplit():
-		// Shards never merge: a span that one shard covers now was never covered by two.
-		if covers := w.cluster.descriptorOf(c.RoutingKey()); c.Within(covers.Span) {
-			checker.Fail("a caller got %q, but shard %d covers all keys of %+v", err, covers.ID, *c)
+		if c.Within(checker.coverage.smallestSpanAround(c.RoutingKey())) {
+			checker.Fail("a caller got %q, but one shard has always covered all keys of %+v", err, *c)
 		}
 	case errors.Is(err, shard.ErrUndetermined):
 	case errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision): // see Workload.checkRefusedRead

@@ -10,10 +10,8 @@ import (
 
 // checkSplit checks how a replica applies an operation that is a split. before is the descriptor
 // that the split was applied to.
-func (m *observedMachine) checkSplit(position raftgroup.Position, op []byte, before *shard.Descriptor, res *raftgroup.Result) {
-	var h machine.Header
-	var c shard.Command
-	if machine.DecodeOperation(op, &h, &c) != nil || c.Kind != shard.KindSplit {
+func (m *observedMachine) checkSplit(position raftgroup.Position, h *machine.Header, c *shard.Command, before *shard.Descriptor, res *raftgroup.Result) {
+	if c.Kind != shard.KindSplit {
 		return
 	}
 	ck, state := m.checker, res.Child
@@ -31,6 +29,8 @@ func (m *observedMachine) checkSplit(position raftgroup.Position, op []byte, bef
 		ck.Fail("shard %d is a child of shard %d at index %d, and of shard %d at index %d", child.ID, first.shard, first.index, here.shard, here.index)
 	case requested != before.Epoch || before.IsJoint():
 		ck.Fail("shard %d: at index %d a split for epoch %v is applied to epoch %v, joint: %v", m.shard, position.Index, requested, before.Epoch, before.IsJoint())
+	case before.Merge.Phase != shard.NoMerge:
+		ck.Fail("shard %d is %v in a merge, and is split at index %d", m.shard, before.Merge.Phase, position.Index)
 	case !bytes.Equal(parent.Span.Start, before.Span.Start) || !bytes.Equal(parent.Span.End, c.Key) || !bytes.Equal(child.Span.Start, c.Key) || !bytes.Equal(child.Span.End, before.Span.End):
 		ck.Fail("shard %d: at index %d %v is split into %v and %v", m.shard, position.Index, before.Span, parent.Span, child.Span)
 	case parent.Epoch.Version != before.Epoch.Version+1 || child.Epoch != parent.Epoch || parent.Epoch.ConfVersion != before.Epoch.ConfVersion:

@@ -53,9 +53,9 @@ func TestSplitVerdicts(t *testing.T) {
 			if c.tamper != nil {
 				c.tamper(&h, &was, &left, child)
 			}
-			op := shard.AppendCommand(machine.AppendHeader(nil, h), &shard.Command{Kind: shard.KindSplit, Key: userKey("m"), Child: child.Descriptor.ID, ConfVersion: 1})
+			split := &shard.Command{Kind: shard.KindSplit, Key: userKey("m"), Child: child.Descriptor.ID, ConfVersion: 1}
 			o := &observedMachine{Machine: &splitMachine{left: left}, checker: w, node: "n1", shard: 2, lastRevision: 8, gcThreshold: 3}
-			o.checkSplit(raftgroup.Position{Index: 11, Term: 1}, op, &was, &raftgroup.Result{Child: child})
+			o.checkSplit(raftgroup.Position{Index: 11, Term: 1}, &h, split, &was, &raftgroup.Result{Child: child})
 			w.recordDescriptor("n1", &left)
 			o.recordChildren()
 			w.checkCoverage()

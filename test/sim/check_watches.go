@@ -11,7 +11,8 @@ import (
 
 // watchHistory is what one watch has delivered.
 //
-// Invariant: that is exactly what the logs of all shards have for its options up to closed, in order. Each
+// Invariant: that is exactly what the logs of all shards have for its options up to closed, in order. With
+// fragments the first events of one more revision may follow. Each
 // delivery is compared with the logs as they are then. The whole is compared again at the end of the run,
 // because a write may appear below a revision that was said to be closed.
 type watchHistory struct {
@@ -19,6 +20,7 @@ type watchHistory struct {
 	options   router.WatchOptions
 	closed    shard.Revision
 	delivered []shard.Event
+	unclosed  int // of delivered, the last ones
 }
 
 func (h *watchHistory) String() string {
@@ -33,13 +35,29 @@ func (h *watchHistory) deliver(m *model, events []shard.Event, closed shard.Revi
 	if closed < before {
 		return fmt.Errorf("a watch contradicts the logs: it goes back from revision %d to %d: %v", before, closed, h)
 	}
+	first := len(h.delivered) - h.unclosed
 	h.closed, h.delivered = closed, append(h.delivered, events...)
-	return h.compare(events, m.events(&h.options, before, closed))
+	got := h.delivered[first:]
+	h.unclosed = 0
+	if i := slices.IndexFunc(got, func(e shard.Event) bool { return e.Revision > closed }); i >= 0 && h.options.Fragments && got[i].Revision == got[len(got)-1].Revision {
+		h.unclosed = len(got) - i
+	}
+	return h.compare(got, h.expected(m, before))
+}
+
+// expected returns the events above a revision that must have been delivered.
+func (h *watchHistory) expected(m *model, above shard.Revision) []shard.Event {
+	want := m.events(&h.options, above, h.closed)
+	if h.unclosed == 0 {
+		return want
+	}
+	next := m.events(&h.options, h.closed, h.delivered[len(h.delivered)-1].Revision)
+	return append(want, next[:min(h.unclosed, len(next))]...)
 }
 
 // checkWhole compares all that was delivered with the logs.
 func (h *watchHistory) checkWhole(m *model) error {
-	return h.compare(h.delivered, m.events(&h.options, h.options.After, h.closed))
+	return h.compare(h.delivered, h.expected(m, h.options.After))
 }
 
 func (h *watchHistory) compare(got, want []shard.Event) error {
@@ -62,9 +80,7 @@ func (h *watchHistory) compare(got, want []shard.Event) error {
 
 // events returns the events that a watch selects, above one revision and up to another.
 func (m *model) events(o *router.WatchOptions, above, upTo shard.Revision) (events []shard.Event) {
-	first, _ := slices.BinarySearch(m.keys, string(o.Span.Start))
-	end, _ := slices.BinarySearch(m.keys, string(o.Span.End))
-	for _, key := range m.keys[first:end] {
+	for _, key := range m.keysIn(o.Span) {
 		all := m.versions[key]
 		for _, v := range all[countUpTo(all, above):countUpTo(all, upTo)] {
 			before := m.get(key, v.ownRevision()-1)

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/router"
@@ -36,4 +37,27 @@ func TestWatchVerdicts(t *testing.T) {
 	verdict(t, h.checkWhole(m), "")
 	m.write("\x02a", version{revision: 5, found: true})
 	verdict(t, h.checkWhole(m), "misses")
+}
+
+func TestFragmentVerdicts(t *testing.T) {
+	m := newModel()
+	for _, key := range []string{"\x02a", "\x02b", "\x02c"} {
+		m.write(key, version{revision: 2, found: true})
+	}
+	options := router.WatchOptions{Span: shard.UserSpan(), Fragments: true}
+	all := m.events(&options, 0, 2)
+	for _, c := range []struct {
+		fragment, rest []shard.Event
+		want           string
+	}{
+		{all[:1], all[1:], ""},
+		{all[:2], all[1:], "too many"},
+		{all[:1], all[2:], "misses"},
+		{all[1:2], all[2:], "misses"},
+	} {
+		h := watchHistory{options: options}
+		verdict(t, cmp.Or(h.deliver(m, c.fragment, 1), h.checkWhole(m), h.deliver(m, c.rest, 2), h.checkWhole(m)), c.want)
+	}
+	options.Fragments = false
+	verdict(t, (&watchHistory{options: options}).deliver(m, all[:1], 1), "too many")
 }

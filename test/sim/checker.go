@@ -26,23 +26,30 @@ type Checker struct {
 	durableIndex map[replicaOnNode]uint64
 	writes       writeLog
 	// installing has the replicas that are installing a snapshot.
-	installing       map[shardOnNode]bool
-	promises         promises
-	removed          map[replicaKey]string // and the node they were on
-	removals         int
-	installs         int            // of snapshots
-	gcThresholdMax   shard.Revision // highest one of any shard
-	compaction       compactionLog
-	coverage         coverage
-	versions         versionLog
-	policy           policyLog
-	splits           map[shard.ID]logIndex // children, and where the split is logged
-	corruptNode      string                // the node with a flipped bit on its disk
-	corruptionsFound int                   // times that the corruption was detected
-	hadCorruption    bool                  // some disk was corrupt at some time
+	installing     map[shardOnNode]bool
+	promises       promises
+	removed        map[replicaKey]string // and the node they were on
+	removals       int
+	installs       int            // of snapshots
+	gcThresholdMax shard.Revision // highest one of any shard
+	compaction     compactionLog
+	coverage       coverage
+	versions       versionLog
+	policy         policyLog
+	splits         map[shard.ID]logIndex // children, and where the split is logged
+	merges         mergeLog
+	highWater      map[shard.ID]highWater
+	// onApply are called when a replica has applied a command without a refusal. They must not keep the command, or act at once.
+	onApply          []func(*Node, shard.ID, *shard.Command)
+	corruptNode      string // the node with a flipped bit on its disk
+	corruptionsFound int    // times that the corruption was detected
+	hadCorruption    bool   // some disk was corrupt at some time
 	violation        error
 	ignore           func(error) bool // see Config.Ignore
 }
+
+// highWater is the highest last revision and GC threshold that any replica of a shard has had.
+type highWater struct{ lastRevision, gcThreshold shard.Revision }
 
 type shardTerm struct {
 	shard shard.ID
@@ -85,6 +92,7 @@ func NewChecker(loop *Loop, trace *Trace) *Checker {
 	return &Checker{loop: loop, trace: trace, leaders: make(map[shardTerm]shard.ReplicaID), logs: make(map[shard.ID]map[uint64]*appliedEntry),
 		states: make(map[logIndex]firstReport), contents: make(map[logIndex]firstReport), durableIndex: make(map[replicaOnNode]uint64),
 		writes: newWriteLog(), versions: newVersionLog(), policy: newPolicyLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
+		merges: newMergeLog(), highWater: make(map[shard.ID]highWater),
 		promises: promises{votes: make(map[voteKey]shard.ReplicaID), last: make(map[replicaKey]promised)}}
 }
 

@@ -43,6 +43,10 @@ func formatCompares(cs []shard.Compare) (s string) {
 
 func formatBatchOps(ops []shard.BatchOp) (s string) {
 	for i := range ops {
+		if ops[i].End != nil {
+			s += fmt.Sprintf(" %d [%q, %q)", ops[i].Kind, ops[i].Key, ops[i].End)
+			continue
+		}
 		s += fmt.Sprintf(" %d %q=%q", ops[i].Kind, ops[i].Key, trimPadding(string(ops[i].Value)))
 	}
 	return s
@@ -74,7 +78,7 @@ func (h *History) singleKeyOps() []*Op {
 		if c.Command.Kind == shard.KindDeleteRange {
 			ops = append(ops, h.rangeOps(c, keys)...)
 		} else {
-			ops = append(ops, h.batchOps(c)...)
+			ops = append(ops, h.batchOps(c, keys)...)
 		}
 	}
 	slices.SortStableFunc(ops, func(a, b *Op) int { return int(a.Call - b.Call) })
@@ -150,7 +154,7 @@ func (h *History) rangeOps(c *MultiOp, keys []string) (ops []*Op) {
 
 // batchOps expands a batch. The branch that ran yields its reads and writes, with the compares
 // that held. Each put of the other branch becomes a refused write.
-func (h *History) batchOps(c *MultiOp) (ops []*Op) {
+func (h *History) batchOps(c *MultiOp, keys []string) (ops []*Op) {
 	res, known := &c.Result, c.Outcome == done
 	if e := h.loggedMultiOps[c.Name]; e != nil && c.Outcome != refused {
 		res, known = &e.result.Result, true
@@ -169,6 +173,7 @@ func (h *History) batchOps(c *MultiOp) (ops []*Op) {
 			ops = append(ops, o)
 		}
 	}
+	ran = expandLargeDeletes(ran, keys)
 	for i := range ran {
 		o := c.singleKeyOp(ran[i].Kind, string(ran[i].Key))
 		switch {
@@ -194,6 +199,21 @@ func (h *History) batchOps(c *MultiOp) (ops []*Op) {
 		ops = append(ops, c.compareOps(ran, res.Found)...)
 	}
 	return ops
+}
+
+// expandLargeDeletes returns a list with a delete of each key in the ranges of its large deletes instead of those. A key without a
+// value may be deleted, too. Such a list has no gets, so the places of its operations do not matter.
+func expandLargeDeletes(ops []shard.BatchOp, keys []string) []shard.BatchOp {
+	expanded := slices.DeleteFunc(slices.Clone(ops), func(o shard.BatchOp) bool { return o.Kind == shard.KindDeleteAll })
+	if len(expanded) == len(ops) {
+		return ops
+	}
+	for _, key := range keys {
+		if slices.ContainsFunc(ops, func(o shard.BatchOp) bool { return o.Kind == shard.KindDeleteAll && spanOf(&o).Contains([]byte(key)) }) {
+			expanded = append(expanded, shard.BatchOp{Kind: shard.KindDelete, Key: []byte(key)})
+		}
+	}
+	return expanded
 }
 
 // compareOps returns the compares on keys that the branch which ran does not name. If the

@@ -119,7 +119,8 @@ func countUpTo(all []version, rev shard.Revision) int {
 type modelResult struct {
 	result  shard.Result
 	changes map[string]version
-	nextKey string // of a delete-range: the first key left in its span, or ""
+	swept   []string // of a batch: the keys that its large deletes remove, in order
+	nextKey string   // of a delete-range: the first key left in its span, or ""
 }
 
 // batch evaluates a batch on the state before rev.
@@ -143,6 +144,8 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 			out.changes[string(o.Key)] = version{revision: rev, found: true, value: string(o.Value), meta: m.get(string(o.Key), rev-1).meta.AfterPut(rev, o.Lease)}
 		case shard.KindDelete:
 			out.changes[string(o.Key)] = version{revision: rev}
+		case shard.KindDeleteAll:
+			m.deleteAll(o, rev, &out)
 		case shard.KindDeleteLeased:
 			res = shard.Result{}
 			if v := m.get(string(o.Key), rev-1); v.meta.Lease == o.Lease && v.revision <= o.Revision {
@@ -160,10 +163,28 @@ func (m *model) batch(c *shard.Command, rev shard.Revision) modelResult {
 		}
 		out.result.Results = append(out.result.Results, res)
 	}
-	if len(out.changes) > 0 {
+	if len(out.changes) > 0 || c.DeletesAll() {
 		out.result.Revision = rev
 	}
+	slices.Sort(out.swept)
 	return out
+}
+
+// deleteAll evaluates a large delete within a batch.
+func (m *model) deleteAll(o *shard.BatchOp, rev shard.Revision, out *modelResult) {
+	for _, key := range m.keysIn(spanOf(o)) {
+		v := m.get(key, rev-1)
+		if v.found && !out.changesKey(key) && (o.Lease == 0 || v.meta.Lease == o.Lease && v.revision <= o.Revision) {
+			out.changes[key], out.swept = version{revision: rev}, append(out.swept, key)
+		}
+	}
+}
+
+// keysIn returns the keys of a span that were ever written.
+func (m *model) keysIn(span shard.Span) []string {
+	first, _ := slices.BinarySearch(m.keys, string(span.Start))
+	end, _ := slices.BinarySearch(m.keys, string(span.End))
+	return m.keys[first:end]
 }
 
 // compareHolds reports whether a compare holds for the state of its key.

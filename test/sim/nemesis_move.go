@@ -30,6 +30,10 @@ func (m *mover) schedule() {
 }
 
 func (m *mover) step() {
+	if m.nemesis.cluster.checker.merges.absorbed[m.shard] != nil {
+		m.done()
+		return
+	}
 	leader, state := m.nemesis.cluster.leaderOf(m.shard)
 	if leader == nil {
 		m.schedule()

@@ -29,6 +29,7 @@ type observedMachine struct {
 	current      raftgroup.Position      // entry that is being applied
 	currentOps   int                     // operations of that entry so far
 	children     []*storage.ReplicaState // created by splits that are not published yet
+	absorbed     []shard.ID              // by commits that are not published yet
 	term         uint64                  // of the last known leader
 }
 
@@ -82,19 +83,33 @@ func (m *observedMachine) Apply(b *storage.Batch, position raftgroup.Position, o
 		m.current, m.currentOps = raftgroup.Position{}, 0 // no part of the entry counts as applied
 		return res, err
 	}
-	m.checker.checkOperation(m, position, op, res)
-	m.checkSplit(position, op, &before, &res)
+	var h machine.Header
+	var c shard.Command
+	if machine.DecodeOperation(op, &h, &c) != nil {
+		return res, nil
+	}
+	m.checkMerge(position, &c, &before, &res)
+	m.checker.checkOperation(m, position, &h, &c, &res)
+	m.checkSplit(position, &h, &c, &before, &res)
+	if res.Err == nil {
+		for _, applied := range m.checker.onApply {
+			applied(m.host, m.shard, &c)
+		}
+	}
 	return res, nil
 }
 
 func (m *observedMachine) ApplyMembership(b *storage.Batch, position raftgroup.Position, change []byte) (bool, raftgroup.Result, error) {
 	m.checkEntry(position, change)
-	before, epoch := m.Machine.Descriptor().Replicas, m.Machine.Descriptor().Epoch
+	before, epoch, phase := m.Machine.Descriptor().Replicas, m.Machine.Descriptor().Epoch, m.Machine.Descriptor().Merge.Phase
 	accepted, res, err := m.Machine.ApplyMembership(b, position, change)
 	after := m.Machine.Descriptor()
 	m.event("membership at %d accepted=%v: %v", position.Index, accepted, after.Replicas)
 	if c, err := shard.DecodeMembershipChange(change); accepted && (err != nil || c.Epoch != epoch) {
 		m.checker.Fail("shard %d: at index %d a membership change for epoch %v is applied to epoch %v: %v", m.shard, position.Index, c.Epoch, epoch, err)
+	}
+	if accepted && (phase == shard.MergeOpen || phase == shard.MergeFrozen) {
+		m.checker.Fail("shard %d is %v in a merge, and changes its membership at index %d", m.shard, phase, position.Index)
 	}
 	for _, r := range before {
 		if _, stays := after.Replica(r.ID); !stays && r.Role != shard.Learner {
@@ -135,6 +150,7 @@ func (m *observedMachine) Published() {
 	m.lastRevision = s.LastRevision
 	m.checkGCThreshold(s.GCThreshold)
 	m.checkRestored(&s)
+	m.recordAbsorbed()
 	m.checker.recordDescriptor(m.node, &s.Descriptor)
 	m.recordChildren()
 	m.checker.checkState(m.node, &s, formatState(&s))
@@ -151,6 +167,8 @@ func (m *observedMachine) checkGCThreshold(gcThreshold shard.Revision) {
 		m.checker.Fail("%s shard %d: the GC threshold %d is not below the compacted revision %d", m.node, m.shard, gcThreshold, compacted)
 	}
 	m.gcThreshold = gcThreshold
+	had := m.checker.highWater[m.shard]
+	m.checker.highWater[m.shard] = highWater{max(had.lastRevision, m.lastRevision), max(had.gcThreshold, gcThreshold)}
 	m.checker.gcThresholdMax = max(m.checker.gcThresholdMax, gcThreshold)
 }
 
@@ -206,7 +224,7 @@ func (m *observedMachine) Stopped(err error) {
 
 func formatState(s *storage.ReplicaState) string {
 	return fmt.Sprintf("applied %d/%d revision %d GC threshold %d versions %d bytes %d restore %v descriptor %x",
-		s.Applied, s.AppliedTerm, s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Restore, shard.AppendDescriptor(nil, &s.Descriptor))
+		s.Applied, s.AppliedTerm, s.LastRevision, s.GCThreshold, s.Versions, s.Bytes, s.Restore, shard.AppendReplicatedDescriptor(nil, &s.Descriptor))
 }
 
 // withPlantedBug returns a logged operation as the replica gets it. With planted.ApplyReadsGate it has the node's active

@@ -337,7 +337,7 @@ func (r *run) converge() error {
 	if err != nil {
 		return err
 	}
-	err = r.await(r.cluster.WhyNotConverged, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
+	err = r.await(r.cluster.WhyNotConverged, r.cluster.whyMergesRemain, r.cluster.whySweepsRemain, r.nemesis.whyNotFinalized, r.checker.writes.leases.whyNotEnded, r.workload.whyWatchesLag, r.cluster.whyPolicyLags)
 	if err != nil || len(r.workload.watchers) == 0 {
 		return err
 	}

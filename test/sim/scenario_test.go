@@ -54,6 +54,9 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 	if u, ok := upgradeScenarios[scenario]; ok {
 		return u.config(t, seed)
 	}
+	if s, ok := scripts[scenario]; ok {
+		return s.config(t, seed)
+	}
 	if scenario == holdRunsOut {
 		return backupHoldConfig(t, seed)
 	}

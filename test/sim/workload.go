@@ -31,6 +31,7 @@ type Workload struct {
 	Acked, Undetermined, Refused, Reads int // by outcome
 	MultiOps                            int // acknowledged batches and delete-ranges
 	Events                              int // that watches have delivered
+	Fragments                           int // answers of watches that end within a revision
 	RefusedFull                         int // because of a full disk
 	RevisionReads, Compacted            int // reads at a revision: answered, and refused as below the GC threshold
 }
@@ -64,6 +65,8 @@ type WorkloadConfig struct {
 	Transactions      int           // share of batches on keys of any shards in all operations, in percent
 	LeaseInterval     time.Duration // longest pause between two commands of a client about leases; 0: no leases
 	Watchers          int           // of one client at a time
+	// LargeDeleteInterval is the longest pause between two large deletes of any clients; 0: none.
+	LargeDeleteInterval time.Duration
 }
 
 // NewWorkload creates the clients. Start starts them.
@@ -100,6 +103,9 @@ func (w *Workload) Start() {
 		k.start()
 	}
 	NewRawClient(w, w.cfg.RawClientInterval).Start()
+	if w.cfg.LargeDeleteInterval > 0 {
+		w.scheduleLargeDelete()
+	}
 }
 
 // Replace ends a client as a crash does, and starts a new one. Operations in flight never return,

@@ -51,6 +51,7 @@ func (w *Workload) randomWatchOptions() router.WatchOptions {
 		last := min(first+[]int{0, 1, len(w.keys) / 4}[l.rand.IntN(3)], len(w.keys)-1)
 		o.Span = shard.Span{Start: w.keys[first], End: append(bytes.Clone(w.keys[last]), 0)}
 	}
+	o.Fragments = l.rand.IntN(2) == 0
 	now := w.observed.newestRevision()
 	o.After = []shard.Revision{0, w.observed.randomRevision(), now, now, now + shard.Revision(l.rand.IntN(100))}[l.rand.IntN(5)]
 	return o
@@ -82,6 +83,9 @@ func (x *watcher) answered(events []shard.Event, closed shard.Revision, err erro
 	}
 	w.Events += len(events)
 	c.checker.check(x.deliver(c.checker.writes.model, events, closed))
+	if x.unclosed > 0 {
+		w.Fragments++
+	}
 	if w.stopped {
 		x.pauseMax = 0
 	}

@@ -33,13 +33,14 @@ type writeLog struct {
 	answers      map[loggedOpPosition]string     // result on the first replica, where results could differ
 	transactions loggedTransactions
 	leases       leaseLog
+	sweeps       sweepLog
 	restored     []shard.Span // in which a restore has ended
 }
 
 func newWriteLog() writeLog {
 	return writeLog{model: newModel(), byOp: make(map[shard.OpID]*loggedWrite), byValue: make(map[keyValue]*loggedWrite), deletes: make(map[string][]shard.Revision),
 		guarded: make(map[string]*shard.Command), multiOps: make(map[string]*loggedWrite), noOps: make(map[string][]*loggedResult), lastApplied: make(map[shard.ID]opPosition), lastRevision: make(map[shard.ID]shard.Revision),
-		byRevision: make(map[shard.Revision]*loggedWrite), answers: make(map[loggedOpPosition]string), transactions: newLoggedTransactions(), leases: newLeaseLog()}
+		byRevision: make(map[shard.Revision]*loggedWrite), answers: make(map[loggedOpPosition]string), transactions: newLoggedTransactions(), leases: newLeaseLog(), sweeps: newSweepLog()}
 }
 
 // opPosition is the position of an operation in a log. An entry holds several operations.
@@ -88,6 +89,9 @@ func multiOpName(c *shard.Command) string {
 			}
 		}
 	}
+	if len(c.Compares) == 0 && c.DeletesAll() && !c.DeletesLeased() {
+		return "range " + string(c.RoutingKey())
+	}
 	if len(c.Compares) == 0 {
 		return ""
 	}
@@ -98,31 +102,26 @@ func multiOpName(c *shard.Command) string {
 // decides what the log says; the results of all others are compared with that. No replica applies
 // an entry before some replica has applied the entries before it, so first results arrive in log
 // order.
-func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Position, op []byte, res raftgroup.Result) {
-	var h machine.Header
-	var c shard.Command
-	if machine.DecodeOperation(op, &h, &c) != nil {
-		return
-	}
+func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Position, h *machine.Header, c *shard.Command, res *raftgroup.Result) {
 	if res.Found && bytes.Equal(c.Key, revision.RecordKey()) {
 		ck.checkRevisionRecord(position.Index, c.Value)
 	}
 	if o.shard == shard.MetaID && len(c.Key) > 0 {
-		ck.checkVersionWrite(opPosition{position.Index, o.currentOps}, &c, &res)
+		ck.checkVersionWrite(opPosition{position.Index, o.currentOps}, c, res)
 	}
-	if !inUserKeyspace(&c) && leaseOfRecord(c.Key) == 0 {
+	if !inUserKeyspace(c) && leaseOfRecord(c.Key) == 0 {
 		return
 	}
 	here := loggedOpPosition{o.shard, opPosition{position.Index, o.currentOps}}
 	if next := ck.writes.lastApplied[o.shard]; here.index < next.index || here.index == next.index && here.op <= next.op {
-		if first, known := ck.writes.answers[here]; known && first != formatAnswer(&res) {
-			ck.Fail("%s shard %d: operation %d of entry %d has result %s, and %s on another replica", o.node, o.shard, here.op, here.index, formatAnswer(&res), first)
+		if first, known := ck.writes.answers[here]; known && first != formatAnswer(res) {
+			ck.Fail("%s shard %d: operation %d of entry %d has result %s, and %s on another replica", o.node, o.shard, here.op, here.index, formatAnswer(res), first)
 		}
 		return
 	}
 	ck.writes.lastApplied[o.shard] = here.opPosition
 	if c.Retry || res.Err != nil || res.Detail != nil {
-		ck.writes.answers[here] = formatAnswer(&res)
+		ck.writes.answers[here] = formatAnswer(res)
 	}
 	if res.Err != nil {
 		marked := c.Retry || c.Kind == shard.KindPrepare && c.Transaction.Retry
@@ -131,25 +130,32 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 		}
 		return
 	}
+	if c.Kind == shard.KindSweep {
+		ck.check(ck.writes.sweeps.applyStep(o.Machine.Descriptor(), c))
+		return
+	}
 	if d := o.Machine.Descriptor(); h.EpochVersion != d.Epoch.Version || !c.Within(d.Span) {
-		ck.Fail("shard %d: at index %d an operation for version %d is applied to version %d, which covers %v: %+v", o.shard, position.Index, h.EpochVersion, d.Epoch.Version, d.Span, c)
+		ck.Fail("shard %d: at index %d an operation for version %d is applied to version %d, which covers %v: %+v", o.shard, position.Index, h.EpochVersion, d.Epoch.Version, d.Span, *c)
 		return
 	}
 	if c.Kind.IsAboutRestore() {
-		ck.check(ck.writes.applyRestore(here, &c, o.Machine.Descriptor().Span))
+		ck.check(ck.writes.applyRestore(here, c, o.Machine.Descriptor().Span))
 		return
 	}
 	if c.System() {
-		ck.check(ck.writes.leases.applyRecord(&c, ck.writes.model, ck.loop.now))
+		ck.check(ck.writes.leases.applyRecord(c, ck.writes.model, ck.loop.now))
 		return
 	}
-	ck.check(ck.writes.apply(here, &h, &c, &res))
+	ck.check(ck.writes.apply(here, h, c, res))
 }
 
 // inUserKeyspace reports whether a command is about user keys. A leader's maintenance commands
-// are about no key.
+// and those of merges are about no key.
 func inUserKeyspace(c *shard.Command) bool {
-	if c.Kind.IsInternal() {
+	if c.Kind == shard.KindSweep {
+		return true
+	}
+	if c.Kind.IsInternal() || c.Kind.IsAboutMerge() {
 		return false
 	}
 	anchor := c.RoutingKey()

@@ -30,9 +30,8 @@ func (l *testLog) apply(seq uint64, c shard.Command, rev shard.Revision, retry b
 // applyElsewhere passes the result of another replica for the previous operation.
 func (l *testLog) applyElsewhere(seq uint64, c shard.Command, rev shard.Revision, retry bool, res raftgroup.Result) *testLog {
 	c.Op, c.Retry = shard.OpID{Session: 7, Sequence: seq}, retry
-	op := shard.AppendCommand(machine.AppendHeader(nil, machine.Header{Revision: rev, EpochVersion: 1}), &c)
 	o := &observedMachine{Machine: &wholeMachine{}, checker: l.checker, node: "n1", shard: 2, currentOps: 1}
-	l.checker.checkOperation(o, raftgroup.Position{Index: l.index, Term: 1}, op, res)
+	l.checker.checkOperation(o, raftgroup.Position{Index: l.index, Term: 1}, &machine.Header{Revision: rev, EpochVersion: 1}, &c, &res)
 	return l
 }
 

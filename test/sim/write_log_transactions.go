@@ -14,7 +14,7 @@ import (
 // The model gets all writes of a transaction when it is decided. Until a shard has resolved its part, the part
 // blocks these keys there.
 type loggedTransactions struct {
-	batches map[string]*shard.Command // by each value that they put, or by the unique key of their last compare
+	batches map[string]*shard.Command // by each value that they put, or else by the unique key of their last compare or their anchor
 	shares  map[shard.AttemptID][]*shard.Part
 	decided map[shard.AttemptID]*shard.Decision
 	open    map[partOnShard]bool
@@ -34,8 +34,12 @@ func newLoggedTransactions() loggedTransactions {
 // register makes a batch known before a client sends it.
 func (x *loggedTransactions) register(c *shard.Command) {
 	names := putNames(c)
-	if len(names) == 0 && len(c.Compares) > 0 {
+	switch {
+	case len(names) > 0:
+	case len(c.Compares) > 0:
 		names = []string{string(c.Compares[len(c.Compares)-1].Key)}
+	case c.DeletesAll():
+		names = []string{"range " + string(c.RoutingKey())}
 	}
 	for _, name := range names {
 		x.batches[name] = c
@@ -73,6 +77,7 @@ func (x *loggedTransactions) find(shares []*shard.Command) *shard.Command {
 				names = append(names, string(share.Compares[i].Key))
 			}
 		}
+		names = append(names, "range "+string(shares[0].RoutingKey()))
 	}
 	for _, name := range names {
 		if c := x.batches[name]; c != nil {
@@ -136,7 +141,10 @@ func (l *writeLog) applyDecision(position loggedOpPosition, h *machine.Header, c
 	l.transactions.decided[c.Transaction.Attempt] = &shard.Decision{Revision: h.Revision, Held: res.Found}
 	write.result = &loggedResult{Result: want.result}
 	name := multiOpName(batch)
-	if len(want.changes) == 0 {
+	if batch.DeletesAll() {
+		l.sweeps.decide(c.Transaction.Attempt, batch, want.swept)
+	}
+	if want.result.Revision == 0 {
 		write.revision = 0
 		l.noOps[name] = append(l.noOps[name], write.result)
 		if err := l.recordRevision(write, h.Revision); err != nil {

@@ -1,0 +1,69 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// mergeTimeout is the time for which a node's router repeats a request for a merge.
+const mergeTimeout = 5 * time.Second
+
+// neighboursAt returns copies of the newest descriptors on both sides of a border in the user keyspace.
+func (c *Cluster) neighboursAt(key []byte) (left, right *shard.Descriptor) {
+	all := c.shards()
+	i := slices.IndexFunc(all, func(d shard.Descriptor) bool { return d.Span.Contains(key) })
+	return new(all[i-1].Clone()), new(all[i].Clone())
+}
+
+// requestMerge lets a node send a command of shard.KindMerge, and checks the answer.
+func (n *Nemesis) requestMerge(contact *Node, cmd shard.Command, done func(error)) {
+	if !contact.Serving() {
+		done(shard.ErrUnavailable)
+		return
+	}
+	id, right := cmd.Merge.ID, cmd.Merge.Right.ID
+	n.event("%s asks shard %d to absorb shard %d, in merge %v", contact.Name, id.Left, right, id)
+	contact.node.Router().Do(cmd, mergeTimeout, func(res shard.Result, err error) {
+		n.event("merge %v of shard %d and shard %d: %v", id, id.Left, right, err)
+		n.checkMergeAnswer(cmd.Merge, res.Value, err)
+		done(err)
+	})
+}
+
+// checkMergeAnswer checks the answer to a merge. merged is the encoded descriptor.
+func (n *Nemesis) checkMergeAnswer(asked *shard.MergeCommand, merged []byte, err error) {
+	ck := n.cluster.checker
+	if errors.As(err, new(*shard.InvalidError)) {
+		ck.Fail("merge %v was refused as invalid: %v", asked.ID, err)
+	}
+	if err != nil {
+		return
+	}
+	d, err := shard.DecodeReplicatedDescriptor(merged)
+	if err != nil || ck.merges.absorbed[asked.Right.ID] == nil || !d.Span.Contains(asked.Right.Span.Start) {
+		ck.Fail("merge %v was acknowledged with %+v, and no shard has absorbed shard %d: %v", asked.ID, d, asked.Right.ID, err)
+	}
+}
+
+// moveTogether starts to move one of right's replicas to a node of left. It reports whether there was such a move to make.
+func (n *Nemesis) moveTogether(left, right *shard.Descriptor, done func()) bool {
+	c := n.cluster
+	onlyIn := func(a, b *shard.Descriptor) *Node {
+		for _, r := range a.Replicas {
+			if _, shared := b.ReplicaOn(r.Node); !shared && r.Role == shard.Voter && c.nodeName(r.Node) != "" {
+				return c.nodeNamed(c.nodeName(r.Node))
+			}
+		}
+		return nil
+	}
+	source, target := onlyIn(right, left), onlyIn(left, right)
+	if source == nil || target == nil {
+		return false
+	}
+	n.event("move shard %d from %s to %s", right.ID, source.Name, target.Name)
+	(&mover{nemesis: n, shard: right.ID, source: source, target: target, done: done}).schedule()
+	return true
+}
