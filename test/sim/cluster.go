@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -30,6 +31,7 @@ type Cluster struct {
 	syncsEarlyPerMille int    // see storage.Config
 	feedBytes          int    // see node.Config
 	gc                 GCConfig
+	sweeps             replica.SweepConfig
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
 	hasPolicy          bool                   // see Config.Policy
@@ -76,7 +78,7 @@ const exactClockRate = 1_000_000
 // NewCluster creates nodes with empty disks. Start starts them.
 func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (*Cluster, error) {
 	c := &Cluster{loop: loop, trace: trace, checker: checker, raft: cfg.Raft, bootstrap: cfg.Bootstrap, initialShards: cfg.InitialShards, foundedByList: cfg.FoundedByList, drainRequested: make(map[shard.NodeID]bool),
-		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille}
+		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille, sweeps: replica.SweepConfig{StepKeys: sweepKeysMax}}
 	checker.cluster = c
 	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts)}
 	c.peers = transporttest.NewNetwork(loop.NewEnv("peers", exactClockRate), transporttest.NetworkConfig{Hook: c.net.fate})
