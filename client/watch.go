@@ -28,7 +28,7 @@ type WatchOptions struct {
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Later ones wait on the nodes' disks. Without Fragments
 	// a revision is held whole, and that of a large delete takes about 300 bytes for each key.
 	BufferBytes int
-	// Fragments lets a revision that exceeds BufferBytes arrive in several responses. The watch then holds about twice BufferBytes
+	// Fragments lets a revision that does not fit into the buffer arrive in several responses. The watch then holds about twice BufferBytes
 	// at most, whatever is deleted. See WatchResponse.Fragment.
 	Fragments bool
 	// Meter, if not nil, lets many watches share a bound. It is told by how many bytes the memory of the watch has grown or

@@ -55,7 +55,7 @@ func (w *Watch) subscribe(span shard.Span, closed shard.Revision) *subscription 
 	*q = Request{router: w.router, kind: shard.KindWatch, key: span.Start, subscription: s, internal: func(_ shard.Result, err error) { w.fail(err) }}
 	q.backoff.owner, q.startRevision = q, shard.MaxRevision
 	w.subscriptions, w.loose = append(w.subscriptions, s), append(w.loose, s)
-	w.bytes += s.idleBytes()
+	w.idleBytes += s.idleBytes()
 	return s
 }
 
@@ -73,7 +73,7 @@ func (s *subscription) resume(end []byte) {
 	s.leave()
 	s.closed = max(s.closed, w.frontier)
 	if !planted.On(planted.UnclosedEventsKept) {
-		w.bytes -= s.openSize
+		w.eventBytes -= s.openSize
 		w.openBytes -= s.openSize
 		clear(s.events[s.complete:])
 		s.events, s.openSize = s.events[:s.complete], 0
@@ -81,9 +81,9 @@ func (s *subscription) resume(end []byte) {
 	if bytes.Compare(end, s.span.End) < 0 {
 		w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed).link(s, s.after)
 		w.serveLater()
-		w.bytes -= s.idleBytes()
+		w.idleBytes -= s.idleBytes()
 		s.span.End = end
-		w.bytes += s.idleBytes()
+		w.idleBytes += s.idleBytes()
 	}
 	s.answered, s.asked, s.credit = false, 0, min(max(s.share()-s.closedSize, 0), firstCreditMax)
 	s.request.command = shard.AppendCommand(s.request.command[:0], new(s.command()))
@@ -117,7 +117,7 @@ func (s *subscription) received(conn *connection, res *shard.Result) {
 		s.credit -= size
 		s.openSize += size
 		w.openBytes += size
-		w.bytes += size
+		w.eventBytes += size
 		w.wanted = max(w.wanted, s.events[i].Revision)
 	}
 	if res.Revision > s.closed { // the attempt works, so the next failure is the first one

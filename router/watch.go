@@ -17,7 +17,7 @@ type WatchOptions struct {
 	Flags shard.WatchFlags
 	// BufferBytes bounds the events that wait for Next; 0: 8 MiB. Each shard may exceed its share by one revision.
 	BufferBytes int
-	// Fragments lets Next divide a revision that exceeds BufferBytes. The watch then holds about twice as much at most, or 16 KiB
+	// Fragments lets Next divide a revision that does not fit into the buffer. The watch then holds about twice as much at most, or 16 KiB
 	// and one event for each shard if that is more.
 	Fragments bool
 	// AskInterval is the least time between two rounds of questions to the nodes. Events wait for that much longer, and the nodes
@@ -67,9 +67,11 @@ type Watch struct {
 	progress []shard.Revision // requests without an answer: the oldest and the newest
 	next     nextFunc
 	err      error
-	bytes    int  // estimates the memory of all subscriptions
-	metered  int  // the sum of what Meter was told
 	due      bool // in Router.watchesDue
+
+	idleBytes  int // estimates the memory of all subscriptions without events
+	eventBytes int // of their events that were not delivered
+	metered    int // the sum of what Meter was told
 }
 
 type nextFunc = func(events []shard.Event, closed shard.Revision, err error)
@@ -181,7 +183,8 @@ func (w *Watch) serve() {
 			s.cancel()
 		}
 		w.router.timers.clear(&w.askTimer)
-		w.subscriptions, w.loose, w.renewals, w.bytes = nil, nil, nil, 0
+		w.subscriptions, w.loose, w.renewals = nil, nil, nil
+		w.idleBytes, w.eventBytes = 0, 0
 		w.merger, w.divider = merger{}, divider{}
 		w.meter()
 		w.answer(nil, 0)
@@ -284,9 +287,9 @@ func (w *Watch) deliver() {
 }
 
 func (w *Watch) meter() {
-	if before := w.metered; w.options.Meter != nil && w.bytes != before {
-		w.metered = w.bytes
-		w.err = cmp.Or(w.err, w.options.Meter(w.bytes-before))
+	if growth := w.idleBytes + w.eventBytes - w.metered; w.options.Meter != nil && growth != 0 {
+		w.metered += growth
+		w.err = cmp.Or(w.err, w.options.Meter(growth))
 	}
 }
 

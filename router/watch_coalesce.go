@@ -35,7 +35,7 @@ func (w *Watch) coalesce(s *subscription) {
 		old.cancel()
 		old.leaveLoose()
 		closed = min(closed, old.closed)
-		w.bytes -= old.idleBytes()
+		w.idleBytes -= old.idleBytes()
 		w.started--
 	}
 	w.subscriptions = slices.DeleteFunc(w.subscriptions, func(old *subscription) bool { return span.Contains(old.span.Start) })

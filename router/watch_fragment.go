@@ -11,7 +11,8 @@ import (
 // A revision is normally delivered when all subscriptions have closed it, so the watch holds it whole. That of a large delete may have
 // millions of events. With WatchOptions.Fragments it is delivered while it arrives:
 //
-//	1  The events that are not closed exceed the buffer. From then on they count against their subscriptions' shares, and the nodes stop.
+//	1  The events exceed the buffer. From then on those that are not closed count against their subscriptions' shares, too, and the
+//	   nodes stop.
 //	2  Each subscription has closed the revision after the frontier, or has some of its events. So no shard has a sweep left, and
 //	   the reader will not wait for one between two fragments.
 //	3  Its events are delivered in order of key: those of one subscription until that has closed the revision, then those of the next.
@@ -21,7 +22,7 @@ import (
 // The last event that has arrived is always kept back. So the answer that closes the revision has at least one of its events.
 type divider struct {
 	openBytes int  // of all events that are not closed
-	crowded   bool // step 1 has happened; it lasts until no such event is left and no revision is divided
+	crowded   bool // step 1 has happened; it lasts until they fit again, none is open, and no revision is divided
 
 	divided shard.EventPosition // of the last event that step 3 has made ready
 	current *subscription       // of step 3
@@ -36,7 +37,7 @@ func (w *Watch) isRepeated(e shard.Event) bool {
 }
 
 func (w *Watch) updateCrowded() {
-	if w.options.Fragments && w.openBytes > w.options.BufferBytes {
+	if w.options.Fragments && w.eventBytes > w.options.BufferBytes {
 		w.crowded = true
 	} else if w.openBytes == 0 && !w.isDividing() {
 		w.crowded, w.current = false, nil

@@ -42,6 +42,16 @@ func TestRevisionWithinTheBufferIsNotDivided(t *testing.T) {
 	w.expect("a@5 b@5 c@5 d@5 closed 5")
 }
 
+// Shards end their sweeps one after the other. Each one's events would fit into the buffer.
+func TestShardsThatCloseEarlyFillTheBuffer(t *testing.T) {
+	w := newWatchHarnessWith(t, 3, router.WatchOptions{After: 1, BufferBytes: 350, Fragments: true})
+	first, second := w.attempts[0], w.attempts[1]
+	first.send(5, 5, "1", "2", "3")
+	if second.send(4, 5, second.key()+"1", second.key()+"2"); second.credit > 0 {
+		t.Error("credit for a full buffer")
+	}
+}
+
 func TestResumeWithinRevision(t *testing.T) {
 	w := newWatchHarnessWith(t, 1, router.WatchOptions{After: 1, BufferBytes: 1, Fragments: true})
 	w.attemptFor("a").send(4, 5, "a", "b", "c")

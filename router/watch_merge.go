@@ -99,7 +99,7 @@ func (m *merger) take(s *subscription, upTo shard.Revision) {
 func (m *merger) takeReady() []shard.Event {
 	for _, s := range m.owners {
 		s.closedSize -= s.readySize
-		s.watch.bytes -= s.readySize
+		s.watch.eventBytes -= s.readySize
 		s.readySize = 0
 		s.renewLater()
 	}
