@@ -74,8 +74,8 @@ func (h *Host) eraseAbsorbed(id shard.ID) error {
 	return h.engine.Commit(b)
 }
 
-// refuseIfAbsorbed refuses a snapshot whose span was reserved between the end of the replica's pin and releaseAbsorbed. Nothing would
-// delete the snapshot's data.
+// refuseIfAbsorbed returns an error if the replica's data is another shard's. Such a replica neither sends nor receives a snapshot.
+// It reads the store, and is safe for concurrent use.
 func (g *Group) refuseIfAbsorbed() error {
 	absorbed, err := g.host.hasTombstone(g.shard, g.replica)
 	if absorbed {

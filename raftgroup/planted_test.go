@@ -16,6 +16,8 @@ func TestPlantedBugs(t *testing.T) {
 	for _, s := range append(leaseScenarios, []plantedScenario{
 		{zombieReplicaVotes, []planted.Bug{planted.TombstoneNotWritten}},
 		{func(t testing.TB) error { return absentReplicaLearnsOfRemoval(t, false) }, []planted.Bug{planted.RemovalNotAnnounced}},
+		{noticeReachesPinnedReplica, []planted.Bug{planted.PinnedErased}},
+		{crashBeforeRightIsErased, []planted.Bug{planted.AbsorbedDeletesData}},
 		{lostCommitAfterRemoval, []planted.Bug{planted.VoterRemovedAtOnce}},
 		{leaderDiesAfterLeave, []planted.Bug{planted.CommitNotTold}},
 		{learnerBlocksElection, []planted.Bug{planted.CommitNotTold}},

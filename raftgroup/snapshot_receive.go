@@ -174,6 +174,7 @@ func (k *snapshotSink) passToGroup() error {
 		return err
 	}
 	k.snapshot.releaseSpan = release
+	// The span is free between the end of the replica's pin and releaseAbsorbed, and nothing would delete the snapshot's data.
 	if err = k.g.refuseIfAbsorbed(); err == nil {
 		err = k.g.push(func(m *mail) { m.snapshot = k.snapshot })
 	}

@@ -147,6 +147,9 @@ func (d *snapshotDelivery) read(view *storage.Snapshot) (OutgoingSnapshot, error
 	if m, listed := state.Descriptor.Replica(d.replica); !listed || m.Node != d.node {
 		return OutgoingSnapshot{}, fmt.Errorf("the snapshot's configuration does not list replica %d: %w", d.replica, shard.ErrDropped)
 	}
+	if err := g.refuseIfAbsorbed(); err != nil { // the view may have what the left shard has written since
+		return OutgoingSnapshot{}, err
+	}
 	small, err := view.Small(g.shard)
 	if err != nil {
 		return OutgoingSnapshot{}, err
