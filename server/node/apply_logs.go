@@ -1,7 +1,10 @@
 package node
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,7 +18,7 @@ import (
 // children of splits get no records.
 //
 // Values of a transaction that was acknowledged may still be in parts. They are written if the store has the
-// decision.
+// decision. Likewise the keys of a large delete may still have their values. They are deleted.
 func ApplyLogs(e *storage.Engine) error {
 	replicas, err := e.Replicas()
 	if err != nil {
@@ -49,27 +52,59 @@ func ApplyLogs(e *storage.Engine) error {
 	return nil
 }
 
-// endParts ends the parts whose decision is known, as if the last entry of the log did that: the applied index
-// must not pass the log.
+// endParts ends the parts whose decision is known.
 func endParts(e *storage.Engine, s *storage.ReplicaState, decisions map[shard.AttemptID]*shard.Decision) error {
-	last := raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}
-	s.Applied--
-	a := logApplier{engine: e, machine: machine.New(s, func() machine.Reader { return e.NewView() })}
 	for _, p := range s.Parts {
-		d := decisions[p.Attempt()]
-		if d == nil {
-			continue
+		if d := decisions[p.Attempt()]; d != nil && !p.IsSweep() {
+			c := shard.Command{Kind: shard.KindResolve, Key: p.Prepare.RoutingKey(), Revision: d.Revision, Transaction: &shard.Transaction{Attempt: d.Attempt, Held: d.Held}}
+			if err := applyAfterLog(e, s, &c); err != nil {
+				return err
+			}
 		}
-		if a.batch == nil {
-			a.position, a.batch = last, e.NewBatch()
+	}
+	return finishSweeps(e, s)
+}
+
+// offlineStepKeys is the number of keys in one step of finishSweeps.
+const offlineStepKeys = 10_000
+
+// finishSweeps deletes the keys that the large deletes of a shard have not reached. They would look newer than the cluster's
+// absent keys.
+func finishSweeps(e *storage.Engine, s *storage.ReplicaState) error {
+	for {
+		i := slices.IndexFunc(s.Parts, (*shard.Part).IsSweep)
+		if i < 0 {
+			return nil
 		}
-		op := shard.AppendCommand(machine.AppendHeader(nil, machine.Header{EpochVersion: s.Descriptor.Epoch.Version}),
-			&shard.Command{Kind: shard.KindResolve, Key: p.Prepare.RoutingKey(), Revision: d.Revision, Transaction: &shard.Transaction{Attempt: d.Attempt, Held: d.Held}})
-		if _, err := a.machine.Apply(a.batch, a.position, op); err != nil {
+		v := e.NewView()
+		step, err := v.NextSweepStep(s.Parts[i], offlineStepKeys)
+		if err := errors.Join(err, v.Close()); err != nil {
+			return err
+		}
+		if err := applyAfterLog(e, s, &step); err != nil {
 			return err
 		}
 	}
-	return a.endEntry()
+}
+
+// applyAfterLog applies a command as if the last entry of the log had it: the applied index must not pass the log. It updates s.
+// A refusal is an error.
+func applyAfterLog(e *storage.Engine, s *storage.ReplicaState, c *shard.Command) error {
+	before := *s
+	before.Applied--
+	a := logApplier{engine: e, machine: machine.New(&before, func() machine.Reader { return e.NewView() }),
+		position: raftgroup.Position{Index: s.Applied, Term: s.AppliedTerm}, batch: e.NewBatch()}
+	defer a.batch.Close()
+	op := shard.AppendCommand(machine.AppendHeader(nil, machine.Header{EpochVersion: s.Descriptor.Epoch.Version}), c)
+	res, err := a.machine.Apply(a.batch, a.position, op)
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(a.endEntry(), res.Err); err != nil {
+		return err
+	}
+	*s = *a.machine.State()
+	return nil
 }
 
 func applyLog(e *storage.Engine, r storage.ReplicaRecord) error {
