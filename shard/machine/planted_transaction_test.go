@@ -26,5 +26,8 @@ func TestPlantedBugsOfTransactions(t *testing.T) {
 		{Bug: planted.SplitWithParts, Test: TestSplitWaitsForParts},
 		{Bug: planted.SplitWithDecisions, Test: TestSplitWaitsForParts},
 		{Bug: planted.GCThresholdPassesParts, Test: TestGCThresholdWaitsForParts},
+		{Bug: planted.CursorIgnored, Test: TestRepeatedStep},
+		{Bug: planted.SweepAborted, Test: TestSweepOutlivesLateCommands},
+		{Bug: planted.LeasedKeyFree, Test: TestPartOfALeaseBlocksItsKeys},
 	})
 }

@@ -97,6 +97,11 @@ func TestPlantedBugsFailTheirTests(t *testing.T) {
 		{Bug: planted.NobodyGivesWay, Test: TestTransactionsInACircle},
 		{Bug: planted.StaleScan, Test: TestSearchAnswersForClosedShardsOnly},
 
+		{Bug: planted.SweepAborted, Test: TestLateNeverMeetsSweep},
+		{Bug: planted.FreedBeforeStep, Test: TestOldReadDuringSweep},
+		{Bug: planted.WaitRestarted, Test: TestWaitersTimeOutWhileOtherPartsComeAndGo},
+		{Bug: planted.LeasedKeyFree, Test: TestNeighbourOfLeasedKey},
+
 		{Bug: planted.ClosedDuringAllocation, Test: TestCloseWaitsForOwnWrites},
 		{Bug: planted.LeaseAtStart, Test: TestLeaseEndsDuringTheAllocation},
 		{Bug: planted.BlindDelete, Test: TestDeleteLeased},

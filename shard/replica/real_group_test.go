@@ -54,7 +54,7 @@ func (noTransport) SendSnapshot(_ shard.NodeID, _ func() (raftgroup.OutgoingSnap
 
 // node is one node with real groups, over a disk in memory.
 type node struct {
-	t      *testing.T
+	t      testing.TB
 	fs     vfs.FS
 	env    *prod.Env
 	engine *storage.Engine
@@ -96,7 +96,7 @@ func (n *node) start() {
 			n.t.Fatal(err)
 		}
 	}
-	n.store = NewStore(Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, DiskPool: n.env.NewPool("reads", 2), Retention: n.retention, GCRate: 1 << 30,
+	n.store = NewStore(Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{}, DiskPool: n.env.NewPool("reads", 2), Retention: n.retention, GCRate: 1 << 30,
 		DescriptorChanged: func(d shard.Descriptor, leading bool, _ uint64) {
 			if leading {
 				n.leads <- d.ID
