@@ -53,9 +53,9 @@ func Unchanged(start, end []byte, since Revision) Compare {
 	return Compare{Key: start, end: end, isRange: true, If: Condition{kind: shard.CompareUnchanged, revision: since}}
 }
 
-// BatchOp is one operation of a batch. PutOp, DeleteOp, GetOp, ScanOp and DeleteRangeOp return one.
+// BatchOp is one operation of a batch. PutOp, DeleteOp, GetOp, ScanOp, DeleteRangeOp and DeleteAllOp return one.
 type BatchOp struct {
-	Kind  shard.Kind // KindPut, KindDelete, KindGet, KindScan or KindDeleteRange
+	Kind  shard.Kind // KindPut, KindDelete, KindGet, KindScan, KindDeleteRange or KindDeleteAll
 	Key   []byte     // of a range its start
 	End   []byte     // of a range; empty bounds: unbounded
 	Value []byte     // of a put
@@ -79,10 +79,20 @@ func GetOp(key []byte) BatchOp { return BatchOp{Kind: shard.KindGet, Key: key} }
 // ScanOp reads the keys of [start, end). Its Limit, Reverse and KeysOnly may be set.
 func ScanOp(start, end []byte) BatchOp { return BatchOp{Kind: shard.KindScan, Key: start, End: end} }
 
-// DeleteRangeOp removes all keys of [start, end) that have a value. All such operations of a batch
-// remove at most shard.DeleteRangeMax keys.
+// DeleteRangeOp removes all keys of [start, end) that have a value, however many they are. If such operations of a batch remove more
+// than shard.DeleteRangeMax keys, or reach more than shard.TransactionShardsMax shards, the batch is sent again as if they were
+// DeleteAllOp. It is refused instead with WithOperation, and before cluster version 6.
 func DeleteRangeOp(start, end []byte) BatchOp {
 	return BatchOp{Kind: shard.KindDeleteRange, Key: start, End: end}
+}
+
+// DeleteAllOp is DeleteRangeOp for a range that is expected to be large, or for a batch with WithOperation. It needs cluster version
+// 6, and a user needs the permission to read and to write the range.
+//
+// The keys are gone when the call returns. The shards write their tombstones afterwards, and other reads and writes of the range wait
+// until these have passed. The results of the batch are read after its commit. If that fails the error is ErrUndetermined.
+func DeleteAllOp(start, end []byte) BatchOp {
+	return BatchOp{Kind: shard.KindDeleteAll, Key: start, End: end}
 }
 
 // BatchRequest is an atomic batch: if all Compares hold, Then is carried out, otherwise Else.
@@ -91,13 +101,14 @@ func DeleteRangeOp(start, end []byte) BatchOp {
 //
 // There are at most shard.BatchOpsMax compares and operations. No list writes a key twice. A batch reads
 // at most shard.PageRowsMax rows of ranges and shard.PageBytesMax bytes; over several shards both lists count. Its
-// keys may lie in up to shard.TransactionShardsMax shards.
+// keys may lie in up to shard.TransactionShardsMax shards, or in any number if it deletes a range.
 type BatchRequest struct {
 	Compares   []Compare
 	Then, Else []BatchOp
 
-	noWait bool // like age, see shard.Command
-	age    Revision
+	noWait    bool // like age, see shard.Command
+	age       Revision
+	noResults bool // the caller ignores BatchResult.Results
 }
 
 // BatchResult is the result of a batch.
@@ -166,7 +177,20 @@ func (c *Client) CompareAndSwap(ctx context.Context, key []byte, condition Condi
 	return s, nil
 }
 
+// batch chooses the form of a batch (batch_large.go).
 func (c *Client) batch(ctx context.Context, b *BatchRequest, opts []CallOption) (BatchResult, error) {
+	if b.has(shard.KindDeleteAll) {
+		return c.largeBatch(ctx, b, opts)
+	}
+	res, err := c.smallBatch(ctx, b, opts)
+	if err != nil && shard.RefusedInput(err) == shard.InputBatch {
+		return c.enlarge(ctx, b, opts, err)
+	}
+	return res, err
+}
+
+// smallBatch sends a batch as it is.
+func (c *Client) smallBatch(ctx context.Context, b *BatchRequest, opts []CallOption) (BatchResult, error) {
 	cmd, err := b.command()
 	if err != nil {
 		return BatchResult{}, err
@@ -222,7 +246,7 @@ func (b *BatchRequest) command() (*shard.Command, error) {
 		for i := range ops {
 			o := &ops[i]
 			op := shard.BatchOp{Kind: o.Kind, Value: o.Value, Lease: o.Lease, Reverse: o.Reverse, KeysOnly: o.KeysOnly}
-			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange {
+			if o.Kind == shard.KindScan || o.Kind == shard.KindDeleteRange || o.Kind == shard.KindDeleteAll {
 				if o.Limit < 0 {
 					return nil, &shard.InvalidError{Field: "limit", Reason: "of a scan in a batch is negative"}
 				}

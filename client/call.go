@@ -64,7 +64,7 @@ func (x *call) free() {
 
 // write carries out a write that takes WithRetries, WithOperation and WithLease, and frees x.
 func (c *Client) write(ctx context.Context, x *call, cmd *shard.Command, opts []CallOption) (shard.Result, error) {
-	o, err := collectOptions(takesRetries|takesOperation|takesLease, opts)
+	o, err := collectOptions(takesWrite, opts)
 	if err != nil {
 		x.free()
 		return shard.Result{}, err

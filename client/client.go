@@ -19,8 +19,8 @@ type Options struct {
 	CacheShards int           // bound of the route cache; 0: 65,536
 
 	// Timeout is how long the cluster may take for one request; 0: until the context of the call
-	// ends. A scan makes a request for each page, and a delete-range for each piece. Either may
-	// take hours while the cluster answers, and the caller may pause between the rows of a scan.
+	// ends. A scan makes a request for each page. It may take hours while the cluster answers,
+	// and the caller may pause between its rows.
 	Timeout time.Duration
 
 	// CertsDir is a folder of certificates as `kiloraft cert` makes it: ca.crt and those of

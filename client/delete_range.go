@@ -10,18 +10,22 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// DeleteRangeResult says how far a DeleteRange has got.
+// DeleteRangeResult says what a DeleteRange has done. Before cluster version 6 it says how far the pieces have got.
 type DeleteRangeResult struct {
-	Deleted  uint64   // keys; without those of a last piece whose outcome is undetermined
-	Revision Revision // of the last piece that removed something; 0: nothing was removed
+	Deleted  uint64   // keys; without those whose outcome is undetermined
+	Revision Revision // of the delete, or of the last piece that removed something; 0: nothing was removed
 	Next     []byte   // the first user key that was not looked at; nil: the range is done
 }
 
-// DeleteRange removes all keys of [start, end) that have a value; empty bounds: unbounded. Up to
-// shard.DeleteRangeMax keys are removed atomically, at one revision. More keys are removed from start to end
-// in pieces of that size. Each piece is atomic, takes effect once, and has a revision of its own. A key that is
-// written meanwhile may be removed or not. After an error the result says how far it got; repeating the call
-// is harmless. A user needs the permission to read and to write the range.
+// DeleteRange removes all keys of [start, end) that have a value; empty bounds: unbounded. It removes all of them at one revision,
+// or none, however many they are. A user needs the permission to read and to write the range. After more than
+// shard.DeleteRangeMax keys other reads and writes of the range wait for a while: see DeleteAllOp.
+//
+// If the keys are removed but could not be counted, the error is ErrUndetermined and the result has the revision.
+//
+// Before cluster version 6 more than shard.DeleteRangeMax keys are removed from start to end in pieces of that size. Each piece is
+// atomic, takes effect once, and has a revision of its own. A key that is written meanwhile may be removed or not. After an error
+// the result says how far it got; repeating the call is harmless.
 func (c *Client) DeleteRange(ctx context.Context, start, end []byte, opts ...CallOption) (DeleteRangeResult, error) {
 	res, err := c.deleteRange(ctx, start, end, opts)
 	if err != nil {
@@ -36,13 +40,34 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	if err != nil {
 		return done, err
 	}
-	rest, err := userSpan(start, end)
+	span, err := userSpan(start, end)
 	if err != nil {
 		return done, err
 	}
-	if atomic, err := c.deleteAtOnce(ctx, start, end, opts, &done); atomic || err != nil {
+	var retries []CallOption
+	if o.retries != nil {
+		retries = append(retries, WithRetries(*o.retries))
+	}
+	if small, err := c.deleteSmallRange(ctx, start, end, retries, &done); small || err != nil {
 		return done, err
 	}
+	res, err := c.largeBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteAllOp(start, end)}}, retries)
+	switch {
+	case shard.RefusedAsTooNew(err):
+		return c.deleteInPieces(ctx, span, &o, done)
+	case err != nil:
+		done.Revision = res.Revision
+		return done, err
+	}
+	done = DeleteRangeResult{Deleted: uint64(res.Results[0].Deleted), Revision: res.Revision}
+	if o.progress != nil {
+		o.progress(done)
+	}
+	return done, nil
+}
+
+// deleteInPieces is for a cluster before version 6. It adds to done what it removes.
+func (c *Client) deleteInPieces(ctx context.Context, rest shard.Span, o *callOptions, done DeleteRangeResult) (DeleteRangeResult, error) {
 	routing := o.routerOptions()
 	for more := bytes.Compare(rest.Start, rest.End) < 0; more; {
 		// A scan fixes the bounds of the piece. So every attempt is about the same few keys of
@@ -82,14 +107,14 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	return done, nil
 }
 
-// deleteAtOnce removes all keys of a range in one batch, unless there are too many of them.
-func (c *Client) deleteAtOnce(ctx context.Context, start, end []byte, opts []CallOption, done *DeleteRangeResult) (atomic bool, err error) {
+// deleteSmallRange removes all keys of a range by a small batch, unless there are too many of them.
+func (c *Client) deleteSmallRange(ctx context.Context, start, end []byte, opts []CallOption, done *DeleteRangeResult) (small bool, err error) {
 	rows, resume, err := c.ScanPage(ctx, ScanOptions{Start: start, End: end, KeysOnly: true, PageRows: shard.DeleteRangeMax})
 	if err != nil || resume != nil {
 		return false, err
 	}
 	if len(rows) > 0 {
-		res, err := c.batch(ctx, &BatchRequest{Then: []BatchOp{DeleteRangeOp(start, end)}}, opts)
+		res, err := c.smallBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteRangeOp(start, end)}}, opts)
 		var invalid *shard.InvalidError
 		switch {
 		case errors.Is(err, shard.ErrUndetermined):

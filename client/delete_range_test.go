@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -22,9 +23,10 @@ func putKeys(t *testing.T, c *client.Client, n int, key func(i int) string) {
 	}
 }
 
-// A delete-range that fails returns how far it got, and can be repeated.
+// Before cluster version 6 a delete-range that fails returns how far it got, and can be repeated.
 func TestADeleteRangeThatIsInterrupted(t *testing.T) {
 	cluster, c := openCluster(t, 4)
+	cluster.Change(func() { cluster.Version = clusterversion.V5 })
 	ctx := context.Background()
 	putKeys(t, c, 4000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/1000*64), i) })
 	for _, test := range []struct {
@@ -54,6 +56,7 @@ func TestADeleteRangeThatIsInterrupted(t *testing.T) {
 // unless an earlier attempt may have taken effect.
 func TestADeleteRangeThatHasBecomeTooWide(t *testing.T) {
 	cluster, c := openCluster(t, 1)
+	cluster.Change(func() { cluster.Version = clusterversion.V5 })
 	ctx := context.Background()
 	putKeys(t, c, 2500, func(i int) string { return fmt.Sprintf("%05d", i) })
 	answers := []error{nil, shard.ErrRangeTooWide, shard.ErrRangeTooWide}
@@ -97,6 +100,7 @@ func TestASmallDeleteRangeIsAtomic(t *testing.T) {
 // A piece whose answer is lost is sent again with the same bounds.
 func TestADeleteRangeWhoseAnswersAreLost(t *testing.T) {
 	cluster, c := openCluster(t, 4)
+	cluster.Change(func() { cluster.Version = clusterversion.V5 })
 	ctx := context.Background()
 	putKeys(t, c, 3000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/1000*64), i) })
 	// The first attempt of each piece is executed, and its answer is lost.
@@ -114,5 +118,58 @@ func TestADeleteRangeWhoseAnswersAreLost(t *testing.T) {
 	res, err := c.DeleteRange(ctx, nil, nil)
 	if err != nil || res.Deleted != 3000 || n != 3 {
 		t.Errorf("%+v after %d lost answers, %v", res, n, err)
+	}
+}
+
+// The answer to a large delete is lost, and keys are put before it is sent again.
+func TestRetryCountsTheSame(t *testing.T) {
+	cluster, c := openCluster(t, 4)
+	putKeys(t, c, 3000, func(i int) string { return fmt.Sprintf("%c%05d", byte(i/1000*64), i) })
+	cluster.Change(func() {
+		cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+			if !cmd.DeletesAll() || cmd.Retry {
+				return shard.Response{}, false
+			}
+			cluster.Apply(cmd)
+			cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey([]byte("later"))})
+			return shard.Response{Err: shard.ErrUndetermined}, true
+		}
+	})
+	if res, err := c.DeleteRange(t.Context(), nil, nil); err != nil || res.Deleted != 3000 || res.Next != nil {
+		t.Errorf("%+v, %v", res, err)
+	}
+	if _, err := c.Get(t.Context(), []byte("later")); err != nil {
+		t.Error(err)
+	}
+}
+
+// A range that cannot be counted is not deleted. If only the count after the delete fails, the error is no refusal.
+func TestALargeDeleteWhoseCountFails(t *testing.T) {
+	const keys = shard.DeleteRangeMax + 1
+	cluster, c := openCluster(t, 1)
+	putKeys(t, c, keys, func(i int) string { return fmt.Sprintf("%05d", i) })
+	for _, afterDelete := range []bool{false, true} {
+		deleted := false
+		cluster.Change(func() {
+			cluster.Answer = func(_ shard.NodeID, _ *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+				deleted = deleted || cmd.DeletesAll()
+				return shard.Response{Err: &shard.DeniedError{Reason: "test"}}, cmd.CountOnly && deleted == afterDelete
+			}
+		})
+		res, err := c.DeleteRange(t.Context(), nil, nil)
+		cluster.Change(func() { cluster.Answer = nil })
+		left, _ := c.Count(t.Context(), nil, nil, 0)
+		if err == nil || errors.Is(err, client.ErrUndetermined) != afterDelete || (res.Revision != 0) != afterDelete || (left == 0) != afterDelete {
+			t.Errorf("after the delete: %v: %+v, %v, %d keys are left", afterDelete, res, err, left)
+		}
+	}
+}
+
+func TestALargeBatchIsRefusedBeforeVersion6(t *testing.T) {
+	cluster, c := openCluster(t, 1)
+	cluster.Change(func() { cluster.Version = clusterversion.V5 })
+	putKeys(t, c, shard.DeleteRangeMax+1, func(i int) string { return fmt.Sprintf("%05d", i) })
+	if _, err := c.Batch(t.Context(), client.BatchRequest{Then: []client.BatchOp{client.DeleteRangeOp(nil, nil)}}); shard.RefusedInput(err) != shard.InputBatch {
+		t.Error(err)
 	}
 }

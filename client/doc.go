@@ -24,8 +24,8 @@
 // If an answer is lost and no later attempt can find out more, the call ends with
 // ErrUndetermined.
 //
-// Put, Delete, CompareAndSwap, Batch and Transact are atomic, in whichever shards their keys are. DeleteRange is
-// atomic up to shard.DeleteRangeMax keys. MultiPut is not atomic.
+// Put, Delete, CompareAndSwap, DeleteRange, Batch and Transact are atomic, in whichever shards their keys are. A deleted
+// range may have any size. MultiPut is not atomic.
 //
 // Transact runs a function that reads and writes keys one after the other, and commits all of it at once, or
 // calls the function again if other writes came between. It makes a Batch of what the function did:
@@ -70,8 +70,8 @@
 // name. It logs in when it needs to, and again when its token has ended. While authentication is off, the user is ignored.
 //
 // A call without the permission fails at once with ErrDenied, and a wrong password with ErrLoginFailed. A revocation holds for
-// open watches, too. A range is checked shard by shard. So a Scan or a large DeleteRange that reaches beyond the user's
-// permissions may do the part within them before it fails.
+// open watches, too. A range is checked shard by shard. So a Scan that reaches beyond the user's permissions may return
+// the rows within them before it fails. A DeleteRange then removes nothing.
 //
 // # Load balancers
 //

@@ -72,8 +72,8 @@ func AnyReplica() CallOption {
 	return func(o *callOptions) { o.anyReplica = true }
 }
 
-// WithProgress makes DeleteRange call f after each piece with what it has done so far, on the
-// goroutine that called DeleteRange.
+// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange: once after a
+// delete of more than shard.DeleteRangeMax keys, or before cluster version 6 after each piece of it.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
 	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
 }
@@ -97,6 +97,8 @@ const (
 	takesAnyReplica
 	takesProgress
 	takesLease
+
+	takesWrite = takesRetries | takesOperation | takesLease
 )
 
 // collectOptions applies the options of a call, and checks that it takes them.

@@ -29,8 +29,8 @@ import (
 // exception is ErrUndetermined from the commit itself: it may have taken effect, and f is not called again.
 //
 // What f has read and written becomes one Batch, whose limits apply: at most shard.BatchOpsMax keys and
-// scanned ranges together, and about 50,000 keys in these ranges. A transaction that only reads has no
-// such limits.
+// scanned ranges together, and about 50,000 keys in these ranges. Tx.DeleteRange removes any number of keys.
+// A transaction that only reads has no such limits.
 func (c *Client) Transact(ctx context.Context, f func(tx *Tx) error) (Revision, error) {
 	var turn chan struct{}
 	priority := false
@@ -154,6 +154,9 @@ type Tx struct {
 
 	writes     map[string]BatchOp // puts and deletes by their keys
 	valueBytes int                // of writes
+
+	deleted     []shard.Span // that are deleted whole, in order and without overlaps; writes within them came later
+	deletedKeys int          // in those of them that count as read
 }
 
 // Attempt returns how often the function was called for this transaction; 1 in the first call.
@@ -165,7 +168,7 @@ func (tx *Tx) ReadOnly() {
 	if tx.check("read only", nil) != nil {
 		return
 	}
-	if tx.readOnly = true; len(tx.writes) > 0 {
+	if tx.readOnly = true; len(tx.writes)+len(tx.deleted) > 0 {
 		_ = tx.fail(&OpError{Op: "transact", Err: errReadOnly})
 	}
 }
@@ -199,28 +202,13 @@ func (tx *Tx) Put(key, value []byte, opts ...CallOption) error {
 // slice.
 func (tx *Tx) Delete(key []byte) error { return tx.write("delete", DeleteOp(key)) }
 
-// DeleteRange removes the keys of [start, end) that have a value, and returns their number. Empty bounds
-// are unbounded. The range counts as read, and each key as a write.
-func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
-	for kv, err := range tx.Scan(ScanOptions{Start: start, End: end, KeysOnly: true}) {
-		if err == nil {
-			err = tx.Delete(kv.Key)
-		}
-		if err != nil {
-			return 0, err
-		}
-		deleted++
-	}
-	return deleted, nil
-}
-
 // run calls the function and commits.
 func (tx *Tx) run(f func(*Tx) error) (Revision, error) {
 	err := tx.call(f)
 	if err == nil {
 		err = tx.err
 	}
-	if err != nil || len(tx.writes) == 0 {
+	if err != nil || len(tx.writes)+len(tx.deleted) == 0 {
 		return 0, err
 	}
 	return tx.commit()
@@ -232,7 +220,7 @@ func (tx *Tx) call(f func(*Tx) error) error {
 }
 
 func (tx *Tx) commit() (Revision, error) {
-	b := BatchRequest{Compares: tx.compares(), Then: tx.writesIn(nil, nil), noWait: true, age: tx.age}
+	b := BatchRequest{Compares: tx.compares(), Then: tx.withDeletedSpans(tx.writesIn(nil, nil)), noWait: true, age: tx.age, noResults: true}
 	res, err := tx.c.batch(tx.ctx, &b, nil)
 	switch {
 	case err == nil && !res.Held:
@@ -354,8 +342,8 @@ func (tx *Tx) get(key []byte, conflicts bool) (KeyValue, error) {
 	if err := tx.check("get", key); err != nil {
 		return KeyValue{}, err
 	}
-	if own, ok := tx.writes[string(key)]; ok {
-		if own.Kind == shard.KindDelete {
+	if own, ok := tx.writes[string(key)]; ok || tx.isDeleted(key) {
+		if own.Kind != shard.KindPut {
 			return KeyValue{}, &OpError{Op: "get", Key: key, Err: ErrNotFound}
 		}
 		return KeyValue{Key: key, Value: bytes.Clone(own.Value)}, nil
@@ -448,6 +436,7 @@ func (tx *Tx) rows(o ScanOptions) iter.Seq2[KeyValue, error] {
 	if o.Limit > 0 {
 		o.Limit += len(own) // each may hide a row
 	}
+	stored := tx.storedRows(o)
 	return func(yield func(KeyValue, error) bool) {
 		yieldFirst := func() bool {
 			w := own[0]
@@ -461,7 +450,7 @@ func (tx *Tx) rows(o ScanOptions) iter.Seq2[KeyValue, error] {
 			}
 			return yield(kv, nil)
 		}
-		for kv, err := range tx.c.Scan(tx.ctx, o) {
+		for kv, err := range stored {
 			for err == nil && len(own) > 0 && isBefore(own[0].Key, kv.Key, o.Reverse) {
 				if !yieldFirst() {
 					return

@@ -131,6 +131,7 @@ func TestNativeUsers(t *testing.T) {
 			"put":          errorOf(app.Put(ctx, end, nil)),
 			"count":        errorOf(app.Count(ctx, start, []byte(appEnd+"\x00"), 0)),
 			"delete range": errorOf(app.DeleteRange(ctx, []byte("/\xff"), end)),
+			"delete all":   errorOf(app.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.DeleteAllOp(start, nil)}})),
 			"batch":        errorOf(app.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.PutOp(start, nil)}, Else: []client.BatchOp{client.GetOp(end)}})),
 			"watch":        errorOf(succeed(app.Watch(ctx, client.WatchOptions{Start: start})).Next()),
 			"compact":      app.Compact(ctx, 2),
@@ -218,6 +219,7 @@ func useOwnRange(t *testing.T, c *client.Client) {
 	if done := succeed(c.DeleteRange(ctx, start, end)); done.Deleted != uint64(len(keys)) {
 		t.Errorf("%+v", done)
 	}
+	succeed(c.Batch(ctx, client.BatchRequest{Then: []client.BatchOp{client.DeleteAllOp(start, end)}}))
 }
 
 // A client of an earlier release sends no token. Its certificate is all that it has.

@@ -1164,7 +1164,7 @@ type DeleteRangeResponse struct {
 	// Deprecated: The entire proto file api/deprecated_kv.proto is marked as deprecated.
 	Deleted uint64 `protobuf:"varint,1,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	// Deprecated: The entire proto file api/deprecated_kv.proto is marked as deprecated.
-	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // of the last piece; 0: no key was there
+	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // of the delete, or of its last piece; 0: no key was there
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

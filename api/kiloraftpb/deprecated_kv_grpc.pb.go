@@ -52,8 +52,8 @@ type KVClient interface {
 	// Batch carries out one of two lists of operations, atomically and at one
 	// revision, by whether all compares hold. No list names a key twice.
 	Batch(ctx context.Context, in *BatchRequest, opts ...grpc.CallOption) (*BatchResponse, error)
-	// DeleteRange removes the keys of a range in pieces, each of them atomic. An
-	// error half-way says how many keys are removed; call again for the rest.
+	// DeleteRange removes all keys of a range at one revision. Before cluster version 6
+	// it removes them in pieces, and an error half-way says how many are removed.
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*DeleteRangeResponse, error)
 	MultiGet(ctx context.Context, in *MultiGetRequest, opts ...grpc.CallOption) (*MultiGetResponse, error)
 	// MultiPut is not atomic; each pair has its own outcome.
@@ -178,8 +178,8 @@ type KVServer interface {
 	// Batch carries out one of two lists of operations, atomically and at one
 	// revision, by whether all compares hold. No list names a key twice.
 	Batch(context.Context, *BatchRequest) (*BatchResponse, error)
-	// DeleteRange removes the keys of a range in pieces, each of them atomic. An
-	// error half-way says how many keys are removed; call again for the rest.
+	// DeleteRange removes all keys of a range at one revision. Before cluster version 6
+	// it removes them in pieces, and an error half-way says how many are removed.
 	DeleteRange(context.Context, *DeleteRangeRequest) (*DeleteRangeResponse, error)
 	MultiGet(context.Context, *MultiGetRequest) (*MultiGetResponse, error)
 	// MultiPut is not atomic; each pair has its own outcome.

@@ -371,15 +371,12 @@ func deleteRange(t *testing.T, s *suite) {
 	if err != nil || res.Deleted != n-20 || res.Revision == 0 || res.Next != nil {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	if len(steps) < 3 {
-		t.Errorf("%d steps", len(steps))
+	if len(steps) == 0 || steps[len(steps)-1].Deleted != res.Deleted {
+		t.Errorf("progress %+v", steps)
 	}
-	for i, step := range steps {
-		if i > 0 && (step.Deleted < steps[i-1].Deleted || step.Revision < steps[i-1].Revision || step.Next != nil && bytes.Compare(step.Next, steps[i-1].Next) <= 0) {
-			t.Errorf("steps %+v", steps)
-		}
-		if step.Deleted > steps[max(i-1, 0)].Deleted+shard.DeleteRangeMax {
-			t.Errorf("a piece of more keys than allowed: %+v", steps)
+	for at, want := range map[client.Revision]int{res.Revision - 1: n, res.Revision: 20} {
+		if keys := count(t, s, client.ScanOptions{Start: s.prefix, End: s.end(), Revision: at}); keys != want {
+			t.Errorf("%d keys at revision %d, after a delete at %d", keys, at, res.Revision)
 		}
 	}
 	if left := count(t, s, client.ScanOptions{Start: s.prefix, End: s.end()}); left != 20 {

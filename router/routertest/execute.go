@@ -70,6 +70,9 @@ func (c *Cluster) Apply(cmd *shard.Command) { _, _ = c.execute(cmd) }
 
 func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 	c.commands++
+	if c.Version != 0 && cmd.ClusterVersion() > c.Version {
+		return shard.Result{}, &shard.InvalidError{Field: "command", Reason: "needs a later cluster version"}
+	}
 	if cmd.Kind.IsAboutLeases() {
 		res, err := c.executeLeases(cmd)
 		return shard.Result{Value: shard.AppendLeaseResult(nil, &res)}, err
@@ -85,16 +88,20 @@ func (c *Cluster) execute(cmd *shard.Command) (shard.Result, error) {
 			return c.repeatResult(cmd, v)
 		}
 	}
+	res, writes := c.evaluate(cmd, c.revision)
+	var size shard.BatchSize
+	if size.Add(res.Results); size.Deleted > shard.DeleteRangeMax {
+		return shard.Result{}, size.Refusal()
+	}
 	c.executed[cmd.Op]++
 	c.revision++
-	res, writes := c.evaluate(cmd, c.revision-1)
 	if slices.ContainsFunc(writes, c.namesDeadLease) {
 		return shard.Result{}, shard.ErrLeaseNotFound
 	}
 	for _, w := range writes {
 		c.put(w.key, version{revision: c.revision, op: cmd.Op, tombstone: w.tombstone, lease: w.lease, bytes: bytes.Clone(w.bytes)})
 	}
-	if cmd.Retry && len(writes) == 0 {
+	if (cmd.Retry || cmd.DeletesAll()) && len(writes) == 0 {
 		c.leaveMarker(cmd)
 	}
 	setRevision(&res, cmd, c.revision, len(writes))
@@ -118,7 +125,7 @@ func (c *Cluster) leaveMarker(cmd *shard.Command) {
 
 // setRevision sets the revision of the writes in a result.
 func setRevision(res *shard.Result, cmd *shard.Command, r shard.Revision, writes int) {
-	if writes == 0 && cmd.MayWrite() {
+	if writes == 0 && cmd.MayWrite() && !cmd.DeletesAll() {
 		return
 	}
 	res.Revision = r
@@ -282,6 +289,8 @@ func (c *Cluster) runOperation(o *shard.BatchOp, revision shard.Revision) (res s
 		v, ok := read(key)
 		switch {
 		case !ok:
+		case o.Kind == shard.KindDeleteAll:
+			writes = append(writes, write{key: key, tombstone: true})
 		case o.Kind == shard.KindDeleteRange:
 			writes = append(writes, write{key: key, tombstone: true})
 			res.Count++

@@ -5,16 +5,18 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// DeleteRange implements pb.KVServer. It is atomic if one transaction can delete all keys.
+// DeleteRange implements pb.KVServer. Before cluster version 6 it is atomic only if one small batch can delete all keys.
 func (s *kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	if err := checkDelete(r); err != nil {
 		return nil, err
 	}
+	atomic := s.hasLargeDeletes()
 	response, err := s.deleteAtOnce(ctx, r)
-	if shard.RefusedInput(err) != shard.InputBatch {
+	if atomic || shard.RefusedInput(err) != shard.InputBatch {
 		return response, err
 	}
 	response = &pb.DeleteRangeResponse{}
@@ -26,6 +28,11 @@ func (s *kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (
 	default:
 		return nil, err
 	}
+}
+
+// hasLargeDeletes reports whether a batch may delete any number of keys.
+func (s *kvService) hasLargeDeletes() bool {
+	return s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V6)
 }
 
 func (s *kvService) deleteAtOnce(ctx context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {

@@ -59,12 +59,19 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: r.CountOnly || r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE}
 	selected := selection{s: v.s, request: r}
-	replaced := make(map[string]client.KeyMeta)
+	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
+	for _, kv := range v.overlay.puts {
+		replaced[string(kv.Key)] = client.KeyMeta{}
+	}
 	_, err := v.scan(ctx, o, func(rows []client.KeyValue, _ bool) error {
 		for _, kv := range rows {
-			if v.overlay.touches(spanOf(kv.Key, nil)) {
+			if _, put := replaced[string(kv.Key)]; put {
 				replaced[string(kv.Key)] = kv.KeyMeta
-			} else if err := selected.add(ctx, kv); err != nil {
+			}
+			if v.overlay.touches(spanOf(kv.Key, nil)) {
+				continue
+			}
+			if err := selected.add(ctx, kv); err != nil {
 				return err
 			}
 		}

@@ -21,10 +21,12 @@ package etcdapi
 // plan for single keys reads their latest values and does not ask for G. Only its commit counts. If it would answer or refuse without
 // one, it is made again at G.
 //
-// # Deletes that are too wide
+// # Large deletes
 //
-// A batch refuses a range with too many shards, however few keys it has. Then the plan names each key that the range has
-// at G. This is the one exception to the invariant: a key that is created between G and R stays.
+// A deleted range may have any size: the client library sends a batch that is too large again, in a form that reads no range.
+//
+// Before cluster version 6 a batch refuses a range with too many shards, however few keys it has. Then the plan names each key that
+// the range has at G. This is the one exception to the invariant: a key that is created between G and R stays.
 
 import (
 	"context"
@@ -77,7 +79,11 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		if wrapped, ok := errors.AsType[*client.OpError](err); ok {
 			err = wrapped.Err
 		}
-		err = &client.InvalidError{Field: "transaction", Reason: fmt.Sprintf("is too large to be atomic (%v); divide it, or delete large ranges outside of it", err)}
+		advice := "divide it"
+		if !s.hasLargeDeletes() {
+			advice += ", or delete large ranges outside of it"
+		}
+		err = &client.InvalidError{Field: "transaction", Reason: fmt.Sprintf("is too large to be atomic (%v); %s", err, advice)}
 	}
 	return response, err
 }
@@ -109,7 +115,7 @@ func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespon
 			return response, nil
 		case errors.Is(err, errPlanAgain):
 			mode = max(mode, atNewest)
-		case shard.RefusedInput(err) == shard.InputBatch && mode != keyByKey:
+		case shard.RefusedInput(err) == shard.InputBatch && mode != keyByKey && !s.hasLargeDeletes():
 			mode = keyByKey
 		default:
 			return nil, err

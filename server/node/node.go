@@ -29,7 +29,7 @@ const readWorkers = 2
 const requestTimeout = 7 * time.Second
 
 // Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
-// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
+// Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
 	Env           env.Env
@@ -61,6 +61,8 @@ type Config struct {
 	AdvanceBoundBy uint64
 	// FeedBytes is feed.Config.MemoryBytes.
 	FeedBytes int
+	// NamedLeaseKeysMax is lessor.Config.NamedKeysMax.
+	NamedLeaseKeysMax int
 	// RowCacheBytes is replica.Config.RowCacheBytes.
 	RowCacheBytes int64
 	// Counts is replica.Config.Counts.
@@ -175,7 +177,7 @@ func New(cfg Config) (*Node, error) {
 	n.cutoffs = revision.NewCutoffKeeper(n.oracle, n.router, n.gate())
 	n.cutoffs.Presume(cfg.Engine)
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
-		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase})
+		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,

@@ -25,6 +25,14 @@
 // If a shard does not answer in step 3, step 4 waits for it, so that a small lease ends at one revision. After 8 s the
 // keys in the other shards are deleted, and the lease stays in the state "ending".
 //
+// # Large leases
+//
+// Step 4 is one batch. It names up to 1,000 keys in up to 64 shards. Beyond that step 3 keeps only the first and the last key of each
+// shard (extent.go), and the batch has a shard.KindDeleteAll for each of these ranges, with the same condition. The record is removed
+// when that batch is decided, while the shards still sweep: a read of one of the keys waits for the sweep, and a search omits them.
+//
+// # Shared leases
+//
 // Puts that share a lease, like Kubernetes' events, do not all ask for it. The answer with a put's revision says when a lease
 // last ended. If that was before the node found the put's lease alive, it still is (Client.KnownAlive).
 //

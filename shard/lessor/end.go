@@ -8,6 +8,7 @@ import (
 	"sort"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/router"
@@ -22,7 +23,8 @@ import (
 //
 //   - A lease is removed only after a pass over all its pages in which every shard has answered and every delete has
 //     succeeded.
-//   - Keys of a lease that fit one transaction are deleted by one, unless shards have been silent for gapWaitMax.
+//   - The keys of a lease are deleted by one transaction, unless shards have been silent for gapWaitMax. Before cluster
+//     version 6 that holds only if one batch can name them all (end_pieces.go).
 type ends struct {
 	fresh   lane // passes that begin
 	large   lane // passes that go on with another page
@@ -42,7 +44,8 @@ type lane struct {
 type pass struct {
 	lease        *lease
 	from         []byte            // key at which the next page begins; nil: the first page
-	leftOver     []shard.LeasedKey // of earlier pages: fewer than one transaction takes
+	found        extent            // by earlier pages
+	leftOver     []shard.LeasedKey // in its place before cluster version 6: fewer than one transaction takes
 	revision     shard.Revision    // of the last deletes
 	failed       bool
 	undetermined bool // the outcome of some deletes
@@ -54,6 +57,8 @@ const (
 	freshRoundsMax = 8
 	stalledPause   = 500 * time.Millisecond
 	deleteTimeout  = 5 * time.Second
+	// largeDeleteTimeout is longer than a coordinator tries.
+	largeDeleteTimeout = 15 * time.Second
 	// gapWaitMax is longer than an election takes. After it the keys in the other shards are deleted: an outage of one
 	// shard must not keep every lock of the cluster.
 	gapWaitMax = 8 * time.Second
@@ -133,7 +138,11 @@ func (t *term) runRound(n *lane) {
 			}
 			own := sort.Search(len(keys), func(i int) bool { return keys[i].Lease > p.lease.id })
 			p.failed = p.failed || !complete
-			t.deletePage(n, p, found, keys[:own], passDone)
+			if p.leftOver == nil && t.cfg.Gate.IsActive(clusterversion.V6) {
+				t.addPage(n, p, found, keys[:own], passDone)
+			} else {
+				t.deletePage(n, p, found, keys[:own], passDone)
+			}
 			keys = keys[own:]
 		}
 	})
@@ -151,45 +160,57 @@ func (t *term) waitsForGap(complete bool) bool {
 	return now < t.gapUntil
 }
 
-// deletePage deletes the keys that a page has of one lease, and lets the pass go on.
-//
-// If the lease has another page, the last transaction may not be full. Its keys are found again with that page. A pass
-// of the large lane that would not advance so keeps them, and the lane, until they fill a transaction.
-func (t *term) deletePage(n *lane, p *pass, found *page, keys []shard.LeasedKey, done func()) {
-	transactions := divide(append(p.leftOver, keys...), found.spans)
-	p.from, p.leftOver = nil, nil
-	if found.next.Lease == p.lease.id {
+// addPage notes the keys that a page has of one lease. After the last page it deletes all of them.
+func (t *term) addPage(n *lane, p *pass, found *page, keys []shard.LeasedKey, done func()) {
+	switch p.from = nil; {
+	case found.next.Lease != p.lease.id:
+		p.found.add(found, keys)
+		t.deleteFound(p, done)
+		return
+	case n != &t.large && len(keys) > 0: // only a pass that has the large lane keeps keys, so these are found again
+		p.from = bytes.Clone(keys[0].Key)
+	default:
+		p.found.add(found, keys)
 		p.from = bytes.Clone(found.next.Key)
-		switch last := len(transactions) - 1; {
-		case last == 0 && n == &t.large:
-			transactions, p.leftOver = nil, transactions[0]
-		case last >= 0:
-			transactions, p.from = transactions[:last], bytes.Clone(transactions[last][0].Key)
-		}
 	}
-	waiting := len(transactions) + 1
-	deleted := func(revision shard.Revision, err error) {
-		p.revision = max(p.revision, revision)
-		p.failed = p.failed || err != nil
-		p.undetermined = p.undetermined || errors.Is(err, shard.ErrUndetermined)
-		if waiting--; waiting == 0 {
-			t.continuePass(p)
+	t.continuePass(p)
+	done()
+}
+
+// deleteFound deletes all keys of a pass by one batch, and ends the pass.
+func (t *term) deleteFound(p *pass, done func()) {
+	if p.found.count == 0 {
+		t.endPass(p)
+		done()
+		return
+	}
+	command, timeout := deleteCommand(p.found.keys, p.found.closed), deleteTimeout
+	if p.found.isLarge(t.cfg.NamedKeysMax) {
+		command, timeout = p.found.largeCommand(p.lease.id), largeDeleteTimeout
+		// It takes a revision also if an earlier one, whose answer is lost, has left nothing to delete.
+		p.undetermined = p.undetermined || p.lease.deletedAt == revisionLost
+	}
+	t.cfg.KV.DoWith(command, router.Options{Timeout: timeout}, func(res shard.Result, err error) {
+		t.submit(func() {
+			p.noteDeletes(res.Revision, err)
+			t.endPass(p)
 			done()
-		}
-	}
-	for _, keys := range transactions {
-		t.cfg.KV.DoWith(deleteCommand(keys, found.closed), router.Options{Timeout: deleteTimeout}, func(res shard.Result, err error) {
-			t.submit(func() { deleted(res.Revision, err) })
 		})
-	}
-	deleted(0, nil)
+	})
+}
+
+// noteDeletes notes the outcome of a batch.
+func (p *pass) noteDeletes(revision shard.Revision, err error) {
+	p.revision = max(p.revision, revision)
+	p.failed = p.failed || err != nil
+	p.undetermined = p.undetermined || errors.Is(err, shard.ErrUndetermined)
 }
 
 func (t *term) continuePass(p *pass) {
 	switch {
 	case p.from == nil:
 		t.endPass(p)
-	case p.leftOver != nil:
+	case p.leftOver != nil || p.found.count > 0:
 		t.large.waiting = slices.Insert(t.large.waiting, 0, p) // so only one pass keeps keys in memory
 	default:
 		t.enqueue(&t.large, p)
@@ -225,25 +246,6 @@ func revoked(deletedAt shard.Revision) shard.LeaseResult {
 		return shard.LeaseResult{RevisionLost: true}
 	}
 	return shard.LeaseResult{Revision: deletedAt}
-}
-
-// divide divides keys into as few transactions as their limits allow. Keys and the spans of the shards are in order.
-// Bytes need no count: shard.BatchOpsMax of the longest keys fit a request.
-func divide(keys []shard.LeasedKey, spans []shard.Span) (transactions [][]shard.LeasedKey) {
-	first, shards, lastShard := 0, 0, -1
-	for i, k := range keys {
-		if at := sort.Search(len(spans), func(n int) bool { return bytes.Compare(k.Key, spans[n].Start) < 0 }); at != lastShard {
-			shards, lastShard = shards+1, at
-		}
-		if i-first == shard.BatchOpsMax || shards > shard.TransactionShardsMax {
-			transactions = append(transactions, keys[first:i])
-			first, shards = i, 1
-		}
-	}
-	if first < len(keys) {
-		transactions = append(transactions, keys[first:])
-	}
-	return transactions
 }
 
 func deleteCommand(keys []shard.LeasedKey, closed shard.Revision) shard.Command {

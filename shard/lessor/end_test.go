@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -48,9 +49,25 @@ func TestRevokeAnswersWithTheRevisionOfItsDeletes(t *testing.T) {
 	}
 }
 
-func TestSmallLeaseWaitsForAShardWithoutALeader(t *testing.T) {
+// worldAt returns a world with an active cluster version.
+func worldAt(version clusterversion.Version) *world {
+	w := newWorld(0)
+	w.gate.Raise(version, version)
+	return w
+}
+
+// inBothForms runs a test before cluster version 6, and with it.
+func inBothForms(t *testing.T, test func(*testing.T, clusterversion.Version)) {
+	for _, version := range []clusterversion.Version{clusterversion.V2, clusterversion.V6} {
+		t.Run(fmt.Sprint(version), func(t *testing.T) { test(t, version) })
+	}
+}
+
+func TestSmallLeaseWaitsForAShardWithoutALeader(t *testing.T) { inBothForms(t, waitsForAShard) }
+
+func waitsForAShard(t *testing.T, version clusterversion.Version) {
 	for outage, want := range map[time.Duration][]int{4 * time.Second: {6}, time.Minute: {3, 3}} {
-		w := newWorld(0)
+		w := worldAt(version)
 		for id := range shard.LeaseID(2) { // the first outage does not count towards the second
 			w.attach(id+1, 6, "az")
 			w.deletes, w.answering = nil, shard.Span{Start: shard.UserSpan().Start, End: shard.UserKey([]byte("m"))}
@@ -64,9 +81,11 @@ func TestSmallLeaseWaitsForAShardWithoutALeader(t *testing.T) {
 	}
 }
 
-func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) {
+func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) { inBothForms(t, endAtOneRevision) }
+
+func endAtOneRevision(t *testing.T, version clusterversion.Version) {
 	const leases, keys = 50, 10
-	w := newWorld(0)
+	w := worldAt(version)
 	w.pageKeys = 3 // as if the index had many stale entries
 	for id := range shard.LeaseID(leases) {
 		w.attach(id+1, keys, "a")
@@ -79,5 +98,53 @@ func TestSmallLeasesEndAtOneRevisionWhereverPagesEnd(t *testing.T) {
 	w.holdLaterPages = false
 	if w.Advance(time.Minute); !slices.Equal(w.deletes, slices.Repeat([]int{keys}, leases)) {
 		t.Errorf("deletes of %v keys", w.deletes)
+	}
+}
+
+func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
+	for _, answerLost := range []bool{false, true} {
+		w := worldAt(clusterversion.V6)
+		w.pageKeys = 700
+		w.attach(1, 3000, "az")
+		w.attach(2, 1, "m")
+		if answerLost {
+			w.deleteErr = shard.ErrUndetermined
+		}
+		a := w.ask(shard.KindRevoke, 1)
+		w.Advance(tickInterval)
+		if w.deleteErr = nil; answerLost {
+			a = w.serve(shard.Command{Kind: shard.KindRevoke, Retry: true, Leases: &shard.LeaseRequest{ID: 1}})
+		}
+		w.Advance(time.Second)
+		if a.err != nil || a.RevisionLost != answerLost || !answerLost && a.Revision != 2 || !slices.Equal(w.deletes, []int{1}) || len(w.keys) != 1 {
+			t.Errorf("%+v after deletes of %v operations; %d keys are left", a, w.deletes, len(w.keys))
+		}
+	}
+}
+
+func TestExtentCoversEveryKey(t *testing.T) {
+	key := func(format string, args ...any) []byte { return shard.UserKey(fmt.Appendf(nil, format, args...)) }
+	for _, shards := range []int{1, shard.TransactionShardsMax, shard.TransactionShardsMax + 1, 3 * extentRangesMax} {
+		found := &page{closed: 7}
+		for i := range shards {
+			found.spans = append(found.spans, shard.Span{Start: key("%04d", i), End: key("%04d", i+1)})
+			for j := range 3 {
+				found.keys = append(found.keys, shard.LeasedKey{Lease: 1, Key: key("%04d/%d", i, j)})
+			}
+		}
+		var e extent
+		for keys := range slices.Chunk(found.keys, 5) {
+			e.add(found, keys)
+		}
+		c := e.largeCommand(1)
+		if err := c.Check(); err != nil || e.isLarge(shard.BatchOpsMax) != (shards > shard.TransactionShardsMax) ||
+			len(c.Then) > extentRangesMax || shards <= extentRangesMax && len(c.Then) != shards {
+			t.Errorf("%d shards: %d ranges, %v", shards, len(c.Then), err)
+		}
+		for _, k := range found.keys {
+			if !slices.ContainsFunc(e.ranges, func(s shard.Span) bool { return s.Contains(k.Key) }) {
+				t.Fatalf("%d shards: no range has %q", shards, k.Key)
+			}
+		}
 	}
 }

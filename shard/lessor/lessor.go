@@ -32,6 +32,8 @@ type Config struct {
 	Policy    func() (view *auth.View, valid bool)
 	Logger    *slog.Logger
 	LeasesMax int // 0: shard.LeasesMax
+	// NamedKeysMax is the most keys that the batch which ends a lease names. More are deleted by KindDeleteAll. 0: shard.BatchOpsMax.
+	NamedKeysMax int
 	// BeforeEnd is called before a lease counts as dead; revision.Oracle.NoteLeaseEnd. It may be nil only if no Client has Revisions.
 	BeforeEnd func()
 	// Restore returns the phase of the restore that this node's replica of the meta shard has applied. If it is nil, there is none.
@@ -77,6 +79,7 @@ var _ replica.Lessor = (*Lessor)(nil)
 // New returns a node's lessor. The caller closes it.
 func New(cfg Config) *Lessor {
 	cfg.LeasesMax = cmp.Or(cfg.LeasesMax, shard.LeasesMax)
+	cfg.NamedKeysMax = cmp.Or(cfg.NamedKeysMax, shard.BatchOpsMax)
 	if cfg.Policy == nil {
 		off := auth.NewView(&auth.Policy{})
 		cfg.Policy = func() (*auth.View, bool) { return off, true }

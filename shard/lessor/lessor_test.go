@@ -41,7 +41,7 @@ type world struct {
 	holdLaterPages bool
 
 	revision     shard.Revision
-	deletes      []int // keys of each transaction
+	deletes      []int // operations of each transaction
 	deleteErr    error
 	deleteAnyway bool
 	onDelete     func()
@@ -145,7 +145,9 @@ func (w *world) deleteLeased(ops []shard.BatchOp) shard.Result {
 		return shard.Result{}
 	}
 	w.keys = slices.DeleteFunc(w.keys, func(k shard.LeasedKey) bool {
-		return slices.ContainsFunc(ops, func(o shard.BatchOp) bool { return bytes.Equal(o.Key, k.Key) })
+		return slices.ContainsFunc(ops, func(o shard.BatchOp) bool {
+			return bytes.Equal(o.Key, k.Key) || o.Lease == k.Lease && o.Revision != 0 && (shard.Span{Start: o.Key, End: o.End}).Contains(k.Key)
+		})
 	})
 	w.revision++
 	w.deletes = append(w.deletes, len(ops))

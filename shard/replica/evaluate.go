@@ -14,8 +14,9 @@ type evaluation struct {
 	store       *Store
 	batch       *shard.Command
 	at          shard.Revision
+	shardsMax   int
 	tries       int
-	pending     atomic.Int64
+	window      shareWindow
 	answerBytes atomic.Int64
 	answers     []shareAnswer
 	done        func([]shard.ShareResult, error)
@@ -24,8 +25,8 @@ type evaluation struct {
 // evaluationsMax is how often the shards of a batch are looked for, because some were split in the meantime.
 const evaluationsMax = 8
 
-func (s *Store) evaluate(batch *shard.Command, at shard.Revision, done func([]shard.ShareResult, error)) {
-	e := &evaluation{store: s, batch: batch, at: at, done: done}
+func (e *evaluation) run(done func([]shard.ShareResult, error)) {
+	e.done = done
 	e.begin()
 }
 
@@ -35,26 +36,33 @@ func (e *evaluation) begin() {
 }
 
 func (e *evaluation) ask(spans []shard.Span, err error) {
-	if len(spans) > shard.TransactionShardsMax {
+	if len(spans) > e.shardsMax {
 		err = errTooManyShards
 	}
-	if err != nil {
+	if err != nil || len(spans) == 0 {
 		e.done(nil, err)
 		return
 	}
 	e.answers = make([]shareAnswer, len(spans))
-	e.pending.Store(int64(len(spans)))
 	e.answerBytes.Store(0)
-	for i, span := range spans {
-		share := e.batch.Share(span)
-		e.store.do(&shard.Command{Kind: shard.KindEvaluate, Compares: share.Compares, Then: share.Then, Else: share.Else, Revision: e.at},
-			transactionTimeout, func(res shard.Result, err error) {
-				e.answers[i].take(share, res, err, &e.answerBytes)
-				if e.pending.Add(-1) == 0 {
-					e.answered()
-				}
-			})
+	for i := range e.window.open(len(spans)) {
+		e.askShard(i, spans)
 	}
+}
+
+// askShard sends one share, and after its answer one that waits.
+func (e *evaluation) askShard(i int, spans []shard.Span) {
+	share := e.batch.Share(spans[i])
+	e.store.do(&shard.Command{Kind: shard.KindEvaluate, Compares: share.Compares, Then: share.Then, Else: share.Else, Revision: e.at},
+		transactionTimeout, func(res shard.Result, err error) {
+			e.answers[i].take(share, res, err, &e.answerBytes)
+			switch waiting, last := e.window.answered(e.answers[i].err); {
+			case waiting >= 0:
+				e.askShard(waiting, spans)
+			case last:
+				e.answered()
+			}
+		})
 }
 
 func (e *evaluation) answered() {
@@ -102,7 +110,8 @@ func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.R
 			return
 		}
 		at := first - 1
-		s.evaluate(&batch, at, func(all []shard.ShareResult, err error) {
+		e := &evaluation{store: s, batch: &batch, at: at, shardsMax: shard.TransactionShardsMax}
+		e.run(func(all []shard.ShareResult, err error) {
 			if err != nil {
 				finish(shard.Response{Err: err})
 				return

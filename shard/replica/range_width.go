@@ -48,7 +48,13 @@ func (w *write) checkWidth(c *shard.Command) {
 func (s *Store) checkWidth(c *shard.Command) error {
 	v := s.openView()
 	k := widthCheck{view: v, left: shard.DeleteRangeVersionsMax, tombstones: !s.gate.IsActive(clusterversion.V3)}
-	k.command(c)
+	if isSoleDelete(c) && s.gate.IsActive(clusterversion.V6) {
+		k.left = shard.DeleteRangeMax
+		k.command(c)
+		k.tooManyDeletes = k.left < 0
+	} else {
+		k.command(c)
+	}
 	if most := s.cfg.Sweeps.SmallDeleteKeysMax; most > 0 && !c.Retry && s.gate.IsActive(clusterversion.V6) {
 		k.limitDeletes(c, most)
 	}
@@ -59,10 +65,18 @@ func (s *Store) checkWidth(c *shard.Command) error {
 	case k.err != nil:
 		s.cfg.Logger.Error("reading the ranges of a write", "error", k.err)
 		return shard.ErrUnavailable
+	case k.tooManyDeletes:
+		return (&shard.BatchSize{Deleted: shard.DeleteRangeMax + 1}).Refusal()
 	case k.left < 0:
 		return shard.ErrRangeTooWide
 	}
 	return nil
+}
+
+// isSoleDelete reports whether a first attempt does nothing but delete a range. The state machine would refuse it beyond
+// DeleteRangeMax keys, so the leader does: a large delete begins with that refusal, and should not walk its keys for it.
+func isSoleDelete(c *shard.Command) bool {
+	return !c.Retry && len(c.Compares)+len(c.Else) == 0 && len(c.Then) == 1 && c.Then[0].Kind == shard.KindDeleteRange
 }
 
 // widthCheck walks the ranges of one write.
@@ -71,7 +85,8 @@ type widthCheck struct {
 	left int // steps; below 0: the ranges are too wide
 	err  error
 
-	tombstones bool // count, too
+	tombstones     bool // count, too
+	tooManyDeletes bool // for one batch
 }
 
 func (k *widthCheck) command(c *shard.Command) {

@@ -89,11 +89,7 @@ func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
 	}
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 		for i := range ops {
-			access := auth.Read
-			if ops[i].IsWrite() {
-				access = auth.Write
-			}
-			if err := requireKeys(rights, access, ops[i].Key, ops[i].End); err != nil {
+			if err := requireKeys(rights, accessOf(&ops[i]), ops[i].Key, ops[i].End); err != nil {
 				return err
 			}
 		}
@@ -102,6 +98,17 @@ func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
 		}
 	}
 	return nil
+}
+
+// accessOf returns the access that an operation of a batch needs.
+func accessOf(o *shard.BatchOp) auth.Access {
+	switch {
+	case o.Kind == shard.KindDeleteAll:
+		return auth.ReadWrite // its caller counts the keys afterwards, when a refusal would come too late
+	case o.IsWrite():
+		return auth.Write
+	}
+	return auth.Read
 }
 
 // requireKeys checks the full keys [start, end) of the user keyspace, or start alone if end is nil.

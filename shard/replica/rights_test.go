@@ -114,7 +114,9 @@ func keyPaths() []keyPath {
 			return shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{own}, Else: ops(start, end)}
 		}})
 	}
-	return paths
+	return append(paths, keyPath{"delete-all", auth.ReadWrite, true, func(start, end []byte) shard.Command {
+		return shard.Command{Kind: shard.KindBatch, Else: []shard.BatchOp{{Kind: shard.KindDeleteAll, Key: start, End: end}}}
+	}})
 }
 
 // check sends the path's command about [start, end) with some permissions. An empty end is unbounded.

@@ -3,6 +3,7 @@ package replica
 import (
 	"bytes"
 	"errors"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -63,6 +64,7 @@ import (
 type transaction struct {
 	w         *write // answers the caller, and becomes the decision
 	batch     shard.Command
+	large     bool // transaction_large.go
 	began     time.Duration
 	conflicts int // attempts that had to give way
 	deciding  bool
@@ -72,7 +74,7 @@ type transaction struct {
 	own         shard.Share
 	others      []shard.Share // of other shards, in order of key
 	answers     []shareAnswer // of others
-	pending     atomic.Int64  // shares that were asked and have not answered
+	window      shareWindow
 	answerBytes atomic.Int64
 	contended   []byte // a key in the shard where the last attempt met an older transaction
 }
@@ -136,10 +138,10 @@ func (s *Store) do(c *shard.Command, timeout time.Duration, done func(shard.Resu
 	})
 }
 
-// beginTransaction carries out a batch that lies in several shards.
+// beginTransaction carries out a batch that lies in several shards, or is large.
 func (s *Store) beginTransaction(w *write, c *shard.Command) {
 	s.stats.transactionsRunning.Add(1)
-	w.transaction = &transaction{w: w, batch: *c, began: s.cfg.Env.Now()}
+	w.transaction = &transaction{w: w, batch: *c, large: c.DeletesAll(), began: s.cfg.Env.Now()}
 	share, own := c.Share(w.r.descriptor.Load().Span), *c
 	own.Compares, own.Then, own.Else = share.Compares, share.Then, share.Else
 	if own.HasRanges() {
@@ -174,7 +176,11 @@ func (t *transaction) begin() {
 		t.age = ageOf(&t.batch, t.attempt)
 	}
 	t.own, t.others, t.deciding = t.batch.Share(d.Span), nil, false
-	if r.parts.Load() != nil {
+	if parts := r.parts.Load(); parts != nil {
+		if sweep := t.earlierSweep(*parts); sweep != nil {
+			t.readEarlier(sweep.SweepRevision())
+			return
+		}
 		w.command = shard.AppendCommand(nil, t.prepareCommand(&t.own, true))
 		if r.blocked.addWrite(w) {
 			return
@@ -198,6 +204,12 @@ func (t *transaction) prepareCommand(share *shard.Share, alone bool) *shard.Comm
 		Transaction: &shard.Transaction{Attempt: t.attempt, Age: t.age, Anchor: t.batch.RoutingKey(), Alone: alone, Op: t.batch.Op, StartRevision: t.batch.StartRevision, Retry: t.batch.Retry}}
 }
 
+// keyOf returns the key by which commands reach the part of a share.
+func (t *transaction) keyOf(share *shard.Share) []byte {
+	c := shard.Command{Kind: shard.KindPrepare, Compares: share.Compares, Then: share.Then, Else: share.Else}
+	return c.RoutingKey()
+}
+
 // outside returns the parts of ranges that lie outside of a span.
 func outside(ranges []shard.KeyRange, span shard.Span) (rest []shard.KeyRange) {
 	for _, r := range ranges {
@@ -217,15 +229,15 @@ func outside(ranges []shard.KeyRange, span shard.Span) (rest []shard.KeyRange) {
 	return rest
 }
 
-// prepare sends each other shard its share, all at once. If the last attempt met an older transaction in one of
+// prepare sends each other shard its share. If the last attempt met an older transaction in one of
 // them, that one goes first: while the attempt holds nothing else it may wait there.
 func (t *transaction) prepare(spans []shard.Span, err error) {
-	switch {
-	case err != nil:
+	if err != nil {
 		t.w.finish(shard.Response{Err: shard.ErrUnavailable})
 		return
-	case len(spans) >= shard.TransactionShardsMax:
-		t.w.finish(shard.Response{Err: errTooManyShards})
+	}
+	if err := t.checkShards(spans); err != nil {
+		t.w.finish(shard.Response{Err: err})
 		return
 	}
 	for _, span := range spans {
@@ -251,15 +263,26 @@ func (t *transaction) prepare(spans []shard.Span, err error) {
 
 // ask sends some shards their shares. If all have left a part it calls next.
 func (t *transaction) ask(alone bool, next func(), shares ...int) {
-	t.pending.Store(int64(len(shares)))
-	for _, i := range shares {
-		t.w.r.store.do(t.prepareCommand(&t.others[i], alone), transactionTimeout, func(res shard.Result, err error) {
-			t.answers[i].take(t.others[i], res, err, &t.answerBytes)
-			if t.pending.Add(-1) == 0 && !t.refused() {
-				next()
-			}
-		})
+	if len(shares) == 0 {
+		next()
+		return
 	}
+	for _, i := range shares[:t.window.open(len(shares))] {
+		t.askShard(i, alone, next, shares)
+	}
+}
+
+// askShard sends one of the shares of ask, and after its answer one that waits.
+func (t *transaction) askShard(i int, alone bool, next func(), shares []int) {
+	t.w.r.store.do(t.prepareCommand(&t.others[i], alone), transactionTimeout, func(res shard.Result, err error) {
+		t.answers[i].take(t.others[i], res, err, &t.answerBytes)
+		switch waiting, last := t.window.answered(t.answers[i].err); {
+		case waiting >= 0:
+			t.askShard(shares[waiting], alone, next, shares)
+		case last && !t.refused():
+			next()
+		}
+	})
 }
 
 var errTooManyShards = shard.InputBatch.Invalidf("has keys in more than %d shards", shard.TransactionShardsMax)
@@ -282,8 +305,10 @@ func (t *transaction) refused() bool {
 			return true
 		case isFinal(err):
 			final = err
+		case t.large && isSilence(err):
+			final = silentShardError(t.keyOf(&t.others[i]))
 		case errors.Is(err, shard.ErrConflict):
-			t.contended = t.prepareCommand(&t.others[i], false).RoutingKey()
+			t.contended = t.keyOf(&t.others[i])
 			fallthrough
 		default:
 			temporary = err
@@ -304,7 +329,7 @@ func (t *transaction) refused() bool {
 // do then. It was so a moment ago, and says nothing about other shards. A marked attempt has to find out whether
 // an earlier one was carried out.
 func (t *transaction) isLost() bool {
-	return len(t.batch.Else) == 0 && !t.batch.Retry &&
+	return len(t.batch.Else) == 0 && !t.batch.Retry && !t.large &&
 		slices.ContainsFunc(t.answers, func(a shareAnswer) bool { return a.known && a.err == nil && !a.result.Held })
 }
 
@@ -329,8 +354,10 @@ func (t *transaction) decide() {
 		x.Parts = append(x.Parts, share.RoutingKey())
 		x.Since = max(x.Since, share.NewestCompared())
 	}
-	for _, held := range [...]bool{true, false} {
-		x.Elsewhere.Add(mergeShares(&t.batch, all, held, shard.OwnRevision).Results)
+	if !t.large {
+		for _, held := range [...]bool{true, false} {
+			x.Elsewhere.Add(mergeShares(&t.batch, all, held, shard.OwnRevision).Results)
+		}
 	}
 	own := t.batch
 	own.Kind, own.Compares, own.Then, own.Else, own.Transaction = shard.KindDecide, t.own.Compares, t.own.Then, t.own.Else, x
@@ -359,6 +386,9 @@ func (t *transaction) decided(res *raftgroup.Result) {
 
 // result merges what all shards have returned. own is that of the chosen list alone.
 func (t *transaction) result(own *shard.Result) shard.Result {
+	if t.large {
+		return largeResult(&t.batch, own.Found, own.Revision)
+	}
 	mine := shard.ShareResult{Share: t.own}
 	if own.Found {
 		mine.Results[0] = own.Results
@@ -406,7 +436,7 @@ func (t *transaction) again() {
 func (t *transaction) endParts() {
 	s := t.w.r.store
 	for i := range t.others {
-		s.do(&shard.Command{Kind: shard.KindResolve, Key: t.prepareCommand(&t.others[i], false).RoutingKey(), Transaction: &shard.Transaction{Attempt: t.attempt}},
+		s.do(&shard.Command{Kind: shard.KindResolve, Key: t.keyOf(&t.others[i]), Transaction: &shard.Transaction{Attempt: t.attempt}},
 			transactionTimeout, func(shard.Result, error) {}) // if it is lost, the shard asks for the decision
 	}
 	t.others = nil
@@ -427,12 +457,19 @@ func (t *transaction) ended(err error) {
 // returned.
 func (t *transaction) readEarlier(revision shard.Revision) {
 	t.endParts()
-	t.w.r.store.evaluate(&t.batch, revision-1, func(all []shard.ShareResult, err error) {
+	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shard.TransactionShardsMax}
+	if t.large {
+		e.batch, e.shardsMax = &shard.Command{Kind: shard.KindBatch, Compares: t.batch.Compares}, math.MaxInt
+	}
+	e.run(func(all []shard.ShareResult, err error) {
 		switch {
 		case errors.Is(err, shard.ErrCompacted):
 			err = &shard.OutcomeLostError{Reason: "it is older than the retention"}
 		case err != nil:
 			err = shard.ErrUndetermined // a later attempt may read it
+		case t.large:
+			t.w.finish(shard.Response{Result: largeResult(&t.batch, allHeld(all), revision)})
+			return
 		default:
 			t.w.finish(shard.Response{Result: mergeShares(&t.batch, all, allHeld(all), revision)})
 			return

@@ -77,7 +77,7 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 	switch {
 	case c.System() || c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge():
 		w.proposeWithoutRevision()
-	case c.Kind == shard.KindBatch && !c.Within(r.descriptor.Load().Span):
+	case c.Kind == shard.KindBatch && (!c.Within(r.descriptor.Load().Span) || c.DeletesAll()):
 		s.beginTransaction(w, c)
 	case c.Kind == shard.KindPrepare:
 		w.beginPrepare(c)

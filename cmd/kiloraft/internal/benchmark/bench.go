@@ -235,20 +235,23 @@ func removeBenchKeys(ctx context.Context, cc *cli.Context, store *client.Client,
 	line, started, removed := output.NewProgressLine(cc.Stderr), time.Now(), uint64(0)
 	// A write that was under way when its client was interrupted may take effect after the first
 	// pass has read its key. So the last pass is one that finds nothing.
-	for {
+	for afterLarge := false; ; {
 		done, err := store.DeleteRange(ctx, start, end, client.WithProgress(func(done client.DeleteRangeResult) {
 			silent.Reset(cc.Global.Timeout)
 			line.Show(time.Since(started), output.DeletionText(time.Since(started), removed+done.Deleted, done.Next))
 		}))
 		removed += done.Deleted
-		if err != nil {
+		// After a large delete the next pass waits for the sweep, which may take longer than an answer may.
+		sweeping := afterLarge && context.Cause(ctx) == context.DeadlineExceeded
+		afterLarge = done.Deleted > shard.DeleteRangeMax
+		if err != nil && !sweeping {
 			line.End()
 			if ctx.Err() != nil {
 				err = context.Cause(ctx)
 			}
 			return fmt.Errorf("keys of the benchmark are left: %w; `kiloraft kv del-range %s %s` removes them", cli.WithoutOperation(err), start, end)
 		}
-		if done.Deleted == 0 {
+		if done.Deleted == 0 || sweeping {
 			line.End()
 			fmt.Fprintf(cc.Stderr, "removed the benchmark's keys: %s\n", words.Count(removed))
 			return nil

@@ -20,7 +20,7 @@ type delRangeRecord struct {
 	Start    string         `json:"start"`
 	End      string         `json:"end"`
 	Deleted  uint64         `json:"deleted"`
-	Revision shard.Revision `json:"revision"` // of the last deletion; 0: the range had no key
+	Revision shard.Revision `json:"revision"` // of the delete, or of its last piece; 0: the range had no key
 }
 
 // delRangeForecast is the JSON output of a dry run.
@@ -46,9 +46,9 @@ func kvDelRangeCommand(cc *cli.Context) *cobra.Command {
 		Short: "Delete all keys of a range",
 		Long: "Delete the keys from START up to, but not including, END, or all that begin with a prefix, and print how many they " +
 			"were. An empty START, END or prefix is refused, because it usually comes from a variable that is not set.\n\n" +
-			"Up to 1,000 keys at a time are deleted in one atomic step. If the command is interrupted, it prints where it " +
-			"stopped; run it again to delete the rest. On a terminal it asks before it deletes more than 1,000 keys, or a range " +
-			"without an end." + cli.KeyHelp,
+			"All keys are deleted at one revision, or none, however many they are. Before cluster version 6 they are deleted 1,000 " +
+			"at a time, and a command that is interrupted prints where it stopped. On a terminal it asks before it deletes more " +
+			"than 1,000 keys, or a range without an end." + cli.KeyHelp,
 		Example: `  kiloraft kv del-range --prefix user/ --dry-run
   kiloraft kv del-range logs/2024 logs/2025 -o json`,
 		Args: cli.ArgumentNames(0, "START", "END"),
@@ -158,20 +158,23 @@ func confirmDeleteRange(ctx context.Context, cc *cli.Context, c *client.Client, 
 
 func deleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRange) error {
 	line, started := output.NewProgressLine(cc.Stderr), time.Now()
+	inPieces := false
 	done, err := c.DeleteRange(ctx, r.start, r.end, client.WithProgress(func(done client.DeleteRangeResult) {
-		elapsed := time.Since(started)
-		line.Show(elapsed, output.DeletionText(elapsed, done.Deleted, done.Next))
+		if inPieces = inPieces || done.Next != nil; inPieces {
+			elapsed := time.Since(started)
+			line.Show(elapsed, output.DeletionText(elapsed, done.Deleted, done.Next))
+		}
 	}))
 	line.End()
 	if err != nil {
 		return partialDeleteError(err, done)
 	}
-	text := fmt.Sprintf("deleted %s, the last at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
-	switch done.Deleted {
-	case 0:
+	text := fmt.Sprintf("deleted %s, at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
+	switch {
+	case done.Deleted == 0:
 		text = "deleted nothing: the range has no keys"
-	case 1:
-		text = fmt.Sprintf("deleted 1 key, at revision %d", done.Revision)
+	case done.Deleted > 1 && inPieces:
+		text = fmt.Sprintf("deleted %s, the last at revision %d", words.Plural(done.Deleted, "key"), done.Revision)
 	}
 	return cc.PrintLine(delRangeRecord{shard.FormatUserKey(r.start), shard.FormatUserKey(r.end), done.Deleted, done.Revision}, "%s", text)
 }
@@ -179,9 +182,14 @@ func deleteRange(ctx context.Context, cc *cli.Context, c *client.Client, r keyRa
 // partialDeleteError adds to err what a delete-range has done and where it stopped.
 func partialDeleteError(err error, done client.DeleteRangeResult) error {
 	err = cli.WithoutOperation(err)
-	var invalid *shard.InvalidError
-	if errors.As(err, &invalid) && done.Deleted == 0 {
-		return err // the request was refused
+	switch {
+	case done.Deleted > 0:
+	case shard.RefusedInput(err) != shard.NoInput, done.Revision != 0: // refused, or only the count has failed
+		return err
+	case errors.Is(err, client.ErrUndetermined):
+		return fmt.Errorf("%w; --dry-run shows whether keys are left", err)
+	default:
+		return fmt.Errorf("%w; nothing was deleted", err)
 	}
 	rest := "the rest of the range is left"
 	if len(done.Next) > 0 {

@@ -23,7 +23,7 @@ func TestKVDelRange(t *testing.T) {
 	c.Run(t, "kv", "del-range", "b", "e").Prints(t, "deleted nothing: the range has no keys\n")
 	c.Run(t, "kv", "del-range", "e", "--to-end").Prints(t, "deleted 1 key, at revision 10\n")
 	c.Run(t, "kv", "put", "x", "v")
-	c.Run(t, "kv", "del-range", "--all").Is(t, cli.ExitDone, "deleted 2 keys, the last at revision 12\n", "")
+	c.Run(t, "kv", "del-range", "--all").Is(t, cli.ExitDone, "deleted 2 keys, at revision 12\n", "")
 }
 
 // An unset variable of a shell is an empty argument. It must not widen the range.
@@ -58,7 +58,7 @@ func TestKVPrefix(t *testing.T) {
 	if r := c.Run(t, "kv", "scan", "--keys-only", "--prefix", ""); strings.Count(r.Stdout, "\n") != 8 {
 		t.Errorf("scan with an empty prefix: %+v", r)
 	}
-	if r := c.Run(t, "kv", "del-range", "--prefix", "t/"); r.Stdout != "deleted 2 keys, the last at revision 12\n" || len(c.Keys(t)) != 6 {
+	if r := c.Run(t, "kv", "del-range", "--prefix", "t/"); r.Stdout != "deleted 2 keys, at revision 12\n" || len(c.Keys(t)) != 6 {
 		t.Errorf("del-range: %+v", r)
 	}
 	c.Run(t, "kv", "del-range", "t", "--to-end", "--dry-run", "-o", "json").HasJSON(t, `{"dry_run": true, "keys": 6, "start": "t", "end": ""}`)

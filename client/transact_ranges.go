@@ -1,0 +1,134 @@
+package client
+
+import (
+	"bytes"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// namedDeletesMax is up to how many writes a transaction deletes the keys of a range one by one. The rest of a batch is left
+	// to its compares and other writes.
+	namedDeletesMax = shard.BatchOpsMax / 2
+	// comparedDeletesMax bounds the keys in the deleted ranges that count as read. A commit reads all keys that it compares, and
+	// the rest of its limit is left to scans.
+	comparedDeletesMax = shard.DeleteRangeVersionsMax / 2
+)
+
+// DeleteRange removes the keys of [start, end) that have a value, however many they are, and returns their number. Empty bounds
+// are unbounded.
+//
+// The range counts as read, as long as all such ranges of the transaction have up to 25,000 keys. Beyond that the number is a snapshot
+// read: a key that others write before the commit is no conflict, and is removed with the rest.
+func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
+	var keys [][]byte
+	scans, room := len(tx.scans), namedDeletesMax-len(tx.writes)
+	for kv, err := range tx.Scan(ScanOptions{Start: start, End: end, KeysOnly: true}) {
+		if err != nil {
+			return 0, err
+		}
+		if deleted++; deleted <= room {
+			keys = append(keys, kv.Key)
+		}
+	}
+	switch {
+	case len(keys) == deleted:
+		return tx.deleteKeys(keys)
+	case tx.readOnly:
+		return 0, tx.fail(&OpError{Op: "delete range", Key: start, Err: errReadOnly})
+	case tx.deletedKeys+deleted > comparedDeletesMax:
+		tx.scans = tx.scans[:scans]
+	default:
+		tx.deletedKeys += deleted
+	}
+	span, _ := userSpan(start, end) // the scan has checked it
+	tx.deleteSpan(span)
+	return deleted, nil
+}
+
+func (tx *Tx) deleteKeys(keys [][]byte) (deleted int, err error) {
+	for _, key := range keys {
+		if err := tx.Delete(key); err != nil {
+			return 0, err
+		}
+	}
+	return len(keys), nil
+}
+
+// deleteSpan records the delete of a span, which replaces the earlier writes within it.
+func (tx *Tx) deleteSpan(span shard.Span) {
+	maps.DeleteFunc(tx.writes, func(_ string, w BatchOp) bool {
+		replaced := span.Contains(shard.UserKey(w.Key))
+		if replaced {
+			tx.valueBytes -= len(w.Value)
+		}
+		return replaced
+	})
+	spans := []*shard.Span{&span}
+	for i := range tx.deleted {
+		spans = append(spans, &tx.deleted[i])
+	}
+	tx.deleted = mergeSpans(spans)
+}
+
+// isDeleted reports whether a key lies in a deleted span.
+func (tx *Tx) isDeleted(key []byte) bool {
+	return slices.ContainsFunc(tx.deleted, func(s shard.Span) bool { return s.Contains(shard.UserKey(key)) })
+}
+
+// withDeletedSpans returns writes, which are in order, and the deletes of the spans around them: a list writes no key twice.
+func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
+	if len(tx.deleted) == 0 {
+		return writes
+	}
+	written := make([]shard.Span, len(writes))
+	for i := range writes {
+		key := shard.UserKey(writes[i].Key)
+		written[i] = shard.Span{Start: key, End: append(bytes.Clone(key), 0)}
+	}
+	for _, span := range tx.deleted {
+		for _, s := range without(span, written) {
+			writes = append(writes, DeleteRangeOp(s.Start[1:], s.End[1:]))
+		}
+	}
+	return writes
+}
+
+// storedRows scans what the deleted spans leave of a range. There may be more rows than the limit.
+func (tx *Tx) storedRows(o ScanOptions) iter.Seq2[KeyValue, error] {
+	if len(tx.deleted) == 0 {
+		return tx.c.Scan(tx.ctx, o)
+	}
+	span, _ := userSpan(o.Start, o.End) // beginScan has checked it
+	rest := without(span, tx.deleted)
+	if o.Reverse {
+		slices.Reverse(rest)
+	}
+	return func(yield func(KeyValue, error) bool) {
+		for _, s := range rest {
+			o.Start, o.End = s.Start[1:], s.End[1:]
+			for kv, err := range tx.c.Scan(tx.ctx, o) {
+				if !yield(kv, err) || err != nil {
+					return
+				}
+			}
+		}
+	}
+}
+
+// without returns what is left of a span without the holes, which are in order and do not overlap.
+func without(span shard.Span, holes []shard.Span) (rest []shard.Span) {
+	for _, hole := range holes {
+		if before := (shard.Span{Start: span.Start, End: shard.MinKey(span.End, hole.Start)}); !isEmpty(before) {
+			rest = append(rest, before)
+		}
+		span.Start = shard.MaxKey(span.Start, hole.End)
+	}
+	if !isEmpty(span) {
+		rest = append(rest, span)
+	}
+	return rest
+}

@@ -1,0 +1,71 @@
+package replica
+
+// A batch with a KindDeleteAll is large. Its coordinator differs from that of other transactions (transaction.go):
+//
+//   - It coordinates also within one shard, and for any number of shards.
+//   - It decides also if the compares fail. The caller reads its results at the revision before the decision.
+//   - It needs nothing of a share's result but whether the compares hold.
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var errDecisionTooLarge = shard.InputBatch.Invalidf("has keys in so many shards that their borders take more than 4 MiB; delete smaller ranges")
+
+// checkShards refuses an attempt with too many other shards.
+func (t *transaction) checkShards(spans []shard.Span) error {
+	if !t.large {
+		if len(spans) >= shard.TransactionShardsMax {
+			return errTooManyShards
+		}
+		return nil
+	}
+	size := 0
+	for _, span := range spans {
+		share := t.batch.Share(span)
+		if size += len(t.keyOf(&share)); size > shard.DecisionBytesMax {
+			return errDecisionTooLarge
+		}
+	}
+	return nil
+}
+
+// earlierSweep returns the sweep that an earlier attempt of the operation has begun, or nil. It spares the attempt the wait for that sweep.
+func (t *transaction) earlierSweep(parts []*shard.Part) *shard.Part {
+	for _, p := range parts {
+		if t.large && t.batch.Retry && p.IsSweep() && p.Prepare.Transaction.Op == t.batch.Op {
+			return p
+		}
+	}
+	return nil
+}
+
+// isSilence reports whether a shard has given no answer in all the time of a transaction.
+func isSilence(err error) bool {
+	gaveUp, ok := errors.AsType[*router.GaveUpError](err)
+	return ok && !errors.Is(gaveUp.Last, shard.ErrBusy)
+}
+
+// silentShardError refuses a large batch for good. A caller that tried again by itself would block the ranges in all other shards for
+// as long as the outage lasts.
+func silentShardError(key []byte) error {
+	return &shard.NotReadyError{Reason: fmt.Sprintf("the delete is refused whole: the shard of key \"%s\" has not answered for %v, and needs a majority of its replicas (see `kiloraft doctor`)",
+		shard.FormatKey(key), transactionTimeout)}
+}
+
+// largeResult returns the result of a large batch that was decided at a revision.
+func largeResult(batch *shard.Command, held bool, revision shard.Revision) shard.Result {
+	ops := batch.Then
+	if !held {
+		ops = batch.Else
+	}
+	res := shard.Result{Revision: revision, Found: held, Results: make([]shard.Result, len(ops))}
+	for i := range res.Results {
+		res.Results[i].Revision = revision
+	}
+	return res
+}
