@@ -171,7 +171,7 @@ func (d *Descriptor) afterCommit(m *MergeCommand) (Descriptor, error) {
 	if !open {
 		return Descriptor{}, d.changed()
 	}
-	frozen := right.Merge.Is(MergeFrozen, m.ID) || planted.On(planted.ReadyAnyFreeze)
+	frozen := right.Merge.Is(MergeFrozen, m.ID)
 	if !frozen || right.ID != d.Merge.Right || !bytes.Equal(d.Span.End, right.Span.Start) {
 		return Descriptor{}, &InvalidError{Field: "merge", Reason: fmt.Sprintf("is committed with a descriptor of shard %d that is not frozen for it", right.ID)}
 	}

@@ -9,9 +9,12 @@ package machine
 //	fence               stays, and freezes              the larger one
 //	counters            stay, and freeze                added
 //	parts, decisions    refuse the freeze               left's stay
-//	restore             refuses both until it has ended left's, or right's if left has none
+//	sweeps              refuse both                     left's stay
+//	restore             refuses both until its end      left's, or right's if left has none
 
 import (
+	"slices"
+
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -30,35 +33,54 @@ func RefusalWhileFrozen(kind shard.Kind) error {
 	return shard.ErrBusy
 }
 
-// RefuseMergeCommand returns the reason why a state refuses a logged command about a merge, or the descriptor after it.
-func RefuseMergeCommand(s *storage.ReplicaState, c *shard.Command) (next shard.Descriptor, refusal error) {
-	d := &s.Descriptor
-	if next, refusal = d.AfterMergeCommand(c); refusal != nil || next.Epoch == d.Epoch {
-		return next, refusal
+// Reasons of a NotReadyError for a split or a merge.
+const (
+	ReasonTransaction = "a transaction over several shards has not ended"
+	reasonSweep       = "a large delete is removing its keys; try again when that has ended"
+	reasonRestore     = "a restore is filling it"
+)
+
+// CheckNoTransactions returns a NotReadyError if a state has a part or a decision.
+func CheckNoTransactions(s *storage.ReplicaState) error {
+	switch {
+	case isSweeping(s):
+		return &shard.NotReadyError{Shard: s.Descriptor.ID, Reason: reasonSweep}
+	case len(s.Parts)+len(s.Decisions) > 0:
+		return &shard.NotReadyError{Shard: s.Descriptor.ID, Reason: ReasonTransaction}
 	}
+	return nil
+}
+
+func isSweeping(s *storage.ReplicaState) bool {
+	return slices.ContainsFunc(s.Parts, (*shard.Part).IsSweep)
+}
+
+// refuseMergeStep returns the reason why a command that fits the descriptor must not change it, or nil.
+func (m *Machine) refuseMergeStep(c *shard.Command) error {
+	s := &m.state
 	var reason string
 	switch {
 	case (c.Kind == shard.KindBeginMerge || c.Kind == shard.KindFreeze) && s.Restoring():
-		reason = "a restore is filling it"
-	case c.Kind == shard.KindFreeze && len(s.Parts)+len(s.Decisions) > 0:
-		reason = "a transaction over several shards or a large delete has not ended"
-	case c.Kind == shard.KindCommitMerge && hasPartBelow(s, c.Merge.Frozen.GCThreshold):
-		reason = "a transaction over several shards or a large delete has not ended"
+		reason = reasonRestore // a higher last revision would end it
+	case c.Kind == shard.KindBeginMerge && isSweeping(s):
+		reason = reasonSweep // it may hold the commit back for long
+	case c.Kind == shard.KindFreeze:
+		return CheckNoTransactions(s)
+	case c.Kind == shard.KindCommitMerge && len(s.Parts) > 0 && s.LastFinalRevision() < c.Merge.Frozen.GCThreshold:
+		reason = ReasonTransaction // it could write below the GC threshold
 	default:
-		return next, nil
+		return nil
 	}
-	return shard.Descriptor{}, &shard.NotReadyError{Shard: d.ID, Reason: reason}
-}
-
-// hasPartBelow reports whether a part may still write at or below a GC threshold.
-func hasPartBelow(s *storage.ReplicaState, threshold shard.Revision) bool {
-	return len(s.Parts) > 0 && s.LastFinalRevision() < threshold
+	return &shard.NotReadyError{Shard: s.Descriptor.ID, Reason: reason}
 }
 
 // applyMerge applies a command about a merge. Data in the result is the descriptor after it.
 func (m *Machine) applyMerge(c *shard.Command) raftgroup.Result {
 	s := &m.state
-	next, refusal := RefuseMergeCommand(s, c)
+	next, refusal := s.Descriptor.AfterMergeCommand(c)
+	if refusal == nil && next.Epoch != s.Descriptor.Epoch {
+		refusal = m.refuseMergeStep(c)
+	}
 	if refusal != nil {
 		return raftgroup.Result{Err: refusal}
 	}

@@ -26,7 +26,7 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 	s := SplitOf(d.ID, h, c)
 	parent, child, refusal := s.Apply(d)
 	if refusal == nil && (len(m.state.Parts) > 0 && !planted.On(planted.SplitWithParts) || len(m.state.Decisions) > 0 && !planted.On(planted.SplitWithDecisions)) {
-		refusal = &shard.NotReadyError{Shard: d.ID, Reason: "a transaction over several shards has not ended"}
+		refusal = &shard.NotReadyError{Shard: d.ID, Reason: ReasonTransaction}
 	}
 	if refusal != nil {
 		return raftgroup.Result{Err: refusal}

@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -68,6 +69,10 @@ func (m *Machine) removePart(b *storage.Batch, a shard.AttemptID) {
 func (m *Machine) prepare(b *storage.Batch, c *shard.Command) (raftgroup.Result, error) {
 	t, share := c.Transaction, *c
 	before := m.state.Part(t.Attempt)
+	// A merge may bring two shares of one attempt into the shard. The second is no repetition. Shares have no key in common.
+	if before != nil && !before.IsSweep() && !bytes.Equal(before.Prepare.RoutingKey(), c.RoutingKey()) && !planted.On(planted.SecondShareDropped) {
+		return raftgroup.Result{Err: shard.ErrSpansShards}, nil
+	}
 	if before != nil && !planted.On(planted.PrepareEvaluatedAnew) {
 		// Its keys have not changed. But the GC threshold may have passed what a compare asks for.
 		share.Compares = nil

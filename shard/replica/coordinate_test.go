@@ -290,14 +290,14 @@ func TestSplitsDoNotWaitForEachOther(t *testing.T) {
 	x := newTransactionStore(t)
 	splitting, _ := x.store.Replica(8)
 	other, _ := x.store.Replica(9)
-	splitting.splitting.Store(true)
+	splitting.draining.Store(true)
 	a := x.send(target(7), batchOf("\x02c", "\x02n", "\x02r"))
 	x.settle()
 	a.pending(t)
 	if s, _ := other.State(); len(s.Parts) != 0 {
 		t.Errorf("%d parts", len(s.Parts))
 	}
-	splitting.splitting.Store(false)
+	splitting.draining.Store(false)
 	x.settle()
 	if p := a.response(t); p.Err != nil || p.Result.Revision == 0 {
 		t.Errorf("%+v", p)
@@ -310,7 +310,7 @@ func TestPrepareIsRepeated(t *testing.T) {
 	h := newTestStore(t)
 	r, g := h.addShard(8, "\x02m", "\x02q")
 	for _, splitting := range []bool{false, false, true} {
-		r.splitting.Store(splitting)
+		r.draining.Store(splitting)
 		a := h.send(target(8), part(1, "\x02n"))
 		h.env.Drain()
 		g.apply(t)

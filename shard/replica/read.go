@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -23,6 +24,7 @@ type read struct {
 	command      shard.Command
 	memory       *storage.PageMemory // of a scan's rows, until the reply
 	confirmed    bool                // the leadership, and the commit index of then is applied
+	closed       shard.Revision      // of a scan of the latest state: allocated before it was confirmed, and no write up to it is on its way
 	buildWait    buildWait           // of a count; see countBuilder
 	blockedUntil time.Duration       // see blockedQueue
 	holder       shard.AttemptID     // of the last part that deletes a value which the read has found
@@ -50,6 +52,9 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(
 	if c.Revision != 0 {
 		rd.readAtRevision()
 		return
+	}
+	if c.Kind == shard.KindScan && s.gate.IsActive(clusterversion.V6) {
+		rd.closed = r.allocator.newestWithoutWait()
 	}
 	rd.confirm()
 }
@@ -358,6 +363,11 @@ func (rd *read) scanPage(v view, span shard.Span, at shard.Revision) (res shard.
 	}
 	if at != shard.MaxRevision {
 		res.Revision = at
+		// The last revision of an idle shard may be old. A merge could raise the GC threshold above it before the next page.
+		// The page is that of rd.closed, too (read_at_revision.go).
+		if res.Resume != nil {
+			res.Revision = max(at, rd.closed)
+		}
 	}
 	return res, nil
 }

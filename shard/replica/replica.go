@@ -55,7 +55,7 @@ type Replica struct {
 	merge     *mergeRun // nil if none is under way; owned by the transactions' queue
 	sweeping  sweepState
 	source    atomic.Pointer[feedSource] // nil if nobody watches; stored on the group's turn
-	splitting atomic.Bool                // a split or a freeze waits for the end of transactions, and none may begin
+	draining  atomic.Bool                // a split or a freeze waits for the end of transactions, and none may begin
 
 	counts  countState
 	tracker *maintenance.Tracker

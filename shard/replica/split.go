@@ -1,10 +1,8 @@
 package replica
 
 import (
-	"errors"
 	"fmt"
 	"sync/atomic"
-	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -42,47 +40,21 @@ func (r *Replica) Split(q shard.SplitRequest, done func(after []shard.Descriptor
 	// One change at a time: if a split and a membership change were in the log, the second would
 	// be refused when it is applied, because the first changes the epoch.
 	if !r.changeInFlight.CompareAndSwap(false, true) {
-		done(nil, fmt.Errorf("%w: a membership change or a split is under way", shard.ErrDropped))
+		done(nil, fmt.Errorf("%w: a membership change, a split or a merge is under way", shard.ErrDropped))
 		return
 	}
-	// The state of a transaction belongs to one shard. From now on none begins here, and the split waits for the
-	// others.
-	r.splitting.Store(true)
-	began := r.store.cfg.Env.Now()
-	var try func()
-	ended := func(err error) {
-		var notReady *shard.NotReadyError
-		if errors.As(err, &notReady) && r.store.cfg.Env.Now()-began < splitWaitMax && len(r.sweeps()) == 0 {
-			r.store.cfg.Env.AfterFunc(splitWaitInterval, r.store.timerQueue, try)
-			return
-		}
-		r.splitting.Store(false)
+	r.withoutTransactions(func(ended func(error)) {
+		p := splitProposals{r: r, done: ended}
+		p.propose(l.Term, splits, shares)
+	}, func(err error) {
 		r.changeInFlight.Store(false)
 		if err != nil {
 			done(nil, r.withAddress(err))
 			return
 		}
 		done(after, nil)
-	}
-	try = func() {
-		if len(r.sweeps()) > 0 {
-			ended(&shard.NotReadyError{Shard: r.shardID, Reason: "a large delete is removing its keys; try again when that has ended"})
-			return
-		}
-		if s, _ := r.State(); len(s.Parts)+len(s.Decisions) > 0 {
-			ended(&shard.NotReadyError{Shard: r.shardID, Reason: "a transaction over several shards has not ended"})
-			return
-		}
-		p := splitProposals{r: r, done: ended} // refused if a transaction has begun in the meantime
-		p.propose(l.Term, splits, shares)
-	}
-	try()
+	})
 }
-
-const (
-	splitWaitMax      = time.Second // for the transactions that have begun
-	splitWaitInterval = 20 * time.Millisecond
-)
 
 // splitProposals are the proposals of one SplitRequest. They end on the group's turn, perhaps while
 // later ones are still being made.

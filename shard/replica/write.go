@@ -127,8 +127,8 @@ func (w *write) moveTo(state writeState, now time.Duration) { w.state, w.entered
 // beginPrepare lets a write go on that leaves a part of a transaction, unless the shard takes none now.
 func (w *write) beginPrepare(c *shard.Command) {
 	switch r := w.r; {
-	case r.splitting.Load() && !r.hasPart(c.Transaction.Attempt):
-		w.finish(shard.Response{Err: shard.ErrConflict}) // it ends its other parts, for which another split may wait
+	case r.draining.Load() && !r.hasPart(c.Transaction.Attempt):
+		w.finish(shard.Response{Err: shard.ErrConflict}) // it ends its other parts, for which another split or freeze may wait
 	case !r.admitsPart(len(w.command)):
 		w.finish(shard.Response{Err: shard.ErrBusy})
 	case c.HasRanges():
