@@ -12,5 +12,6 @@ import (
 func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
 		{Bug: planted.FragmentRepeated, Test: TestResumeWithinRevision},
+		{Bug: planted.SpansOverlap, Test: TestLocateAcrossAMerge},
 	})
 }
