@@ -48,6 +48,11 @@
 // A transaction with shard.KindDeleteAll leaves a sweep in each of its shards. The leader lists the keys, and each step writes
 // their tombstones at the transaction's revision without reading them (sweep.go).
 //
+// # Merges
+//
+// A frozen shard refuses everything but the commands of merges, so its state is the same on all replicas until it thaws. The
+// commit brings that state to the left shard (merge.go). The versions of the absorbed keys are in the store already.
+//
 // # Exactly once
 //
 // A client that loses the answer to an operation sends it again. The operation must take

@@ -53,7 +53,7 @@
 // have a revision up to R, and then serves the read like one of the latest state
 // (read_at_revision.go). A follower returns a NotLeaderError. No read writes to the log.
 //
-// The first page of a scan of the latest state returns the revision at which it was read, and the
+// The first page of a scan of the latest state returns a revision that has its state, and the
 // client reads later pages at it. For a scan over several shards the client asks for the newest
 // revision first, and reads all of them at it.
 //
@@ -63,7 +63,7 @@
 // counts at any retained revision. Only the segments at the two ends of the range are walked.
 //
 //	count_index.go:   stateMachine.recordCounts  passes the creates and deletes of a turn to the index
-//	count_build.go:   countBuilder               builds indexes after a start, a snapshot or a split
+//	count_build.go:   countBuilder               builds indexes after a start, a snapshot, a split or a merge
 //	read_count.go:    read.count                 adds segments, walks gaps, or waits for a build
 //
 // # A transaction
@@ -81,6 +81,11 @@
 //
 // A restoring shard takes rows that keep their revisions, and serves nothing else. restore.go lists what that means for reads,
 // watches, counts and writes.
+//
+// # A merge
+//
+// The leader of a shard absorbs its right neighbour, whose replicas are on the same nodes. merge.go explains the protocol and has
+// that leader's steps. merge_participants.go has those of right's leader and of each node, and pin.go what a node promises.
 //
 // # Background work
 //
@@ -100,6 +105,7 @@
 //     view that belongs to the current descriptor.
 //   - A read or write of a key that a transaction holds waits for the end of the part (blocked.go). Only an
 //     entry of the shard's own log ends one.
+//   - A frozen shard serves nothing. It thaws only after its left neighbour has applied the abort of the merge (merge.go).
 //   - Reserved spans overlap neither each other nor another shard's replica
 //     (span_reservation.go).
 //   - No step waits for another one, and no request is kept past its reply.

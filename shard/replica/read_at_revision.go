@@ -38,6 +38,8 @@ import (
 //   - The leader of a child, after a split: no. The split's entry is not applied in the view, so it
 //     is above the commit index of step 3, too. It was committed later, and the child's leaders
 //     have allocated later still.
+//   - The leader of the left neighbour, after a merge: no. The freeze is not applied in the view, so
+//     the same holds for it. That leader admits writes of these keys only after the commit.
 //
 // The order of the steps matters. If the leadership was confirmed before R was allocated, a later
 // leader could have got a revision in between. If it was confirmed before the wait, this replica

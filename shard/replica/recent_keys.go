@@ -12,7 +12,7 @@ import (
 // (previous.go) costs a quarter of a put: a key that is written often has versions in every level.
 //
 // A snapshot brings versions that the cache does not see. So an entry counts only for the generation in which it was written:
-// a number that a replica gets when it is created, and anew with each snapshot or operation that fails.
+// a number that a replica gets when it is created, and anew with each snapshot, merge or operation that fails.
 //
 // Invariant: an entry of a replica's current generation is that of the key's last applied write. Only apply writes entries, so
 // no read can put an old one back.

@@ -9,7 +9,7 @@ import (
 // under them. A read takes no lock and never delays the group.
 //
 // Ordinary writes need no such protection: a view of the engine is consistent, and versions
-// are only added. But a split, a membership change, an installed snapshot and a removal
+// are only added. But a split, a step of a merge, a membership change, an installed snapshot and a removal
 // change the descriptor, which is in memory, and the data, which is in the engine, at two
 // moments. A read between them would combine an old descriptor with new data. So:
 //

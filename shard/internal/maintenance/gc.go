@@ -111,7 +111,7 @@ type gcState struct {
 	removed                 uint64              // versions, by all runs since the tables were compacted
 	reclaim                 bool                // reclaimer is to look at the replica
 
-	// countsStale: a snapshot was installed or the shard was split since the run. There may be any
+	// countsStale: a snapshot was installed or the shard was split or merged since the run. There may be any
 	// amount of garbage. It is set on the group's turn.
 	countsStale atomic.Bool
 	estimate    atomic.Pointer[sizeEstimate]
