@@ -48,22 +48,24 @@ func (c *Client) deleteRange(ctx context.Context, start, end []byte, opts []Call
 	if o.retries != nil {
 		retries = append(retries, WithRetries(*o.retries))
 	}
-	if small, err := c.deleteSmallRange(ctx, start, end, retries, &done); small || err != nil {
-		return done, err
+	small, err := c.deleteSmallRange(ctx, start, end, retries, &done)
+	if err == nil && !small {
+		if err = c.deleteLargeRange(ctx, start, end, retries, &done); shard.RefusedAsTooNew(err) {
+			return c.deleteInPieces(ctx, span, &o, done)
+		}
 	}
-	res, err := c.largeBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteAllOp(start, end)}}, retries)
-	switch {
-	case shard.RefusedAsTooNew(err):
-		return c.deleteInPieces(ctx, span, &o, done)
-	case err != nil:
-		done.Revision = res.Revision
-		return done, err
-	}
-	done = DeleteRangeResult{Deleted: uint64(res.Results[0].Deleted), Revision: res.Revision}
-	if o.progress != nil {
+	if err == nil && o.progress != nil {
 		o.progress(done)
 	}
-	return done, nil
+	return done, err
+}
+
+func (c *Client) deleteLargeRange(ctx context.Context, start, end []byte, opts []CallOption, done *DeleteRangeResult) error {
+	res, err := c.largeBatch(ctx, &BatchRequest{Then: []BatchOp{DeleteAllOp(start, end)}}, opts)
+	if done.Revision = res.Revision; err == nil {
+		done.Deleted, done.Next = uint64(res.Results[0].Deleted), nil
+	}
+	return err
 }
 
 // deleteInPieces is for a cluster before version 6. It adds to done what it removes.

@@ -72,8 +72,8 @@ func AnyReplica() CallOption {
 	return func(o *callOptions) { o.anyReplica = true }
 }
 
-// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange: once after a
-// delete of more than shard.DeleteRangeMax keys, or before cluster version 6 after each piece of it.
+// WithProgress makes DeleteRange call f with what it has done so far, on the goroutine that called DeleteRange: once at
+// the end, or after each piece where it deletes in pieces.
 func WithProgress(f func(DeleteRangeResult)) CallOption {
 	return func(o *callOptions) { o.progress, o.hasProgress = f, true }
 }

@@ -136,7 +136,7 @@ func (p *keyPath) check(h *testStore, start, end string, allowed bool, permissio
 // Every number that is a kind is decided here: by its keys, for every user, for root, or for nodes.
 func TestEveryKindNeedsItsRight(t *testing.T) {
 	h := newTestStore(t)
-	byKeys := map[shard.Kind]bool{}
+	byKeys := map[shard.Kind]bool{shard.KindDeleteAll: true} // an operation of a batch, with a path of its own
 	for _, p := range keyPaths() {
 		byKeys[p.command(ownKey, nil).Kind] = true
 		rangeEnd := ""

@@ -99,7 +99,7 @@ func TestBenchRemovesItsKeys(t *testing.T) {
 		t.Errorf("a run that writes nothing leaves %q: %+v", keys(), r)
 	}
 	c.Intercept(func(cmd *shard.Command) error {
-		if cmd.Kind == shard.KindDeleteRange {
+		if cmd.Kind == shard.KindBatch {
 			return shard.ErrUndetermined
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -102,11 +103,35 @@ func TestKVDelRangeAsks(t *testing.T) {
 	}
 }
 
+func TestKVDelRangeSaysWhatAFailureHasDone(t *testing.T) {
+	c := clitest.Command{Store: clitest.NewStore()}
+	c.Put("a", "b")
+	for want, failure := range map[string]error{
+		"no majority; nothing was deleted":               &shard.NotReadyError{Reason: "no majority"},
+		"too old; --dry-run shows whether keys are left": &shard.OutcomeLostError{Reason: "too old"},
+	} {
+		c.Intercept(func(cmd *shard.Command) error {
+			if cmd.Kind == shard.KindBatch {
+				return failure
+			}
+			return nil
+		})
+		if r := c.Run(t, "kv", "del-range", "a", "z"); r.Code == cli.ExitDone || !strings.Contains(r.Stderr, want) {
+			t.Errorf("%+v", r)
+		}
+	}
+}
+
+// Before cluster version 6 a large range is deleted in pieces.
 func TestKVDelRangeFailsHalfWay(t *testing.T) {
 	c := clitest.Command{Store: clitest.NewStore()}
 	c.Put("a", "b", "c", "d", "e")
+	c.Store.Version = clusterversion.V5
 	pieces := 0
 	c.Intercept(func(cmd *shard.Command) error {
+		if cmd.Kind == shard.KindBatch && !cmd.DeletesAll() {
+			return shard.ErrRangeTooWide
+		}
 		if cmd.Kind != shard.KindDeleteRange {
 			return nil
 		}
