@@ -61,7 +61,7 @@ sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SE
 	@bin/sim.test $(if $(SEED),-sim.seed=$(SEED) $(if $(TRACE),-sim.trace=$(abspath $(TRACE))),-sim.seeds=$(SEEDS) -sim.start=$(START)) $(if $(ORDER),-sim.order=$(abspath $(ORDER)))
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name)
-	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
+	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
 	@$(GO) test -tags planted -c -o bin/sim-planted.test ./test/sim
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)'
 

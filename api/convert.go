@@ -31,6 +31,11 @@ func FromDescriptor(d *shard.Descriptor) *kiloraftpb.Descriptor {
 		End:         d.Span.End,
 		Epoch:       FromEpoch(d.Epoch),
 		NextReplica: uint64(d.NextReplica),
+		Mergeable:   d.Mergeable,
+	}
+	if merge := d.Merge; merge.Phase != shard.NoMerge {
+		m.Merge = &kiloraftpb.Merge{Phase: uint32(merge.Phase), Left: uint64(merge.ID.Left), LeftConfVersion: merge.ID.ConfVersion,
+			Right: uint64(merge.Right), RightEpoch: FromEpoch(merge.RightEpoch)}
 	}
 	for _, r := range d.Replicas {
 		m.Replicas = append(m.Replicas, FromReplica(r))
@@ -49,6 +54,14 @@ func ToDescriptor(m *kiloraftpb.Descriptor) (shard.Descriptor, error) {
 		Span:        shard.Span{Start: m.GetStart(), End: m.GetEnd()},
 		Epoch:       ToEpoch(m.GetEpoch()),
 		NextReplica: shard.ReplicaID(m.GetNextReplica()),
+		Mergeable:   m.GetMergeable(),
+	}
+	if merge := m.GetMerge(); merge != nil {
+		if merge.Phase > uint32(shard.MergeFrozen) {
+			return shard.Descriptor{}, fmt.Errorf("%w: shard %d in phase %d of a merge", shard.ErrMalformed, d.ID, merge.Phase)
+		}
+		d.Merge = shard.Merge{Phase: shard.MergePhase(merge.Phase), ID: shard.MergeID{Left: shard.ID(merge.Left), ConfVersion: merge.LeftConfVersion},
+			Right: shard.ID(merge.Right), RightEpoch: ToEpoch(merge.RightEpoch)}
 	}
 	for _, r := range m.GetReplicas() {
 		if r.GetRole() > uint32(shard.Outgoing) {
@@ -68,7 +81,7 @@ func ToDescriptor(m *kiloraftpb.Descriptor) (shard.Descriptor, error) {
 		}
 	}
 	// The decoder of package shard checks the rest.
-	return shard.DecodeDescriptor(shard.AppendDescriptor(nil, &d))
+	return shard.DecodeReplicatedDescriptor(shard.AppendReplicatedDescriptor(nil, &d))
 }
 
 // ToClusterID returns the cluster ID in b, or an error that wraps shard.ErrMalformed.

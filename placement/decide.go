@@ -12,14 +12,14 @@ func Decide(v View, limits Limits) []Step {
 // shards whose steps exceed Limits.StepsMax, in the order in which the caller should ask for
 // them with Next when other steps have ended.
 func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
-	var byKind [TransferLeader + 1][]*Shard
+	var byKind [Merge + 1][]*Shard
 	var healthy []*Shard // they need no step of their own
 	var meta *Shard
 	busy, mayRebalance := false, true
 	for _, s := range shards {
 		st, ok := p.Next(s)
 		need := p.voterNeed(&s.Descriptor)
-		needs := s.Relocation != nil || !need.none()
+		needs := s.Relocation != nil || s.Pair != nil || s.Descriptor.Merge.Phase != shard.NoMerge || !need.none()
 		busy = busy || needs
 		mayRebalance = mayRebalance && !p.blocksRebalancing(s, &need)
 		switch {
@@ -101,6 +101,9 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 	if st, ok := p.drainLeader(s); ok {
 		return st, true
 	}
+	if d.Merge.Phase == shard.MergeOpen || d.IsFrozen() {
+		return Step{}, false // it refuses every change until the merge is committed or aborted
+	}
 	if s.Relocation != nil {
 		return p.relocate(s)
 	}
@@ -112,6 +115,9 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 	}
 	if st, ok := p.removeSpareLearner(s, &need); ok {
 		return st, true
+	}
+	if s.Pair != nil {
+		return p.merge(s)
 	}
 	if need.none() {
 		if st, ok := p.split(s); ok {

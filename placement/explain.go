@@ -15,6 +15,8 @@ func (p *Plan) Explain(s *Shard) string {
 	d := &s.Descriptor
 	need := p.voterNeed(d)
 	switch {
+	case s.Pair != nil && s.Pair.isMerging():
+		return p.ExplainPair(s.Pair)
 	case s.Leader == 0:
 		return "no leader is known: a majority of " + itsVoters(voters(d)) + " must be up before anything can change"
 	case !p.isLive(s.Leader):
@@ -23,6 +25,8 @@ func (p *Plan) Explain(s *Shard) string {
 		return "in progress: " + s.InFlight.Describe()
 	case d.IsJoint():
 		return "leaving its joint configuration"
+	case d.Merge.Phase != shard.NoMerge:
+		return fmt.Sprintf("waiting until the leader of shard %d has ended the merge with shard %d", d.Merge.ID.Left, d.Merge.Right)
 	case s.Relocation != nil:
 		return p.explainRelocation(s)
 	}
@@ -59,7 +63,7 @@ func (p *Plan) explainRelocation(s *Shard) string {
 	default:
 		text = fmt.Sprintf("moving a replica from node %d to node %d", r.Source, r.Target)
 	}
-	if r.Automatic {
+	if r.Reason != "" {
 		text += " " + r.Reason
 	}
 	if m, ok := d.ReplicaOn(r.Target); ok && m.Role == shard.Learner && !s.caughtUp(m.ID) {

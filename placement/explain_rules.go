@@ -39,6 +39,12 @@ func (p *Plan) ExplainShard(s *Shard, blocked bool) (lines []string) {
 	} else {
 		rule("split", "not suggested by its leader")
 	}
+	if s.Before != nil {
+		rule(fmt.Sprintf("merge with shard %d before it", s.Before.Descriptor.ID), "%s", p.mergeText(s.Before, s, blocked))
+	}
+	if s.After != nil {
+		rule(fmt.Sprintf("merge with shard %d after it", s.After.Descriptor.ID), "%s", p.mergeText(s, s.After, blocked))
+	}
 	return lines
 }
 

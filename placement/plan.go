@@ -60,11 +60,14 @@ type Plan struct {
 	paused               bool
 	rebalance            bool
 	deadAfter            time.Duration
+	merging              MergePolicy
+	initialSplitsDue     bool
 
 	nodes         []nodeStats // in order of ID
 	localities    localityIndex
 	candidates    int // nodes that may be given replicas
 	stepsInFlight int
+	pairs         int // of shards that are being merged
 
 	// Over candidates, when the plan was made.
 	meanReplicaCost, meanLeaderCost int64
@@ -116,7 +119,8 @@ func (n *nodeStats) leadsBetterThan(o *nodeStats) bool {
 
 // NewPlan counts what is in v, which it does not keep.
 func NewPlan(v View, limits Limits) *Plan {
-	p := &Plan{limits: limits.withDefaults(), awaitingNodes: v.AwaitingNodes, awaitingInitialNodes: v.AwaitingInitialNodes, paused: v.Paused, rebalance: v.Rebalance, deadAfter: v.DeadAfter}
+	p := &Plan{limits: limits.withDefaults(), awaitingNodes: v.AwaitingNodes, awaitingInitialNodes: v.AwaitingInitialNodes, paused: v.Paused, rebalance: v.Rebalance, deadAfter: v.DeadAfter,
+		merging: v.Merging, initialSplitsDue: slices.ContainsFunc(v.Shards, hasInitialKeys)}
 	for _, n := range v.Nodes {
 		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors})
 		if n.Live && n.State == shard.Serving {
@@ -146,6 +150,9 @@ func (p *Plan) countShard(s *Shard) {
 	p.addLeaders(s.Leader, s.leaderCost(), 1)
 	if s.Relocation != nil {
 		p.countRelocation(s)
+	}
+	if s.Pair != nil && s.Pair.Left == s {
+		p.pairs++
 	}
 	if st := s.InFlight; st != nil {
 		if s.Relocation != nil && (st.Kind == AddLearner || st.Kind == RemoveLearner || st.Kind == TransferLeader && s.Relocation.Leader != 0) {

@@ -18,7 +18,7 @@ const (
 // same nodes. A shard that still has a learner waits: the learner would have to catch up twice.
 func (p *Plan) split(s *Shard) (Step, bool) {
 	d := &s.Descriptor
-	if len(s.SplitKey) == 0 || d.ID == shard.MetaID || p.paused || voterCount(d) != len(d.Replicas) ||
+	if len(s.SplitKey) == 0 || d.ID == shard.MetaID || p.paused || d.Merge.Phase != shard.NoMerge || voterCount(d) != len(d.Replicas) ||
 		!d.Span.Contains(s.SplitKey) || bytes.Equal(s.SplitKey, d.Span.Start) {
 		return Step{}, false
 	}

@@ -20,6 +20,8 @@ const (
 	AddLearner
 	Split
 	TransferLeader
+	// Merge makes the shard absorb its right neighbour.
+	Merge
 )
 
 // Step is one change of one shard.
@@ -42,6 +44,10 @@ type Step struct {
 	SplitKeys   [][]byte
 	SplitReason string
 
+	// Right is the shard that a Merge absorbs. EvenIfKept allows that if an operator chose its start key.
+	Right      shard.Descriptor
+	EvenIfKept bool
+
 	// ChildRelocation is the automatic relocation of the child of a split; or nil.
 	ChildRelocation *Relocation
 	// Relocation is the automatic relocation that begins with this step, an AddLearner; or nil.
@@ -60,8 +66,8 @@ func (s *Shard) step(kind Kind) Step {
 	return Step{Kind: kind, Shard: d.ID, Epoch: d.Epoch, Leader: s.Leader, replicaCost: s.replicaCost(), leaderCost: s.leaderCost()}
 }
 
-// Membership returns the step as a change of the shard's membership. It panics for Split and
-// TransferLeader, which do not change it.
+// Membership returns the step as a change of the shard's membership. It panics for Split,
+// TransferLeader and Merge, which do not change it.
 func (st *Step) Membership() shard.MembershipChange {
 	m := shard.MembershipChange{Shard: st.Shard, Epoch: st.Epoch}
 	switch st.Kind {
@@ -121,6 +127,8 @@ func (st *Step) Describe() string {
 		return text
 	case TransferLeader:
 		return fmt.Sprintf("transfer leadership to replica %d on node %d", st.Replica, st.Node)
+	case Merge:
+		return fmt.Sprintf("absorb shard %d", st.Right.ID)
 	}
 	return fmt.Sprintf("step of kind %d", int(st.Kind))
 }

@@ -22,6 +22,7 @@ type View struct {
 	Rebalance bool
 	// DeadAfter is the silence after which a node is declared dead, for messages. 0: not known.
 	DeadAfter time.Duration
+	Merging   MergePolicy
 }
 
 // Node is a node that may hold replicas.
@@ -67,6 +68,14 @@ type Shard struct {
 	// InitialKeys are the full keys within the shard, in order, at which it is still to be split, because
 	// a new cluster was asked for more shards than it began with.
 	InitialKeys [][]byte
+	// Restoring is set while a restore fills the shard.
+	Restoring bool
+	// Before and After are the user shards that border on this one; nil: none is known.
+	Before, After *Shard
+	// ColdFor is how long MergePolicy.SmallAndCold has held for Before and this shard.
+	ColdFor time.Duration
+	// Pair is the merge that is under way; nil: none.
+	Pair *Pair
 	// Commit is the leader's commit index.
 	Commit uint64
 	// Progress is what the leader knows of its members. A member that is not listed
@@ -103,9 +112,9 @@ type Relocation struct {
 	// Leader is the node that leads when the relocation is done; 0: any. With neither Source nor
 	// Target the relocation only transfers leadership.
 	Leader shard.NodeID
-	// Automatic marks a relocation that placement decided by itself, for Reason.
+	// Automatic marks a relocation that placement decided by itself.
 	Automatic bool
-	Reason    string
+	Reason    string // for messages, like "to balance what nodes store"; may be empty
 }
 
 // Progress is what a leader knows of a member.

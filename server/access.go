@@ -71,6 +71,8 @@ var accessTable = map[string]access{
 	pb.Admin_SetSetting_FullMethodName:       admins,
 	pb.Admin_CheckShard_FullMethodName:       admins,
 	pb.Admin_SplitShard_FullMethodName:       admins,
+	pb.Admin_MergeShards_FullMethodName:      admins,
+	pb.Admin_UnsplitShards_FullMethodName:    admins,
 	pb.Admin_AdvanceRevision_FullMethodName:  admins,
 	pb.Admin_ScatterShards_FullMethodName:    admins,
 	pb.Admin_FinalizeUpgrade_FullMethodName:  admins,

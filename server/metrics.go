@@ -58,6 +58,8 @@ var counterHelp = map[string]string{
 	"read_indexes_total":            "ReadIndex requests started on this node.",
 	"reads_total":                   "Reads confirmed on this node, by a lease or by a ReadIndex.",
 	"elections_total":               "Elections that replicas of this node called because they heard no leader.",
+	"merges_total":                  "Merges of two shards that placement has completed while it ran on this node.",
+	"merges_failed_total":           "Attempts to merge two shards that were refused, aborted or not answered while placement ran on this node.",
 	"sleeps_total":                  "Times that a replica of this node has fallen asleep, because it had nothing to do.",
 	"revision_requests_total":       "Requests for revisions sent by this node.",
 	"revisions_allocated_total":     "Revisions allocated to this node.",

@@ -123,7 +123,8 @@ func (p *peerClient) Join(member, advertise string, token uint64, timeout time.D
 
 func (p *peerClient) Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error)) {
 	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.NodeReportResponse, error) {
-		request := &pb.NodeReportRequest{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: uint64(q.ExplainShard), ExplainNode: uint64(q.ExplainNode), Leading: q.LeadingOnly, Count: q.Count, StoppingNode: uint64(q.Stopping), Key: q.Key}
+		request := &pb.NodeReportRequest{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: uint64(q.ExplainShard), ExplainNode: uint64(q.ExplainNode), Leading: q.LeadingOnly, Count: q.Count, StoppingNode: uint64(q.Stopping), Key: q.Key,
+			OperationRecorded: q.OperationRecorded}
 		for _, id := range q.Shards {
 			request.Shards = append(request.Shards, uint64(id))
 		}
@@ -145,7 +146,7 @@ func (p *peerClient) ChangeMembership(address string, m shard.MembershipChange, 
 
 func (p *peerClient) SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error)) {
 	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.PeerSplitShardResponse, error) {
-		return pb.NewPeerClient(c).SplitShard(ctx, &pb.PeerSplitShardRequest{Shard: uint64(q.Shard), Keys: q.Keys, Child: uint64(q.Child),
+		return pb.NewPeerClient(c).SplitShard(ctx, &pb.PeerSplitShardRequest{Shard: uint64(q.Shard), Keys: q.Keys, Child: uint64(q.Child), Mergeable: q.Mergeable,
 			Epoch: &pb.Epoch{Version: q.Epoch.Version, ConfVersion: q.Epoch.ConfVersion}})
 	}, func(r *pb.PeerSplitShardResponse, err error) {
 		if err != nil {

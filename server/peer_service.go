@@ -52,7 +52,8 @@ func coversAddress(ctx context.Context, address string) error {
 }
 
 func (s *peerService) NodeReport(ctx context.Context, q *pb.NodeReportRequest) (*pb.NodeReportResponse, error) {
-	query := node.ReportQuery{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: shard.ID(q.ExplainShard), ExplainNode: shard.NodeID(q.ExplainNode), LeadingOnly: q.Leading, Count: q.Count, Stopping: shard.NodeID(q.StoppingNode), Key: q.Key}
+	query := node.ReportQuery{Replicas: q.Replicas, Placement: q.Placement, ExplainShard: shard.ID(q.ExplainShard), ExplainNode: shard.NodeID(q.ExplainNode), LeadingOnly: q.Leading, Count: q.Count, Stopping: shard.NodeID(q.StoppingNode), Key: q.Key,
+		OperationRecorded: q.OperationRecorded}
 	for _, id := range q.Shards {
 		query.Shards = append(query.Shards, shard.ID(id))
 	}
@@ -72,7 +73,7 @@ func (s *peerService) ChangeMembership(ctx context.Context, q *pb.ChangeMembersh
 }
 
 func (s *peerService) SplitShard(ctx context.Context, q *pb.PeerSplitShardRequest) (*pb.PeerSplitShardResponse, error) {
-	split := shard.SplitRequest{Shard: shard.ID(q.Shard), Keys: q.Keys, Child: shard.ID(q.Child),
+	split := shard.SplitRequest{Shard: shard.ID(q.Shard), Keys: q.Keys, Child: shard.ID(q.Child), Mergeable: q.Mergeable,
 		Epoch: shard.Epoch{Version: q.Epoch.GetVersion(), ConfVersion: q.Epoch.GetConfVersion()}}
 	after, err := await.Result(ctx, func(done func([]shard.Descriptor, error)) { s.node.SplitShard(split, done) })
 	if err != nil {

@@ -419,6 +419,8 @@ const (
 	Admin_ScatterShards_FullMethodName       = "/kiloraft.v1.Admin/ScatterShards"
 	Admin_CheckShard_FullMethodName          = "/kiloraft.v1.Admin/CheckShard"
 	Admin_SplitShard_FullMethodName          = "/kiloraft.v1.Admin/SplitShard"
+	Admin_MergeShards_FullMethodName         = "/kiloraft.v1.Admin/MergeShards"
+	Admin_UnsplitShards_FullMethodName       = "/kiloraft.v1.Admin/UnsplitShards"
 	Admin_AdvanceRevision_FullMethodName     = "/kiloraft.v1.Admin/AdvanceRevision"
 	Admin_FinalizeUpgrade_FullMethodName     = "/kiloraft.v1.Admin/FinalizeUpgrade"
 	Admin_ExportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ExportPolicy"
@@ -468,8 +470,13 @@ type AdminClient interface {
 	// node must have the leader. ListShards shows the result of each replica.
 	CheckShard(ctx context.Context, in *CheckShardRequest, opts ...grpc.CallOption) (*CheckShardResponse, error)
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
-	// are done. After an error some of the splits may be done.
+	// are done. After an error some of the splits may be done. A mergeable border at one of the keys becomes a kept one.
 	SplitShard(ctx context.Context, in *SplitShardRequest, opts ...grpc.CallOption) (*SplitShardResponse, error)
+	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once. It needs
+	// cluster version 6.
+	MergeShards(ctx context.Context, in *MergeShardsRequest, opts ...grpc.CallOption) (*MergeShardsResponse, error)
+	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated, and needs cluster version 6.
+	UnsplitShards(ctx context.Context, in *UnsplitShardsRequest, opts ...grpc.CallOption) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
 	// cannot be undone.
@@ -611,6 +618,26 @@ func (c *adminClient) SplitShard(ctx context.Context, in *SplitShardRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SplitShardResponse)
 	err := c.cc.Invoke(ctx, Admin_SplitShard_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) MergeShards(ctx context.Context, in *MergeShardsRequest, opts ...grpc.CallOption) (*MergeShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MergeShardsResponse)
+	err := c.cc.Invoke(ctx, Admin_MergeShards_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) UnsplitShards(ctx context.Context, in *UnsplitShardsRequest, opts ...grpc.CallOption) (*UnsplitShardsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UnsplitShardsResponse)
+	err := c.cc.Invoke(ctx, Admin_UnsplitShards_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -808,8 +835,13 @@ type AdminServer interface {
 	// node must have the leader. ListShards shows the result of each replica.
 	CheckShard(context.Context, *CheckShardRequest) (*CheckShardResponse, error)
 	// SplitShard splits a shard at one key or at several, one after the other, and returns when all
-	// are done. After an error some of the splits may be done.
+	// are done. After an error some of the splits may be done. A mergeable border at one of the keys becomes a kept one.
 	SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error)
+	// MergeShards records an operation that removes the border at a key, kept or not, and returns at once. It needs
+	// cluster version 6.
+	MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error)
+	// UnsplitShards makes kept borders mergeable, and returns when all are. It may be repeated, and needs cluster version 6.
+	UnsplitShards(context.Context, *UnsplitShardsRequest) (*UnsplitShardsResponse, error)
 	// AdvanceRevision makes the newest and the compacted revision at least the given one, and returns
 	// when that is durable. Writes that begin later get larger revisions. It may be repeated, and
 	// cannot be undone.
@@ -886,6 +918,12 @@ func (UnimplementedAdminServer) CheckShard(context.Context, *CheckShardRequest) 
 }
 func (UnimplementedAdminServer) SplitShard(context.Context, *SplitShardRequest) (*SplitShardResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitShard not implemented")
+}
+func (UnimplementedAdminServer) MergeShards(context.Context, *MergeShardsRequest) (*MergeShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MergeShards not implemented")
+}
+func (UnimplementedAdminServer) UnsplitShards(context.Context, *UnsplitShardsRequest) (*UnsplitShardsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method UnsplitShards not implemented")
 }
 func (UnimplementedAdminServer) AdvanceRevision(context.Context, *AdvanceRevisionRequest) (*AdvanceRevisionResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdvanceRevision not implemented")
@@ -1132,6 +1170,42 @@ func _Admin_SplitShard_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).SplitShard(ctx, req.(*SplitShardRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_MergeShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MergeShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).MergeShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_MergeShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).MergeShards(ctx, req.(*MergeShardsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_UnsplitShards_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UnsplitShardsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UnsplitShards(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UnsplitShards_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UnsplitShards(ctx, req.(*UnsplitShardsRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1470,6 +1544,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitShard",
 			Handler:    _Admin_SplitShard_Handler,
+		},
+		{
+			MethodName: "MergeShards",
+			Handler:    _Admin_MergeShards_Handler,
+		},
+		{
+			MethodName: "UnsplitShards",
+			Handler:    _Admin_UnsplitShards_Handler,
 		},
 		{
 			MethodName: "AdvanceRevision",

@@ -14,7 +14,7 @@ import (
 )
 
 // Paused is what placement does not do while it is paused.
-const Paused = "no automatic splits, no replacement of dead nodes, no new voters, no rebalancing"
+const Paused = "no automatic splits or merges, no replacement of dead nodes, no new voters, no rebalancing"
 
 // Bound shortens the formatted start or end of a span.
 func Bound(bound string) string {
@@ -40,6 +40,9 @@ func Replicas(replicas []shard.Replica) string {
 	return strings.Join(texts, ", ")
 }
 
+// borderWidthMax bounds the characters of the key in the description of a merge.
+const borderWidthMax = 32
+
 // Operation returns what an operation does.
 func Operation(op *pb.Operation) string {
 	if op.GetNode() != 0 {
@@ -47,6 +50,9 @@ func Operation(op *pb.Operation) string {
 	}
 	if nodes := op.GetNodes(); op.GetKind() == "scatter" && len(nodes) > 0 {
 		return fmt.Sprintf("scatter shard %d to nodes %s, leader on node %d", op.GetShard(), words.List(slices.Sorted(slices.Values(nodes))), nodes[0])
+	}
+	if op.GetKind() == "merge" {
+		return fmt.Sprintf("merge shards %d and %d at \"%s\"", op.GetLeftShard(), op.GetShard(), shard.AbbreviateUserKey(op.GetBorder(), borderWidthMax))
 	}
 	return Change(op.GetKind(), op.GetShard(), op.GetSourceNode(), op.GetTargetNode())
 }

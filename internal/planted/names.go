@@ -162,6 +162,7 @@ const (
 	VersionNotMax               Bug = "version-not-max: right's version is ignored"
 	LastNotMax                  Bug = "last-not-max: right's last revision is ignored"
 	AbsorbedBySpan              Bug = "absorbed-by-span: a late parent absorbs its child"
+	DirectoryNotCleaned         Bug = "no-sweep: absorbed shards stay in the directory"
 	SecondShareDropped          Bug = "second-share-dropped: taken for a repetition"
 	SpansOverlap                Bug = "spans-overlap: keys are located twice"
 	QuietWatchCompacted         Bug = "quiet-watch-compacted: it resumes below the threshold"
@@ -231,6 +232,7 @@ func Bugs() []Bug {
 		ClockStopsInPause, EpochsNumberedAnew, EarlierIncarnationHeard, LearnerKeepsNoPromise, AnswerStampedLate, EarlierReleaseTaken, LaterEntryIgnored, ReadWithoutCommitIndex,
 		ReleasedOnce, LeadershipNotedByTick, StoppedLeaderKeepsPromises, NewEpochUnnoticed, ReturnOfSupportUnnoticed, LeaderNotForgotten, NobodyStands,
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
+		DirectoryNotCleaned,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
 		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,

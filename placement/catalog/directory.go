@@ -13,11 +13,14 @@ import (
 // record in the directory.
 var ErrGivenUp = errors.New("a recovery has given up the shard: its keys belong to the shard that was recovered")
 
+// ErrAbsorbed is returned for a shard that has ended in a merge (shard.Descriptor.Absorbed). It gets no record in the directory.
+var ErrAbsorbed = errors.New("the shard was merged into its neighbour")
+
 // UpdateDirectory updates the directory's record of a shard with a reported one: the descriptor if
 // the reported epoch is newer, the leader if the reported term is newer. If neither is newer
 // nothing is written. known is the record's value as the caller last saw it, which saves a read,
 // or nil. done gets the value that the record has then; pass it as known in the next call. It gets
-// ErrGivenUp, and nothing is written, if the directory proves that the shard was given up.
+// ErrGivenUp or ErrAbsorbed, and nothing is written, if the directory proves that the shard has ended.
 func (c *Catalog) UpdateDirectory(reported router.DirectoryRecord, known []byte, done func(value []byte, err error)) {
 	d := &reported.Descriptor
 	r := &request{c: c, what: fmt.Sprintf("updating the directory record of shard %d", d.ID), end: func(err error) { done(nil, err) }}
@@ -54,17 +57,25 @@ func (r *request) readDirectory(d *shard.Descriptor, done func(value []byte)) {
 			done(row.Value)
 			return
 		}
-		if before, err := router.DecodeDirectoryRecord(row.Value); err == nil && before.Descriptor.GaveUp(d) {
+		switch before, err := router.DecodeDirectoryRecord(row.Value); {
+		case err == nil && before.Descriptor.GaveUp(d):
 			r.end(fmt.Errorf("%s: %w", r.what, ErrGivenUp))
-			return
+		case err == nil && before.Descriptor.Absorbed(d):
+			r.end(fmt.Errorf("%s: %w", r.what, ErrAbsorbed))
+		default:
+			done(nil)
 		}
-		done(nil)
 	})
 }
 
 // RemoveGivenUp removes the record of a shard that a recovery has given up, unless it has changed. Such
 // a record is written if the shard's leader was faster than that of the recovered shard.
-func (c *Catalog) RemoveGivenUp(row DirectoryRow, done func(error)) {
+func (c *Catalog) RemoveGivenUp(row DirectoryRow, done func(error)) { c.removeRow(row, done) }
+
+// RemoveAbsorbed removes the record of a shard that has ended in a merge, unless it has changed.
+func (c *Catalog) RemoveAbsorbed(row DirectoryRow, done func(error)) { c.removeRow(row, done) }
+
+func (c *Catalog) removeRow(row DirectoryRow, done func(error)) {
 	r := &request{c: c, what: fmt.Sprintf("removing the directory record of shard %d", row.Descriptor.ID), end: done}
 	r.run(func() {
 		r.do(shard.Command{Kind: shard.KindCompareAndPut, Key: router.DirectoryKey(row.Descriptor.Span.Start), Expect: row.Value, Remove: true},

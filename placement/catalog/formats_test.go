@@ -66,7 +66,7 @@ func TestAcceptedOperationsAndCounters(t *testing.T) {
 		}
 		return goldentest.ErrorOf(decodeOperation)(b)
 	})
-	for _, op := range []Operation{op, {ID: 1, Shard: 2, State: OperationDone, Ended: 1}, {ID: 1, Shard: 2, State: OperationDone, Nodes: []shard.NodeID{1}}} {
+	for _, op := range []Operation{op, {ID: 1, Shard: 2, State: OperationDone, Ended: 1}, {ID: 1, Shard: 2, State: OperationDone, Nodes: []shard.NodeID{1}}, mergeOperation()} {
 		l.Values("operation of format", op.encode(), 0, goldentest.ErrorOf(decodeOperation))
 	}
 	l.Add("%d nodes of an operation", operationNodesMax)

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"strings"
@@ -34,7 +35,7 @@ func (s OperationState) String() string {
 	return fmt.Sprintf("operation state %d", byte(s))
 }
 
-// Operation is a change of a shard's replicas that an operator requested. It is recorded before
+// Operation is a change of a shard's replicas, or a merge, that an operator requested. It is recorded before
 // its first step. So whichever node drives placement carries it out, and no automatic decision
 // undoes it meanwhile.
 type Operation struct {
@@ -44,13 +45,33 @@ type Operation struct {
 	Source, Target shard.NodeID
 	// Nodes, if not empty, are the nodes of all voters, the leader's first. Source and Target
 	// are 0 then.
-	Nodes  []shard.NodeID
+	Nodes []shard.NodeID
+	// Merge, if not nil, asks for Shard to be absorbed by its left neighbour. It needs cluster version 6, and excludes Source,
+	// Target and Nodes.
+	Merge  *Merge
 	State  OperationState
 	Reason string // why it failed
 	// Began and Ended are Unix times in seconds, for operators. They come from different clocks.
 	// Ended is 0 while the operation runs. It is also 0 if the version of Kiloraft that ended the
 	// operation did not record the time.
 	Began, Ended uint64
+}
+
+// Merge is the border that an operation removes, as it was when the operation began.
+type Merge struct {
+	Left  shard.ID    // for operators; another shard ends at Key if this one is split or absorbed in the meantime
+	Key   []byte      // full key at which the operation's shard starts
+	Epoch shard.Epoch // of that shard
+}
+
+// MergedBy reports whether a descriptor proves that the merge of an operation is done.
+func (op *Operation) MergedBy(d *shard.Descriptor) bool {
+	return d.Absorbed(&shard.Descriptor{ID: op.Shard, Span: shard.Span{Start: op.Merge.Key}, Epoch: op.Merge.Epoch})
+}
+
+// Involves reports whether the operation is about a shard.
+func (op *Operation) Involves(id shard.ID) bool {
+	return op.Shard == id || op.Merge != nil && op.Merge.Left == id
 }
 
 // A shard has one record, that of its last operation. So two operations on one shard cannot both
@@ -60,6 +81,7 @@ const (
 	operationFormat    = 1 // without Ended
 	endedFormat        = 2
 	nodesFormat        = 3 // with Ended, perhaps 0, and Nodes
+	mergeFormat        = 4 // with Ended, perhaps 0, and Merge
 	operationNodesMax  = 64
 	operationReasonMax = 512 // bytes
 )
@@ -85,13 +107,19 @@ func (op *Operation) encode() []byte {
 			fields = append(fields, uint64(n))
 		}
 	}
+	if m := op.Merge; m != nil {
+		format, fields = mergeFormat, append(fields[:6:6], op.Ended, uint64(m.Left), m.Epoch.Version, m.Epoch.ConfVersion)
+	}
 	b := codec.AppendUvarints([]byte{format}, fields...)
+	if op.Merge != nil {
+		b = codec.AppendBytes(b, op.Merge.Key)
+	}
 	return append(b, strings.ToValidUTF8(op.Reason[:min(len(op.Reason), operationReasonMax)], "")...)
 }
 
 func decodeOperation(b []byte) (Operation, error) {
 	r := codec.NewReader(b)
-	format := r.Format(operationFormat, endedFormat, nodesFormat)
+	format := r.Format(operationFormat, endedFormat, nodesFormat, mergeFormat)
 	op := Operation{ID: r.Uvarint(), Shard: shard.ID(r.Uvarint()), Source: shard.NodeID(r.Uvarint()), Target: shard.NodeID(r.Uvarint())}
 	state := r.Uvarint()
 	op.State, op.Began = OperationState(state), r.Uvarint()
@@ -108,6 +136,9 @@ func decodeOperation(b []byte) (Operation, error) {
 			op.Nodes = append(op.Nodes, shard.NodeID(r.Uvarint()))
 		}
 	}
+	if format == mergeFormat {
+		op.Merge = &Merge{Left: shard.ID(r.Uvarint()), Epoch: shard.Epoch{Version: r.Uvarint(), ConfVersion: r.Uvarint()}, Key: bytes.Clone(r.Bytes())}
+	}
 	op.Reason = string(r.Rest())
 	switch {
 	case op.ID == 0 || op.Shard == 0:
@@ -120,6 +151,8 @@ func decodeOperation(b []byte) (Operation, error) {
 		r.Fail("ended at %d in state %v", op.Ended, op.State)
 	case format == nodesFormat && (op.Source != 0 || op.Target != 0):
 		r.Fail("both a list of nodes and a source or target")
+	case format == mergeFormat && (op.Source != 0 || op.Target != 0 || op.Merge.Left == 0 || !shard.UserSpan().Contains(op.Merge.Key)):
+		r.Fail("a merge with a source or target, or without a border")
 	}
 	if err := r.Done(); err != nil {
 		return Operation{}, fmt.Errorf("operation record: %w", err)

@@ -239,8 +239,17 @@ func (b *modelTest) update(t *rapid.T) {
 			want.Leader = e.Leader
 		}
 	}
+	before, found := b.m.directory[string(shard.UserKey([]byte("a")))]
+	absorbed := !known && found && before.Descriptor.Absorbed(&e.Descriptor)
 	b.wait(func(done func()) {
 		b.c.UpdateDirectory(e, nil, func(now []byte, err error) {
+			if absorbed != errors.Is(err, ErrAbsorbed) {
+				t.Fatalf("%v after %+v", err, before)
+			}
+			if absorbed {
+				done()
+				return
+			}
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -23,6 +23,8 @@ const (
 	KVDropRate         = "kv.drop_rate"
 	KVRetention        = "kv.retention"
 	LogSlowRequests    = "log.slow_requests"
+	MergeAfter         = "merge.after"
+	MergeSize          = "merge.size"
 	PlacementDeadAfter = "placement.dead_after"
 	PlacementFullSpace = "placement.full_space"
 	PlacementLowSpace  = "placement.low_space"
@@ -69,6 +71,10 @@ var settings = []Setting{
 		Doc: "how long overwritten and deleted values can still be read"},
 	{Name: LogSlowRequests, Kind: SettingDuration, Default: int64(time.Second), Min: int64(time.Millisecond), Max: int64(time.Hour), Off: true,
 		Doc: "requests that take longer are logged, with the time of each stage; 0s turns it off"},
+	{Name: MergeAfter, Kind: SettingDuration, Default: int64(10 * time.Minute), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V6,
+		Doc: "how long two neighbouring shards are small and have little load before they are merged"},
+	{Name: MergeSize, Kind: SettingBytes, Default: 32 << 20, Min: 1 << 10, Max: 1 << 40, Off: true, Since: clusterversion.V6,
+		Doc: "bytes of keys and values, at most a quarter of split.size, up to which two neighbouring shards together are merged; 0 turns it off"},
 	{Name: PlacementDeadAfter, Kind: SettingDuration, Default: int64(5 * time.Minute), Min: int64(5 * time.Second), Max: int64(30 * day),
 		Doc: "silence after which a node is declared dead and its replicas are replaced"},
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,
@@ -78,7 +84,7 @@ var settings = []Setting{
 	{Name: PlacementMovesMax, Kind: SettingInteger, Default: 8, Min: 1, Max: 1000,
 		Doc: "moves for rebalancing that a node takes part in at the same time"},
 	{Name: PlacementPaused, Kind: SettingBoolean, Default: 0, Min: 0, Max: 1,
-		Doc: "no automatic splits, replacement of dead nodes, new voters or rebalancing; only requested changes are made"},
+		Doc: "no automatic splits, merges, replacement of dead nodes, new voters or rebalancing; only requested changes are made"},
 	{Name: PlacementRebalance, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
 		Doc: "replicas move by themselves to spread over localities and to balance nodes"},
 	{Name: ShardCheckInterval, Kind: SettingDuration, Default: int64(time.Hour), Min: 0, Max: int64(30 * day),

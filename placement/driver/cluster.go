@@ -32,6 +32,12 @@ type Cluster interface {
 	// parent's, then the children's in order of key.
 	SplitShard(node shard.NodeID, q shard.SplitRequest, done func(after []shard.Descriptor, err error))
 
+	// SupportsMerges reports whether the cluster's active version has merges.
+	SupportsMerges() bool
+
+	// MergeShards carries out a command of shard.NewMerge at the leader of the left shard. done gets the merged shard's descriptor.
+	MergeShards(merge shard.Command, done func(shard.Descriptor, error))
+
 	// TransferLeadership asks the leader on node to transfer leadership to another replica. done is
 	// called when it no longer leads.
 	TransferLeadership(node shard.NodeID, id shard.ID, target shard.ReplicaID, done func(error))
@@ -39,6 +45,9 @@ type Cluster interface {
 	// GiveUp tells the node of a replica that a recovery has given up the whole shard. The replica stops
 	// and is removed. Nothing answers, and the message may be lost.
 	GiveUp(id shard.ID, r shard.Replica)
+
+	// RemoveAbsorbed is GiveUp for the replica of a shard that has ended in a merge. Its node keeps no copy.
+	RemoveAbsorbed(id shard.ID, r shard.Replica)
 }
 
 // Records is the part of the meta shard's records that says what operators want. A catalog.Catalog
@@ -51,6 +60,7 @@ type Records interface {
 	ForgetOperation(op catalog.Operation, done func(error))
 	ListDirectory(done func([]catalog.DirectoryRow, error))
 	RemoveGivenUp(row catalog.DirectoryRow, done func(error))
+	RemoveAbsorbed(row catalog.DirectoryRow, done func(error))
 	InitialShards(done func(users int, err error))
 	EndInitialShards(done func(error))
 	AllocateShards(count int, done func(first shard.ID, err error))
@@ -91,6 +101,7 @@ type ReplicaReport struct {
 	Leading    bool
 	Commit     uint64
 	Bytes      uint64 // an estimate of its data
+	Restoring  bool
 
 	// Reported by leaders only:
 	Progress    []placement.Progress

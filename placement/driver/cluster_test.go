@@ -45,6 +45,9 @@ type cluster struct {
 	changes          int // of membership
 	transfers        int
 	splits           int
+	merges           int
+	mergeable        bool         // the cluster's version has merges
+	abort            func() error // returns why the next merge is aborted
 }
 
 // fakeShard is the true state of a shard.
@@ -55,10 +58,11 @@ type fakeShard struct {
 	match    map[shard.ReplicaID]uint64
 	onChange func(*fakeShard)
 
-	bytes    uint64
-	load     placement.Load
-	splitKey []byte // suggested by its leader
-	byLoad   bool   // the suggestion is because of the load
+	bytes     uint64
+	load      placement.Load
+	splitKey  []byte // suggested by its leader
+	restoring bool
+	byLoad    bool // the suggestion is because of the load
 }
 
 const (
@@ -176,7 +180,7 @@ func (w *cluster) Reports(only []shard.ID, done func([]Report)) {
 }
 
 func (s *fakeShard) report(w *cluster, n shard.NodeID) ReplicaReport {
-	r := ReplicaReport{Descriptor: s.d, Term: s.term, Leading: s.leader == n, Commit: commitIndex, Bytes: s.bytes}
+	r := ReplicaReport{Descriptor: s.d, Term: s.term, Leading: s.leader == n, Commit: commitIndex, Bytes: s.bytes, Restoring: s.restoring}
 	if r.Leading {
 		r.Load, r.SplitKey, r.SplitReason = s.load, s.splitKey, placement.SplitBySize
 		if s.byLoad {
@@ -293,6 +297,49 @@ func (w *cluster) GiveUp(id shard.ID, r shard.Replica) {
 		s := w.shards[id-1]
 		s.d.Replicas = slices.DeleteFunc(slices.Clone(s.d.Replicas), func(o shard.Replica) bool { return o == r })
 	})
+}
+
+// RemoveAbsorbed implements Cluster.
+func (w *cluster) RemoveAbsorbed(id shard.ID, r shard.Replica) { w.GiveUp(id, r) }
+
+// SupportsMerges implements Cluster.
+func (w *cluster) SupportsMerges() bool { return w.mergeable }
+
+// MergeShards implements Cluster. The absorbed shard stays in w.shards, without replicas.
+func (w *cluster) MergeShards(merge shard.Command, done func(shard.Descriptor, error)) {
+	var after shard.Descriptor
+	left, right := w.shards[merge.Merge.ID.Left-1], w.shards[merge.Merge.Right.ID-1]
+	w.call(left.leader, left.d.ID, func(*fakeShard) (err error) {
+		if w.abort != nil {
+			err = w.abort()
+		}
+		if err == nil {
+			after, err = mergedDescriptor(merge, &left.d, &right.d)
+		}
+		if err != nil {
+			return err
+		}
+		w.merges++
+		left.d, left.bytes, left.load.Reads = after, left.bytes+right.bytes, left.load.Reads+right.load.Reads
+		right.d.Replicas, right.leader = nil, 0
+		w.record(after)
+		return nil
+	}, func(err error) { done(after, err) })
+}
+
+// mergedDescriptor applies the commands of a merge that is committed.
+func mergedDescriptor(c shard.Command, left, right *shard.Descriptor) (shard.Descriptor, error) {
+	c.Kind = shard.KindBeginMerge
+	open, err := left.AfterMergeCommand(&c)
+	if err != nil {
+		return open, err
+	}
+	c.Kind = shard.KindFreeze
+	frozen, err := right.AfterMergeCommand(&c)
+	if err != nil {
+		return frozen, err
+	}
+	return open.AfterMergeCommand(&shard.Command{Kind: shard.KindCommitMerge, Merge: &shard.MergeCommand{ID: c.Merge.ID, Right: frozen}})
 }
 
 func (s *fakeShard) lead(node shard.NodeID) {

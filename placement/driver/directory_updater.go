@@ -277,6 +277,9 @@ func (u *DirectoryUpdater) sent(update *recordUpdate, value []byte, err error) {
 		delete(u.lastValues, id)
 		delete(u.pending, id)
 		u.log.warn("the directory has an record that cannot be updated", "shard", id, "err", err)
+	case errors.Is(err, catalog.ErrAbsorbed): // a late update; the shard has no later descriptor
+		delete(u.lastValues, id)
+		delete(u.pending, id)
 	case errors.Is(err, catalog.ErrGivenUp):
 		// The refusal is final, and placement removes the shard. Only a newer descriptor is worth another attempt.
 		delete(u.lastValues, id)

@@ -43,6 +43,11 @@
 // A DirectoryUpdater works on every node. It writes the descriptors and terms of the shards that
 // the node leads to the directory.
 //
+// # Merges
+//
+// A merge that an operator asked for is an operation. Automatic ones are not recorded, and each driver counts from zero how long two
+// shards have been small and cold (merges.go). The driver also removes what an absorbed shard leaves behind (absorbed.go).
+//
 // # Recoveries
 //
 // The recovery of a shard can undo a split. The driver then removes the replicas of the split's child

@@ -38,7 +38,7 @@ type Config struct {
 }
 
 // Tuning has the settings that placement follows. While it has its zero value no node is declared
-// dead and nothing is rebalanced.
+// dead and nothing is rebalanced or merged.
 type Tuning struct {
 	// DeadAfter is the silence after which a node's replicas are replaced.
 	DeadAfter time.Duration
@@ -48,6 +48,8 @@ type Tuning struct {
 	Rebalance bool
 	// LowSpace, FullSpace and MovesMax are those of placement.Limits; 0: their defaults.
 	LowSpace, FullSpace, MovesMax int
+	// Merging says which neighbours are merged. The driver sets its field Supported.
+	Merging placement.MergePolicy
 }
 
 // Driver carries out placement's steps while it is started. Its methods return at once and are
@@ -62,6 +64,8 @@ type Driver struct {
 	unixNow func() uint64
 	summary atomic.Pointer[Summary]
 
+	mergesDone, mergesFailed atomic.Uint64
+
 	callMu sync.Mutex // held while a call is queued
 	call   leadershipCall
 
@@ -73,12 +77,15 @@ type Driver struct {
 	nodes       nodeTable
 	shards      shardTable
 	operations  map[shard.ID]*runningOperation
+	merges      []*runningMerge
 	recordsRead recordsRead
+	cleaning    cleaning
 	initial     initialShards
 	poll        poll
 
 	plan     *placement.Plan // of the last decision
 	deferred []*shardState   // shards whose steps exceed the plan's limit on steps
+	deciding bool            // decideWithin has armed a timer
 	eventSeq uint64          // numbers the starts of polls and the ends of steps
 }
 
@@ -90,12 +97,6 @@ type leadership struct {
 	run uint64
 }
 
-// shardTable has the shards that nodes have reported.
-type shardTable struct {
-	byID   map[shard.ID]*shardState
-	sorted []*shardState // by ID
-}
-
 // shardState is what the driver knows of a shard.
 type shardState struct {
 	placement.Shard
@@ -103,6 +104,7 @@ type shardState struct {
 	lastSeen      time.Duration // when it was last reported
 	leaderSeq     uint64        // eventSeq of the last poll in which a leader reported it
 	learnersSpare time.Duration // since when no learner is needed; 0: one is, or there is none
+	coldSince     time.Duration // the start of ColdFor; 0: it is not cold
 
 	steps      stepHistory
 	loads      loadHistory
@@ -187,6 +189,15 @@ func (d *Driver) PollNow() {
 	})
 }
 
+// OperationRecorded makes the driver read the records at once, because a caller waits for an operation.
+func (d *Driver) OperationRecorded() {
+	d.queue.Submit(func() {
+		if d.leadership.term != 0 {
+			d.readRecords()
+		}
+	})
+}
+
 // Tune changes the settings. They apply from the next decision on.
 func (d *Driver) Tune(change func(*Tuning)) {
 	d.queue.Submit(func() { change(&d.tuning) })
@@ -205,6 +216,8 @@ func (d *Driver) reset() {
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
+	d.merges, d.deciding = nil, false
+	d.cleaning = cleaning{orphans: map[shard.ID]shard.Descriptor{}}
 }
 
 // submit runs step on the driver's queue, unless run is over by then.
@@ -230,6 +243,9 @@ func (d *Driver) decide() {
 	if d.endRelocations(p, now) {
 		p = placement.NewPlan(v, limits)
 	}
+	if d.advanceMerges(p, v.Shards, now) {
+		p = placement.NewPlan(v, limits)
+	}
 	d.findSpareLearners(p, now)
 	d.plan = p
 	steps, deferred := p.Decide(v.Shards)
@@ -250,6 +266,21 @@ func (d *Driver) decide() {
 	}
 	d.removeEmptyNodes(now)
 	d.publishSummary(now)
+}
+
+// decideWithin arranges for a decision after pause, unless one is arranged.
+func (d *Driver) decideWithin(pause time.Duration) {
+	if d.deciding {
+		return
+	}
+	d.deciding = true
+	run := d.leadership.run
+	d.env.AfterFunc(pause, d.queue, func() {
+		if d.leadership.run == run {
+			d.deciding = false
+			d.decide()
+		}
+	})
 }
 
 // decideFor begins the steps that some shards need now, with the counts of the last plan.
@@ -284,7 +315,10 @@ func (d *Driver) view(now time.Duration) placement.View {
 		AwaitingInitialNodes: d.awaitsInitialNodes(now),
 		Rebalance:            d.tuning.Rebalance,
 		DeadAfter:            d.tuning.DeadAfter,
+		Merging:              d.mergePolicy(),
 	}
+	d.shards.linkNeighbours()
+	d.countColdTime(&v.Merging, now)
 	for i, s := range d.shards.sorted {
 		if s.InFlight != nil && now >= s.steps.beganAt+stepTimeout {
 			d.abandonStep(s)

@@ -1,6 +1,9 @@
 package driver
 
-import "github.com/kiloraft/kiloraft/shard"
+import (
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/shard"
+)
 
 // Explain returns why a shard, or a node, is as it is and why nothing is done about it. One of id
 // and node is 0. done gets nil if the driver is stopped, or does not know the shard or node yet.
@@ -19,7 +22,7 @@ func (d *Driver) Explain(id shard.ID, node shard.NodeID, done func(lines []strin
 			done(nil)
 			return
 		}
-		lines := d.plan.ExplainShard(&s.Shard, d.rebalancingBlocked())
+		lines := d.plan.ExplainShard(&s.Shard, d.rebalancingBlocked(d.plan))
 		if s.steps.failure != "" {
 			lines = append(lines, "the last attempt failed: "+s.steps.failure)
 		}
@@ -28,9 +31,9 @@ func (d *Driver) Explain(id shard.ID, node shard.NodeID, done func(lines []strin
 }
 
 // rebalancingBlocked reports whether some shard needs something that goes before rebalancing.
-func (d *Driver) rebalancingBlocked() bool {
+func (d *Driver) rebalancingBlocked(p *placement.Plan) bool {
 	for _, s := range d.shards.sorted {
-		if d.plan.BlocksRebalancing(&s.Shard) {
+		if p.BlocksRebalancing(&s.Shard) {
 			return true
 		}
 	}

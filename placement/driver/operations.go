@@ -21,11 +21,12 @@ const (
 )
 
 // runningOperation is a recorded operation that is being carried out, by one relocation or
-// several.
+// several, or by a merge (merges.go).
 type runningOperation struct {
 	record catalog.Operation
 	seenAt time.Duration // when this driver first read it
 	ended  bool          // its end is being recorded
+	merge  mergeRequest  // if record.Merge is set
 }
 
 // relocationProgress is how the driver follows a shard's relocation.
@@ -41,7 +42,7 @@ func (d *Driver) assignRelocations(now time.Duration) {
 	for _, s := range d.shards.sorted {
 		op := d.operations[s.Descriptor.ID]
 		switch {
-		case op != nil && !op.ended:
+		case op != nil && !op.ended && op.record.Merge == nil:
 			if s.Relocation == nil || s.relocating.operation != op.record.ID {
 				s.Relocation = op.relocation(&s.Shard)
 				s.relocating = relocationProgress{operation: op.record.ID, changedAt: now}
@@ -82,7 +83,7 @@ func (d *Driver) endRelocations(p *placement.Plan, now time.Duration) (ended boo
 		ended = true
 	}
 	for _, op := range d.sortedOperations() {
-		if d.shards.byID[op.record.Shard] == nil && !op.ended && now >= op.seenAt+relocationTimeout {
+		if d.shards.byID[op.record.Shard] == nil && op.record.Merge == nil && !op.ended && now >= op.seenAt+relocationTimeout {
 			d.endOperation(op, catalog.OperationFailed, fmt.Sprintf("no node reports shard %d", op.record.Shard))
 		}
 	}
@@ -132,6 +133,8 @@ func (d *Driver) continueOperation(s *shardState, now time.Duration) bool {
 func (d *Driver) endRelocation(s *shardState, state catalog.OperationState, why string) {
 	if op := d.operations[s.Descriptor.ID]; op != nil && op.record.ID == s.relocating.operation {
 		d.endOperation(op, state, why)
+	} else if m := d.mergeOf(s); m != nil && state == catalog.OperationFailed {
+		d.relocationOfPairFailed(m, why)
 	} else if state == catalog.OperationFailed {
 		d.log.warn("a replica could not be moved for rebalancing", "shard", s.Descriptor.ID, "source", s.Relocation.Source, "target", s.Relocation.Target, "reason", why)
 	}

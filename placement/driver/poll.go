@@ -42,6 +42,7 @@ type poll struct {
 	nextSoon bool // the next poll follows this one after catchUpPollInterval
 
 	everFull  bool
+	fullSeq   uint64        // eventSeq of the last full poll that was answered
 	fullAt    time.Duration // when the last full poll started
 	askedAt   time.Duration // when the last poll of any kind started
 	recordsAt time.Duration // when the records were last read
@@ -77,7 +78,7 @@ func (d *Driver) pollWithin(pause time.Duration) {
 // grows with the number of shards, so both take a small part of one core. In between, nodes are
 // only asked whether they are live, and whether any replica has something to do.
 func (d *Driver) fullPollInterval() time.Duration {
-	interval := fullPollIntervalMin * time.Duration(1+len(d.shards.sorted)/shardsPerFullPoll)
+	interval := fullPollIntervalMin * time.Duration(d.shards.weight())
 	if d.poll.idle && d.initial.wanted == 0 { // else new shards are to be split again
 		return max(interval, idleFullPollInterval)
 	}
@@ -92,7 +93,7 @@ func (d *Driver) pollScope(now time.Duration) (only []shard.ID, quiet bool) {
 	if p.nextFull || !p.everFull || now >= p.fullAt+d.fullPollInterval() {
 		return nil, false
 	}
-	if only = d.waitingForLearners(); len(only) > 0 || d.fullPollInterval() == fullPollIntervalMin {
+	if only = d.waitingShards(); len(only) > 0 || d.fullPollInterval() == fullPollIntervalMin {
 		return only, false
 	}
 	quiet = p.idle && now < p.askedAt+idlePollInterval && d.cluster.Quiet()
@@ -102,14 +103,14 @@ func (d *Driver) pollScope(now time.Duration) (only []shard.ID, quiet bool) {
 	return []shard.ID{shard.MetaID}, quiet
 }
 
-// waitingForLearners returns the shards whose next step waits for a learner. An idle cluster has none: a leader with a
+// waitingShards returns the shards whose next step waits for a learner, or for what an operator's merge needs. An idle cluster has none: a leader with a
 // learner does not sleep.
-func (d *Driver) waitingForLearners() (ids []shard.ID) {
+func (d *Driver) waitingShards() (ids []shard.ID) {
 	if d.plan == nil || d.poll.idle {
 		return nil
 	}
 	for _, s := range d.shards.sorted {
-		if d.plan.WaitsForLearners(&s.Shard) {
+		if d.plan.WaitsForLearners(&s.Shard) || s.Pair != nil && s.Pair.Requested {
 			ids = append(ids, s.Descriptor.ID)
 		}
 	}
@@ -171,12 +172,13 @@ func (d *Driver) decideAfterPoll(only []shard.ID) {
 	} else {
 		d.decide()
 	}
+	d.cleanDirectory(d.env.Now())
 	d.scheduleNextPoll()
 }
 
 func (d *Driver) scheduleNextPoll() {
 	pause := env.UntilNext(d.env, fullPollIntervalMin) // with other periodic work
-	if d.poll.nextSoon || d.poll.nextFull || pause > catchUpPollInterval && len(d.waitingForLearners()) > 0 {
+	if d.poll.nextSoon || d.poll.nextFull || pause > catchUpPollInterval && len(d.waitingShards()) > 0 {
 		pause = catchUpPollInterval
 	}
 	// A poll for some shards does not delay the next one for all.
@@ -225,7 +227,9 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 			s.Leader, s.Progress = 0, nil
 		}
 	}
+	d.findAbsorbed(now)
 	if only == nil && len(reports) > 0 {
+		d.poll.fullSeq = startedSeq
 		d.addListedNodes()
 		d.findGivenUp(now)
 	}
@@ -236,23 +240,6 @@ func (d *Driver) mergeReports(reports []Report, only []shard.ID, startedSeq uint
 		d.countSilence(now, answered)
 	}
 	d.forgetShards(now)
-}
-
-// get returns the state of a descriptor's shard, and adds the shard if it is not there. Call sort
-// after shards were added.
-func (t *shardTable) get(d *shard.Descriptor) (s *shardState, added bool) {
-	if s = t.byID[d.ID]; s != nil {
-		return s, false
-	}
-	s = &shardState{}
-	s.Descriptor = *d
-	t.byID[d.ID] = s
-	t.sorted = append(t.sorted, s)
-	return s, true
-}
-
-func (t *shardTable) sort() {
-	slices.SortFunc(t.sorted, func(a, b *shardState) int { return cmp.Compare(a.Descriptor.ID, b.Descriptor.ID) })
 }
 
 // selectShards returns the known shards in only, or all if it is nil.
@@ -285,11 +272,13 @@ func (s *shardState) takeReport(node shard.NodeID, r *ReplicaReport, startedSeq 
 
 // forgetShards removes shards that no node has reported for forgetAfter.
 func (d *Driver) forgetShards(now time.Duration) {
-	d.shards.sorted = slices.DeleteFunc(d.shards.sorted, func(s *shardState) bool {
-		if s.InFlight != nil || now <= s.lastSeen+forgetAfter {
-			return false
+	var forgotten []*shardState
+	for _, s := range d.shards.sorted {
+		if s.InFlight == nil && now > s.lastSeen+forgetAfter {
+			forgotten = append(forgotten, s)
 		}
-		delete(d.shards.byID, s.Descriptor.ID)
-		return true
-	})
+	}
+	if len(forgotten) > 0 {
+		d.dropShards(forgotten)
+	}
 }

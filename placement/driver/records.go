@@ -88,8 +88,12 @@ func (d *Driver) updateOperations(records []catalog.Operation) (changed bool) {
 		}
 		op := d.operations[record.Shard]
 		if op == nil || op.record.ID != record.ID {
-			op = &runningOperation{seenAt: now}
+			op = &runningOperation{seenAt: now, merge: mergeRequest{staleSeq: d.eventSeq, movedAt: now}}
 			changed = true
+			if record.Merge != nil { // the table may lack a split that the operator has seen
+				d.poll.nextFull = true
+				d.pollWithin(0)
+			}
 		}
 		op.record = record
 		running[record.Shard] = op

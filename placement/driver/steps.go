@@ -28,6 +28,10 @@ func (d *Driver) beginStep(s *shardState, st *placement.Step) {
 		d.cluster.TransferLeadership(st.Leader, st.Shard, st.Replica, func(err error) { end(shard.Descriptor{}, err) })
 	case placement.Split:
 		d.splitShard(st, end)
+	case placement.Merge:
+		merge := shard.NewMerge(&s.Descriptor, &st.Right)
+		merge.Remove = st.EvenIfKept
+		d.cluster.MergeShards(merge, end)
 	default:
 		d.cluster.ChangeMembership(st.Leader, st.Membership(), end)
 	}
@@ -42,7 +46,7 @@ func (d *Driver) splitShard(st *placement.Step, end func(shard.Descriptor, error
 			end(shard.Descriptor{}, err)
 			return
 		}
-		split := shard.SplitRequest{Shard: st.Shard, Epoch: st.Epoch, Keys: st.SplitKeys, Child: first}
+		split := shard.SplitRequest{Shard: st.Shard, Epoch: st.Epoch, Keys: st.SplitKeys, Child: first, Mergeable: st.SplitReason != placement.SplitInitially}
 		d.cluster.SplitShard(st.Leader, split, func(after []shard.Descriptor, err error) {
 			if err != nil || len(after) == 0 {
 				end(shard.Descriptor{}, err)
@@ -98,6 +102,9 @@ func (d *Driver) endStep(s *shardState, after shard.Descriptor, err error) {
 		d.log.debug("placement step done", "step", st)
 		s.steps.failures, s.steps.retryAt, s.InBackoff, s.steps.failure = 0, 0, false, ""
 		s.applyStep(st, after)
+		if st.Kind == placement.Merge {
+			d.merged(s, st)
+		}
 		d.beginNextStep(s)
 	}
 	d.beginDeferredSteps()
@@ -125,7 +132,7 @@ func (s *shardState) applyStep(st *placement.Step, after shard.Descriptor) {
 		parts := 1 + len(st.SplitKeys)
 		s.SplitKey, s.Bytes, s.Load = nil, s.Bytes/uint64(parts), s.Load.Divided(parts)
 	}
-	if after.ID != s.Descriptor.ID && st.Kind == placement.Split {
+	if after.ID != s.Descriptor.ID && (st.Kind == placement.Split || st.Kind == placement.Merge) {
 		return
 	}
 	if after.ID != s.Descriptor.ID {
@@ -147,6 +154,9 @@ func (d *Driver) stepFailed(s *shardState, st *placement.Step, err error) {
 	s.steps.failure = err.Error()
 	if st.Relocation != nil && s.Relocation == st.Relocation {
 		s.Relocation = nil // it has not begun
+	}
+	if st.Kind == placement.Merge {
+		d.mergeFailed(s, err)
 	}
 	backoff := min(stepBackoffMax, stepBackoffMin<<min(s.steps.failures-1, 10))
 	backoff = backoff/2 + time.Duration(d.env.Uint64()%uint64(backoff))

@@ -101,6 +101,9 @@ func (d *Driver) publishSummary(now time.Duration) {
 		if s := d.shards.byID[op.record.Shard]; s != nil {
 			text = d.explain(s, d.plan)
 		}
+		if op.record.Merge != nil {
+			text = op.merge.progress
+		}
 		if op.ended {
 			text = "recording how it ended"
 		}

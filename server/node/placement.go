@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
@@ -15,7 +16,7 @@ import (
 const (
 	// reportTimeout bounds a node's report. A node that takes longer counts as silent.
 	reportTimeout = 2 * time.Second
-	// stepTimeout bounds a membership change or a transfer at a shard's leader.
+	// stepTimeout bounds a membership change, a split, a merge or a transfer at a shard's leader.
 	stepTimeout = 10 * time.Second
 )
 
@@ -132,7 +133,7 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 		if err != nil {
 			continue
 		}
-		rep := driver.ReplicaReport{Descriptor: d, Term: info.Term, Leading: info.Leading, Commit: info.Commit, Bytes: info.Bytes,
+		rep := driver.ReplicaReport{Descriptor: d, Term: info.Term, Leading: info.Leading, Commit: info.Commit, Bytes: info.Bytes, Restoring: info.Restoring,
 			Load: placement.Load{Reads: info.ReadsPerSecond, Writes: info.WritesPerSecond}, SplitKey: info.SplitKey, SplitReason: info.SplitReason, WorkerBusy: info.WorkerBusy}
 		for _, p := range info.Progress {
 			rep.Progress = append(rep.Progress, placement.Progress{Replica: shard.ReplicaID(p.Replica), Match: p.Match, Active: p.Active, Snapshot: p.Snapshot})
@@ -170,6 +171,20 @@ func (c *driverCluster) SplitShard(node shard.NodeID, q shard.SplitRequest, done
 	n.cfg.Peers.SplitShard(n.addresses.Lookup(node), q, stepTimeout, done)
 }
 
+// SupportsMerges implements driver.Cluster.
+func (c *driverCluster) SupportsMerges() bool { return (*Node)(c).gate().IsActive(clusterversion.V6) }
+
+// MergeShards implements driver.Cluster. The router finds the leader.
+func (c *driverCluster) MergeShards(merge shard.Command, done func(shard.Descriptor, error)) {
+	c.router.Do(merge, stepTimeout, func(res shard.Result, err error) {
+		if err != nil {
+			done(shard.Descriptor{}, err)
+			return
+		}
+		done(shard.DecodeReplicatedDescriptor(res.Value))
+	})
+}
+
 // TransferLeadership implements driver.Cluster.
 func (c *driverCluster) TransferLeadership(node shard.NodeID, id shard.ID, target shard.ReplicaID, done func(error)) {
 	n := (*Node)(c)
@@ -182,3 +197,6 @@ func (c *driverCluster) TransferLeadership(node shard.NodeID, id shard.ID, targe
 
 // GiveUp implements driver.Cluster.
 func (c *driverCluster) GiveUp(id shard.ID, r shard.Replica) { c.host.GiveUp(id, r) }
+
+// RemoveAbsorbed implements driver.Cluster.
+func (c *driverCluster) RemoveAbsorbed(id shard.ID, r shard.Replica) { c.host.RemoveAbsorbed(id, r) }

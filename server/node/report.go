@@ -21,6 +21,8 @@ type ReportQuery struct {
 	// Stopping: the node that asks is about to stop, and looks for nodes that take its leaders. It
 	// gets no leaders from now on. 0: it does not stop.
 	Stopping shard.NodeID
+	// OperationRecorded: the node that asks has just recorded an operation, for which its caller waits.
+	OperationRecorded bool
 	// Placement adds the state of the placement driver, if it runs on this node.
 	Placement bool
 	// ExplainShard or ExplainNode, with Placement, selects what Explain adds.
@@ -79,6 +81,9 @@ func (n *Node) considered(q *ReportQuery) (some []*replica.Replica) {
 func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
+	}
+	if q.OperationRecorded {
+		n.driver.OperationRecorded()
 	}
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
@@ -188,6 +193,7 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
 	watches := n.store.WatchStats()
 	leases := n.lessor.Stats()
+	merges, mergesFailed := n.driver.Merges()
 	info.Counters = map[string]float64{
 		"wal_syncs_total":        float64(engine.WALSyncs),
 		"wal_sync_seconds_total": engine.WALSyncTime.Seconds(),
@@ -245,6 +251,9 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 		"peer_frames_sent_total":      float64(peers.FramesSent),
 		"peer_messages_sent_total":    float64(peers.MessagesSent),
 		"peer_messages_dropped_total": float64(peers.MessagesDropped),
+
+		"merges_total":        float64(merges),
+		"merges_failed_total": float64(mergesFailed),
 
 		"replicas_removed_total":  float64(host.ReplicasRemoved),
 		"removal_notices_total":   float64(host.RemovalNotices),

@@ -97,8 +97,16 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			},
 			catalog.PlacementMovesMax:  func(v int64) { placement.Tune(func(t *driver.Tuning) { t.MovesMax = int(v) }) },
 			catalog.ShardCheckInterval: func(v int64) { replicas.SetCheckInterval(time.Duration(v)) },
-			catalog.SplitLoad:          replicas.SetSplitLoad,
-			catalog.SplitSize:          replicas.SetSplitSize,
+			catalog.MergeAfter:         func(v int64) { placement.Tune(func(t *driver.Tuning) { t.Merging.After = time.Duration(v) }) },
+			catalog.MergeSize:          func(v int64) { placement.Tune(func(t *driver.Tuning) { t.Merging.Size = uint64(v) }) },
+			catalog.SplitLoad: func(v int64) {
+				replicas.SetSplitLoad(v)
+				placement.Tune(func(t *driver.Tuning) { t.Merging.SplitLoad = uint64(v) })
+			},
+			catalog.SplitSize: func(v int64) {
+				replicas.SetSplitSize(v)
+				placement.Tune(func(t *driver.Tuning) { t.Merging.SplitSize = uint64(v) })
+			},
 		},
 		applied: make(map[string]int64),
 		invalid: make(map[string]string),

@@ -3,7 +3,6 @@ package sim
 import (
 	"bytes"
 	"fmt"
-	"slices"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -20,10 +19,6 @@ func (c *Cluster) directoryDifference() string {
 	v := meta.engine.NewView()
 	defer v.Close()
 	rows, resume, err := v.Scan(storage.ScanOptions{Span: router.DirectorySpan(), At: shard.MaxRevision, RowsMax: shard.PageRowsMax, BytesMax: shard.PageBytesMax})
-	rows = slices.DeleteFunc(rows, func(row shard.Row) bool { // nothing removes the records of absorbed shards
-		e, err := router.DecodeDirectoryRecord(row.Value)
-		return err == nil && c.checker.merges.absorbed[e.Descriptor.ID] != nil
-	})
 	switch {
 	case err != nil:
 		return "the directory cannot be read: " + err.Error()

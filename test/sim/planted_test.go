@@ -175,6 +175,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.ForeignRevoke:               "runs have no users of leases; shard/lessor's tests cover it",
 	planted.LeaseKeysUnchecked:          "likewise",
 	planted.LeaseEndsInRestore:          "runs import no leases; shard/lessor's tests cover it",
+	planted.DirectoryNotCleaned:         "placement/driver's tests cover it",
 	planted.GatewayAsNode:               "runs have no HTTP; server's tests cover it",
 	planted.CrossSitePut:                "runs have no HTTP; server/internal/httpport's tests cover it",
 	planted.ReboundHost:                 "likewise",

@@ -7,7 +7,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -65,7 +67,7 @@ func (v *clusterView) merge() []*pb.ShardInfo {
 			s = &pb.ShardInfo{Descriptor_: d}
 			byID[d.Id] = s
 		}
-		if newer(d.Epoch, s.Descriptor_.Epoch) {
+		if !newer(s.Descriptor_.Epoch, d.Epoch) { // at the same epoch a report has more than the directory
 			s.Descriptor_ = d
 		}
 		return s
@@ -92,9 +94,21 @@ func (v *clusterView) merge() []*pb.ShardInfo {
 	}
 	out := slices.Collect(maps.Values(byID))
 	slices.SortFunc(out, func(a, b *pb.ShardInfo) int {
-		return cmp.Or(slices.Compare(a.Descriptor_.Start, b.Descriptor_.Start), cmp.Compare(a.Descriptor_.Id, b.Descriptor_.Id))
+		return cmp.Or(slices.Compare(a.Descriptor_.Start, b.Descriptor_.Start),
+			cmp.Compare(b.Descriptor_.Epoch.GetVersion(), a.Descriptor_.Epoch.GetVersion()), cmp.Compare(a.Descriptor_.Id, b.Descriptor_.Id))
 	})
-	return out
+	return withoutAbsorbed(out)
+}
+
+// withoutAbsorbed removes the shards that have ended in a merge, and are still in the directory or on a node.
+func withoutAbsorbed(shards []*pb.ShardInfo) []*pb.ShardInfo {
+	absorbed := make(map[*pb.ShardInfo]bool)
+	for _, sh := range placement.Absorbed(shards, func(sh *pb.ShardInfo) *shard.Descriptor {
+		return &shard.Descriptor{ID: shard.ID(sh.Descriptor_.Id), Span: spanOf(sh), Epoch: api.ToEpoch(sh.Descriptor_.Epoch)}
+	}, (*shard.Descriptor).Absorbed) {
+		absorbed[sh] = true
+	}
+	return slices.DeleteFunc(shards, func(sh *pb.ShardInfo) bool { return absorbed[sh] })
 }
 
 // covers reports whether the reports have all shards that the query asks for: no other replica can lead them,

@@ -9,8 +9,8 @@
 //	forecast.go            says what placement would do after the request, for a dry run
 //
 // The checks tell an operator at once what the shard's leader or placement would find out later. Safety does not depend on them.
-// A request that passes is recorded for placement to execute (operations.go, scatter.go), or is sent to the shard's leader
-// (split.go, transfer_leader.go).
+// A request that passes is recorded for placement to execute (operations.go, scatter.go, merge.go), or is sent to the shard's leader
+// (split.go, borders.go, transfer_leader.go).
 //
 // The calls for backups and restores need no view. They keep the meta shard's records (backup.go, restore.go), export and import what
 // has no revisions (leases.go, policy.go), and take all shards through the phases of a restore (restore_phases.go).

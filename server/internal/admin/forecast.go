@@ -78,20 +78,28 @@ func changes(before, after *placement.Shard, bytes uint64) (out []*pb.ForecastCh
 	}
 	added, removed := nodesOnlyIn(&after.Descriptor, &before.Descriptor), nodesOnlyIn(&before.Descriptor, &after.Descriptor)
 	for i := range max(len(added), len(removed)) {
-		c := &pb.ForecastChange{Kind: kindMove, Shard: id}
+		var source, target shard.NodeID
 		if i < len(added) {
-			c.TargetNode, c.Bytes = uint64(added[i]), bytes
-		} else {
-			c.Kind = kindRemove
+			target = added[i]
 		}
 		if i < len(removed) {
-			c.SourceNode = uint64(removed[i])
-		} else {
-			c.Kind = kindAdd
+			source = removed[i]
 		}
-		out = append(out, c)
+		out = append(out, replicaChange(after.Descriptor.ID, source, target, bytes))
 	}
 	return out
+}
+
+// replicaChange returns the change in which source loses a replica of the given size, and target gets one. Either may be 0.
+func replicaChange(id shard.ID, source, target shard.NodeID, bytes uint64) *pb.ForecastChange {
+	c := &pb.ForecastChange{Kind: kindMove, Shard: uint64(id), SourceNode: uint64(source), TargetNode: uint64(target), Bytes: bytes}
+	switch {
+	case target == 0:
+		c.Kind, c.Bytes = kindRemove, 0
+	case source == 0:
+		c.Kind = kindAdd
+	}
+	return c
 }
 
 // nodesOnlyIn returns the nodes on which d has a replica and other has none.

@@ -19,6 +19,7 @@ const (
 	kindRemove       = "remove-replica"
 	kindMove         = "move"
 	kindScatter      = "scatter"
+	kindMerge        = "merge"
 	kindDrain        = "drain"
 	kindDecommission = "decommission"
 	kindTransfer     = "transfer-leader" // in forecasts only
@@ -50,8 +51,8 @@ func (s *Service) operations(ctx context.Context) ([]*pb.Operation, error) {
 	var ops []*pb.Operation
 	for i := range records {
 		op := shardOperation(&records[i], driver)
-		if sh := shards[op.Shard]; sh != nil && op.State == catalog.OperationRunning.String() {
-			op.BytesDone, op.BytesTotal = copyProgress(sh, op.TargetNode)
+		if op.State == catalog.OperationRunning.String() {
+			op.BytesDone, op.BytesTotal = copyProgress(copiedReplica(op, shards))
 		}
 		ops = append(ops, op)
 	}
@@ -67,21 +68,39 @@ func (s *Service) operations(ctx context.Context) ([]*pb.Operation, error) {
 // shardsWithRunningOperations returns the shards of all running operations.
 func shardsWithRunningOperations(records []catalog.Operation) (ids []shard.ID) {
 	for i := range records {
-		if records[i].State == catalog.OperationRunning {
-			ids = append(ids, records[i].Shard)
+		if records[i].State != catalog.OperationRunning {
+			continue
+		}
+		if ids = append(ids, records[i].Shard); records[i].Merge != nil {
+			ids = append(ids, records[i].Merge.Left)
 		}
 	}
 	return ids
 }
 
+// copiedReplica returns the shard and the node of the replica that an operation creates. For a merge that is the learner of the
+// shard that moves. The node is 0 if there is none.
+func copiedReplica(op *pb.Operation, shards map[uint64]*pb.ShardInfo) (*pb.ShardInfo, uint64) {
+	if op.Kind != kindMerge {
+		return shards[op.Shard], op.TargetNode
+	}
+	for _, sh := range [...]*pb.ShardInfo{shards[op.LeftShard], shards[op.Shard]} {
+		for _, m := range sh.GetDescriptor_().GetReplicas() {
+			if shard.Role(m.Role) == shard.Learner {
+				return sh, m.Node
+			}
+		}
+	}
+	return nil, 0
+}
+
 // copyProgress estimates how many bytes of a shard were copied to a node that gets a replica,
 // and how many there are. Both are 0 if nothing is copied.
 func copyProgress(sh *pb.ShardInfo, to uint64) (done, total uint64) {
-	leader := leaderReport(sh)
-	if to == 0 || leader == nil {
+	if sh == nil || to == 0 || leaderReport(sh) == nil {
 		return 0, 0
 	}
-	m := replicaOn(sh, to)
+	leader, m := leaderReport(sh), replicaOn(sh, to)
 	total = max(sh.Bytes, 1)
 	switch {
 	case m == nil:
@@ -110,6 +129,8 @@ func shardOperation(record *catalog.Operation, driver *pb.PlacementReport) *pb.O
 		op.Nodes = append(op.Nodes, uint64(n))
 	}
 	switch {
+	case record.Merge != nil:
+		op.Kind, op.Border, op.LeftShard = kindMerge, record.Merge.Key[1:], uint64(record.Merge.Left)
 	case len(op.Nodes) > 0:
 		op.Kind = kindScatter
 	case record.Source == 0:
@@ -311,9 +332,16 @@ func (s *Service) CancelOperation(ctx context.Context, q *pb.CancelOperationRequ
 // mayCancel returns an error if an operation can no longer be cancelled. After its joint change
 // the shard has the voters that were asked for, and only cleaning up remains.
 func (s *Service) mayCancel(ctx context.Context, op *pb.Operation) error {
-	v, err := s.view(ctx, replicasOfShards(shard.ID(op.Shard)))
+	ids := []shard.ID{shard.ID(op.Shard)}
+	if op.Kind == kindMerge {
+		ids = append(ids, shard.ID(op.LeftShard))
+	}
+	v, err := s.view(ctx, replicasOfShards(ids...))
 	if err != nil {
 		return err
+	}
+	if op.Kind == kindMerge {
+		return v.checkCancelMerge(op)
 	}
 	sh, err := v.shard(op.Shard)
 	if err != nil {

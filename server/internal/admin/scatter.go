@@ -92,7 +92,7 @@ func (v *clusterView) placementView() placement.View {
 		if err != nil {
 			continue
 		}
-		s := &placement.Shard{Descriptor: d, Leader: shard.NodeID(sh.LeaderNode), Bytes: sh.Bytes}
+		s := &placement.Shard{Descriptor: d, Leader: shard.NodeID(sh.LeaderNode), Bytes: sh.Bytes, Restoring: sh.Restoring}
 		if leader := leaderReport(sh); leader != nil {
 			s.Load = placement.Load{Reads: leader.ReadsPerSecond, Writes: leader.WritesPerSecond}
 			s.Commit = leader.Commit

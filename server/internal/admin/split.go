@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -32,9 +31,13 @@ func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	splits, err := s.planSplits(ctx, q.Shard, keys)
+	kind := keptBorder
+	if q.Mergeable {
+		kind = mergeableBorder
+	}
+	splits, err := s.planSplits(ctx, q.Shard, keys, kind)
 	if err == nil && !q.DryRun {
-		splits, err = s.splitAll(ctx, keys)
+		splits, err = s.splitAll(ctx, keys, kind)
 	}
 	if err != nil {
 		return nil, err
@@ -64,7 +67,7 @@ func splitKeys(users [][]byte) (keys [][]byte, err error) {
 
 // planSplits returns the result of splits at the keys, or an error if one is not possible. id 0:
 // each key splits the shard that covers it.
-func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*pb.ShardSplit, error) {
+func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
 	v, err := s.view(ctx, allShards)
 	if err != nil {
 		return nil, err
@@ -80,16 +83,19 @@ func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*
 		if err != nil {
 			return nil, err
 		}
+		if mustKeep(sh, keys[i], kind) {
+			plan[i] = &pb.ShardSplit{Key: keys[i][1:], Child: sh.Descriptor_}
+			continue
+		}
 		d, planned := shards[shard.ID(sh.Descriptor_.Id)]
 		if !planned {
 			if d, err = api.ToDescriptor(sh.Descriptor_); err != nil {
 				return nil, err
 			}
-			for _, op := range running {
-				if op.Shard == d.ID && op.State == catalog.OperationRunning {
-					return nil, &shard.NotReadyError{Shard: d.ID, Reason: fmt.Sprintf("operation %d is running on it; wait for its end, or run `kiloraft ops cancel %d`", op.ID, op.ID)}
-				}
+			if err := checkNoOperation(running, d.ID); err != nil {
+				return nil, err
 			}
+			d.Merge = shard.Merge{} // the split waits for its end
 		}
 		split := shard.Split{Shard: d.ID, Epoch: d.Epoch, Key: keys[i], Child: shard.ID(1) << 62}
 		parent, child, err := split.Apply(&d)
@@ -101,6 +107,11 @@ func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte) ([]*
 		plan[i] = &pb.ShardSplit{Key: keys[i][1:], Parent: api.FromDescriptor(&parent), Child: api.FromDescriptor(&child)}
 	}
 	return plan, nil
+}
+
+// mustKeep reports whether a split at a key finds a border there that only has to become a kept one.
+func mustKeep(sh *pb.ShardInfo, key []byte, kind borderKind) bool {
+	return kind == keptBorder && sh.Descriptor_.Mergeable && bytes.Equal(sh.Descriptor_.Start, key)
 }
 
 // shardToSplit returns the shard with an ID or, for id 0, the one that covers a key.
@@ -126,13 +137,13 @@ func (v *clusterView) shardToSplit(id uint64, key []byte) (*pb.ShardInfo, error)
 
 // splitAll splits shards until one starts at each key. It repeats that until ctx ends. Every round
 // starts with a new view, so it notices which splits of the last one took effect.
-func (s *Service) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit, error) {
+func (s *Service) splitAll(ctx context.Context, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
 	done := make(map[string]*pb.ShardSplit, len(keys))
 	var last error
 	for {
 		v, err := s.view(ctx, allShards)
 		if err == nil {
-			err = s.splitRound(ctx, v, keys, done)
+			err = s.splitRound(ctx, v, keys, kind, done)
 		}
 		if len(done) == len(keys) {
 			splits := make([]*pb.ShardSplit, len(keys))
@@ -163,9 +174,9 @@ func (s *Service) splitAll(ctx context.Context, keys [][]byte) ([]*pb.ShardSplit
 
 // splitRound asks the leader of each shard to split it at those of the keys that are not done, at most
 // shard.SplitKeysMax of them, and adds to done. It returns the first error.
-func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte, done map[string]*pb.ShardSplit) error {
+func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte, kind borderKind, done map[string]*pb.ShardSplit) error {
 	byShard := make(map[*pb.ShardInfo][][]byte)
-	var order []*pb.ShardInfo
+	var order, unkept []*pb.ShardInfo
 	for _, key := range keys {
 		if done[string(key)] != nil {
 			continue
@@ -174,6 +185,9 @@ func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte,
 		switch {
 		case err != nil:
 			return err
+		case mustKeep(sh, key, kind):
+			unkept = append(unkept, sh)
+			continue
 		case bytes.Equal(sh.Descriptor_.Start, key): // an earlier attempt took effect, or another caller's
 			done[string(key)] = &pb.ShardSplit{Key: key[1:], Child: sh.Descriptor_}
 			continue
@@ -189,9 +203,12 @@ func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte,
 	outcomes := make(chan outcome, len(order))
 	for _, sh := range order {
 		of := byShard[sh]
-		s.startSplit(sh, of[max(0, len(of)-shard.SplitKeysMax):], func(splits []*pb.ShardSplit, err error) { outcomes <- outcome{splits, err} })
+		s.startSplit(sh, of[max(0, len(of)-shard.SplitKeysMax):], kind, func(splits []*pb.ShardSplit, err error) { outcomes <- outcome{splits, err} })
 	}
 	var failure error
+	if err := s.setBorders(ctx, unkept, keptBorder); err != nil { // the next view shows a merge's outcome, or the kept borders
+		failure = fmt.Errorf("a border could not be kept: %v", err)
+	}
 	for range order {
 		select {
 		case o := <-outcomes:
@@ -207,9 +224,13 @@ func (s *Service) splitRound(ctx context.Context, v *clusterView, keys [][]byte,
 }
 
 // startSplit asks the leader of a shard to split it at keys. done is called exactly once.
-func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, done func([]*pb.ShardSplit, error)) {
+func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, kind borderKind, done func([]*pb.ShardSplit, error)) {
 	if sh.LeaderNode == 0 { // an election is under way
 		done(nil, fmt.Errorf("shard %d has no leader: %w", sh.Descriptor_.Id, shard.ErrUnavailable))
+		return
+	}
+	if sh.Descriptor_.Merge != nil {
+		done(nil, fmt.Errorf("shard %d takes part in a merge: %w", sh.Descriptor_.Id, shard.ErrBusy))
 		return
 	}
 	d, err := api.ToDescriptor(sh.Descriptor_)
@@ -222,7 +243,7 @@ func (s *Service) startSplit(sh *pb.ShardInfo, keys [][]byte, done func([]*pb.Sh
 			done(nil, err)
 			return
 		}
-		s.askSplit(shard.NodeID(sh.LeaderNode), shard.SplitRequest{Shard: d.ID, Epoch: d.Epoch, Keys: keys, Child: first}, func(after []shard.Descriptor, err error) {
+		s.askSplit(shard.NodeID(sh.LeaderNode), shard.SplitRequest{Shard: d.ID, Epoch: d.Epoch, Keys: keys, Child: first, Mergeable: kind == mergeableBorder}, func(after []shard.Descriptor, err error) {
 			if err != nil || len(after) != 1+len(keys) {
 				done(nil, err)
 				return

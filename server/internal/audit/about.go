@@ -130,13 +130,22 @@ func (a *about) takeCluster(request any) {
 	case *pb.UpdateBackupRequest:
 		a.Location = text(q.Backup.GetLocation())
 	case *pb.SplitShardRequest:
-		if len(q.Keys) > 0 {
-			a.Key = text(q.Keys[0])
-		}
-		if len(q.Keys) > 1 {
-			a.Keys = len(q.Keys)
-		}
+		a.takeBorders(q.Keys)
+	case *pb.UnsplitShardsRequest:
+		a.takeBorders(q.Keys)
+	case *pb.MergeShardsRequest:
+		a.Key = text(q.Key)
 	case *etcdpb.CompactionRequest:
 		a.Revision = uint64(max(q.Revision, 0))
+	}
+}
+
+// takeBorders takes the first of the keys at which shards start, and their number.
+func (a *about) takeBorders(keys [][]byte) {
+	if len(keys) > 0 {
+		a.Key = text(keys[0])
+	}
+	if len(keys) > 1 {
+		a.Keys = len(keys)
 	}
 }

@@ -179,10 +179,10 @@ func TestShardList(t *testing.T) {
 			"epoch": {"version": 2, "conf_version": 5}, "replicas": [{}, {"node": 3, "replica": 4, "role": "learner"}]},
 		{"replicas": []}]`)
 	r := clitest.Command{}.Run(t, "shard", "list", "--endpoints", address)
-	want := `SHARD  START     END       EPOCH  LEADER  NODES         KEYS   DATA
-1      (system)  (system)  1.3    1       1             –      0 B
-2      –         m\x00     2.5    2       2, 3 learner  1,500  2.0 MiB
-3      m\x00     –         2.1    none                  0      0 B
+	want := `SHARD  START     END       EPOCH  LEADER  NODES         KEYS   DATA     KEPT
+1      (system)  (system)  1.3    1       1             –      0 B      –
+2      –         m\x00     2.5    2       2, 3 learner  1,500  2.0 MiB  –
+3      m\x00     –         2.1    none                  0      0 B      yes
 `
 	r.Prints(t, want)
 }

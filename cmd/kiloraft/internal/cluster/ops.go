@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // waitHelp ends the help of commands that start an operation.
@@ -34,11 +35,13 @@ const (
 type operationRecord struct {
 	ID        uint64   `json:"id"`
 	Kind      string   `json:"kind"`
-	Shard     uint64   `json:"shard"`     // 0: it is about a node
-	From      uint64   `json:"from_node"` // the node that loses a replica; 0: none
-	To        uint64   `json:"to_node"`   // the node that gets a replica; 0: none
-	Nodes     []uint64 `json:"nodes"`     // scatter: the nodes of the shard's replicas, its leader's first
-	Node      uint64   `json:"node"`      // 0: it is about a shard
+	Shard     uint64   `json:"shard"`      // 0: it is about a node
+	From      uint64   `json:"from_node"`  // the node that loses a replica; 0: none
+	To        uint64   `json:"to_node"`    // the node that gets a replica; 0: none
+	Nodes     []uint64 `json:"nodes"`      // scatter: the nodes of the shard's replicas, its leader's first
+	Node      uint64   `json:"node"`       // 0: it is about a shard
+	At        string   `json:"at"`         // merge: the border, at which shard starts
+	LeftShard uint64   `json:"left_shard"` // merge: the shard that absorbs it
 	State     string   `json:"state"`
 	Progress  string   `json:"progress"` // while it runs
 	Reason    string   `json:"reason"`   // why it failed
@@ -55,7 +58,7 @@ type operationRecord struct {
 
 func newOperationRecord(op *kiloraftpb.Operation) operationRecord {
 	return operationRecord{ID: op.GetId(), Kind: op.GetKind(), Shard: op.GetShard(), From: op.GetSourceNode(), To: op.GetTargetNode(), Node: op.GetNode(),
-		Nodes: append([]uint64{}, op.GetNodes()...),
+		Nodes: append([]uint64{}, op.GetNodes()...), At: shard.FormatUserKey(op.GetBorder()), LeftShard: op.GetLeftShard(),
 		State: op.GetState(), Progress: op.GetProgress(), Reason: op.GetReason(), BeganUnix: op.GetBeganUnix(), EndedUnix: op.GetEndedUnix(),
 		BytesDone: op.GetBytesDone(), BytesTotal: op.GetBytesTotal(), ReplicasLeft: op.GetReplicasLeft(), LeadersLeft: op.GetLeadersLeft(),
 		description: describe.Operation(op), details: describe.Progress(op)}
@@ -120,7 +123,7 @@ func opsCancelCommand(cc *cli.Context) *cobra.Command {
 		Long: "Cancel a running operation. Placement undoes what is half done, and the shard serves all the time. A shard that has " +
 			"already switched to its new voters stays as it is: the operation cannot be cancelled, and ends by itself in a " +
 			"moment. After the decommissioning of a node is cancelled the node serves again, but the replicas that have left it " +
-			"do not return.",
+			"do not return. A merge can be cancelled only while its replicas move.",
 		Example: `  kiloraft ops cancel 1
   kiloraft ops cancel 1 -o json`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -255,6 +258,14 @@ func newChangeRecord(c *kiloraftpb.ForecastChange) changeRecord {
 	return changeRecord{Kind: c.GetKind(), Shard: c.GetShard(), From: c.GetSourceNode(), To: c.GetTargetNode(), Bytes: c.GetBytes()}
 }
 
+func (c *changeRecord) text() string {
+	text := describe.Change(c.Kind, c.Shard, c.From, c.To)
+	if c.To != 0 && c.Kind != "transfer-leader" {
+		text += ", about " + words.Size(c.Bytes)
+	}
+	return text
+}
+
 // printForecast prints what a command would do without --dry-run.
 func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 	r := forecastRecord{DryRun: true, Changes: output.ConvertAll(f.GetChanges(), newChangeRecord), Waits: append([]string{}, f.GetWaits()...)}
@@ -268,11 +279,7 @@ func printForecast(cc *cli.Context, f *kiloraftpb.Forecast) error {
 		b.WriteString("dry run: nothing was changed; the command would\n")
 	}
 	for _, c := range r.Changes {
-		b.WriteString("  " + describe.Change(c.Kind, c.Shard, c.From, c.To))
-		if c.To != 0 && c.Kind != "transfer-leader" {
-			fmt.Fprintf(&b, ", about %s", words.Size(c.Bytes))
-		}
-		b.WriteString("\n")
+		b.WriteString("  " + c.text() + "\n")
 	}
 	for _, text := range r.Waits {
 		fmt.Fprintf(&b, "it would wait: %s\n", text)

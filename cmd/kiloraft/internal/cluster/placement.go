@@ -29,7 +29,7 @@ func placementResumeCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume",
 		Short: "Resume automatic placement",
-		Long:  "Resume automatic placement: shards are split, dead nodes are replaced, and replicas and leaders are rebalanced.",
+		Long:  "Resume automatic placement: shards are split and merged, dead nodes are replaced, and replicas and leaders are rebalanced.",
 		Example: `  kiloraft placement resume
   kiloraft placement resume -o json`,
 		Args: cli.NoArguments,
@@ -62,7 +62,7 @@ func placementExplainCommand(cc *cli.Context) *cobra.Command {
 		Use:   "explain [--shard ID | --key KEY | --node ID]",
 		Short: "Explain why replicas are where they are",
 		Long: "Explain why the replicas of a shard, or those on a node, are where they are, what is missing, and what is done about " +
-			"it. Without a flag, explain all shards that need something.",
+			"it. For a shard that includes why it is not split, or merged with its neighbours. Without a flag, explain all shards that need something.",
 		Example: `  kiloraft placement explain --shard 2
   kiloraft placement explain --node 3`,
 		Args: cli.NoArguments,

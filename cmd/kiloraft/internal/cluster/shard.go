@@ -53,6 +53,7 @@ type ShardRecord struct {
 	Bytes    uint64          `json:"bytes"`
 	Revision uint64          `json:"revision"`
 	Keyspace string          `json:"keyspace"` // "user" or "system"
+	Kept     bool            `json:"kept"`     // placement never removes the border at its start
 
 	replicas []shard.Replica
 }
@@ -62,7 +63,7 @@ func NewShardRecord(s *kiloraftpb.ShardInfo) ShardRecord {
 	d := s.GetDescriptor_()
 	r := ShardRecord{ID: d.GetId(), Start: shard.FormatKey(d.GetStart()), End: shard.FormatKey(d.GetEnd()),
 		Epoch:  EpochRecord{d.GetEpoch().GetVersion(), d.GetEpoch().GetConfVersion()},
-		Leader: s.GetLeaderNode(), Lease: s.GetLease(), Term: s.GetTerm(), Keys: s.GetKeys(), Bytes: s.GetBytes(), Revision: s.GetRevision(), Keyspace: "user"}
+		Leader: s.GetLeaderNode(), Lease: s.GetLease(), Term: s.GetTerm(), Keys: s.GetKeys(), Bytes: s.GetBytes(), Revision: s.GetRevision(), Keyspace: "user", Kept: !d.GetMergeable()}
 	if start := d.GetStart(); len(start) > 0 && start[0] == shard.SystemKeyspace {
 		r.Keyspace = "system"
 	}
@@ -89,6 +90,17 @@ func leaderText(node uint64) string {
 	return output.Decimal(node)
 }
 
+// keptText says whether the border at the shard's start is kept, if there is one.
+func (r *ShardRecord) keptText() string {
+	switch {
+	case r.Keyspace == "system" || r.Start == "":
+		return "–"
+	case r.Kept:
+		return "yes"
+	}
+	return "no"
+}
+
 func writeShardTable(w io.Writer, records []ShardRecord) error {
 	var rows [][]string
 	for _, r := range records {
@@ -97,9 +109,9 @@ func writeShardTable(w io.Writer, records []ShardRecord) error {
 		if r.Keyspace == "system" {
 			keys = "–" // its records are not keys of users
 		}
-		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), describe.Replicas(r.replicas), keys, words.Size(r.Bytes)})
+		rows = append(rows, []string{output.Decimal(r.ID), start, end, r.Epoch.String(), leaderText(r.Leader), describe.Replicas(r.replicas), keys, words.Size(r.Bytes), r.keptText()})
 	}
-	return output.WriteTable(w, []string{"SHARD", "START", "END", "EPOCH", "LEADER", "NODES", "KEYS", "DATA"}, rows)
+	return output.WriteTable(w, []string{"SHARD", "START", "END", "EPOCH", "LEADER", "NODES", "KEYS", "DATA", "KEPT"}, rows)
 }
 
 // shardSelector selects a shard by the argument ID or by --key.
@@ -171,6 +183,7 @@ func shardListCommand(cc *cli.Context) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List all shards with their key ranges, leaders and replicas",
+		Long:  "List all shards with their key ranges, leaders and replicas. KEPT says that placement never merges across the shard's start.",
 		Example: `  kiloraft shard list
   kiloraft shard list -o json`,
 		Args: cli.NoArguments,

@@ -20,7 +20,8 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 		Use:   "split [ID | --key KEY] --at KEY...",
 		Short: "Split a shard at one or more keys",
 		Long: "Split a shard at one or more keys. Each of them becomes the first key of a new shard. Without ID and --key, each one " +
-			"splits the shard that contains it. No data is copied, and reads and writes continue.",
+			"splits the shard that contains it. No data is copied, and reads and writes continue. The borders are kept: placement never merges " +
+			"across them, and that includes one which it had chosen itself.",
 		Example: `  kiloraft shard split --at m
   kiloraft shard split 2 --at g --at n --at t --dry-run`,
 	}
@@ -31,15 +32,11 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 		if len(*splitKeys) == 0 {
 			return cli.Usagef("--at is missing: the first key of a new shard; it may be repeated")
 		}
-		request := &kiloraftpb.SplitShardRequest{DryRun: *dryRun}
-		for _, text := range *splitKeys {
-			key, err := cli.ParseKey(text)
-			if err != nil {
-				return err
-			}
-			request.Keys = append(request.Keys, key)
+		keys, err := parseKeys(*splitKeys)
+		if err != nil {
+			return err
 		}
-		var err error
+		request := &kiloraftpb.SplitShardRequest{Keys: keys, DryRun: *dryRun}
 		if request.Shard, err = selector.findID(ctx, c, args); err != nil {
 			return err
 		}
@@ -50,6 +47,18 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 		return printSplits(cc, response, *dryRun)
 	})
 	return cmd
+}
+
+// parseKeys returns the keys of a repeated flag.
+func parseKeys(texts []string) (keys [][]byte, err error) {
+	for _, text := range texts {
+		key, err := cli.ParseKey(text)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, key)
+	}
+	return keys, nil
 }
 
 // splitRecord is a split as JSON.
@@ -65,10 +74,12 @@ type splitRecord struct {
 func (r *splitRecord) text() string {
 	start, end := describe.Bound(r.Start), describe.Bound(r.End)
 	switch {
+	case r.DryRun && r.Shard == 0:
+		return fmt.Sprintf("dry run: shard %d starts at \"%s\" already; would keep that border", r.New, r.At)
 	case r.DryRun:
 		return fmt.Sprintf("dry run: would split shard %d at \"%s\": it keeps [%s, %s), a new shard gets [%s, %s)", r.Shard, r.At, start, r.At, r.At, end)
 	case r.Shard == 0:
-		return fmt.Sprintf("shard %d starts at \"%s\" already", r.New, r.At)
+		return fmt.Sprintf("shard %d starts at \"%s\" already; that border is kept", r.New, r.At)
 	}
 	return fmt.Sprintf("split shard %d at \"%s\": it keeps [%s, %s), new shard %d has [%s, %s)", r.Shard, r.At, start, r.At, r.New, r.At, end)
 }

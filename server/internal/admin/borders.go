@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/describe"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// bordersAtOnce bounds the borders that are made kept or mergeable at the same time.
+const bordersAtOnce = 128
+
+// borderKind says whether placement may remove a border.
+type borderKind int
+
+const (
+	keptBorder borderKind = iota
+	mergeableBorder
+)
+
+// UnsplitShards makes borders mergeable. It checks all keys first.
+func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest) (*pb.UnsplitShardsResponse, error) {
+	ctx, cancel := beforeDeadline(ctx)
+	defer cancel()
+	if err := s.requireMerges("a border that is not kept"); err != nil {
+		return nil, err
+	}
+	v, err := s.view(ctx, allShards)
+	if err != nil {
+		return nil, err
+	}
+	shards, err := v.shardsToUnsplit(q)
+	if err == nil && !q.DryRun {
+		err = s.unsplitAll(ctx, shards)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := &pb.UnsplitShardsResponse{}
+	for _, sh := range shards {
+		r.Borders = append(r.Borders, &pb.Border{Key: sh.Descriptor_.Start[1:], Shard: sh.Descriptor_.Id, WasKept: !sh.Descriptor_.Mergeable})
+	}
+	return r, nil
+}
+
+// requireMerges refuses what needs merges while the cluster's version has none.
+func (s *Service) requireMerges(what string) error {
+	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V6); err != nil {
+		return invalidf(what, "%v", err)
+	}
+	return nil
+}
+
+// shardsToUnsplit returns the shards that start at the borders of a request, in order.
+func (v *clusterView) shardsToUnsplit(q *pb.UnsplitShardsRequest) (shards []*pb.ShardInfo, err error) {
+	if q.All && len(q.Keys) > 0 {
+		return nil, invalidf("request", "names both keys and all borders")
+	}
+	if q.All {
+		return slices.DeleteFunc(slices.Clone(v.shards()), func(sh *pb.ShardInfo) bool {
+			return sh.Descriptor_.Mergeable || bytes.Compare(sh.Descriptor_.Start, shard.UserSpan().Start) <= 0
+		}), nil
+	}
+	keys, err := splitKeys(q.Keys)
+	if err != nil {
+		return nil, err
+	}
+	for _, key := range keys {
+		sh, err := v.shardStartingAt(key)
+		if err != nil {
+			return nil, err
+		}
+		shards = append(shards, sh)
+	}
+	return shards, nil
+}
+
+// shardStartingAt returns the shard to the right of the border at a full key, or an error if there is no border.
+func (v *clusterView) shardStartingAt(key []byte) (*pb.ShardInfo, error) {
+	sh, err := v.shardToSplit(0, key)
+	if err != nil || bytes.Equal(sh.Descriptor_.Start, key) {
+		return sh, err
+	}
+	d := sh.Descriptor_
+	return nil, invalidf("key", "\"%s\" is no border: it lies within shard %d, which covers [%s, %s); `kiloraft shard list` shows where shards start",
+		shard.AbbreviateKey(key), d.Id, describe.Bound(shard.FormatKey(d.Start)), describe.Bound(shard.FormatKey(d.End)))
+}
+
+// unsplitAll makes the start keys of shards mergeable. It repeats that until ctx ends, with the descriptors of a new view.
+func (s *Service) unsplitAll(ctx context.Context, shards []*pb.ShardInfo) error {
+	for {
+		shards = slices.DeleteFunc(slices.Clone(shards), func(sh *pb.ShardInfo) bool { return sh == nil || sh.Descriptor_.Mergeable })
+		err := s.setBorders(ctx, shards, mergeableBorder)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return &shard.NotReadyError{Reason: fmt.Sprintf("some borders are still kept, and the command may be repeated: %v", err)}
+		case <-time.After(splitBackoff):
+		}
+		if v, err := s.view(ctx, allShards); err == nil {
+			byID := v.shardsByID()
+			for i, sh := range shards {
+				shards[i] = byID[sh.Descriptor_.Id] // nil: it was merged
+			}
+		}
+	}
+}
+
+// setBorders gives the start keys of shards a kind. It tries each once, and returns the first error.
+func (s *Service) setBorders(ctx context.Context, shards []*pb.ShardInfo, kind borderKind) (failure error) {
+	for some := range slices.Chunk(shards, bordersAtOnce) {
+		outcomes := make(chan error, len(some))
+		for _, sh := range some {
+			s.setBorder(sh, kind, func(err error) { outcomes <- err })
+		}
+		for range some {
+			select {
+			case err := <-outcomes:
+				failure = cmp.Or(failure, err)
+			case <-ctx.Done():
+				return cmp.Or(failure, ctx.Err())
+			}
+		}
+	}
+	return failure
+}
+
+func (s *Service) setBorder(sh *pb.ShardInfo, kind borderKind, done func(error)) {
+	d, err := api.ToDescriptor(sh.Descriptor_)
+	if err != nil {
+		done(err)
+		return
+	}
+	keep := shard.NewKeep(&d)
+	keep.Remove = kind == mergeableBorder
+	s.cfg.Router.Do(keep, splitTimeout, func(_ shard.Result, err error) { done(err) })
+}
