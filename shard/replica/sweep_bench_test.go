@@ -26,14 +26,17 @@ func BenchmarkSweep(b *testing.B) {
 				all.Lease, all.Revision = lease, closed
 			}
 			listing := n.timeListing(all)
-			n.callAsNode(prepareOf(1, all))
 			b.ReportAllocs()
 			b.ResetTimer()
+			n.callAsNode(prepareOf(1, all))
 			n.callAsNode(resolvePart(1, "a", n.revisions.Newest()+1))
 			for r, _ := n.store.Replica(2); len(r.sweeps()) > 0; {
 				time.Sleep(time.Millisecond)
 			}
 			b.StopTimer()
+			if n.store.Stats().PartsRecovered > 0 {
+				b.Fatal("the part has ended before its resolve")
+			}
 			b.ReportMetric(float64(listing.Nanoseconds())/float64(b.N), "listing-ns/op")
 		})
 	}
