@@ -20,7 +20,7 @@ import (
 // In three cases all entries that wait are applied in the same round:
 //
 //   - The replica leads now. Until it has applied everything it cannot serve.
-//   - One of the entries is urgent: it changes the configuration, splits the shard, or is the first
+//   - One of the entries is urgent: it changes the configuration, splits the shard, takes long to apply, or is the first
 //     one of a new leader. Others act on a new configuration at once. The child of a split needs a
 //     majority. And the callers of a former leader wait for what comes before its successor's
 //     first entry.

@@ -24,6 +24,10 @@ func processorTime() node.ProcessorTime {
 	return t
 }
 
+// sweepStepsMax returns how many steps of sweeps the node has in flight. A step keeps a CPU busy on each of its replicas. More steps
+// than the CPUs can serve would end no sooner, and other writes would queue behind them.
+func sweepStepsMax() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), 4) }
+
 // machineIdleSeconds returns for how long the machine's processors have been idle, in seconds of one
 // processor; or -1 if the system does not say so.
 func machineIdleSeconds() float64 {

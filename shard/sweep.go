@@ -161,9 +161,12 @@ func (p *Part) checkSweep() error {
 type SweptKeys []byte
 
 // Append adds a copy of a key and returns the extended keys, like the built-in append. before is the last key that was added, or nil.
+//
+// At least an eighth of the key is stored. A replica that catches up applies a bounded number of the log's bytes in one batch,
+// and so that batch is bounded, too.
 func (keys SweptKeys) Append(before, key []byte) SweptKeys {
 	shared := 0
-	for n := min(len(before), len(key)); shared < n && before[shared] == key[shared]; {
+	for n := min(len(before), len(key)*7/8); shared < n && before[shared] == key[shared]; {
 		shared++
 	}
 	return codec.AppendBytes(codec.AppendUvarints(keys, uint64(shared)), key[shared:])

@@ -66,6 +66,8 @@ func (b *Batch) VersionsSince(s Savepoint, each func(key []byte, rev shard.Revis
 		return
 	}
 	r := batchrepr.Reader(b.pebble.Repr()[s.bytes:])
+	var h VersionHeader
+	var value, decoded []byte
 	for {
 		kind, k, record, ok, err := r.Next()
 		must(err)
@@ -80,8 +82,11 @@ func (b *Batch) VersionsSince(s Savepoint, each func(key []byte, rev shard.Revis
 		if rev == 0 {
 			continue
 		}
-		h, value, err := decodeVersion(record)
-		must(err)
+		if !h.Tombstone || !bytes.Equal(record, decoded) { // the tombstones of one operation have the same record
+			h, value, err = decodeVersion(record)
+			must(err)
+			decoded = record
+		}
 		each(key, rev, h, value)
 	}
 }

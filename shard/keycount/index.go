@@ -20,6 +20,7 @@ type Index struct {
 	end      []byte    // of the last segment
 	build    *Build    // nil while none is under way; segments keep their places until it ends
 	stalled  bool      // a build has failed, and none begins until Trim
+	recorded int       // the place of the last change; only a hint
 }
 
 // New returns an index in which nothing is built. A build makes segments of segmentKeys keys, at least 1. The index keeps the span's
@@ -54,6 +55,14 @@ func (x *Index) find(key []byte) int {
 	return sort.Search(len(x.segments), func(i int) bool { return bytes.Compare(x.segments[i].start, key) > 0 }) - 1
 }
 
+// findChanged is find for a change. It tries the segment of the last one first: a large delete brings its keys in order.
+func (x *Index) findChanged(key []byte) int {
+	if i := x.recorded; i < 0 || i >= len(x.segments) || !(shard.Span{Start: x.segments[i].start, End: x.endOf(i)}).Contains(key) {
+		x.recorded = x.find(key)
+	}
+	return x.recorded
+}
+
 func (x *Index) endOf(i int) []byte {
 	if i+1 < len(x.segments) {
 		return x.segments[i+1].start
@@ -70,7 +79,7 @@ func (x *Index) Record(key []byte, rev shard.Revision, created bool) (needsBuild
 	if x.build != nil && !x.build.remember(key, c) {
 		x.build, x.stalled = nil, true
 	}
-	i := x.find(key)
+	i := x.findChanged(key)
 	if i < 0 || !x.segments[i].built {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -71,12 +72,14 @@ func (m *Machine) writeTombstones(b *storage.Batch, p *shard.Part, keys shard.Sw
 		m.clearRecent()
 	}
 	h := storage.VersionHeader{Op: p.Prepare.Transaction.Op, Tombstone: true, KeyMeta: shard.KeyMeta{Version: 1}}
+	var bound []byte // of the span of the key before; the keys ascend
 	err = keys.Each(func(key []byte) error {
-		for len(spans) > 0 && bytes.Compare(spans[0].End, key) <= 0 {
-			spans = spans[1:]
-		}
-		if len(spans) == 0 || bytes.Compare(key, spans[0].Start) < 0 || bytes.Compare(end, key) <= 0 {
-			return fmt.Errorf("%w: a step deletes key %x, which it does not pass", shard.ErrMalformed, key)
+		if bytes.Compare(bound, key) <= 0 {
+			i := slices.IndexFunc(spans, func(s shard.Span) bool { return s.Contains(key) })
+			if i < 0 || bytes.Compare(end, key) <= 0 {
+				return fmt.Errorf("%w: a step deletes key %x, which it does not pass", shard.ErrMalformed, key)
+			}
+			spans, bound = spans[i:], shard.MinKey(spans[i].End, end)
 		}
 		m.writeVersion(b, p.SweepRevision(), key, h, nil)
 		deleted++

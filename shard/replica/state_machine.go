@@ -57,10 +57,11 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 }
 
 // MayWait reports whether a follower may apply an operation later. A split has to create the child
-// on a majority of the nodes before the child can serve anybody. A merge waits for every node.
+// on a majority of the nodes before the child can serve anybody. A merge waits for every node. Steps of a sweep
+// are small in the log, and many of them at once would hold up the other groups.
 func (m stateMachine) MayWait(op []byte) bool {
 	kind := machine.KindOf(op)
-	return kind != shard.KindSplit && !kind.IsAboutMerge()
+	return kind != shard.KindSplit && kind != shard.KindSweep && !kind.IsAboutMerge()
 }
 
 // beginDescriptorChange begins a write of the seqlock before the batch that changes the
