@@ -60,10 +60,14 @@ func (c *SweepConfig) setDefaults() {
 	c.StepKeys, c.StepsMax = cmp.Or(c.StepKeys, 1000), cmp.Or(c.StepsMax, 4)
 }
 
-// sweepRetryDelay is the pause of a replica after a step has failed.
-const sweepRetryDelay = 100 * time.Millisecond
+const (
+	// sweepRetryDelay is the pause of a replica after a step has failed.
+	sweepRetryDelay = 100 * time.Millisecond
+	// sweepStepOverdue is how long a proposed step counts as in flight. A shard that cannot commit must not stop the others.
+	sweepStepOverdue = 250 * time.Millisecond
+)
 
-// sweeper makes the steps of sweeps for all leaders of the node. A replica has one step in flight, so an unrelated write waits for one
+// sweeper makes the steps of sweeps for all leaders of the node. A replica makes one step at a time, so an unrelated write waits for one
 // step at most. Replicas take turns. Those with keys outside the swept ranges go first, because others may still use them.
 //
 // Invariant: a leader with a published sweep is busy. request is called after parts or the leadership are published, and after
@@ -78,8 +82,8 @@ type sweeper struct {
 
 // sweepState is a replica as the sweeper sees it.
 type sweepState struct {
-	busy  bool // waits, has a step in flight, or pauses; guarded by sweeper.mu
-	steps int  // that were begun; owned by the step in flight
+	busy  bool // waits, makes a step, or pauses; guarded by sweeper.mu
+	steps int  // that were begun; owned by the current step
 }
 
 // sweeps returns the published sweeps.
@@ -141,6 +145,7 @@ func (x *sweeper) step(r *Replica) {
 	l, sweeps := r.leadership.Load(), r.sweeps()
 	if !l.Leading || len(sweeps) == 0 {
 		x.stepEnded(r, nil)
+		x.makeRoom()
 		return
 	}
 	p := sweeps[r.sweeping.steps%len(sweeps)]
@@ -150,12 +155,18 @@ func (x *sweeper) step(r *Replica) {
 	if err = errors.Join(err, v.Close()); err != nil {
 		x.store.cfg.Logger.Warn("listing the keys of a large delete", "shard", uint64(r.shardID), "error", err)
 		x.stepEnded(r, err)
+		x.makeRoom()
 		return
 	}
 	if planted.On(planted.FreedBeforeStep) && c.End != nil {
 		r.publishParts([]*shard.Part{p.WithCursor(c.End)})
 	}
-	r.proposeInternal(l.Term, r.descriptor.Load().Epoch.Version, &c, func(res raftgroup.Result, err error) {
+	x.propose(r, l.Term, &c)
+}
+
+func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command) {
+	overdue := x.store.cfg.Env.AfterFunc(sweepStepOverdue, x.store.timerQueue, x.makeRoom)
+	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, step, func(res raftgroup.Result, err error) {
 		if detail, ok := res.Detail.(*shard.Result); ok {
 			x.store.stats.keysSwept.Add(detail.Count)
 		}
@@ -163,24 +174,27 @@ func (x *sweeper) step(r *Replica) {
 			err = res.Err
 		}
 		x.stepEnded(r, err)
+		if overdue.Stop() {
+			x.makeRoom()
+		}
 	})
 }
 
-// stepEnded gives the step's room to the next replica, which may be the same one.
+// stepEnded lets a replica wait for its next turn: at once, or after a failure with a pause.
 func (x *sweeper) stepEnded(r *Replica, err error) {
-	if err == nil {
-		x.resume(r)
-	} else {
-		x.store.cfg.Env.AfterFunc(sweepRetryDelay, x.store.timerQueue, func() { x.resume(r) })
+	if err != nil {
+		x.store.cfg.Env.AfterFunc(sweepRetryDelay, x.store.timerQueue, func() { x.stepEnded(r, nil) })
+		return
 	}
-	x.mu.Lock()
-	x.inFlight--
-	x.unlockAndSubmit()
-}
-
-func (x *sweeper) resume(r *Replica) {
 	x.mu.Lock()
 	r.sweeping.busy = false
 	x.mu.Unlock()
 	x.request(r)
+}
+
+// makeRoom is called once for each step, when it ceases to count as in flight.
+func (x *sweeper) makeRoom() {
+	x.mu.Lock()
+	x.inFlight--
+	x.unlockAndSubmit()
 }

@@ -251,6 +251,22 @@ func TestStepsOfANodeAreBounded(t *testing.T) {
 	h.expectContent("")
 }
 
+// Shard 8 commits nothing, and has the node's only step in flight.
+func TestStuckSweepDelaysNoOther(t *testing.T) {
+	h := newSweepTest(t, "", func(c *Config) { c.Sweeps.StepsMax = 1 })
+	h.beginSweep(h.g, 50, deleteAllOf("f", "k"))
+	h.beginSweep(h.groups[2], 50, deleteAllOf("m", "n"))
+	h.settle(2*sweepStepOverdue, h.groups[2])
+	if n := h.store.Stats().Sweeps; n != 1 || len(h.g.proposals) != 1 {
+		t.Errorf("%d sweeps, and %d steps of the shard that is stuck", n, len(h.g.proposals))
+	}
+	h.settleAll(time.Second)
+	h.expectContent("")
+	if n := h.store.sweeper.inFlight; n != 0 {
+		t.Errorf("%d steps count as in flight", n)
+	}
+}
+
 // Only the keys of the lease wait for its end: before the decision, and after it.
 func TestNeighbourOfLeasedKey(t *testing.T) {
 	h := newSweepTest(t, "fhj")
