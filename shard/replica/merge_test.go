@@ -297,6 +297,31 @@ func TestLateThawInNextMerge(t *testing.T) {
 	h.expectMerged(a)
 }
 
+// heldLocation keeps the callback of Locate.
+type heldLocation struct {
+	localShards
+	done func([]shard.Span, error)
+}
+
+func (l *heldLocation) Locate(_ []shard.KeyRange, _ time.Duration, done func([]shard.Span, error)) {
+	l.done = done
+}
+
+// The other shard of a transaction turns out to be the coordinator's own.
+func TestMergeOvertakesACoordinator(t *testing.T) {
+	h := newMergeTest(t)
+	location := &heldLocation{localShards: localShards{h.testStore}}
+	h.store.cfg.Shards = location
+	a := h.send(h.left.target(), shard.Command{Kind: shard.KindBatch, Op: shard.OpID{Session: 1, Sequence: 1},
+		Then: []shard.BatchOp{{Kind: shard.KindPut, Key: []byte("\x02c")}, {Kind: shard.KindPut, Key: []byte("\x02n")}}})
+	h.expectMerged(h.requestMerge())
+	location.done([]shard.Span{h.left.replica().descriptor.Load().Span}, nil)
+	h.pass(50 * time.Millisecond)
+	if err := a.response(t).Err; !errors.As(err, new(*shard.WrongShardError)) || h.left.replica().parts.Load() != nil {
+		t.Errorf("%v, with parts %v", err, h.left.replica().parts.Load())
+	}
+}
+
 // Left was written long ago, and right's GC threshold is above that.
 func TestPagedScanAcrossMerge(t *testing.T) {
 	h := newMergeTest(t)

@@ -141,6 +141,7 @@ func (m stateMachine) Published() {
 		m.narrowCountIndex()
 		m.publishDescriptor()
 		m.endWrite()
+		m.mergeMayNeedLeader()
 	}
 	if m.machine.State().GCThreshold > threshold {
 		m.tracker.ThresholdRose(threshold)
