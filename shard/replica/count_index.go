@@ -35,7 +35,7 @@ func (c *CountConfig) buildVisitsMax() int { return 32 * c.SegmentKeys }
 
 // countState is a replica's index of counts. Followers keep one, too, so that a new leader has it.
 //
-// The child of a split begins without segments, like a replica after a start or a snapshot. A build sees all retained versions,
+// The child of a split begins without segments, like a replica after a start, a snapshot or a merge. A build sees all retained versions,
 // so nothing is lost but the time of one walk.
 type countState struct {
 	index atomic.Pointer[keycount.Index] // nil if there is none; stored on the group's turn

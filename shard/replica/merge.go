@@ -82,7 +82,7 @@ type mergeRun struct {
 	r    *Replica
 	term uint64
 	id   shard.MergeID
-	// request is nil if the run only cleans up after another leader.
+	// request is nil if the run only cleans up after another leader. reason is set then.
 	request *shard.MergeCommand
 
 	step     mergeStep

@@ -153,8 +153,9 @@ func TestMergedShardHasTheKeysOfBoth(t *testing.T) {
 	h.expectMerged(first)
 	h.expectMerged(joined)
 	h.expectMerged(h.send(h.left.target(), c))
-	if p := h.do(h.left, count); p.Err != nil || p.Result.Count != 6 {
-		t.Errorf("counted %+v", p)
+	walked := h.store.stats.keysWalked.Load()
+	if p := h.do(h.left, count); p.Err != nil || p.Result.Count != 6 || h.store.stats.keysWalked.Load() != walked {
+		t.Errorf("the index has not counted the keys: %+v", p)
 	}
 	estimated, _ := h.left.replica().Estimate()
 	h.left.replica().Count()

@@ -190,9 +190,9 @@ func (m stateMachine) LeaderChanged(l raftgroup.Leadership) {
 	m.indexIfLarge()
 	if gained || newTerm {
 		m.resolver.statePublished(&storage.ReplicaState{}, m.machine.State())
-		m.mergeMayNeedLeader()
 		m.store.sweeper.request(m.Replica)
 	}
+	m.mergeMayNeedLeader()
 	if m.shardID == shard.MetaID && l.Node != 0 && (l.Leading || l.Leader != m.replicaID) {
 		m.store.cfg.MetaLeaderChanged(l)
 	}

@@ -344,11 +344,6 @@ func isFinal(err error) bool {
 
 // decide makes the write the decision. It waits for a revision like any other.
 func (t *transaction) decide() {
-	if r := t.w.r; r.descriptor.Load().Epoch.Version != t.w.epochVersion {
-		// The decision would be refused. After a merge it might first wait for a part of its own attempt.
-		t.w.finish(shard.Response{Err: r.store.wrongShard(r.shardID, r, &t.batch)})
-		return
-	}
 	x := &shard.Transaction{Attempt: t.attempt, Age: t.age, Held: true}
 	all := make([]shard.ShareResult, len(t.answers))
 	for i := range t.answers {
