@@ -178,7 +178,7 @@ func (s *subscription) renew() {
 		used += s.openSize
 	}
 	if w.current == s { // all others wait for its round trips
-		share = max(share, firstCreditMax)
+		share = max(share, min(w.options.BufferBytes, firstCreditMax))
 	}
 	if free := share - used; free > share/2 && s.isHeard() {
 		s.credit += free

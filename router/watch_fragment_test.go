@@ -108,7 +108,7 @@ func TestFragmentsAreExactAndBounded(t *testing.T) {
 		if !slices.EqualFunc(got, all, func(a, b shard.Event) bool { return shard.CompareEvents(a, b) == 0 }) {
 			t.Fatalf("seed %d: %d events, want %d", seed, len(got), len(all))
 		}
-		if bound := 2*bufferBytes + shards*(16<<10+200); most-idle > bound || held != idle {
+		if bound := 2*bufferBytes + shards*(bufferBytes+200); most-idle > bound || held != idle {
 			t.Errorf("seed %d: at most %d bytes, want %d; %d are left", seed, most-idle, bound, held-idle)
 		}
 	}

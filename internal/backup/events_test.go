@@ -1,10 +1,13 @@
 package backup
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/clustertest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,4 +34,27 @@ func TestFragmentEntersOneFileOnce(t *testing.T) {
 	if b := <-l.batches; sizes[2] != sizes[0] || b.rows.Size() <= sizes[0] || b.upTo != 5 {
 		t.Errorf("the sizes are %v and %d, up to revision %d", sizes, b.rows.Size(), b.upTo)
 	}
+}
+
+func TestLargeDelete(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{Shards: 3})
+	p := h.start(func(cfg *Config) { cfg.Tuning.WatchBytes = 4 << 10 })
+	chain := h.awaitRestorable().Chain
+	for batch := range 6 {
+		var puts []client.BatchOp
+		for n := range 500 {
+			puts = append(puts, client.PutOp(key(batch*500+n), nil))
+		}
+		must(h.client.Batch(h.ctx, client.BatchRequest{Then: puts}))
+	}
+	deleted := must(h.client.DeleteRange(h.ctx, []byte{10}, nil))
+	h.write(5)
+	p.stop()
+	if names := h.files.Names(fmt.Sprintf("%s/overflow/%019d", chain, deleted.Revision)); len(names) == 0 {
+		t.Errorf("the delete of %d keys has no overflow file", deleted.Deleted)
+	}
+	h.expect(chain, h.read(deleted.Revision-1))
+	h.expect(chain, h.read(deleted.Revision))
+	h.expectWhole()
 }

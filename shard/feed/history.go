@@ -129,6 +129,8 @@ func (r *historyReader) deliver(p *page) {
 	if s.state == ended {
 		return
 	}
+	// A page does not show the shard's other keys, and the ring may take over in the middle of any of its revisions.
+	s.shared = max(s.shared, p.upTo)
 	credit, sent := s.credit, 0 // the credit has not shrunk since the page began
 	for _, x := range p.pieces {
 		if x.err != nil {
@@ -139,7 +141,6 @@ func (r *historyReader) deliver(p *page) {
 			break
 		}
 		for i := range x.events {
-			s.shared = x.events[i].Revision // a page does not show the shard's other keys
 			s.add(&x.events[i])
 		}
 		sent += x.n

@@ -169,7 +169,7 @@ func (s *subscription) wants(e *shard.Event) bool {
 // span: after a merge its watch may have another subscription in this shard, which the client must wait for.
 func (s *subscription) noteShared(events []shard.Event) {
 	if n := len(events); n > 1 && !(s.span.Contains(events[0].Key) && s.span.Contains(events[n-1].Key)) && !planted.On(planted.ExclusiveBeyondSpan) {
-		s.shared = events[0].Revision
+		s.shared = max(s.shared, events[0].Revision)
 	}
 }
 

@@ -1,0 +1,91 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var watchScripts = addScripts(map[string]scripted{
+	"QuietWatchAcrossMerge": {script: quietWatchAcrossMerge, adjust: func(cfg *Config) {
+		cfg.GC, cfg.Workload.BasicOpsOnly = &GCConfig{Retention: time.Second}, true
+	}},
+	"WatchesAcrossMerges":  {script: watchesAcrossMerges, adjust: func(cfg *Config) { cfg.Workload.Transactions = 30 }},
+	"UnrelatedWatchGoesOn": {script: unrelatedWatchGoesOn, adjust: func(cfg *Config) { cfg.Workload.Keys = 240 }},
+})
+
+func TestWatchScripts(t *testing.T) { runScripts(t, watchScripts) }
+
+// watchFromNow begins a watch of the first client.
+func (s *Script) watchFromNow(o router.WatchOptions) *watcher {
+	o.After = s.run.workload.observed.newestRevision()
+	return s.run.workload.clients[0].watch(o, func() {})
+}
+
+// Two shards without writes are watched. One merges as the right and one as the left, each with a neighbour whose GC threshold is
+// far above the watch. A client has compacted, so the proof that the keys were quiet does not count.
+func quietWatchAcrossMerge(s *Script) {
+	w := s.run.workload
+	var borders [][]byte
+	for _, suffix := range []byte("123") {
+		borders = append(borders, append(slices.Clone(w.keys[3]), suffix))
+		s.Split(borders[len(borders)-1])
+	}
+	right := s.watchFromNow(router.WatchOptions{Span: shard.Span{Start: borders[0], End: borders[1]}})
+	left := s.watchFromNow(router.WatchOptions{Span: shard.Span{Start: borders[1], End: borders[2]}})
+	s.Sleep(time.Second)
+	compacted := w.observed.newestRevision()
+	w.clients[0].do(shard.Command{Kind: shard.KindCompact, Revision: compacted}, router.Options{Timeout: patientTimeout}, 0, func(shard.Result, error) {})
+	for _, key := range w.keys[3:5] {
+		id := s.run.cluster.descriptorOf(key).ID
+		s.Until("a neighbour's GC threshold has passed the watches", func() bool {
+			r, _ := s.replica(s.run.cluster.nodes[0], id)
+			state, _ := r.State()
+			return state.GCThreshold > compacted
+		})
+	}
+	s.Merge(borders[0])
+	s.Merge(borders[2])
+	for _, x := range []*watcher{right, left} {
+		x.requestProgress(w.observed.newestRevision())
+		s.Until("a quiet watch goes on", func() bool { return x.ended || x.closed >= x.progress })
+		s.Require(!x.ended, "a quiet watch has ended")
+	}
+}
+
+// Nearly every revision is an event, so frontiers rise by exclusive ones. A watch whose reader is slow always holds events, and keeps
+// its subscriptions of the old shards.
+func watchesAcrossMerges(s *Script) {
+	w := s.run.workload
+	for _, o := range []router.WatchOptions{{}, {BufferBytes: 1}, {BufferBytes: 1, Fragments: true}} {
+		o.Span = shard.UserSpan()
+		s.watchFromNow(o).pauseMax = time.Duration(o.BufferBytes) * 200 * time.Millisecond
+	}
+	for range 2 {
+		s.Sleep(300 * time.Millisecond)
+		s.Merge(s.run.cluster.descriptorOf(w.keys[0]).Span.End)
+	}
+	s.Fill(shard.UserSpan())
+	o := s.DeleteAll(shard.UserSpan())
+	s.Until("the delete returns", func() bool { return o.Outcome != pending })
+	s.UntilSwept()
+}
+
+// Both watches are in the shard of the sweep.
+func unrelatedWatchGoesOn(s *Script) {
+	w := s.run.workload
+	deleted := shard.Span{Start: w.keys[1], End: w.keys[70]}
+	s.Fill(deleted)
+	unrelated := s.watchFromNow(router.WatchOptions{Span: shard.Span{Start: w.keys[0], End: deleted.Start}})
+	across := s.watchFromNow(router.WatchOptions{Span: shard.Span{Start: w.keys[0], End: deleted.End}, BufferBytes: 1, Fragments: true})
+	o := s.DeleteAll(deleted)
+	s.Until("the delete returns", func() bool { return o.Outcome != pending })
+	unrelated.requestProgress(o.Result.Revision)
+	s.Until("the unrelated watch has passed the delete", func() bool { return unrelated.closed >= o.Result.Revision })
+	s.Require(s.run.cluster.whySweepsRemain() != "" && across.closed < o.Result.Revision, "the unrelated watch has waited for the sweep")
+	s.Until("the other watch has the delete", func() bool { return across.closed >= o.Result.Revision })
+	s.Require(w.Fragments > 0, "the delete has come in one piece")
+}
