@@ -16,6 +16,8 @@ var rules = []rule{
 	checkOverlaps,
 	checkLeaders,
 	checkOldParts,
+	checkSweeps,
+	checkMerges,
 	checkRestores,
 	checkVoters,
 	eachNode(checkNodesAnswer),

@@ -54,6 +54,23 @@ func TestChecks(t *testing.T) {
 		child.Descriptor_.Start, child.Descriptor_.End = shard.UserKey([]byte("m")), shard.UserSpan().End
 		s.ShardInfos = append(s.ShardInfos, child)
 	}
+	// sweeping gives shard 2 a sweep with a cursor in each sample; "": none.
+	sweeping := func(f *clusterState, before, now string, age float64) {
+		for sample, cursor := range map[*pb.StatusResponse]string{f.before: before, f.now: now} {
+			if cursor != "" {
+				sample.ShardInfos[1].Replicas[0].Sweeps = []*pb.Sweep{{Revision: 9, AgeSeconds: age, Start: []byte("\x02" + cursor), End: []byte("\x02z")}}
+			}
+		}
+	}
+	// merging lets shard 2 absorb a shard 3, in a merge that begins at a ConfVersion.
+	merging := func(s *pb.StatusResponse, confVersion uint64, left, right shard.MergePhase) {
+		s.ShardInfos = append(s.ShardInfos, healthyShard(3, 2, 3, 1))
+		for i, phase := range []shard.MergePhase{left, right} {
+			if phase != shard.NoMerge {
+				s.ShardInfos[1+i].Descriptor_.Merge = &pb.Merge{Phase: uint32(phase), Left: 2, LeftConfVersion: confVersion, Right: 3}
+			}
+		}
+	}
 	for _, c := range []struct {
 		name   string
 		change func(*clusterState)
@@ -109,6 +126,30 @@ func TestChecks(t *testing.T) {
 			f.now.Leaderless, f.now.UnderReplicated = 1, 1
 			f.now.ShardInfos[1].Replicas[0].OldParts = &pb.OldParts{Count: 1, Keys: []*pb.BlockedKeys{{Start: []byte("\x02k")}}, Oldest: &pb.HeldPart{AgeSeconds: 11, Anchor: []byte("\x02a")}}
 		}, []string{"critical shard 1|no leader", "critical shard 2|restore a majority of shard 1: start node 3", "warning node 3"}},
+		{"a short sweep", func(f *clusterState) { sweeping(f, "", "a", 1) }, nil},
+		{"a long sweep", func(f *clusterState) { sweeping(f, "a", "m", 30) }, []string{"note shard 2|large delete at revision 9 is being swept|in [m, z) wait (for 30s)"}},
+		{"a sweep that has just begun to stand", func(f *clusterState) { sweeping(f, "a", "a", 3) }, []string{"note shard 2|is being swept"}},
+		{"a sweep that has stalled", func(f *clusterState) { sweeping(f, "a", "a", 30) }, []string{"critical shard 2|does not advance|log of node 2|transfer-leader 2"}},
+		{"the sweep of a lease that waits for another on its node", func(f *clusterState) {
+			sweeping(f, "a", "a", 30)
+			f.now.ShardInfos[1].Replicas[0].Sweeps[0].Lease = 7
+			leader := f.before.ShardInfos[1].Replicas[0]
+			leader.Sweeps = append(leader.Sweeps, &pb.Sweep{Revision: 8})
+		}, []string{"note shard 2|the end of lease|of its keys in [a, z)"}},
+		{"one merge after another", func(f *clusterState) {
+			merging(f.before, 5, shard.MergeOpen, shard.MergeFrozen)
+			merging(f.now, 8, shard.MergeOpen, shard.MergeFrozen)
+		}, nil},
+		{"a merge whose left shard has no leader", func(f *clusterState) {
+			merging(f.before, 5, shard.MergeOpen, shard.MergeFrozen)
+			merging(f.now, 5, shard.MergeOpen, shard.MergeFrozen)
+			silent(f, false)
+			f.now.ShardInfos[1].LeaderNode, f.now.Leaderless = 0, 1
+		}, []string{"critical shard 2|no leader", "critical shards 2, 3|shard 3 is frozen|restore a majority of shard 2: start node 3", "warning node 3"}},
+		{"an aborted merge that does not end", func(f *clusterState) {
+			merging(f.before, 5, shard.MergeOpen, shard.NoMerge)
+			merging(f.now, 5, shard.MergeAborted, shard.NoMerge)
+		}, []string{"warning shards 2, 3|shard 2 serves, but cannot be split or moved|log of node 2"}},
 		{"no replica of the meta shard", func(f *clusterState) {
 			f.now.ShardInfos = f.now.ShardInfos[1:]
 			f.now.Leaderless, f.now.UnderReplicated, f.metaShardErrors = 1, 1, []string{"no endpoint serves"}

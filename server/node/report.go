@@ -111,6 +111,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 			if status.Leading {
 				n.describeLoad(info, r)
 				info.OldParts = describeOldParts(r.OldParts())
+				info.Sweeps = describeSweeps(r.Sweeps())
 			}
 			report.Replicas = append(report.Replicas, info)
 		}
@@ -308,6 +309,17 @@ func (n *Node) describeLoad(info *pb.ReplicaInfo, r *replica.Replica) {
 		info.HotKeys = append(info.HotKeys, &pb.HotKey{Key: k.Key, PerSecond: k.PerSecond})
 	}
 	info.SplitKey, info.SplitReason, info.SplitRefusal = suggestion.Key, suggestion.Reason, suggestion.Refusal
+}
+
+// reportedSweepsMax is the number of a shard's sweeps that a report has.
+const reportedSweepsMax = 16
+
+func describeSweeps(sweeps []replica.HeldPart) (list []*pb.Sweep) {
+	for _, s := range sweeps[:min(len(sweeps), reportedSweepsMax)] {
+		left := s.Unswept()
+		list = append(list, &pb.Sweep{Revision: uint64(s.SweepRevision()), AgeSeconds: s.Age.Seconds(), Start: left[0].Start, End: left[len(left)-1].End, Lease: uint64(s.Lease())})
+	}
+	return list
 }
 
 // blockedKeysMax is the number of keys and ranges of a part that a report names.
