@@ -146,9 +146,10 @@ func (p *process) readShards(ctx context.Context) (repository.Shards, error) {
 			return nil, errShardsMissing
 		}
 		covered = shard.MaxKey(covered, d.End)
-		s := repository.Shard{Start: d.Start[1:], Kept: true, ConfVersion: d.GetEpoch().GetConfVersion(), Bytes: int64(info.Bytes)}
+		s := repository.Shard{Start: d.Start[1:], Kept: !d.GetMergeable(), ConfVersion: d.GetEpoch().GetConfVersion(), Bytes: int64(info.Bytes)}
 		if n := len(shards); n > 0 && bytes.Equal(shards[n-1].Start, s.Start) { // a recovery has replaced one of the two
 			shards[n-1].ConfVersion = max(shards[n-1].ConfVersion, s.ConfVersion)
+			shards[n-1].Kept = shards[n-1].Kept || s.Kept
 			continue
 		}
 		shards = append(shards, s)

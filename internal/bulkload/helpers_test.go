@@ -7,7 +7,6 @@ import (
 	"iter"
 	"path"
 	"reflect"
-	"slices"
 	"testing"
 	"time"
 
@@ -140,8 +139,18 @@ func checkSample(t *testing.T, cluster *clustertest.Cluster, result Result) {
 		t.Error("authentication is off")
 	}
 	for _, i := range []int{50, 200, 333, 500} { // borders, and spans of a fifth of split.size
-		if !slices.ContainsFunc(status.ShardInfos, func(s *pb.ShardInfo) bool { return bytes.Equal(s.Descriptor_.Start, shard.UserKey(sampleKey(i))) }) {
+		if shardAt(status, i) == nil {
 			t.Errorf("no shard begins at %s", sampleKey(i))
 		}
 	}
+}
+
+// shardAt returns the shard that begins at a key of the sample, or nil.
+func shardAt(status *pb.StatusResponse, key int) *pb.ShardInfo {
+	for _, s := range status.ShardInfos {
+		if bytes.Equal(s.Descriptor_.Start, shard.UserKey(sampleKey(key))) {
+			return s
+		}
+	}
+	return nil
 }

@@ -356,3 +356,18 @@ func TestKeyAtTheInitialRevision(t *testing.T) {
 		t.Errorf("got %+v", got)
 	}
 }
+
+// Placement may merge the shards that a load has split by size, but not across a border of the source.
+func TestOnlyBordersAreKept(t *testing.T) {
+	t.Parallel()
+	cluster := clustertest.Start(t, clustertest.Config{})
+	source := sample(nil)
+	source.Policy = nil
+	must(Load(t.Context(), targetOf(cluster, nil), source, Options{}))
+	status := must(pb.NewClusterClient(cluster.Conn()).Status(t.Context(), &pb.StatusRequest{Shards: true}))
+	for key, kept := range map[int]bool{50: true, 200: false, 333: true, 500: false} {
+		if s := shardAt(status, key); s == nil || s.Descriptor_.Mergeable == kept {
+			t.Errorf("the shard at %s is %v, want kept: %t", sampleKey(key), s, kept)
+		}
+	}
+}

@@ -51,18 +51,34 @@ func (l *loader) split(ctx context.Context) error {
 	}
 	keys := splitKeys(l.source.Borders, l.source.Spans, splitSize/2) // as a split by size leaves them
 	done := 0
-	for some := range slices.Chunk(keys, shard.SplitKeysMax) {
+	for _, q := range splitRequests(keys, l.source.Borders) {
 		l.options.Progress(Progress{Phase: Splitting, Done: int64(done), Total: int64(len(keys))})
-		if err := l.target.Repeat(ctx, func(ctx context.Context) error { return l.splitAt(ctx, some) }); err != nil {
+		done += len(q.Keys)
+		if err := l.target.Repeat(ctx, func(ctx context.Context) error { return l.splitAt(ctx, q) }); err != nil {
 			return err
 		}
-		done += len(some)
 	}
 	return nil
 }
 
-// splitAt splits at those of the keys at which no shard begins.
-func (l *loader) splitAt(ctx context.Context, keys [][]byte) error {
+// splitRequests returns the requests that split at all keys. Only the source's borders are kept. Nobody chose the other keys, so
+// their shards merge when the data is gone.
+func splitRequests(keys, borders [][]byte) (requests []*pb.SplitShardRequest) {
+	kept := make(map[string]bool, len(borders))
+	for _, key := range borders {
+		kept[string(key)] = true
+	}
+	for _, mergeable := range []bool{false, true} {
+		alike := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return kept[string(key)] == mergeable })
+		for some := range slices.Chunk(alike, shard.SplitKeysMax) {
+			requests = append(requests, &pb.SplitShardRequest{Keys: some, Mergeable: mergeable})
+		}
+	}
+	return requests
+}
+
+// splitAt leaves out the keys of the request at which a shard begins already.
+func (l *loader) splitAt(ctx context.Context, q *pb.SplitShardRequest) error {
 	listed, err := l.target.Cluster.ListShards(ctx, &pb.ListShardsRequest{})
 	if err != nil {
 		return err
@@ -71,11 +87,11 @@ func (l *loader) splitAt(ctx context.Context, keys [][]byte) error {
 	for _, s := range listed.Shards {
 		starts[string(s.Descriptor_.GetStart())] = true
 	}
-	keys = slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return starts[string(shard.UserKey(key))] })
-	if len(keys) == 0 {
+	q.Keys = slices.DeleteFunc(slices.Clone(q.Keys), func(key []byte) bool { return starts[string(shard.UserKey(key))] })
+	if len(q.Keys) == 0 {
 		return nil
 	}
-	_, err = l.target.Admin.SplitShard(ctx, &pb.SplitShardRequest{Keys: keys})
+	_, err = l.target.Admin.SplitShard(ctx, q)
 	if shard.RefusedInput(err) == shard.InputSplitKeys { // somebody else has split at one of them since the listing
 		return &shard.NotReadyError{Reason: err.Error()}
 	}

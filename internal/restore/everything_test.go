@@ -44,7 +44,9 @@ func (s *site) addUsers() {
 func (s *site) state() []proto.Message {
 	ctx, starts := s.t.Context(), &pb.SplitShardRequest{}
 	for _, info := range must(s.info.ListShards(ctx, &pb.ListShardsRequest{})).Shards {
-		starts.Keys = append(starts.Keys, info.Descriptor_.Start)
+		if !info.Descriptor_.Mergeable {
+			starts.Keys = append(starts.Keys, info.Descriptor_.Start)
+		}
 	}
 	return []proto.Message{starts, must(s.admin.ExportLeases(ctx, &pb.ExportLeasesRequest{})), must(s.admin.ExportPolicy(ctx, &pb.ExportPolicyRequest{})),
 		must(s.info.ListSettings(ctx, &pb.ListSettingsRequest{}))}
@@ -58,6 +60,7 @@ func TestRoundTrip(t *testing.T) {
 	source.fill("a/", 500)
 	source.fill("b/", 500)
 	must(source.admin.SplitShard(ctx, &pb.SplitShardRequest{Keys: [][]byte{[]byte("a/00100"), []byte("b/")}}))
+	must(source.admin.SplitShard(ctx, &pb.SplitShardRequest{Keys: [][]byte{[]byte("b/00300")}, Mergeable: true})) // which a restore must not keep
 	must(source.admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "3h"}))
 	source.addUsers()
 	must(source.root.Grant(ctx, 2*time.Hour)) // without keys

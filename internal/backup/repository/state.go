@@ -101,7 +101,7 @@ type Shards []Shard
 // A Shard is where a shard begins.
 type Shard struct {
 	Start       []byte // without the prefix of the keyspace; empty for the first shard
-	Kept        bool   // a restore splits here
+	Kept        bool   // placement never merges across Start, and a restore splits there
 	ConfVersion uint64
 	Bytes       int64
 }
