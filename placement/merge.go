@@ -100,17 +100,27 @@ func (pair *Pair) other(s *Shard) *Shard {
 func (pair *Pair) Relocations() (relocations []Relocation) {
 	host := pair.other(pair.Mover)
 	sources, targets := votersOnlyIn(pair.Mover, host), votersOnlyIn(host, pair.Mover)
+	add := func(source, target shard.NodeID) {
+		relocations = append(relocations, Relocation{Source: source, Target: target, Automatic: !pair.Requested,
+			Reason: fmt.Sprintf("to merge it with shard %d", host.Descriptor.ID)})
+	}
 	for i := range max(len(sources), len(targets)) {
-		r := Relocation{Automatic: !pair.Requested, Reason: fmt.Sprintf("to merge it with shard %d", host.Descriptor.ID)}
-		if i < len(sources) {
-			r.Source = sources[i]
+		add(nodeAt(sources, i), nodeAt(targets, i))
+	}
+	for _, r := range pair.Mover.Descriptor.Replicas {
+		if r.Role == shard.Learner && !slices.Contains(targets, r.Node) {
+			add(r.Node, 0)
 		}
-		if i < len(targets) {
-			r.Target = targets[i]
-		}
-		relocations = append(relocations, r)
 	}
 	return relocations
+}
+
+// nodeAt returns nodes[i], or 0 if there are fewer.
+func nodeAt(nodes []shard.NodeID, i int) shard.NodeID {
+	if i < len(nodes) {
+		return nodes[i]
+	}
+	return 0
 }
 
 // votersOnlyIn returns the nodes on which s has a voter and other has none.
@@ -260,10 +270,13 @@ func (p *Plan) PairWaits(pair *Pair) string {
 		return "waiting until the new cluster has all its shards"
 	}
 	for _, s := range pair.Shards() {
-		switch d := &s.Descriptor; {
+		d := &s.Descriptor
+		// A requested merge takes over the learners of its mover: an earlier driver may have left them, and placement may be paused.
+		learners := voterCount(d) != len(d.Replicas) && !(pair.Requested && s == pair.Mover)
+		switch {
 		case s.Pair != nil || d.Merge.Phase != shard.NoMerge:
 			return fmt.Sprintf("waiting until another merge of shard %d has ended", d.ID)
-		case s.Relocation != nil || voterCount(d) != len(d.Replicas) || d.IsJoint() || p.NeedsVoters(s):
+		case s.Relocation != nil || learners || d.IsJoint() || p.NeedsVoters(s):
 			return fmt.Sprintf("waiting until the replicas of shard %d have moved", d.ID)
 		case s.InFlight != nil:
 			return fmt.Sprintf("waiting until shard %d has ended its step: %s", d.ID, s.InFlight.Describe())

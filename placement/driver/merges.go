@@ -173,7 +173,7 @@ func (d *Driver) mergeOf(s *shardState) *runningMerge {
 // moveTogether gives the mover of a pair its next relocation, and reports whether it did.
 func (d *Driver) moveTogether(m *runningMerge, now time.Duration) bool {
 	mover, relocations := d.shards.byID[m.Mover.Descriptor.ID], m.Relocations()
-	if mover.Relocation != nil || mover.InFlight != nil || len(relocations) == 0 {
+	if mover.Relocation != nil || mover.InFlight != nil || mover.Descriptor.IsJoint() || len(relocations) == 0 {
 		return false
 	}
 	mover.Relocation, mover.relocating = &relocations[0], relocationProgress{epoch: mover.Descriptor.Epoch, changedAt: now}

@@ -37,6 +37,8 @@ type Cluster struct {
 	OnInspectKey   func(*kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error)
 	OnChange       func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error)
 	OnScatter      func(*kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error)
+	OnMerge        func(*kiloraftpb.MergeShardsRequest) (*kiloraftpb.MergeShardsResponse, error)
+	OnUnsplit      func(*kiloraftpb.UnsplitShardsRequest) (*kiloraftpb.UnsplitShardsResponse, error)
 	OnDrain        func(*kiloraftpb.DrainNodeRequest) (*kiloraftpb.OperationResponse, error)
 	OnDecommission func(*kiloraftpb.DecommissionNodeRequest) (*kiloraftpb.OperationResponse, error)
 	OnCancel       func(*kiloraftpb.CancelOperationRequest) (*kiloraftpb.OperationResponse, error)
@@ -88,6 +90,10 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 		return f.OnChange(q)
 	case *kiloraftpb.ScatterShardsRequest:
 		return f.OnScatter(q)
+	case *kiloraftpb.MergeShardsRequest:
+		return f.OnMerge(q)
+	case *kiloraftpb.UnsplitShardsRequest:
+		return f.OnUnsplit(q)
 	case *kiloraftpb.DrainNodeRequest:
 		return f.OnDrain(q)
 	case *kiloraftpb.DecommissionNodeRequest:

@@ -23,8 +23,8 @@ func shardMergeCommand(cc *cli.Context) *cobra.Command {
 		Long: "Merge the two shards that meet at a key, also if an operator chose that border. The shard before the key absorbs the one that starts " +
 			"there. If they are on different nodes, the smaller one moves first. Reads and writes continue; those of the absorbed shard " +
 			"wait for a moment. A merge that fails leaves both shards as they were." + waitHelp,
-		Example: `  kiloraft shard merge --at m
-  kiloraft shard merge --at m --dry-run`,
+		Example: `  kiloraft shard merge --at @ --dry-run
+  kiloraft shard merge --at '\x80'`,
 		Args: cli.NoArguments,
 	}
 	at := cmd.Flags().StringArray("at", nil, "the first `KEY` of the shard that is absorbed, from the column START of shard list")
@@ -102,7 +102,7 @@ func shardUnsplitCommand(cc *cli.Context) *cobra.Command {
 		Long: "Let placement merge across kept borders. A border is kept if `kiloraft shard split` or `kiloraft init --shards` chose it, or if it is " +
 			"older than cluster version 6. The command merges nothing itself: placement does, once the shards on both sides have been small " +
 			"and cold for the setting merge.after. `kiloraft shard split` keeps a border again.",
-		Example: `  kiloraft shard unsplit --at m
+		Example: `  kiloraft shard unsplit --at @
   kiloraft shard unsplit --all --dry-run`,
 		Args: cli.NoArguments,
 	}

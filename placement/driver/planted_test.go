@@ -1,0 +1,17 @@
+//go:build planted
+
+package driver
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.DirectoryNotCleaned, Test: TestLateDirectoryRecord},
+		{Bug: planted.AbsorbedBySpan, Test: TestLateDirectoryRecord},
+	})
+}
