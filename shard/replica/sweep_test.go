@@ -350,4 +350,3 @@ func TestLargeDeletesNeedTheirClusterVersion(t *testing.T) {
 		}
 	}
 }
-
