@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/compare/load"
 )
 
@@ -127,9 +126,9 @@ func (t *mergeTurn) splitAndMerge(ctx context.Context) error {
 		if !bench.Sleep(ctx, time.Until(began.Add(interval/2+time.Duration(i)*interval))) {
 			return ctx.Err()
 		}
-		middle := []byte{byte((i/2%churnShards*256 + 128) / churnShards)}
+		middle := fmt.Sprintf(`\x%02x`, (i/2%churnShards*256+128)/churnShards)
 		asked := time.Now()
-		if err := t.command(ctx, t.cluster, "shard", []string{"split", "merge"}[i%2], "--at", shard.FormatUserKey(middle)); err != nil {
+		if err := t.command(ctx, t.cluster, "shard", []string{"split", "merge"}[i%2], "--at", middle); err != nil {
 			return err
 		}
 		longest[i%2] = max(longest[i%2], time.Since(asked))
