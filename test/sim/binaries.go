@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -32,6 +33,11 @@ func commandVersion(c shard.Command) clusterversion.Version {
 		return clusterversion.ForTests
 	}
 	return c.ClusterVersion()
+}
+
+// isTooNew reports whether an error refuses a command of version 6 at a node that may not have that version.
+func (ck *Checker) isTooNew(err error) bool {
+	return ck.versions.founded < clusterversion.V6 && errors.As(err, new(*shard.InvalidError)) && strings.Contains(err.Error(), "upgrade finalize")
 }
 
 // storeMinimum returns the cluster version in the format file on the node's disk.
@@ -91,6 +97,8 @@ func initialBinaries(l *Loop) []clusterversion.Version {
 func (n *Nemesis) upgradeNodes() bool {
 	l, c := n.cluster.loop, n.cluster
 	switch dice := l.rand.IntN(8); {
+	case n.upgradeEnds:
+		return false
 	case dice < 3:
 		n.finalize(n.randomNode())
 	case dice < 5:
@@ -118,6 +126,24 @@ func (n *Nemesis) restartWith(node *Node, binary clusterversion.Version) {
 		node.replaceBinary(binary)
 		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
 	}
+}
+
+// completeUpgrade ends the random upgrades. It gives all nodes a binary with merges and large deletes, and finalizes until their
+// version is active.
+func (n *Nemesis) completeUpgrade() {
+	n.upgradeEnds = true
+	if n.stopped || n.cluster.checker.versions.active >= clusterversion.V6 {
+		return
+	}
+	for _, node := range n.cluster.nodes {
+		if node.binary >= clusterversion.V6 || node == n.corruptNode {
+			continue
+		}
+		node.replaceBinary(max(clusterversion.V6, n.cluster.checker.versions.minimum, node.storeMinimum()))
+		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
+	}
+	n.finalize(n.randomNode())
+	n.cluster.loop.After(200*time.Millisecond, "complete the upgrade", n.completeUpgrade)
 }
 
 // endUpgrade gives all nodes the newest binary. A finalization may be under way, or a request for one.

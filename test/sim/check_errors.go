@@ -27,6 +27,7 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	case errors.Is(err, shard.ErrLeaseNotFound):
 		then, otherwise := c.PutLeases()
 		checker.check(checker.writes.leases.notFound(append(then, otherwise...)...))
+	case c.DeletesAll() && checker.isTooNew(err):
 	case errors.As(err, new(*shard.DiskFullError)):
 		w.RefusedFull++
 		if w.cluster.net.injected[FillDisks] == 0 || !c.StoresValue() {

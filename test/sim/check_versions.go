@@ -28,6 +28,7 @@ type versionLog struct {
 	record catalog.VersionRecord // the newest
 	// minimum and active are the highest that the cluster has had. It is founded before it has a record.
 	minimum, active clusterversion.Version
+	founded         clusterversion.Version
 	position        opPosition              // of the newest operation that was seen
 	registeredAt    map[shard.NodeID]uint64 // step of the loop; without removed nodes
 	raisedAt        map[shard.NodeID]uint64 // step at which the node's minimum last rose
@@ -41,7 +42,9 @@ func newVersionLog() versionLog {
 }
 
 // found records the version at which the cluster was founded.
-func (v *versionLog) found(version clusterversion.Version) { v.minimum, v.active = version, version }
+func (v *versionLog) found(version clusterversion.Version) {
+	v.founded, v.minimum, v.active = version, version, version
+}
 
 // operationVersion returns the oldest version whose binary can apply a logged operation.
 func operationVersion(op []byte) clusterversion.Version {

@@ -37,11 +37,13 @@ const (
 	RequestPlacement // requests moves and drains from placement, and changes the placement driver
 	MoveReplica      // to another node
 	SplitShard
-	LeaveNodeDown // a node stays down when everything else is healed
-	StutterNode   // the process stops for most of each second
-	FillDisks     // the disks of all nodes or of some are nearly full, and have space again later
-	UpgradeNodes  // nodes restart with newer or older binaries, and the upgrade is finalized
-	RollBackDisk  // a node starts on an earlier image of its disk, and is replaced
+	MergeShards     // by requests to leaders and to placement, and by placement's own choice
+	InterruptChange // another fault begins in the middle of a merge or a large delete
+	LeaveNodeDown   // a node stays down when everything else is healed
+	StutterNode     // the process stops for most of each second
+	FillDisks       // the disks of all nodes or of some are nearly full, and have space again later
+	UpgradeNodes    // nodes restart with newer or older binaries, and the upgrade is finalized
+	RollBackDisk    // a node starts on an earlier image of its disk, and is replaced
 	faultKinds
 )
 
@@ -50,8 +52,8 @@ const (
 // perMille is the share of seeds that enable the fault. needsSpareNode restricts it to clusters
 // with more nodes than replicas of a shard. interval is the mean time between two calls of
 // inject, which reports whether it did anything. inject is nil for faults that last for the whole
-// run or have triggers of their own. SplitShard has no interval here: splits are spread over the
-// run.
+// run or have triggers of their own. SplitShard and MergeShards have no interval here: they are spread
+// over the run.
 var faultTable = [faultKinds]struct {
 	name           string
 	perMille       int
@@ -85,6 +87,8 @@ var faultTable = [faultKinds]struct {
 	RequestPlacement: {"request-placement", 500, true, 700 * time.Millisecond, (*Nemesis).requestPlacement},
 	MoveReplica:      {"move-replica", 750, true, 300 * time.Millisecond, (*Nemesis).moveReplica},
 	SplitShard:       {"split-shard", 1000, false, 0, (*Nemesis).splitShard},
+	MergeShards:      {"merge-shards", 1000, false, 0, (*Nemesis).mergeShards},
+	InterruptChange:  {"interrupt-change", 750, false, 0, nil},
 	LeaveNodeDown:    {"leave-node-down", 150, false, 0, nil},
 	StutterNode:      {"stutter", 250, false, 8 * time.Second, (*Nemesis).stutterNode},
 	FillDisks:        {"fill-disks", 250, false, 8 * time.Second, (*Nemesis).fillDisks},
@@ -125,11 +129,11 @@ func (f Faults) String() string {
 	return strings.Join(s, ",")
 }
 
-// randomFaults enables each fault with its own probability. One seed in eight has only splits,
+// randomFaults enables each fault with its own probability. One seed in eight has only splits and merges,
 // which shows what the other faults cost.
 func randomFaults(l *Loop, spareNode bool) (f Faults) {
 	if l.rand.IntN(8) == 0 {
-		return FaultsOf(SplitShard)
+		return FaultsOf(SplitShard, MergeShards)
 	}
 	for k := range faultKinds {
 		if row := &faultTable[k]; l.chance(row.perMille) && (spareNode || !row.needsSpareNode) {

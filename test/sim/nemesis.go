@@ -12,8 +12,10 @@ type Nemesis struct {
 	faults             Faults
 	workload           *Workload
 	stopped            bool
-	changesOnly        bool // no faults but splits and moves begin
+	changesOnly        bool // no faults but splits, moves and merges begin
+	upgradeEnds        bool // see completeUpgrade
 	nextCrashAfterSend time.Duration
+	nextInterruption   time.Duration
 	moving             map[shard.ID]bool
 	lostNodes          []shard.NodeID // IDs that ended with a lost disk
 	corruptNode        *Node          // nil: no disk is corrupt
@@ -21,11 +23,11 @@ type Nemesis struct {
 	outdated           *Node          // the process on an earlier image of a disk; nil: none runs
 	injected           FaultCounts
 
-	diskFailures  int // nodes that ended because of one
-	refusedImages int // that went back in time, and stayed refused
-	splitInterval time.Duration
-	activeSplits  int // splitters in progress
-	moves         int // completed ones
+	diskFailures   int           // nodes that ended because of one
+	refusedImages  int           // that went back in time, and stayed refused
+	changeInterval time.Duration // mean time between two splits, and between two merges
+	activeSplits   int           // splitters in progress
+	moves          int           // completed ones
 }
 
 // NewNemesis returns a nemesis that injects nothing until Start.
@@ -54,14 +56,17 @@ func (n *Nemesis) Start() {
 	if n.faults.Has(CrashAfterSend) {
 		n.cluster.net.onSend = n.crashAfterSend
 	}
+	if n.faults.Has(InterruptChange) {
+		n.cluster.checker.onApply = append(n.cluster.checker.onApply, n.interrupt)
+	}
 	for k := range faultKinds {
 		if n.faults.Has(k) && faultTable[k].inject != nil {
 			interval := faultTable[k].interval
-			if k == SplitShard {
-				interval = n.splitInterval
+			if k == SplitShard || k == MergeShards {
+				interval = n.changeInterval
 			}
 			n.every(interval, k.String(), func() {
-				if (!n.changesOnly || k == SplitShard || k == MoveReplica) && faultTable[k].inject(n) {
+				if (!n.changesOnly || k == SplitShard || k == MoveReplica || k == MergeShards) && faultTable[k].inject(n) {
 					n.injected[k]++
 				}
 			})
@@ -83,11 +88,11 @@ func (n *Nemesis) every(d time.Duration, name string, step func()) {
 	})
 }
 
-// ChangesOnly lets nothing but splits and moves begin from now on.
+// ChangesOnly lets nothing but splits, moves and merges begin from now on.
 func (n *Nemesis) ChangesOnly() {
 	n.changesOnly = true
 	n.cluster.net.onSend = func(*Node) {}
-	n.event("only splits and moves go on")
+	n.event("only splits, moves and merges go on")
 }
 
 // Stop heals everything: every node is up and every link is open, except for a node that stays
@@ -263,10 +268,13 @@ func (n *Nemesis) restartAfter(node *Node, d time.Duration) {
 	})
 }
 
-// partitionNodes links a node off from all others or from a random one, in one direction or both.
 func (n *Nemesis) partitionNodes() bool {
+	return n.partition(n.randomNode(), n.cluster.loop.between(100*time.Millisecond, 6*time.Second))
+}
+
+// partition cuts a node off from all others or from a random one, in one direction or both.
+func (n *Nemesis) partition(a *Node, d time.Duration) bool {
 	l := n.cluster.loop
-	a := n.randomNode()
 	var links []link
 	others := n.cluster.nodes
 	if l.rand.IntN(3) == 0 {
@@ -284,7 +292,7 @@ func (n *Nemesis) partitionNodes() bool {
 			links = append(links, link{b.Name, a.Name})
 		}
 	}
-	n.blockFor(links, l.between(100*time.Millisecond, 6*time.Second))
+	n.blockFor(links, d)
 	return len(links) > 0
 }
 
@@ -311,11 +319,13 @@ func (n *Nemesis) blockFor(links []link, d time.Duration) {
 }
 
 func (n *Nemesis) pauseNode() bool {
-	node := n.randomNode()
+	return n.pause(n.randomNode(), n.cluster.loop.between(10*time.Millisecond, 4*time.Second))
+}
+
+func (n *Nemesis) pause(node *Node, d time.Duration) bool {
 	if !node.Up() {
 		return false
 	}
-	d := n.cluster.loop.between(10*time.Millisecond, 4*time.Second)
 	n.event("pause %s for %v", node.Name, d)
 	node.env.Pause(n.cluster.loop.now + d)
 	return true
@@ -358,10 +368,11 @@ func (n *Nemesis) jumpClock() bool {
 	return true
 }
 
-func (n *Nemesis) breakStreams() bool {
-	name := n.randomNode().Name
-	n.event("break the streams of %s", name)
-	n.cluster.net.BreakStreams(name)
+func (n *Nemesis) breakStreams() bool { return n.breakStreamsOf(n.randomNode()) }
+
+func (n *Nemesis) breakStreamsOf(node *Node) bool {
+	n.event("break the streams of %s", node.Name)
+	n.cluster.net.BreakStreams(node.Name)
 	return true
 }
 

@@ -113,10 +113,11 @@ func (n *Nemesis) repairCorruptDisk() {
 	n.cluster.checker.corruptNode = ""
 }
 
-// failDisk makes a disk fail at the next write or sync of a random kind. The node ends, and
+func (n *Nemesis) failDisk() bool { return n.failDiskOf(n.randomNode()) }
+
+// failDiskOf makes a disk fail at the next write or sync of a random kind. The node ends, and
 // restarts with what was durable.
-func (n *Nemesis) failDisk() bool {
-	node := n.randomNode()
+func (n *Nemesis) failDiskOf(node *Node) bool {
 	if !node.Serving() || node == n.corruptNode || node.disk.fs.fault.Load() != nil {
 		return false
 	}

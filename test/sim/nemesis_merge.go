@@ -5,11 +5,55 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // mergeTimeout is the time for which a node's router repeats a request for a merge.
 const mergeTimeout = 5 * time.Second
+
+// firstUserShard is its place among the shards in order of span.
+const firstUserShard = 1
+
+// mergeShards asks for a merge at a random border. Mostly that is one whose shards can merge as they are.
+func (n *Nemesis) mergeShards() bool {
+	l, all := n.cluster.loop, n.cluster.shards()
+	if n.cluster.checker.versions.active < clusterversion.V6 && l.rand.IntN(10) > 0 { // a few are sent, and must be refused
+		return false
+	}
+	anyBorder := l.rand.IntN(8) == 0
+	for _, i := range l.rand.Perm(len(all)) {
+		if i > firstUserShard && (anyBorder || all[i-1].CheckMerge(&all[i]) == nil) {
+			return n.mergeAt(all[i].Span.Start)
+		}
+	}
+	return false
+}
+
+// mergeAt makes one request about a border, at a random node. Mostly it is for the merge. Otherwise it keeps the border, or frees it.
+func (n *Nemesis) mergeAt(key []byte) bool {
+	l, contact := n.cluster.loop, n.randomNode()
+	if !contact.Serving() || contact.binary < clusterversion.V6 {
+		return false
+	}
+	left, right := n.cluster.neighboursAt(key)
+	cmd := shard.NewMerge(left, right)
+	cmd.Remove = !right.Mergeable && l.rand.IntN(8) > 0
+	switch dice := l.rand.IntN(20); {
+	case dice < 2:
+		keep := shard.NewKeep(right)
+		keep.Remove = !right.Mergeable
+		contact.node.Router().Do(keep, mergeTimeout, func(_ shard.Result, err error) {
+			n.event("the start of shard %d is to be mergeable: %v: %v", right.ID, keep.Remove, err)
+		})
+		return true
+	case dice < 3: // a stale epoch: the freeze is refused
+		right.Epoch.ConfVersion--
+		cmd.Merge.Right = *right
+	}
+	n.requestMerge(contact, cmd, func(error) {})
+	return true
+}
 
 // neighboursAt returns copies of the newest descriptors on both sides of a border in the user keyspace.
 func (c *Cluster) neighboursAt(key []byte) (left, right *shard.Descriptor) {
@@ -36,7 +80,7 @@ func (n *Nemesis) requestMerge(contact *Node, cmd shard.Command, done func(error
 // checkMergeAnswer checks the answer to a merge. merged is the encoded descriptor.
 func (n *Nemesis) checkMergeAnswer(asked *shard.MergeCommand, merged []byte, err error) {
 	ck := n.cluster.checker
-	if errors.As(err, new(*shard.InvalidError)) {
+	if errors.As(err, new(*shard.InvalidError)) && !ck.isTooNew(err) {
 		ck.Fail("merge %v was refused as invalid: %v", asked.ID, err)
 	}
 	if err != nil {

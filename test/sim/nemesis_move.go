@@ -124,9 +124,10 @@ func (n *Nemesis) startMove(id shard.ID, ended func()) bool {
 	return true
 }
 
-// moveReplica starts a move in a random shard that has none in progress.
-func (n *Nemesis) moveReplica() bool {
-	id := n.cluster.randomShard().ID
+func (n *Nemesis) moveReplica() bool { return n.moveReplicaOf(n.cluster.randomShard().ID) }
+
+// moveReplicaOf starts a move in a shard, unless it has one in progress.
+func (n *Nemesis) moveReplicaOf(id shard.ID) bool {
 	if n.moving[id] {
 		return false
 	}

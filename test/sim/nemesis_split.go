@@ -29,12 +29,22 @@ const (
 	shardsMax = 30
 )
 
-// splitShard splits a random shard, unless there are enough.
+// splitShard splits a random shard. With merges, that is often where a border has been.
 func (n *Nemesis) splitShard() bool {
+	c := n.cluster
+	if former := c.checker.coverage.formerBorders; len(former) > 0 && c.loop.rand.IntN(3) == 0 {
+		if key := former[len(former)-1-c.loop.rand.IntN(min(len(former), 3))]; !bytes.Equal(c.descriptorOf(key).Span.Start, key) {
+			return n.splitAt(key)
+		}
+	}
+	return n.splitAt(n.randomSplitKey())
+}
+
+// splitAt begins a split, unless there are enough shards.
+func (n *Nemesis) splitAt(key []byte) bool {
 	if len(n.cluster.shards())+n.activeSplits >= shardsMax {
 		return false
 	}
-	key := n.randomSplitKey()
 	n.event("split at %q", key)
 	n.activeSplits++
 	(&splitter{nemesis: n, key: key}).schedule()
@@ -108,7 +118,7 @@ func (s *splitter) step() {
 			retry()
 			return
 		}
-		request := shard.SplitRequest{Shard: d.ID, Epoch: d.Epoch, Keys: keys, Child: id}
+		request := shard.SplitRequest{Shard: d.ID, Epoch: d.Epoch, Keys: keys, Child: id, Mergeable: n.faults.Has(MergeShards) && c.loop.rand.IntN(4) > 0}
 		n.event("%s asks %s to split shard %d at %q", contact.Name, leader.Name, d.ID, keys)
 		done := func(after []shard.Descriptor, err error) {
 			s.checkAnswer(&request, after, err)

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
 // Config determines a run completely.
@@ -57,10 +58,12 @@ const (
 	returnTimeout   = 30 * time.Second // simulated time; longer than any timeout of a client
 	stepsMax        = 20_000_000       // of one phase
 
-	// A run with random faults has at least changesMin splits and moves. It is extended by up to
-	// changesTimeout to get there, and then by as much without other faults.
-	changesMin     = 20
-	changesTimeout = 60 * time.Second
+	// A run with random faults has at least changesMin splits and moves, mergesMin merges and a large delete. It is extended by
+	// up to faultsExtension to get there, and then by up to changesTimeout without other faults.
+	changesMin      = 20
+	mergesMin       = 10
+	faultsExtension = 5 * time.Second
+	changesTimeout  = 60 * time.Second
 
 	porcupineTimeout = 30 * time.Second // real time, for one key
 )
@@ -85,18 +88,22 @@ type Report struct {
 	LeasesEnded, LeasedKeysDeleted      int
 	Watches, Events                     int
 	Injected                            FaultCounts
-	DiskFailures                        int                    // nodes that ended because of one
-	CorruptionsFound                    int                    // times that a flipped bit was detected
-	Snapshots                           int                    // installed
-	Removals                            int                    // of replicas
-	Splits, Moves                       int                    // completed ones
+	DiskFailures                        int // nodes that ended because of one
+	CorruptionsFound                    int // times that a flipped bit was detected
+	Snapshots                           int // installed
+	Removals                            int // of replicas
+	Splits, Moves                       int // completed ones
+	Merges, MergesAborted               int
+	MergesUnderFaults                   int // before the faults have ended; see changesMin
+	LargeDeletes, LargeLeaseEnds        int // with more keys than a step takes
+	SweepSteps, SweptKeys, Fragments    int
 	ClusterVersion                      clusterversion.Version // active at the end
 	ReplicasCompared                    uint64                 // comparisons with a leader that found no difference
 }
 
 func (r *Report) String() string {
-	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d watches with %d events; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves; %d nodes, bootstrap %v, cluster version %d; %v; the bound advances by %d; faults %v; injected: %v",
-		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Watches, r.Events, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Nodes, r.Bootstrap, r.ClusterVersion, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
+	return fmt.Sprintf("seed %d: trace %016x, %d steps, %v; %d operations, %d histories; writes: %d acknowledged, %d undetermined, %d refused, %d of several keys or conditional; %d reads, %d at a revision, %d compacted; %d watches with %d events; %d leases ended with %d keys; %d snapshots, %d removals; %d splits, %d moves, %d merges, %d aborted; %d large deletes, %d large ends of leases; %d nodes, bootstrap %v, cluster version %d; %v; the bound advances by %d; faults %v; injected: %v",
+		r.Seed, r.TraceHash, r.Steps, r.SimulatedTime.Round(time.Millisecond), r.Operations, r.Histories, r.Acked, r.Undetermined, r.Refused, r.MultiOps, r.Reads, r.RevisionReads, r.Compacted, r.Watches, r.Events, r.LeasesEnded, r.LeasedKeysDeleted, r.Snapshots, r.Removals, r.Splits, r.Moves, r.Merges, r.MergesAborted, r.LargeDeletes, r.LargeLeaseEnds, r.Nodes, r.Bootstrap, r.ClusterVersion, r.GC, r.AdvanceBoundBy, r.Faults, &r.Injected)
 }
 
 // Failure is the error of a run that violated an invariant.
@@ -172,6 +179,8 @@ type run struct {
 	policy   *policyWorkload
 	nemesis  *Nemesis
 	script   *Script // of the scenario; may be nil
+
+	mergesUnderFaults int // see Report
 }
 
 func newRun(cfg Config) (*run, error) {
@@ -216,6 +225,9 @@ func newRun(cfg Config) (*run, error) {
 		return nil, err
 	}
 	r.cluster.manualMoves = faults.Has(MoveReplica) && faults.needPlacement()
+	if cfg.Scenario == nil {
+		r.cluster.sweeps = randomSweepConfig(r.loop)
+	}
 	r.cluster.gc = randomGCConfig(r.loop)
 	if cfg.GC != nil {
 		r.cluster.gc = *cfg.GC
@@ -231,7 +243,7 @@ func newRun(cfg Config) (*run, error) {
 	r.workload = NewWorkload(r.cluster, workload)
 	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
-	r.nemesis.splitInterval = r.cfg.Duration / shardsMax
+	r.nemesis.changeInterval = r.cfg.Duration / shardsMax
 	return r, nil
 }
 
@@ -261,16 +273,22 @@ func randomRaftConfig(l *Loop) node.RaftConfig {
 // usually so small that the bound advances all the time, under every fault.
 func randomAdvanceBoundBy(l *Loop) uint64 { return []uint64{0, 1, 10, 100, 1000}[l.rand.IntN(5)] }
 
+// randomSweepConfig returns the settings of sweeps. Their steps are tiny, so that a few keys take several.
+func randomSweepConfig(l *Loop) replica.SweepConfig {
+	return replica.SweepConfig{StepKeys: 1 + l.rand.IntN(sweepKeysMax), StepsMax: []int{0, 1}[l.rand.IntN(2)]}
+}
+
 // randomWorkloadConfig returns how busy the clients are. In a quiet cluster the log of an
 // isolated leader can become longer than that of its successor.
 func randomWorkloadConfig(l *Loop) WorkloadConfig {
 	return WorkloadConfig{Clients: 3, Concurrent: 3, Watchers: 1, Keys: []int{6, 24, 30, 36}[l.rand.IntN(4)],
 		// Long values make snapshots that are ingested as files.
-		ValueBytes:        []int{300, 300, 300, 8 << 10}[l.rand.IntN(4)],
-		Think:             []time.Duration{20 * time.Millisecond, 60 * time.Millisecond, 60 * time.Millisecond, time.Second}[l.rand.IntN(4)],
-		RawClientInterval: []time.Duration{10 * time.Millisecond, 30 * time.Millisecond}[l.rand.IntN(2)],
-		LeaseInterval:     []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second}[l.rand.IntN(3)],
-		Transactions:      []int{0, 0, 45}[l.rand.IntN(3)]}
+		ValueBytes:          []int{300, 300, 300, 8 << 10}[l.rand.IntN(4)],
+		Think:               []time.Duration{20 * time.Millisecond, 60 * time.Millisecond, 60 * time.Millisecond, time.Second}[l.rand.IntN(4)],
+		RawClientInterval:   []time.Duration{10 * time.Millisecond, 30 * time.Millisecond}[l.rand.IntN(2)],
+		LeaseInterval:       []time.Duration{100 * time.Millisecond, 500 * time.Millisecond, 2 * time.Second}[l.rand.IntN(3)],
+		Transactions:        []int{0, 0, 45}[l.rand.IntN(3)],
+		LargeDeleteInterval: []time.Duration{400 * time.Millisecond, time.Second, 2 * time.Second}[l.rand.IntN(3)]}
 }
 
 // runFor runs the loop until done returns true, an invariant is violated, or d of simulated time
@@ -311,18 +329,42 @@ func (r *run) work() error {
 	if _, err := r.runFor(r.cfg.Duration, nil); err != nil || r.cfg.Scenario != nil || !r.nemesis.faults.Has(SplitShard) {
 		return err
 	}
-	// With many faults, few splits succeed. Then the run takes longer.
-	enough := func() bool { return len(r.checker.splits)+r.nemesis.moves >= changesMin }
-	ok, err := r.runFor(changesTimeout, enough)
+	return r.completeChanges()
+}
+
+// completeChanges extends a run until it has had enough changes. With many faults few of them succeed.
+func (r *run) completeChanges() error {
+	enough := func() bool { return r.missingChanges() == "" }
+	if r.nemesis.faults.Has(UpgradeNodes) {
+		r.nemesis.completeUpgrade()
+	}
+	ok, err := r.runFor(faultsExtension, enough)
+	r.mergesUnderFaults = len(r.checker.merges.absorbed)
 	if err == nil && !ok {
 		// A node does not vote right after its start. So if most nodes restart every few seconds, shards have no leaders.
 		r.nemesis.ChangesOnly()
 		ok, err = r.runFor(changesTimeout, enough)
 	}
 	if err == nil && !ok {
-		err = fmt.Errorf("%d splits and %d moves were completed in %v, instead of at least %d", len(r.checker.splits), r.nemesis.moves, r.cfg.Duration+2*changesTimeout, changesMin)
+		err = fmt.Errorf("too few %s, even in %v without faults", r.missingChanges(), changesTimeout)
 	}
 	return err
+}
+
+// missingChanges names the changes of which a run with random faults has had too few, or returns "".
+func (r *run) missingChanges() string {
+	ck, n := r.checker, r.nemesis
+	switch {
+	case len(ck.splits)+n.moves < changesMin:
+		return "splits and moves"
+	case ck.versions.active < clusterversion.V6 && (!n.faults.Has(UpgradeNodes) || len(n.lostNodes) > 0): // a finalization waits for lost nodes
+		return ""
+	case n.faults.Has(MergeShards) && len(ck.merges.absorbed) < mergesMin:
+		return "merges"
+	case r.workload.cfg.LargeDeleteInterval > 0 && ck.writes.sweeps.deletes == 0:
+		return "large deletes"
+	}
+	return ""
 }
 
 // converge heals everything. It waits until all operations have returned, all replicas agree, all leases have
@@ -406,12 +448,15 @@ func (r *run) check() error {
 }
 
 func (r *run) report() Report {
+	sweeps := &r.checker.writes.sweeps
 	return Report{Seed: r.cfg.Seed, TraceHash: r.trace.Hash(), OrderHash: r.trace.Order(), Steps: r.loop.Steps(), Lines: r.trace.Lines(), SimulatedTime: r.loop.Now(), Bootstrap: r.cluster.bootstrap, Nodes: len(r.cluster.nodes), GC: r.cluster.gc, AdvanceBoundBy: r.cluster.advanceBoundBy, Faults: r.nemesis.faults,
 		Acked: r.workload.Acked, Undetermined: r.workload.Undetermined, Refused: r.workload.Refused, Reads: r.workload.Reads,
 		MultiOps: r.workload.MultiOps, RevisionReads: r.workload.RevisionReads, Compacted: r.workload.Compacted,
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
 		Watches: len(r.workload.watchers), Events: r.workload.Events, LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
+		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
+		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
 		ClusterVersion: r.checker.versions.active}
 }
 

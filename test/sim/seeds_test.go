@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // make sim builds the test binary of this package and runs it with these flags. The process then
@@ -27,6 +29,7 @@ var (
 	traceFlag   = flag.String("sim.trace", "", "write the whole trace of the replayed seed to this file")
 	plantedFlag = flag.Bool("sim.planted", false, "run until the planted bugs are caught")
 	orderFlag   = flag.String("sim.order", "", "write the hash of each seed's steps, without texts, to this file")
+	eachFlag    = flag.Bool("sim.each", false, "print the report of each seed")
 	procsFlag   = flag.Int("sim.procs", runtime.NumCPU(), "number of worker processes")
 )
 
@@ -176,12 +179,44 @@ type summary struct {
 	watches, events    int
 	splits             int
 	moves              int
+	changes            changeCounts
 	simulated          time.Duration
 	cpuTime            time.Duration
 	hashes             map[uint64]uint64
 	orders             map[uint64]uint64 // see Trace.Order
 	failed             []uint64
 	unknown            int
+}
+
+// changeCounts sums up the merges and large deletes. Each run checks that it has had enough of them.
+type changeCounts struct {
+	seeds, mergesMin, deletesMin int // of the seeds in which cluster version 6 has become active
+	sum                          Report
+}
+
+func (c *changeCounts) add(r *Report) {
+	if r.ClusterVersion < clusterversion.V6 {
+		return
+	}
+	if c.seeds++; c.seeds == 1 {
+		c.mergesMin, c.deletesMin = r.Merges, r.LargeDeletes
+	}
+	c.mergesMin, c.deletesMin = min(c.mergesMin, r.Merges), min(c.deletesMin, r.LargeDeletes)
+	c.sum.Merges += r.Merges
+	c.sum.MergesUnderFaults += r.MergesUnderFaults
+	c.sum.MergesAborted += r.MergesAborted
+	c.sum.LargeDeletes += r.LargeDeletes
+	c.sum.LargeLeaseEnds += r.LargeLeaseEnds
+	c.sum.SweepSteps += r.SweepSteps
+	c.sum.SweptKeys += r.SweptKeys
+	c.sum.Fragments += r.Fragments
+}
+
+func (c *changeCounts) print() {
+	s := &c.sum
+	fmt.Printf("sim: %d seeds with cluster version 6 had at least %d merges and %d large deletes each\n", c.seeds, c.mergesMin, c.deletesMin)
+	fmt.Printf("sim: %d merges, %d of them before the faults ended, and %d aborted; %d large deletes and %d large ends of leases; %d steps swept %d keys; %d fragments of revisions\n",
+		s.Merges, s.MergesUnderFaults, s.MergesAborted, s.LargeDeletes, s.LargeLeaseEnds, s.SweepSteps, s.SweptKeys, s.Fragments)
 }
 
 // runSeeds runs many seeds. The last line that it prints is the summary.
@@ -252,6 +287,10 @@ func (f *summary) add(j *job, r result) {
 	f.events += r.Report.Events
 	f.splits += r.Report.Splits
 	f.moves += r.Report.Moves
+	f.changes.add(&r.Report)
+	if *eachFlag {
+		fmt.Printf("sim: %v of CPU time for %v\n", r.CPUTime.Round(time.Millisecond), &r.Report)
+	}
 	if f.seeds%50 == 0 {
 		fmt.Printf("sim: %d of %d seeds after %v\n", f.seeds, *seedsFlag, time.Since(f.began).Round(time.Second))
 	}
@@ -272,6 +311,7 @@ const (
 func (f *summary) print() int {
 	fmt.Printf("sim: injected: %v\n", &f.injected)
 	fmt.Printf("sim: %d watches delivered %d events; %d leases ended and deleted %d keys\n", f.watches, f.events, f.leases, f.leasedKeys)
+	f.changes.print()
 	took := time.Since(f.began)
 	fmt.Printf("sim: %d seeds run twice with equal results; %.1f seeds/s, %d operations and %d histories per seed, %v of real time\n",
 		f.repeated, float64(f.seeds)/took.Seconds(), f.ops/max(f.seeds, 1), f.keys/max(f.seeds, 1), took.Round(time.Second))
@@ -284,7 +324,7 @@ func (f *summary) print() int {
 	case f.seeds >= 100 && (f.events < eventsPerSeedMin*f.seeds || f.leasedKeys < f.seeds):
 		verdict, code = fmt.Sprintf("FAILED (fewer than %d events or one key of an ended lease per seed)", eventsPerSeedMin), 1
 	}
-	fmt.Printf("sim: seeds=%d ops=%d histories=%d unknown=%d faults=%d splits=%d moves=%d simulated=%.0fs speed=%.1fx %s\n",
-		f.seeds, f.ops, f.keys, f.unknown, f.faults, f.splits, f.moves, f.simulated.Seconds(), f.simulated.Seconds()/max(f.cpuTime.Seconds(), 1e-9), verdict)
+	fmt.Printf("sim: seeds=%d ops=%d histories=%d unknown=%d faults=%d splits=%d moves=%d merges=%d large-deletes=%d simulated=%.0fs speed=%.1fx %s\n",
+		f.seeds, f.ops, f.keys, f.unknown, f.faults, f.splits, f.moves, f.changes.sum.Merges, f.changes.sum.LargeDeletes, f.simulated.Seconds(), f.simulated.Seconds()/max(f.cpuTime.Seconds(), 1e-9), verdict)
 	return code
 }
