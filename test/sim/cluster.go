@@ -32,6 +32,7 @@ type Cluster struct {
 	feedBytes          int    // see node.Config
 	gc                 GCConfig
 	sweeps             replica.SweepConfig
+	namedLeaseKeysMax  int                    // see node.Config
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
 	hasPolicy          bool                   // see Config.Policy

@@ -225,7 +225,7 @@ func (n *Node) serve(id storage.Identity) {
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n}, Witness: n.witness,
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
 		Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
-		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps,
+		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter
 				return m

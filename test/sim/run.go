@@ -227,6 +227,7 @@ func newRun(cfg Config) (*run, error) {
 	r.cluster.manualMoves = faults.Has(MoveReplica) && faults.needPlacement()
 	if cfg.Scenario == nil {
 		r.cluster.sweeps = randomSweepConfig(r.loop)
+		r.cluster.namedLeaseKeysMax = []int{0, 1, 2, 2}[r.loop.rand.IntN(4)]
 	}
 	r.cluster.gc = randomGCConfig(r.loop)
 	if cfg.GC != nil {
