@@ -52,8 +52,8 @@ const (
 // perMille is the share of seeds that enable the fault. needsSpareNode restricts it to clusters
 // with more nodes than replicas of a shard. interval is the mean time between two calls of
 // inject, which reports whether it did anything. inject is nil for faults that last for the whole
-// run or have triggers of their own. SplitShard and MergeShards have no interval here: they are spread
-// over the run.
+// run or have triggers of their own. SplitShard has no interval here: splits are spread over the
+// run.
 var faultTable = [faultKinds]struct {
 	name           string
 	perMille       int
@@ -87,7 +87,7 @@ var faultTable = [faultKinds]struct {
 	RequestPlacement: {"request-placement", 500, true, 700 * time.Millisecond, (*Nemesis).requestPlacement},
 	MoveReplica:      {"move-replica", 750, true, 300 * time.Millisecond, (*Nemesis).moveReplica},
 	SplitShard:       {"split-shard", 1000, false, 0, (*Nemesis).splitShard},
-	MergeShards:      {"merge-shards", 1000, false, 0, (*Nemesis).mergeShards},
+	MergeShards:      {"merge-shards", 1000, false, 150 * time.Millisecond, (*Nemesis).mergeShards},
 	InterruptChange:  {"interrupt-change", 750, false, 0, nil},
 	LeaveNodeDown:    {"leave-node-down", 150, false, 0, nil},
 	StutterNode:      {"stutter", 250, false, 8 * time.Second, (*Nemesis).stutterNode},

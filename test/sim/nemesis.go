@@ -23,11 +23,11 @@ type Nemesis struct {
 	outdated           *Node          // the process on an earlier image of a disk; nil: none runs
 	injected           FaultCounts
 
-	diskFailures   int           // nodes that ended because of one
-	refusedImages  int           // that went back in time, and stayed refused
-	changeInterval time.Duration // mean time between two splits, and between two merges
-	activeSplits   int           // splitters in progress
-	moves          int           // completed ones
+	diskFailures  int // nodes that ended because of one
+	refusedImages int // that went back in time, and stayed refused
+	splitInterval time.Duration
+	activeSplits  int // splitters in progress
+	moves         int // completed ones
 }
 
 // NewNemesis returns a nemesis that injects nothing until Start.
@@ -62,8 +62,8 @@ func (n *Nemesis) Start() {
 	for k := range faultKinds {
 		if n.faults.Has(k) && faultTable[k].inject != nil {
 			interval := faultTable[k].interval
-			if k == SplitShard || k == MergeShards {
-				interval = n.changeInterval
+			if k == SplitShard {
+				interval = n.splitInterval
 			}
 			n.every(interval, k.String(), func() {
 				if (!n.changesOnly || k == SplitShard || k == MoveReplica || k == MergeShards) && faultTable[k].inject(n) {

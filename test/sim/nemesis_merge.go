@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"time"
@@ -14,6 +15,36 @@ const mergeTimeout = 5 * time.Second
 
 // firstUserShard is its place among the shards in order of span.
 const firstUserShard = 1
+
+// mergesMax bounds the merges that the nemesis asks for, and so the cost of a run.
+const mergesMax = 16
+
+// lacksBorder reports whether a run needs more merges, and has no neighbours left that are on the same nodes. A split makes some.
+func (n *Nemesis) lacksBorder() bool {
+	all, ck := n.cluster.shards(), n.cluster.checker
+	if !n.faults.Has(MergeShards) || ck.versions.active < clusterversion.V6 || len(ck.merges.absorbed) >= mergesMin || n.activeSplits > 0 {
+		return false
+	}
+	for i := firstUserShard + 1; i < len(all); i++ {
+		if slices.Equal(nodesOf(&all[i-1]), nodesOf(&all[i])) {
+			return false
+		}
+	}
+	return true
+}
+
+// mergeSoonAt may take back a split before all nodes have applied it, and before placement moves the child away.
+func (n *Nemesis) mergeSoonAt(key []byte) {
+	c := n.cluster
+	if !n.faults.Has(MergeShards) || c.checker.versions.active < clusterversion.V6 || c.loop.rand.IntN(4) > 0 && !n.changesOnly {
+		return
+	}
+	c.loop.After(c.loop.between(0, 100*time.Millisecond), "merge", func() {
+		if !n.stopped && bytes.Equal(c.descriptorOf(key).Span.Start, key) && n.mergeAt(key) {
+			n.injected[MergeShards]++
+		}
+	})
+}
 
 // mergeShards asks for a merge at a random border. Mostly that is one whose shards can merge as they are.
 func (n *Nemesis) mergeShards() bool {
@@ -33,7 +64,7 @@ func (n *Nemesis) mergeShards() bool {
 // mergeAt makes one request about a border, at a random node. Mostly it is for the merge. Otherwise it keeps the border, or frees it.
 func (n *Nemesis) mergeAt(key []byte) bool {
 	l, contact := n.cluster.loop, n.randomNode()
-	if !contact.Serving() || contact.binary < clusterversion.V6 {
+	if !contact.Serving() || contact.binary < clusterversion.V6 || len(n.cluster.checker.merges.absorbed) >= mergesMax {
 		return false
 	}
 	left, right := n.cluster.neighboursAt(key)

@@ -25,7 +25,7 @@ const (
 	splitRetryInterval = 50 * time.Millisecond
 	splitTimeout       = time.Second
 
-	// shardsMax is the highest number of shards in a run.
+	// shardsMax is about the most shards that a run makes, those that merges absorb included.
 	shardsMax = 30
 )
 
@@ -42,7 +42,8 @@ func (n *Nemesis) splitShard() bool {
 
 // splitAt begins a split, unless there are enough shards.
 func (n *Nemesis) splitAt(key []byte) bool {
-	if len(n.cluster.shards())+n.activeSplits >= shardsMax {
+	made := len(n.cluster.shards()) + len(n.cluster.checker.merges.absorbed) + n.activeSplits
+	if made >= shardsMax && !n.lacksBorder() {
 		return false
 	}
 	n.event("split at %q", key)
@@ -122,6 +123,9 @@ func (s *splitter) step() {
 		n.event("%s asks %s to split shard %d at %q", contact.Name, leader.Name, d.ID, keys)
 		done := func(after []shard.Descriptor, err error) {
 			s.checkAnswer(&request, after, err)
+			if err == nil {
+				n.mergeSoonAt(keys[0])
+			}
 			retry()
 		}
 		if contact == leader {

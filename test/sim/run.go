@@ -62,7 +62,7 @@ const (
 	// up to faultsExtension to get there, and then by up to changesTimeout without other faults.
 	changesMin      = 20
 	mergesMin       = 10
-	faultsExtension = 5 * time.Second
+	faultsExtension = 2 * time.Second
 	changesTimeout  = 60 * time.Second
 
 	porcupineTimeout = 30 * time.Second // real time, for one key
@@ -244,7 +244,7 @@ func newRun(cfg Config) (*run, error) {
 	r.workload = NewWorkload(r.cluster, workload)
 	r.cluster.hasPolicy, r.policy = cfg.Policy, &policyWorkload{workload: r.workload}
 	r.nemesis = NewNemesis(r.cluster, faults, r.workload)
-	r.nemesis.changeInterval = r.cfg.Duration / shardsMax
+	r.nemesis.splitInterval = r.cfg.Duration / shardsMax
 	return r, nil
 }
 
@@ -344,6 +344,7 @@ func (r *run) completeChanges() error {
 	if err == nil && !ok {
 		// A node does not vote right after its start. So if most nodes restart every few seconds, shards have no leaders.
 		r.nemesis.ChangesOnly()
+		r.workload.SlowDown()
 		ok, err = r.runFor(changesTimeout, enough)
 	}
 	if err == nil && !ok {

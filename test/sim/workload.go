@@ -18,9 +18,10 @@ type Workload struct {
 	cfg         WorkloadConfig
 	history     *History
 	clients     []*workloadClient
-	clientsMade int      // number of clients created so far
-	keys        [][]byte // full keys, in order
-	valuesMade  int      // number of unique values and keys so far
+	raw         *RawClient // set by Start
+	clientsMade int        // number of clients created so far
+	keys        [][]byte   // full keys, in order
+	valuesMade  int        // number of unique values and keys so far
 	observed    observations
 	leases      [leaseSlots]shard.LeaseID
 	watchers    []*watcher // also those that have ended
@@ -102,7 +103,8 @@ func (w *Workload) Start() {
 	for _, k := range w.clients {
 		k.start()
 	}
-	NewRawClient(w, w.cfg.RawClientInterval).Start()
+	w.raw = NewRawClient(w, w.cfg.RawClientInterval)
+	w.raw.Start()
 	if w.cfg.LargeDeleteInterval > 0 {
 		w.scheduleLargeDelete()
 	}
@@ -118,6 +120,14 @@ func (w *Workload) Replace(i int) {
 	if w.started && !w.stopped {
 		w.clients[i].start()
 		w.clients[i].resume(old.resumable)
+	}
+}
+
+// SlowDown lets the clients pause for long between operations, except for large deletes. That makes simulated time cheap.
+func (w *Workload) SlowDown() {
+	w.cfg.Think, w.raw.interval = max(w.cfg.Think, time.Second), max(w.raw.interval, 200*time.Millisecond)
+	if w.cfg.LeaseInterval > 0 {
+		w.cfg.LeaseInterval = max(w.cfg.LeaseInterval, 2*time.Second)
 	}
 }
 

@@ -12,6 +12,9 @@ import (
 // largeDeleteTimeout is the longest timeout of a large delete, and of the batch that fills its range.
 const largeDeleteTimeout = 3 * time.Second
 
+// largeDeletesMax bounds the cost of a run: each is a transaction over many shards, like the batch before it.
+const largeDeletesMax = 6
+
 // scheduleLargeDelete lets random clients delete random ranges until the workload stops. The deletes overlap.
 func (w *Workload) scheduleLargeDelete() {
 	l := w.cluster.loop
@@ -20,7 +23,8 @@ func (w *Workload) scheduleLargeDelete() {
 			return
 		}
 		// Before version 6 a few are sent, and must be refused.
-		if w.cluster.checker.versions.active >= clusterversion.V6 || l.rand.IntN(4) == 0 {
+		ck := w.cluster.checker
+		if ck.writes.sweeps.deletes < largeDeletesMax && (ck.versions.active >= clusterversion.V6 || l.rand.IntN(4) == 0) {
 			w.clients[l.rand.IntN(len(w.clients))].runLargeDelete()
 		}
 		w.scheduleLargeDelete()
