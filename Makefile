@@ -60,10 +60,10 @@ sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SE
 	@$(GO) test -c -o bin/sim.test ./test/sim
 	@bin/sim.test $(if $(SEED),-sim.seed=$(SEED) $(if $(TRACE),-sim.trace=$(abspath $(TRACE))),-sim.seeds=$(SEEDS) -sim.start=$(START)) $(if $(ORDER),-sim.order=$(abspath $(ORDER)))
 
-sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name)
+sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
 	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
 	@$(GO) test -tags planted -c -o bin/sim-planted.test ./test/sim
-	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)'
+	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)' $(if $(REMEMBER),-sim.remember=test/sim/testdata/planted_seeds.txt)
 
 chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes
 	$(GO) build -o bin/chaos ./test/chaos

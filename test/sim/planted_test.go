@@ -5,8 +5,10 @@ package sim
 import (
 	"flag"
 	"fmt"
+	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 )
@@ -264,7 +266,7 @@ func plant(bug string) { planted.Choose(planted.Bug(bug)) }
 
 // runPlanted prints which check found each bug. The last line is the summary.
 func runPlanted() int {
-	rows, caught := make([]string, len(plantedBugs)), 0
+	rows, found, remembered := make([]string, len(plantedBugs)), make(map[int]uint64), readRememberedSeeds()
 	var tasks []func(func(*job) result)
 	var mu sync.Mutex
 	for i := range plantedBugs {
@@ -272,16 +274,16 @@ func runPlanted() int {
 			continue
 		}
 		tasks = append(tasks, func(run func(*job) result) {
-			row, ok := catch(i, run)
+			row, seed := catch(i, remembered.order(i), run)
 			mu.Lock()
 			defer mu.Unlock()
-			if rows[i] = row; ok {
-				caught++
+			if rows[i] = row; seed != 0 {
+				found[i] = seed
 			}
 		})
 	}
 	inParallel(*procsFlag, tasks)
-	fmt.Printf("%-50s %-10s  %-36s  %s\n", "bug", "seeds", "invariant", "violation")
+	fmt.Printf("%-50s %-21s  %-36s  %s\n", "bug", "seed   tries      CPU", "invariant", "violation")
 	for _, row := range rows {
 		if row != "" {
 			fmt.Println(row)
@@ -289,32 +291,40 @@ func runPlanted() int {
 	}
 	for _, b := range planted.Bugs() {
 		if why := pendingBugs[b]; why != "" {
-			fmt.Printf("%-50s elsewhere   %s\n", b, why)
+			fmt.Printf("%-50s elsewhere              %s\n", b, why)
+		}
+	}
+	if *rememberFlag != "" {
+		if err := remembered.write(*rememberFlag, found); err != nil {
+			fmt.Fprintln(os.Stderr, "sim:", err)
+			return 1
 		}
 	}
 	verdict, code := "ok", 0
-	if caught < len(tasks) || len(plantedBugs)+len(pendingBugs) < len(planted.Bugs()) {
+	if len(found) < len(tasks) || len(plantedBugs)+len(pendingBugs) < len(planted.Bugs()) {
 		verdict, code = "FAILED", 1
 	}
-	fmt.Printf("sim-planted: bugs=%d caught=%d %s\n", len(tasks), caught, verdict)
+	fmt.Printf("sim-planted: bugs=%d caught=%d %s\n", len(tasks), len(found), verdict)
 	return code
 }
 
-// catch runs seeds until one finds a bug.
-func catch(i int, run func(*job) result) (row string, ok bool) {
+// catch runs seeds until one finds a bug, and returns that seed, or 0.
+func catch(i int, seeds []uint64, run func(*job) result) (row string, found uint64) {
 	p := &plantedBugs[i]
-	for n := uint64(1); n <= p.seeds; n++ {
-		r := run(&job{Seed: firstSeed + n - 1, Bug: string(p.bug), Scenario: p.scenario, Ignore: p.ignore})
+	var cpuTime time.Duration
+	for n, seed := range seeds {
+		r := run(&job{Seed: seed, Bug: string(p.bug), Scenario: p.scenario, Ignore: p.ignore})
+		cpuTime += r.CPUTime
 		what := firstLine(r.Error)
 		switch {
 		case r.Error == "":
 		case contains(what, p.message):
-			return fmt.Sprintf("%-50s %3d of %-3d  %-36s  %s", p.bug, n, p.seeds, p.invariant, truncate(what, 110)), true
+			return fmt.Sprintf("%-50s %4d %2d of %-3d %5.1fs  %-36s  %s", p.bug, seed, n+1, p.seeds, cpuTime.Seconds(), p.invariant, truncate(what, 110)), seed
 		default:
-			return fmt.Sprintf("%-50s FAILED      seed %d: found by a check other than %q: %s", p.bug, firstSeed+n-1, p.message, truncate(what, 300)), false
+			return fmt.Sprintf("%-50s FAILED      seed %d: found by a check other than %q: %s", p.bug, seed, p.message, truncate(what, 300)), 0
 		}
 	}
-	return fmt.Sprintf("%-50s FAILED      %d seeds did not find it", p.bug, p.seeds), false
+	return fmt.Sprintf("%-50s FAILED      %d seeds did not find it", p.bug, p.seeds), 0
 }
 
 // firstLine returns the message of an error without the history that follows it.
