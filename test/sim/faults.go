@@ -37,7 +37,8 @@ const (
 	RequestPlacement // requests moves and drains from placement, and changes the placement driver
 	MoveReplica      // to another node
 	SplitShard
-	MergeShards     // by requests to leaders and to placement, and by placement's own choice
+	MergeShards     // by requests to leaders and to placement
+	MergeWhenCold   // placement merges by itself after a second
 	InterruptChange // another fault begins in the middle of a merge or a large delete
 	LeaveNodeDown   // a node stays down when everything else is healed
 	StutterNode     // the process stops for most of each second
@@ -88,6 +89,7 @@ var faultTable = [faultKinds]struct {
 	MoveReplica:      {"move-replica", 750, true, 300 * time.Millisecond, (*Nemesis).moveReplica},
 	SplitShard:       {"split-shard", 1000, false, 0, (*Nemesis).splitShard},
 	MergeShards:      {"merge-shards", 1000, false, 150 * time.Millisecond, (*Nemesis).mergeShards},
+	MergeWhenCold:    {"merge-when-cold", 250, false, 0, nil},
 	InterruptChange:  {"interrupt-change", 750, false, 0, nil},
 	LeaveNodeDown:    {"leave-node-down", 150, false, 0, nil},
 	StutterNode:      {"stutter", 250, false, 8 * time.Second, (*Nemesis).stutterNode},
@@ -113,10 +115,10 @@ func FaultsOf(kinds ...Fault) (f Faults) {
 // Has reports whether the set contains a fault.
 func (f Faults) Has(k Fault) bool { return f>>k&1 != 0 }
 
-// needPlacement reports whether the faults give placement work after the start: requests, or dead
+// needPlacement reports whether the faults give placement work after the start: requests, merges, or dead
 // nodes to replace.
 func (f Faults) needPlacement() bool {
-	return f.Has(RequestPlacement) || f.Has(LoseDisk) || f.Has(RollBackDisk) || f.Has(CorruptDisk) || f.Has(LeaveNodeDown)
+	return f.Has(RequestPlacement) || f.Has(MergeWhenCold) || f.Has(LoseDisk) || f.Has(RollBackDisk) || f.Has(CorruptDisk) || f.Has(LeaveNodeDown)
 }
 
 func (f Faults) String() string {

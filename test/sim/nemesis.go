@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -56,6 +57,10 @@ func (n *Nemesis) Start() {
 	if n.faults.Has(CrashAfterSend) {
 		n.cluster.net.onSend = n.crashAfterSend
 	}
+	if n.faults.Has(MergeWhenCold) {
+		n.injected[MergeWhenCold]++
+		n.cluster.setSetting(catalog.MergeAfter, "1s")
+	}
 	if n.faults.Has(InterruptChange) {
 		n.cluster.checker.onApply = append(n.cluster.checker.onApply, n.interrupt)
 	}
@@ -88,10 +93,16 @@ func (n *Nemesis) every(d time.Duration, name string, step func()) {
 	})
 }
 
-// ChangesOnly lets nothing but splits, moves and merges begin from now on.
+// ChangesOnly lets nothing but splits, moves and merges begin from now on, and ends partitions and outages.
 func (n *Nemesis) ChangesOnly() {
 	n.changesOnly = true
 	n.cluster.net.onSend = func(*Node) {}
+	n.cluster.net.Heal()
+	for _, node := range n.cluster.nodes {
+		if node != n.corruptNode {
+			n.restartAfter(node, 0)
+		}
+	}
 	n.event("only splits, moves and merges go on")
 }
 
@@ -349,7 +360,7 @@ func (n *Nemesis) stutter(node *Node, d time.Duration) {
 	end := l.now + d
 	var stop func()
 	stop = func() {
-		if n.stopped || !node.Up() || l.now >= end {
+		if n.stopped || n.changesOnly || !node.Up() || l.now >= end {
 			return
 		}
 		node.env.Pause(l.now + stopped)

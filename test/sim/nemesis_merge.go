@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -61,7 +62,7 @@ func (n *Nemesis) mergeShards() bool {
 	return false
 }
 
-// mergeAt makes one request about a border, at a random node. Mostly it is for the merge. Otherwise it keeps the border, or frees it.
+// mergeAt makes one request about a border, at a random node. Mostly it is for the merge, to left or to placement. Otherwise it keeps the border, or frees it.
 func (n *Nemesis) mergeAt(key []byte) bool {
 	l, contact := n.cluster.loop, n.randomNode()
 	if !contact.Serving() || contact.binary < clusterversion.V6 || len(n.cluster.checker.merges.absorbed) >= mergesMax {
@@ -78,12 +79,23 @@ func (n *Nemesis) mergeAt(key []byte) bool {
 			n.event("the start of shard %d is to be mergeable: %v: %v", right.ID, keep.Remove, err)
 		})
 		return true
-	case dice < 3: // a stale epoch: the freeze is refused
+	case dice < 5 && n.mayAskPlacement():
+		op := catalog.Operation{Shard: right.ID, Merge: &catalog.Merge{Left: left.ID, Key: key, Epoch: right.Epoch}}
+		n.event("ask %s for an operation in which shard %d absorbs shard %d", contact.Name, left.ID, right.ID)
+		contact.node.Catalog().BeginOperation(op, func(op catalog.Operation, err error) { n.event("operation %d on shard %d: %v", op.ID, right.ID, err) })
+		return true
+	case dice == 5: // a stale epoch: the freeze is refused
 		right.Epoch.ConfVersion--
 		cmd.Merge.Right = *right
 	}
 	n.requestMerge(contact, cmd, func(error) {})
 	return true
+}
+
+// mayAskPlacement reports whether the nemesis may ask for a merge as `kiloraft shard merge` does. Placement may move replicas for it.
+func (n *Nemesis) mayAskPlacement() bool {
+	c := n.cluster
+	return c.checker.versions.active >= clusterversion.V6 && (n.faults.Has(RequestPlacement) || len(c.nodes) <= replicationFactor)
 }
 
 // neighboursAt returns copies of the newest descriptors on both sides of a border in the user keyspace.
