@@ -95,10 +95,12 @@ type Report struct {
 	Splits, Moves                       int // completed ones
 	Merges, MergesAborted               int
 	MergesUnderFaults                   int // before the faults have ended; see changesMin
-	LargeDeletes, LargeLeaseEnds        int // with more keys than a step takes
-	SweepSteps, SweptKeys, Fragments    int
-	ClusterVersion                      clusterversion.Version // active at the end
-	ReplicasCompared                    uint64                 // comparisons with a leader that found no difference
+	// NeedsMerges: the run had to have merges and a large delete, because their cluster version was active before the healing.
+	NeedsMerges                      bool
+	LargeDeletes, LargeLeaseEnds     int // with more keys than a step takes
+	SweepSteps, SweptKeys, Fragments int
+	ClusterVersion                   clusterversion.Version // active at the end
+	ReplicasCompared                 uint64                 // comparisons with a leader that found no difference
 }
 
 func (r *Report) String() string {
@@ -180,7 +182,9 @@ type run struct {
 	nemesis  *Nemesis
 	script   *Script // of the scenario; may be nil
 
-	mergesUnderFaults int // see Report
+	// See Report.
+	mergesUnderFaults int
+	needsMerges       bool
 }
 
 func newRun(cfg Config) (*run, error) {
@@ -347,6 +351,7 @@ func (r *run) completeChanges() error {
 		r.workload.SlowDown()
 		ok, err = r.runFor(changesTimeout, enough)
 	}
+	r.needsMerges = r.checker.versions.active >= clusterversion.V6
 	if err == nil && !ok {
 		err = fmt.Errorf("too few %s, even in %v without faults", r.missingChanges(), changesTimeout)
 	}
@@ -390,7 +395,9 @@ func (r *run) converge() error {
 }
 
 // await runs the healed cluster until all whyNots return "". They are expensive, so they are not asked after every step.
+// The error has the most frequent answer. The last one may be about an entry that is just on its way.
 func (r *run) await(whyNots ...func() string) error {
+	given, mostFrequent := make(map[string]int), ""
 	for end := r.loop.Now() + convergeTimeout; ; {
 		if _, err := r.runFor(100*time.Millisecond, nil); err != nil {
 			return err
@@ -407,8 +414,12 @@ func (r *run) await(whyNots ...func() string) error {
 		if len(reasons) == 0 {
 			return nil
 		}
+		why := strings.Join(reasons, "; ")
+		if given[why]++; given[why] >= given[mostFrequent] {
+			mostFrequent = why
+		}
 		if r.loop.Now() > end {
-			return fmt.Errorf("not converged %v after everything was healed: %s", convergeTimeout, strings.Join(reasons, "; "))
+			return fmt.Errorf("not converged %v after everything was healed: %s", convergeTimeout, mostFrequent)
 		}
 	}
 }
@@ -457,7 +468,7 @@ func (r *run) report() Report {
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
 		Watches: len(r.workload.watchers), Events: r.workload.Events, LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
-		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
+		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, NeedsMerges: r.needsMerges, Fragments: r.workload.Fragments,
 		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
 		ClusterVersion: r.checker.versions.active}
 }

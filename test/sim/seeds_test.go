@@ -16,8 +16,6 @@ import (
 	"sync"
 	"testing"
 	"time"
-
-	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
 // make sim builds the test binary of this package and runs it with these flags. The process then
@@ -190,12 +188,12 @@ type summary struct {
 
 // changeCounts sums up the merges and large deletes. Each run checks that it has had enough of them.
 type changeCounts struct {
-	seeds, mergesMin, deletesMin int // of the seeds in which cluster version 6 has become active
+	seeds, mergesMin, deletesMin int // of the seeds with Report.NeedsMerges
 	sum                          Report
 }
 
 func (c *changeCounts) add(r *Report) {
-	if r.ClusterVersion < clusterversion.V6 {
+	if !r.NeedsMerges {
 		return
 	}
 	if c.seeds++; c.seeds == 1 {
