@@ -15,6 +15,9 @@ const (
 	// that its data takes at relocationBytesPerSecond.
 	relocationTimeout        = 2 * time.Minute
 	relocationBytesPerSecond = 1 << 20
+	// absentShardTimeout is how long an operation waits for a shard that has no place among the reported ones. A merge may have
+	// absorbed it before the driver has read the operation. It is longer than the polls take to find the child of a split.
+	absentShardTimeout = 10 * time.Second
 	// spareLearnerAfter is how long a learner has to be unneeded before it is removed. Until
 	// then another driver may be about to promote it.
 	spareLearnerAfter = 5 * time.Second
@@ -83,7 +86,11 @@ func (d *Driver) endRelocations(p *placement.Plan, now time.Duration) (ended boo
 		ended = true
 	}
 	for _, op := range d.sortedOperations() {
-		if d.shards.byID[op.record.Shard] == nil && op.record.Merge == nil && !op.ended && now >= op.seenAt+relocationTimeout {
+		switch {
+		case d.shards.byID[op.record.Shard] != nil || op.record.Merge != nil || op.ended:
+		case now >= op.seenAt+absentShardTimeout && d.shards.coversUserKeys():
+			d.endOperation(op, catalog.OperationFailed, fmt.Sprintf("no node reports shard %d, and other shards have all keys; it may have been merged", op.record.Shard))
+		case now >= op.seenAt+relocationTimeout:
 			d.endOperation(op, catalog.OperationFailed, fmt.Sprintf("no node reports shard %d", op.record.Shard))
 		}
 	}

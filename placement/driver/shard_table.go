@@ -74,3 +74,14 @@ func (d *Driver) dropShards(dropped []*shardState) {
 	t.sorted, t.byStart, d.deferred = slices.DeleteFunc(t.sorted, gone), slices.DeleteFunc(t.byStart, gone), slices.DeleteFunc(d.deferred, gone)
 	t.linkNeighbours()
 }
+
+// coversUserKeys reports whether every user key is in the span of some shard.
+func (t *shardTable) coversUserKeys() bool {
+	covered := shard.UserSpan().Start
+	for _, s := range t.byStart {
+		if s.Descriptor.Span.Contains(covered) {
+			covered = s.Descriptor.Span.End
+		}
+	}
+	return !shard.UserSpan().Contains(covered)
+}

@@ -2,16 +2,32 @@ package sim
 
 import (
 	"testing"
+	"time"
 
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// In these scenarios large deletes and merges meet.
+// In these scenarios merges meet large deletes and other operations.
 var deleteAndMergeScenarios = addScripts(map[string]scripted{
-	"EmptiedShardsMerge": {script: emptiedShardsMerge, adjust: func(cfg *Config) { cfg.Nodes, cfg.Workload.Watchers = 4, 1 }},
+	"EmptiedShardsMerge":    {script: emptiedShardsMerge, adjust: func(cfg *Config) { cfg.Nodes, cfg.Workload.Watchers = 4, 1 }},
+	"MoveOfAnAbsorbedShard": {script: moveOfAnAbsorbedShard},
 })
 
 func TestDeleteAndMergeScenarios(t *testing.T) { runScripts(t, deleteAndMergeScenarios) }
+
+// moveOfAnAbsorbedShard records an operation for a shard that placement has forgotten. The cluster converges only if it ends.
+func moveOfAnAbsorbedShard(s *Script) {
+	c, key := s.run.cluster, s.run.workload.keys[4]
+	s.Split(key)
+	child := c.shardOf(key)
+	s.Merge(key)
+	s.Sleep(time.Second)
+	recorded := false
+	c.nodes[0].node.Catalog().BeginOperation(catalog.Operation{Shard: child, Source: 1, Target: 2}, func(_ catalog.Operation, err error) { recorded = err == nil })
+	s.Until("the operation is recorded", func() bool { return recorded })
+	s.Until("placement has read it", func() bool { return len(c.placementReport().GetOperations()) > 0 })
+}
 
 // emptiedShardsMerge deletes everything, and merges all shards while they sweep. They are on different nodes at first.
 func emptiedShardsMerge(s *Script) {
