@@ -111,6 +111,7 @@ func (c *cluster) members(ctx context.Context, timeout time.Duration) (all []mem
 
 func (c *cluster) shards(ctx context.Context, timeout time.Duration) (all []shardRecord, err error) {
 	err = c.runCLI(ctx, timeout, &all, "shard", "list")
+	c.census.add(all)
 	return all, err
 }
 

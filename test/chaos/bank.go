@@ -44,11 +44,14 @@ func allAccounts() client.ScanOptions {
 	return client.ScanOptions{Start: []byte(bankPrefix), End: []byte(bankPrefix + "\xff")}
 }
 
-// openAccounts splits the accounts' range, and writes all accounts at once.
+// openAccounts splits the accounts' range and those of large deletes, and writes all accounts at once.
 func (wl *workload) openAccounts(ctx context.Context, c *cluster) error {
 	command := []string{"shard", "split"}
 	for i := range bankShards {
 		command = append(command, "--at", shard.FormatUserKey(accountKey(i*accounts/bankShards)))
+	}
+	for _, key := range bulkSplitKeys() {
+		command = append(command, "--at", shard.FormatUserKey(key))
 	}
 	if err := c.runCLI(ctx, startTimeout, nil, command...); err != nil {
 		return err

@@ -19,7 +19,10 @@ func (c *cluster) configure(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	if c.upgrading {
+		return nil
+	}
+	return c.useNewestVersion(ctx)
 }
 
 // awaitHealthy waits until the cluster reports that it is healthy. Meanwhile it starts nodes that
@@ -86,6 +89,7 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	if err != nil {
 		return fmt.Errorf("the shards cannot be listed: %w", err)
 	}
+	r.merges = c.census.merges(all)
 	if why := gapOrOverlap(all); why != "" {
 		c.failures.fail("%s", why)
 	}
@@ -103,6 +107,9 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 	}
 	if err := wl.checkWatchers(ctx); err != nil {
 		return fmt.Errorf("the watchers: %w", err)
+	}
+	if err := wl.largeDeletes.check(&wl.watchers.mirrors[0].ranges); err != nil {
+		return fmt.Errorf("large deletes: %w", err)
 	}
 	if r.backup != nil {
 		if err := r.backup.check(ctx, wl.clients[0], r.cfg.seed); err != nil {

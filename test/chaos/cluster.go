@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
@@ -37,6 +38,9 @@ type cluster struct {
 	proxy      *proxy
 	netns      *netnsNetwork // nil unless namespaced
 	failures   *failures
+
+	census        shardCensus
+	newestVersion atomic.Bool // it is active on all nodes
 
 	releasePorts []func() // of the nodes on loopback
 }

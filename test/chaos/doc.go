@@ -9,7 +9,7 @@
 //   - disks: one or all are full and have space again, a lost disk whose node joins again, a WAL or a
 //     manifest that is damaged after SIGKILL, whose node has all that it had synced or refuses to start;
 //   - network: partitions, links blocked in one direction, bridges, delay, loss, unplugged nodes;
-//   - operators: splits, moves, leadership transfers, drains;
+//   - operators: splits, moves, leadership transfers, drains; merges, and borders that placement may merge (merges.go);
 //   - the continuous backup: its owner and its standby are killed, stopped and paused (backup.go).
 //
 // Finally everything is healed. The run passes if all of this holds:
@@ -19,6 +19,8 @@
 //   - the sum of 200 accounts in many shards, between which clients transfer money, is the same in
 //     every snapshot, on every replica;
 //   - every acknowledged write to a key that is written only once is there;
+//   - a delete of 1,200 keys in several shards, or the end of their lease, has one revision and the right count, and no scan
+//     and no pair of gets sees half of it, also if its caller gives up (large_deletes.go);
 //   - a prompt, a slow, a reopening and etcd's watcher of all keys miss no event, and see none twice or out of order;
 //   - the cluster becomes healthy within a bound, with exactly its nodes as members;
 //   - every key has one shard;
@@ -33,7 +35,8 @@
 //
 // With --upgrade the cluster is founded by the last commit of an earlier cluster version, which the seed
 // selects. The duration is divided among the stages of upgrade.go. Under faults, the nodes get today's binary one
-// by one, go back, and get it again; then the upgrade is finalized. Each stage ends with healing, and with a check
+// by one, go back, and get it again; then the upgrade is finalized, and large deletes and merges begin.
+// Each stage ends with healing, and with a check
 // of the nodes' versions and of all replicas. The old commit's client works throughout (old_client.go): on the same
 // keys and accounts as the others, and as one more watcher. Such a run has no backup.
 //
@@ -45,7 +48,7 @@
 // store is on a small file system that can be filled. All of that vanishes with the command,
 // however it ends. Otherwise the run uses only the proxies, and says so.
 //
-// A new fault is a value in one of the tables of faults_*.go and operator_actions.go.
+// A new fault is a value in one of the tables of faults_*.go, operator_actions.go and merges.go.
 //
 // The seed determines the order of the faults, how long they last, and which nodes they prefer.
 // Their effect depends on timing, so a failure may need several runs to come back.

@@ -11,8 +11,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
-// fault is a kind of fault. To add one, add a value to processFaults, networkFaults or
-// operatorActions.
+// fault is a kind of fault. To add one, add a value to processFaults, networkFaults,
+// operatorActions or mergeActions.
 type fault struct {
 	kind string
 	// durationMin and durationMax bound the time between injecting and healing.
@@ -83,6 +83,9 @@ func randomDuration(rnd *rand.Rand, lo, hi time.Duration) time.Duration {
 func (nem *nemesis) run(seed uint64) {
 	nem.active.Go(func() {
 		nem.injectInTurn(&faultDeck{faults: nem.available(operatorActions), rnd: rand.New(rand.NewPCG(seed, 2))})
+	})
+	nem.active.Go(func() {
+		nem.injectInTurn(&faultDeck{faults: nem.available(mergeActions), rnd: rand.New(rand.NewPCG(seed, 7))})
 	})
 	nem.injectInTurn(&faultDeck{faults: nem.available(slices.Concat(processFaults, networkFaults)), rnd: rand.New(rand.NewPCG(seed, 1))})
 	nem.active.Wait()

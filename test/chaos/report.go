@@ -16,6 +16,7 @@ type report struct {
 	availability *availability
 	healing      time.Duration // time from healing the last fault until the cluster was healthy
 	shards       int           // whose replicas were compared
+	merges       int
 	histories    int
 	unknown      int
 }
@@ -33,6 +34,9 @@ func (r *report) print(fs *failures, took time.Duration) {
 		}
 		b := &r.workload.bank
 		fmt.Printf("accounts: %d transfers done, %d undetermined, %d conflicts; the total was checked %d times\n", b.transfers.Load(), b.undetermined.Load(), b.conflicts.Load(), b.audits.Load())
+		deletes, revokes := r.largeDeletes()
+		fmt.Printf("large deletes: %d of a range, %d of a lease; %d answers and %d scans compared with their events; at least %d merges\n",
+			deletes, revokes, len(r.workload.largeDeletes.answered), len(r.workload.largeDeletes.counts), r.merges)
 		fmt.Printf("watchers: %d, the first with %d events\n", r.workload.watcherCount(), r.workload.watchers.mirrors[0].events)
 		if b := r.backup; b != nil {
 			fmt.Printf("backup: %d faults of its processes; all keys were read %d times, and %d of these revisions restored\n", b.faults, len(b.reads)+1, b.restored)
@@ -42,6 +46,12 @@ func (r *report) print(fs *failures, took time.Duration) {
 	for _, text := range fs.messages {
 		fmt.Printf("FAILED: %s\n", text)
 	}
+}
+
+// largeDeletes returns how many the events have: of ranges, and of leases.
+func (r *report) largeDeletes() (deletes, revokes int) {
+	h := &r.workload.watchers.mirrors[0].ranges
+	return h.countLarge(deletedRange), h.countLarge(leasedRange)
 }
 
 // table prints the effect of each kind of fault.
@@ -63,7 +73,7 @@ func (r *report) table() {
 
 // kinds returns all kinds of faults, in the order of the tables.
 func kinds() (names []string) {
-	for _, f := range slices.Concat(processFaults, networkFaults, operatorActions) {
+	for _, f := range slices.Concat(processFaults, networkFaults, operatorActions, mergeActions) {
 		if !slices.Contains(names, f.kind) {
 			names = append(names, f.kind)
 		}
@@ -83,7 +93,8 @@ func (r *report) summary(ok bool) string {
 	done := r.workload.done.Load()
 	ops := done + r.workload.undetermined.Load() + r.workload.refused.Load()
 	total := r.availability.total()
-	return fmt.Sprintf("%s: duration=%v seed=%d nodes=%d faults=%d ops=%d success=%.2f%% histories=%d unknown=%d transfers=%d conflicts=%d audits=%d longest_unavailable=%.2fs of_one_range=%.2fs %s",
+	deletes, revokes := r.largeDeletes()
+	return fmt.Sprintf("%s: duration=%v seed=%d nodes=%d faults=%d ops=%d success=%.2f%% histories=%d unknown=%d transfers=%d conflicts=%d audits=%d large_deletes=%d merges=%d longest_unavailable=%.2fs of_one_range=%.2fs %s",
 		r.cfg.target(), r.cfg.duration, r.cfg.seed, r.cfg.nodes, total.count, ops, 100*float64(done)/float64(max(ops, 1)), r.histories, r.unknown,
-		r.workload.bank.transfers.Load(), r.workload.bank.conflicts.Load(), r.workload.bank.audits.Load(), total.all.Seconds(), total.one.Seconds(), verdict)
+		r.workload.bank.transfers.Load(), r.workload.bank.conflicts.Load(), r.workload.bank.audits.Load(), deletes+revokes, r.merges, total.all.Seconds(), total.one.Seconds(), verdict)
 }

@@ -50,6 +50,7 @@ var stages = []stage{
 	{name: "returned", newHalves: 0, phase: "finalized"},
 	{name: "upgraded again", newHalves: 2, phase: "upgraded"},
 	{name: "finalized", newHalves: 2, finalized: true, phase: "finalized"},
+	{name: "with large deletes and merges", newHalves: 2, finalized: true, phase: "finalized"},
 }
 
 // upgrade takes a cluster through all stages, while its clients work.
@@ -113,7 +114,11 @@ func (u *upgrade) runStage(ctx context.Context, s stage) error {
 	if err := until(ctx, func() error { return u.checkVersion(ctx, s.phase, version) }); err != nil {
 		return err
 	}
-	return u.workload.whileSuspended(func() error { return u.compareReplicas(ctx, &report{}) })
+	err := u.workload.whileSuspended(func() error { return u.compareReplicas(ctx, &report{}) })
+	if err == nil && s.finalized {
+		err = u.useNewestVersion(ctx)
+	}
+	return err
 }
 
 // whileSuspended calls f while no client writes. On a small machine the clients would leave too little CPU for

@@ -42,6 +42,7 @@ const endKey = "end of the watches"
 type mirror struct {
 	keys   map[string]mirroredKey
 	puts   map[shard.Revision]string // a key that the revision has put
+	ranges rangeHistories
 	closed shard.Revision
 	events int
 	digest uint32 // of all events
@@ -85,6 +86,7 @@ func (m *mirror) apply(res client.WatchResponse) error {
 			m.keys[key], m.puts[e.Revision] = mirrored(&e), key
 		}
 		m.events++
+		m.ranges.add(&e)
 		last, m.digest = position, crc32.Update(m.digest, crc32.IEEETable, fmt.Append(nil, key, mirrored(&e)))
 	}
 	m.closed = res.Revision

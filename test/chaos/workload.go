@@ -53,6 +53,8 @@ type workload struct {
 	revisionReads revisionReads
 	bank          bank
 	watchers      watchers
+	largeDeletes  largeDeletes
+	newestVersion *atomic.Bool // see cluster
 
 	done, undetermined, refused atomic.Int64 // operations by outcome; a failed read counts as refused
 	etcdWrites, etcdReads       atomic.Int64 // those that were done through etcd's API
@@ -72,7 +74,7 @@ func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64,
 	if err != nil {
 		return nil, err
 	}
-	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, started: started}
+	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, newestVersion: &c.newestVersion, started: started}
 	for range clientLibraries {
 		opened, err := client.Open(ctx, client.Options{Endpoints: c.endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
@@ -122,6 +124,12 @@ func (wl *workload) start() int {
 	}
 	for range auditors {
 		begin((*worker).auditAccounts)
+	}
+	begin((*worker).deleteRanges)
+	begin((*worker).revokeLeases)
+	begin((*worker).countRanges)
+	for bulk := range bulkPrefixes {
+		begin(func(w *worker) { w.pursueDeletes(bulk) })
 	}
 	if wl.old != nil {
 		for keyRange := range keyRanges {
