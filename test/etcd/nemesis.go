@@ -23,7 +23,7 @@ const (
 	metaShard = 1
 )
 
-// nemesis splits and moves the shards that the tests are writing to, and kills their leaders.
+// nemesis splits, moves and merges the shards that the tests are writing to, and kills their leaders.
 //
 // It never kills a gateway: the tests do not repeat a request whose connection broke, and would fail with etcd, too. The
 // meta shard's leader stays on a gateway, because a new one skips revisions and the tests count them. `make chaos` kills both.
@@ -32,11 +32,11 @@ type nemesis struct {
 	log    io.Writer
 	client *clientv3.Client
 
-	splits, moves, kills int // completed while the tests ran
+	splits, moves, merges, kills int // completed while the tests ran
 }
 
 func (n *nemesis) String() string {
-	return fmt.Sprintf("splits=%d moves=%d kills=%d", n.splits, n.moves, n.kills)
+	return fmt.Sprintf("splits=%d moves=%d merges=%d kills=%d", n.splits, n.moves, n.merges, n.kills)
 }
 
 // during injects faults while tests runs. It returns an error unless each kind of fault has happened.
@@ -67,19 +67,25 @@ func (n *nemesis) during(ctx context.Context, tests func() error) (err error) {
 	if ctx.Err() != nil {
 		err = nil // the end of the tests has interrupted the round
 	}
-	if min(n.splits, n.moves, n.kills) == 0 {
+	if min(n.splits, n.moves, n.merges, n.kills) == 0 {
 		err = errors.Join(err, fmt.Errorf("a kind of fault has never happened: %v", n))
 	}
 	return errors.Join(err, <-ended)
 }
 
 func (n *nemesis) round(ctx context.Context) error {
-	for range movesPerKill {
+	for i := range movesPerKill {
 		key := n.nextWrittenKey(ctx)
 		if err := n.split(ctx, key); err != nil {
 			return err
 		}
 		if err := n.move(ctx, key); err != nil {
+			return err
+		}
+		if i%2 == 1 { // some borders stay
+			continue
+		}
+		if err := n.merge(ctx, n.nextWrittenKey(ctx)); err != nil {
 			return err
 		}
 	}
@@ -128,6 +134,20 @@ func (n *nemesis) move(ctx context.Context, key string) error {
 	}
 	n.moves++
 	fmt.Fprintf(n.log, "nemesis: moved shard %d from node %d to %d\n", s.ID, source, target)
+	return nil
+}
+
+// merge lets the left neighbour absorb a key's shard. Often their replicas have to move together first.
+func (n *nemesis) merge(ctx context.Context, key string) error {
+	s, err := n.shard(ctx, "--key="+key)
+	if err != nil || s.Start == "" {
+		return err
+	}
+	if err := n.runCLI(ctx, nil, "shard", "merge", "--at", s.Start); err != nil {
+		return err
+	}
+	n.merges++
+	fmt.Fprintf(n.log, "nemesis: merged shard %d into its left neighbour\n", s.ID)
 	return nil
 }
 
