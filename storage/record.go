@@ -43,8 +43,8 @@ func readRecord[T any](from pebble.Reader, key []byte, decode func([]byte) (T, e
 	return record, true, nil
 }
 
-// decodeAt decodes the record at which an iterator is.
-func decodeAt[T any](it *pebble.Iterator, decode func([]byte) (T, error)) (record T, err error) {
+// recordAt decodes the record at which an iterator is.
+func recordAt[T any](it *pebble.Iterator, decode func([]byte) (T, error)) (record T, err error) {
 	value, err := it.ValueAndErr()
 	if err != nil {
 		return record, err

@@ -143,17 +143,17 @@ func collectReplicas(it *pebble.Iterator, filter replicaFilter) ([]ReplicaRecord
 		case stateRecord:
 			current.Initialized = true
 		case tombstoneRecord:
-			if tombstone, err = decodeAt(it, decodeTombstone); err != nil {
+			if tombstone, err = recordAt(it, decodeTombstone); err != nil {
 				return nil, fmt.Errorf("replica tombstone of shard %d: %w", id, err)
 			}
 		case voteRecord:
-			vote, err := decodeAt(it, decodeVote)
+			vote, err := recordAt(it, decodeVote)
 			if err != nil {
 				return nil, fmt.Errorf("term and vote of shard %d: %w", id, err)
 			}
 			current.Replica = vote.Replica
 		case childRecord:
-			child, err := decodeAt(it, decodeChildRecord)
+			child, err := recordAt(it, decodeChildRecord)
 			if err != nil {
 				return nil, fmt.Errorf("child record of shard %d: %w", id, err)
 			}

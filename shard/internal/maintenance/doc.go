@@ -7,7 +7,7 @@
 // Leaders remember which revision their shard had at which time, and propose as the GC threshold
 // the one that is as old as the retention (gc_threshold.go). Reads below the threshold get
 // ErrCompacted. Each replica then removes by itself what newer versions at or below the threshold
-// shadow (gc.go), and gives the space back to the disk (reclaim.go). Before a threshold rises, the
+// shadow (gc.go), and gives the space back to the disk (reclaim.go, reclaim_emptied.go). Before a threshold rises, the
 // node advances the cluster's compacted revision above it (compaction.go). Stale entries of the index of leased keys are
 // removed, too (lease_sweep.go).
 //

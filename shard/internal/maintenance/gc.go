@@ -109,6 +109,7 @@ type gcState struct {
 	versionsLeft, bytesLeft uint64              // after the run; bytes are estimated
 	deleted                 storage.DeletedKeys // that the run had to leave
 	removed                 uint64              // versions, by all runs since the tables were compacted
+	emptied                 bool                // a run has removed most versions, and the replica was not compacted with its neighbours since
 	reclaim                 bool                // reclaimer is to look at the replica
 
 	// countsStale: a snapshot was installed or the shard was split or merged since the run. There may be any
@@ -332,6 +333,7 @@ func (w *collector) finish() {
 	s.removed += run.collected
 	s.reclaim = true
 	w.m.stats.gcRuns.Add(1)
+	w.m.reclaimer.noteRun(run)
 	w.m.reclaimer.startAny()
 	w.end()
 }

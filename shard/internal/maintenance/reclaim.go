@@ -15,7 +15,7 @@ import (
 //
 // When a GC run has ended and the replica's tables are more than twice as large as what is left in
 // it, they are compacted. That frees at least as many bytes as it writes, so all compactions
-// together write no more than clients did.
+// together write no more than clients did. Small replicas are compacted together (reclaim_emptied.go).
 //
 // On a disk that is low on space this is not enough. Whoever deletes a tenth of the data must get the
 // space back, because values are refused until then. So the fuller the disk, the less garbage is
@@ -27,13 +27,14 @@ import (
 //
 // The maintenance queue owns the fields.
 type reclaimer struct {
-	m         *Manager
-	pool      env.Queue       // its steps wait for compactions, which can take minutes
-	running   bool            // a replica is being compacted
-	keepingUp bool            // the upkeep of blob files is under way
-	after     shard.ID        // the shard that was looked at last
-	ctx       context.Context // ends when the store is closed
-	cancel    context.CancelFunc
+	m          *Manager
+	pool       env.Queue       // its steps wait for compactions, which can take minutes
+	running    bool            // replicas are being compacted
+	keepingUp  bool            // the upkeep of blob files is under way
+	anyEmptied bool            // a replica was emptied since startEmptied has looked
+	after      shard.ID        // the shard that was looked at last
+	ctx        context.Context // ends when the store is closed
+	cancel     context.CancelFunc
 
 	compactReplica func(context.Context, shard.ID, shard.Span) error
 	spanBytes      func(shard.Span) (uint64, error)
@@ -47,7 +48,8 @@ func (c *reclaimer) init(m *Manager) {
 
 // tick goes on with the replicas, and gives the engine's blob files one step of upkeep if they need it.
 func (c *reclaimer) tick() {
-	if c.startAny(); c.keepingUp || !c.m.cfg.Engine.BlobsNeedUpkeep() {
+	c.startAny()
+	if c.startEmptied(); c.keepingUp || !c.m.cfg.Engine.BlobsNeedUpkeep() {
 		return
 	}
 	c.keepingUp = true
@@ -98,11 +100,16 @@ func (m *Manager) SetDiskPressure(percent int) {
 	m.cfg.Engine.SetDiskPressure(percent)
 }
 
+// worthCompacting reports whether a compaction of tables frees more bytes than it writes.
+func worthCompacting(tableBytes, bytesLeft uint64) bool {
+	return tableBytes > 2*bytesLeft+tableBytesMin
+}
+
 // compact runs on the pool. removed is the number of versions that the compaction is for.
 func (c *reclaimer) compact(t *Tracker, removed uint64, dense bool, bytesLeft uint64) {
 	span := t.replica.Status().Descriptor.Span
 	tables, err := c.spanBytes(span)
-	compacted := err == nil && (dense || tables > 2*bytesLeft+tableBytesMin)
+	compacted := err == nil && (dense || worthCompacting(tables, bytesLeft))
 	if compacted {
 		err = c.compactReplica(c.ctx, t.shardID, span)
 	}

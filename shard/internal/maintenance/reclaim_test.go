@@ -68,3 +68,24 @@ func TestFullDiskLeavesLittleGarbage(t *testing.T) {
 		t.Errorf("%d compactions after a tenth was deleted", compactions)
 	}
 }
+
+// Each replica has too little garbage for a compaction of its own. One that has kept its keys separates the others.
+func TestEmptiedNeighboursAreCompactedTogether(t *testing.T) {
+	h := newTestStore(t, time.Second)
+	c := &h.reclaimer
+	var compacted []string
+	c.spanBytes = func(s shard.Span) (uint64, error) { return uint64(s.End[1]-s.Start[1]) * tableBytesMin / 2, nil }
+	c.compactReplica = func(_ context.Context, _ shard.ID, s shard.Span) error {
+		compacted = append(compacted, string(s.Start[1:])+string(s.End[1:]))
+		return nil
+	}
+	for i, start := range "hgfedcba" {
+		r := h.addShard(shard.ID(7+i), "\x02"+string(start), "\x02"+string(start+1))
+		if r.put("\x02"+string(start), "value"); start != 'f' {
+			r.delete("\x02" + string(start))
+		}
+	}
+	if h.runFor(time.Minute); !slices.Equal(compacted, []string{"af"}) {
+		t.Errorf("compacted were %q", compacted)
+	}
+}
