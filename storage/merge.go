@@ -68,9 +68,9 @@ func ProvesCommit(snapshot, old *shard.Descriptor) bool {
 	return old.Merge.Phase == shard.MergeOpen && bytes.Compare(snapshot.Span.End, old.Span.End) > 0
 }
 
-// AbsorbRight prepares the installation over a replica whose descriptor is old. If the snapshot proves the commit of old's
-// merge, the installation absorbs the right shard's replica: it replaces that one's data too, and writes its
-// merged tombstone. AbsorbRight returns that replica's descriptor, or nil if there is nothing to absorb.
+// AbsorbRight prepares the installation over a replica whose descriptor is old. If the snapshot proves the commit of old's merge, the
+// installation absorbs the right shard's replica: it replaces that one's data too, and writes its merged tombstone. AbsorbRight
+// returns that replica's descriptor, or nil if there is nothing to absorb.
 //
 // The caller makes sure that the right replica stays as it is until the installation is visible.
 func (i *Import) AbsorbRight(old *shard.Descriptor) (*shard.Descriptor, error) {
