@@ -257,8 +257,8 @@ func (p *Plan) whyNodesPostponeMerge(pair *Pair) string {
 		if !p.rebalance {
 			return fmt.Sprintf("shard %d has to move first, and does not while the setting placement.rebalance is false", pair.Mover.Descriptor.ID)
 		}
-		if n := p.node(r.Target); n != nil && p.isLowOnSpace(n) {
-			return fmt.Sprintf("shard %d has to move first, but %s", pair.Mover.Descriptor.ID, p.spaceText(n))
+		if source, target := p.node(r.Source), p.node(r.Target); source != nil && target != nil && !p.spaceAllowsMove(source, target, pair.Mover.replicaCost()) {
+			return fmt.Sprintf("shard %d has to move first, but %s", pair.Mover.Descriptor.ID, p.spaceText(target))
 		}
 	}
 	return ""

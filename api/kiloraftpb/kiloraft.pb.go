@@ -3895,15 +3895,15 @@ type NodeReportRequest struct {
 	Shards    []uint64               `protobuf:"varint,2,rep,packed,name=shards,proto3" json:"shards,omitempty"` // with replicas: only of these shards; empty: all
 	Placement bool                   `protobuf:"varint,3,opt,name=placement,proto3" json:"placement,omitempty"`
 	// With placement: the shard or node to explain, see Cluster.ExplainPlacement.
-	ExplainShard      uint64 `protobuf:"varint,4,opt,name=explain_shard,json=explainShard,proto3" json:"explain_shard,omitempty"`
-	ExplainNode       uint64 `protobuf:"varint,5,opt,name=explain_node,json=explainNode,proto3" json:"explain_node,omitempty"`
-	Leading           bool   `protobuf:"varint,6,opt,name=leading,proto3" json:"leading,omitempty"`                                               // with replicas: without healthy followers
-	Count             bool   `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                                                   // with replicas: counts the keys of small shards, which reads the disk
-	StoppingNode      uint64 `protobuf:"varint,8,opt,name=stopping_node,json=stoppingNode,proto3" json:"stopping_node,omitempty"`                 // the node that asks, if it is about to stop
-	Key               []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                                                        // with replicas: only of the shard that contains this full key; empty: all
-	OperationRecorded bool   `protobuf:"varint,10,opt,name=operation_recorded,json=operationRecorded,proto3" json:"operation_recorded,omitempty"` // a caller waits for it, so placement reads its records at once
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	ExplainShard  uint64 `protobuf:"varint,4,opt,name=explain_shard,json=explainShard,proto3" json:"explain_shard,omitempty"`
+	ExplainNode   uint64 `protobuf:"varint,5,opt,name=explain_node,json=explainNode,proto3" json:"explain_node,omitempty"`
+	Leading       bool   `protobuf:"varint,6,opt,name=leading,proto3" json:"leading,omitempty"`                                   // with replicas: without healthy followers
+	Count         bool   `protobuf:"varint,7,opt,name=count,proto3" json:"count,omitempty"`                                       // with replicas: counts the keys of small shards, which reads the disk
+	StoppingNode  uint64 `protobuf:"varint,8,opt,name=stopping_node,json=stoppingNode,proto3" json:"stopping_node,omitempty"`     // the node that asks, if it is about to stop
+	Key           []byte `protobuf:"bytes,9,opt,name=key,proto3" json:"key,omitempty"`                                            // with replicas: only of the shard that contains this full key; empty: all
+	OperatorActed bool   `protobuf:"varint,10,opt,name=operator_acted,json=operatorActed,proto3" json:"operator_acted,omitempty"` // an operation was recorded or a border has changed, so placement looks at once
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeReportRequest) Reset() {
@@ -3999,9 +3999,9 @@ func (x *NodeReportRequest) GetKey() []byte {
 	return nil
 }
 
-func (x *NodeReportRequest) GetOperationRecorded() bool {
+func (x *NodeReportRequest) GetOperatorActed() bool {
 	if x != nil {
-		return x.OperationRecorded
+		return x.OperatorActed
 	}
 	return false
 }
@@ -8322,7 +8322,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12.\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x18.kiloraft.v1.NodeAddressR\x05nodes\x126\n" +
 	"\x17minimum_cluster_version\x18\x05 \x01(\rR\x15minimumClusterVersion\x124\n" +
-	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\"\xc3\x02\n" +
+	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\"\xbb\x02\n" +
 	"\x11NodeReportRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x1c\n" +
@@ -8332,9 +8332,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aleading\x18\x06 \x01(\bR\aleading\x12\x14\n" +
 	"\x05count\x18\a \x01(\bR\x05count\x12#\n" +
 	"\rstopping_node\x18\b \x01(\x04R\fstoppingNode\x12\x10\n" +
-	"\x03key\x18\t \x01(\fR\x03key\x12-\n" +
-	"\x12operation_recorded\x18\n" +
-	" \x01(\bR\x11operationRecorded\"\xdd\x02\n" +
+	"\x03key\x18\t \x01(\fR\x03key\x12%\n" +
+	"\x0eoperator_acted\x18\n" +
+	" \x01(\bR\roperatorActed\"\xdd\x02\n" +
 	"\x12NodeReportResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12)\n" +

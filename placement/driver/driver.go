@@ -189,11 +189,13 @@ func (d *Driver) PollNow() {
 	})
 }
 
-// OperationRecorded makes the driver read the records at once, because a caller waits for an operation.
-func (d *Driver) OperationRecorded() {
+// OperatorActed makes the driver read the records at once, and poll soon: an operator has changed something, and waits to see it.
+func (d *Driver) OperatorActed() {
 	d.queue.Submit(func() {
 		if d.leadership.term != 0 {
 			d.readRecords()
+			d.poll.nextFull = true
+			d.pollWithin(catchUpPollInterval / 4) // the records come first: a new merge needs a poll that begins after them
 		}
 	})
 }

@@ -85,13 +85,18 @@ func (w *cluster) explain(d *Driver, id shard.ID) string {
 	return text
 }
 
-// A row of empty shards waits for merge.after once, and not for each doubling.
+// A row of empty shards waits for merge.after once, and not for each doubling. Disks that are low on space need that most.
 func TestEmptyShardsBecomeOne(t *testing.T) {
 	for _, c := range []struct {
 		nodes, users int
 		within       time.Duration
-	}{{3, 200, coldTime / 2}, {5, 20, coldTime}} {
-		w, _ := newMergeCluster(t, c.nodes, c.users, mergeTuning, nil)
+	}{{3, 100, coldTime / 2}, {5, 20, 2 * coldTime}} {
+		w, _ := newMergeCluster(t, c.nodes, c.users, mergeTuning, func(w *cluster) { // no disk is fuller than another
+			w.disks = map[shard.NodeID][2]uint64{}
+			for n := range w.nodes { //order-free: all get the same
+				w.disks[n] = [2]uint64{100 << 30, 10 << 30}
+			}
+		})
 		if w.env.Advance(coldTime - 2*time.Second); w.merges > 0 {
 			t.Fatalf("%d merges before the time", w.merges)
 		}

@@ -21,8 +21,8 @@ type ReportQuery struct {
 	// Stopping: the node that asks is about to stop, and looks for nodes that take its leaders. It
 	// gets no leaders from now on. 0: it does not stop.
 	Stopping shard.NodeID
-	// OperationRecorded: the node that asks has just recorded an operation, for which its caller waits.
-	OperationRecorded bool
+	// OperatorActed: the node that asks has just recorded an operation, or changed a border.
+	OperatorActed bool
 	// Placement adds the state of the placement driver, if it runs on this node.
 	Placement bool
 	// ExplainShard or ExplainNode, with Placement, selects what Explain adds.
@@ -82,8 +82,8 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
 	}
-	if q.OperationRecorded {
-		n.driver.OperationRecorded()
+	if q.OperatorActed {
+		n.driver.OperatorActed()
 	}
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),

@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,6 +39,7 @@ func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest)
 	shards, err := v.shardsToUnsplit(q)
 	if err == nil && !q.DryRun {
 		err = s.unsplitAll(ctx, shards)
+		s.tellPlacement(v)
 	}
 	if err != nil {
 		return nil, err
@@ -90,8 +90,8 @@ func (v *clusterView) shardStartingAt(key []byte) (*pb.ShardInfo, error) {
 		return sh, err
 	}
 	d := sh.Descriptor_
-	return nil, invalidf("key", "\"%s\" is no border: it lies within shard %d, which covers [%s, %s); `kiloraft shard list` shows where shards start",
-		shard.AbbreviateKey(key), d.Id, describe.Bound(shard.FormatKey(d.Start)), describe.Bound(shard.FormatKey(d.End)))
+	return nil, invalidf("key", "\"%s\" is no border: it lies within shard %d, which covers [%s, %s); `kiloraft shard list -o json` has the start of each shard",
+		shard.AbbreviateKey(key), d.Id, cmp.Or(shard.AbbreviateKey(d.Start), "–"), cmp.Or(shard.AbbreviateKey(d.End), "–"))
 }
 
 // unsplitAll makes the start keys of shards mergeable. It repeats that until ctx ends, with the descriptors of a new view.

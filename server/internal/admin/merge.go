@@ -67,9 +67,9 @@ func (s *Service) mergePolicy(ctx context.Context) (placement.MergePolicy, error
 	return placement.MergePolicy{Supported: true, SplitSize: uint64(settings[splitSize].Value)}, nil
 }
 
-// tellPlacement spares the caller of an operation the wait for the driver's next look at the records.
+// tellPlacement spares an operator the wait for the driver's next look at the cluster.
 func (s *Service) tellPlacement(v *clusterView) {
-	query := node.ReportQuery{LeadingOnly: true, Shards: []shard.ID{shard.MetaID}, OperationRecorded: true} // the cheapest report
+	query := node.ReportQuery{LeadingOnly: true, Shards: []shard.ID{shard.MetaID}, OperatorActed: true} // the cheapest report
 	meta, err := v.shard(uint64(shard.MetaID))
 	if err != nil || meta.LeaderNode == 0 {
 		return

@@ -27,7 +27,7 @@ func shardMergeCommand(cc *cli.Context) *cobra.Command {
   kiloraft shard merge --at '\x80'`,
 		Args: cli.NoArguments,
 	}
-	at := cmd.Flags().StringArray("at", nil, "the first `KEY` of the shard that is absorbed, from the column START of shard list")
+	at := cmd.Flags().StringArray("at", nil, "the first `KEY` of the shard that is absorbed; shard list shows it, and with -o json also a long one")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		switch {
@@ -116,7 +116,7 @@ func shardUnsplitCommand(cc *cli.Context) *cobra.Command {
 		case !*all && len(*at) == 0:
 			return cli.Usagef("--at or --all is missing: the borders that placement may remove, from the column START of `kiloraft shard list`")
 		}
-		keys, err := parseKeys(*at)
+		keys, err := keysOfFlag(*at)
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 		if len(*splitKeys) == 0 {
 			return cli.Usagef("--at is missing: the first key of a new shard; it may be repeated")
 		}
-		keys, err := parseKeys(*splitKeys)
+		keys, err := keysOfFlag(*splitKeys)
 		if err != nil {
 			return err
 		}
@@ -49,8 +49,8 @@ func shardSplitCommand(cc *cli.Context) *cobra.Command {
 	return cmd
 }
 
-// parseKeys returns the keys of a repeated flag.
-func parseKeys(texts []string) (keys [][]byte, err error) {
+// keysOfFlag returns the keys of a repeated flag.
+func keysOfFlag(texts []string) (keys [][]byte, err error) {
 	for _, text := range texts {
 		key, err := cli.ParseKey(text)
 		if err != nil {
