@@ -48,7 +48,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 	}
 	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
 	if s.Healthy && v.placement().GetPaused() {
-		s.Problems = append(s.Problems, "placement is paused: no automatic splits, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
+		s.Problems = append(s.Problems, "placement is paused: no automatic splits or merges, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
 	}
 	return s
 }
