@@ -37,8 +37,8 @@
 //
 // # A large delete
 //
-// A sweep writes the tombstones of one revision for seconds. The feed's closed revision passes it, and a [Hold] stops the
-// subscriptions of its keys (hold.go). Its events never enter the ring. They are read from the disk like any that a client has missed.
+// A sweep writes the tombstones of one revision for seconds. The feed's closed revision passes it, and a [Barrier] stops the
+// subscriptions of its keys (barrier.go). Its events never enter the ring. They are read from the disk like any that a client has missed.
 //
 // # What ends a feed
 //
@@ -49,7 +49,7 @@
 // # Invariants
 //
 //   - A subscription was sent exactly the selected events before its position, in order. None of them is above
-//     the feed's closed revision, or above a hold that overlaps its span.
+//     the feed's closed revision, or above a barrier that overlaps its span.
 //   - A ring has every published event above its floor. The disk has every closed event above the GC threshold that is not held.
 //   - All state belongs to the hub's queue, except what its lock guards. Leaders and streams only leave mail.
 //   - Rings, mail, lists of history and subscriptions are each bounded for the whole node.

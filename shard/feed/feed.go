@@ -42,8 +42,8 @@ type Update struct {
 	Closed shard.Revision // counts if it is above those of earlier updates
 	// Exclusive: no other shard has written at the revision of one of the events.
 	Exclusive bool
-	// Holds are all current exceptions to Closed. Pointers that differ from those of the last update cost a pass over all subscriptions.
-	Holds []*Hold
+	// Barriers are all current exceptions to Closed. Pointers that differ from those of the last update cost a pass over all subscriptions.
+	Barriers []*Barrier
 	// Floor: applied events up to it may be missing in this update and in earlier ones. Those of sweeps are.
 	Floor shard.Revision
 }
@@ -55,9 +55,9 @@ type Feed struct {
 	source Source
 
 	// Guarded by the hub's lock:
-	mail           feedMail
-	published      bool // there was an update
-	publishedHolds []*Hold
+	mail              feedMail
+	published         bool // there was an update
+	publishedBarriers []*Barrier
 
 	// Owned by the hub's queue:
 	subscriptions spanIndex // empty once the feed has ended
@@ -66,7 +66,7 @@ type Feed struct {
 	shared        shard.Revision // the events above it are exclusive
 	asked         shard.Revision // of the last CloseUpTo
 	waiting       list.List      // live subscriptions that want a revision above closed
-	holds         []*Hold
+	barriers      []*Barrier
 	held          list.List // subscriptions that wait for the end of one
 	touched       []*subscription
 
@@ -85,7 +85,7 @@ type feedMail struct {
 	err           error
 }
 
-// Publish hands an update to the feed, which keeps the holds and the events, but not the slice of the latter. The first update has no events.
+// Publish hands an update to the feed, which keeps the barriers and the events, but not the slice of the latter. The first update has no events.
 func (f *Feed) Publish(u Update) {
 	bytes := sizeOf(u.Events)
 	h, m := f.hub, &f.mail
@@ -104,7 +104,7 @@ func (f *Feed) Publish(u Update) {
 	if !planted.On(planted.FloorNotRaised) {
 		m.floor = max(m.floor, u.Floor)
 	}
-	m.closed, f.publishedHolds = max(m.closed, u.Closed), u.Holds
+	m.closed, f.publishedBarriers = max(m.closed, u.Closed), u.Barriers
 	if !mayWait {
 		f.unlockAndWake()
 		return
@@ -152,7 +152,7 @@ func (f *Feed) listLocked() {
 
 func (f *Feed) takeMail() {
 	f.hub.mu.Lock()
-	m, holds := f.mail, f.publishedHolds
+	m, barriers := f.mail, f.publishedBarriers
 	f.mail = feedMail{}
 	f.hub.mailBytes -= m.bytes
 	f.hub.mu.Unlock()
@@ -162,17 +162,17 @@ func (f *Feed) takeMail() {
 	f.shared = max(f.shared, m.shared)
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
-	before, holdsChanged := f.closed, !slices.Equal(holds, f.holds)
+	before, barriersChanged := f.closed, !slices.Equal(barriers, f.barriers)
 	if m.closed > f.closed && planted.On(planted.HoldAfterAdvance) {
 		f.advance(m.closed)
 	}
-	if holdsChanged {
-		f.setHolds(holds)
+	if barriersChanged {
+		f.setBarriers(barriers)
 	}
 	if m.closed > f.closed {
 		f.advance(m.closed)
 	}
-	if holdsChanged || slices.ContainsFunc(holds, func(h *Hold) bool { return h.UpTo > before }) {
+	if barriersChanged || slices.ContainsFunc(barriers, func(b *Barrier) bool { return b.UpTo > before }) {
 		f.resumeHeld()
 	}
 	if m.err != nil {

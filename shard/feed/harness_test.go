@@ -25,7 +25,7 @@ type harness struct {
 
 	feed                            *Feed
 	newest, last, closed, threshold shard.Revision
-	holds                           []*Hold
+	barriers                        []*Barrier
 	floor                           shard.Revision
 	exclusive                       bool
 	values                          map[string]*shard.Event
@@ -92,7 +92,7 @@ func (h *harness) Read(at shard.Revision, read func(*storage.View) error) error 
 
 func (h *harness) publish(events []shard.Event) {
 	if h.feed != nil {
-		h.feed.Publish(Update{Events: events, Last: h.last, Closed: h.closed, Holds: h.holds, Floor: h.floor, Exclusive: h.exclusive})
+		h.feed.Publish(Update{Events: events, Last: h.last, Closed: h.closed, Barriers: h.barriers, Floor: h.floor, Exclusive: h.exclusive})
 	}
 }
 

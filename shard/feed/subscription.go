@@ -28,7 +28,7 @@ type subscription struct {
 	// next is the position of the first event that may not have been sent. A live subscription has no event between
 	// it and the feed's closed revision.
 	next       shard.EventPosition
-	limit      shard.Revision // a hold keeps its span from closing above it; shard.MaxRevision: none does
+	limit      shard.Revision // a barrier keeps its span from closing above it; shard.MaxRevision: none does
 	shared     shard.Revision // like Feed.shared, for the events of its shard outside its span
 	credit     int
 	wanted     shard.Revision // the client waits to hear that this is closed
@@ -53,7 +53,7 @@ const (
 	live                  // it is offered events when they become closed
 	stalled               // it is behind, and waits for its client
 	reading               // it is behind, and waits for the disk
-	held                  // it is behind, and waits for a large delete (hold.go)
+	held                  // it is behind, and waits for a large delete (barrier.go)
 	ended
 )
 

@@ -120,7 +120,7 @@ func (m stateMachine) recordChanges() {
 		return
 	}
 	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
-		if h.Changes() && rev > x.holds.floor {
+		if h.Changes() && rev > x.barriers.floor {
 			x.events = append(x.events, h.Event(key, rev, value))
 		}
 	})

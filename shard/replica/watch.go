@@ -43,7 +43,7 @@ import (
 // Step 1 asks the oracle only for a client, which could name a future revision and so make other watches miss events. The
 // router of a node names only revisions that it has got from the cluster.
 //
-// The parts of large deletes are exceptions that the feed keeps (watch_holds.go). A merge ends the feeds of both shards: right's when it is
+// The parts of large deletes are exceptions that the feed keeps (watch_barriers.go). A merge ends the feeds of both shards: right's when it is
 // frozen, because left may write its keys from then on.
 //
 // Invariant: a closed revision is published after all events up to it that are not held, and never for a span that a split or a merge
@@ -60,7 +60,7 @@ type feedSource struct {
 	shared    bool           // a transaction over several shards may have written in that batch
 	confirmed shard.Revision // is closed once parts have ended
 	parts     []*shard.Part
-	holds     feedHolds
+	barriers  feedBarriers
 }
 
 var _ feed.QuietSource = (*feedSource)(nil)
@@ -218,7 +218,7 @@ func (r *Replica) updateFeed() {
 func (x *feedSource) applying(kind shard.Kind) {
 	x.shared = x.shared || kind == shard.KindDecide || kind == shard.KindResolve
 	if kind == shard.KindSweep {
-		x.holds.stepping(x.r.machine.State().Parts)
+		x.barriers.stepping(x.r.machine.State().Parts)
 	}
 }
 
@@ -239,7 +239,7 @@ func (x *feedSource) publish() {
 		}
 	}
 	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, final), Exclusive: !x.shared,
-		Holds: x.holds.update(s.Parts), Floor: x.holds.floor})
+		Barriers: x.barriers.update(s.Parts), Floor: x.barriers.floor})
 	x.events, x.shared = nil, false
 	x.withoutParts.Store(len(s.Parts) == 0 || planted.On(planted.SettledInSpiteOfParts))
 }

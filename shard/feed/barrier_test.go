@@ -20,7 +20,7 @@ type largeDelete struct {
 }
 
 func (h *harness) prepareDelete(span shard.Span) *largeDelete {
-	h.holds = []*Hold{{Spans: []shard.Span{span}, UpTo: h.last}}
+	h.barriers = []*Barrier{{Spans: []shard.Span{span}, UpTo: h.last}}
 	h.publish(nil)
 	return &largeDelete{h: h, span: span}
 }
@@ -38,7 +38,7 @@ func (d *largeDelete) decide() {
 	}
 	slices.SortFunc(d.unswept, shard.CompareEvents)
 	h.events = append(h.events, d.unswept...)
-	h.holds = []*Hold{{Spans: []shard.Span{d.span}, UpTo: d.revision - 1}}
+	h.barriers = []*Barrier{{Spans: []shard.Span{d.span}, UpTo: d.revision - 1}}
 	h.close(d.revision)
 }
 
@@ -54,10 +54,10 @@ func (d *largeDelete) step() bool {
 		d.unswept = d.unswept[1:]
 	}
 	if h.floor = d.revision; len(d.unswept) == 0 {
-		h.holds = nil
+		h.barriers = nil
 	}
 	h.publish(nil)
-	return h.holds != nil
+	return h.barriers != nil
 }
 
 func TestUnrelatedWatchGoesOn(t *testing.T) {
@@ -93,7 +93,7 @@ func TestHeldSubscriptionLeavesItsBundle(t *testing.T) {
 	}
 }
 
-// One large delete follows the other, so there is hardly a moment without a hold.
+// One large delete follows the other, so there is hardly a moment without a barrier.
 func TestSubscriptionsGetExactlyTheEventsOfLargeDeletes(t *testing.T) {
 	for seed := range uint64(18) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

@@ -7,17 +7,17 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// Hold is an exception to a feed's closed revision: a large delete may still write its spans above UpTo. It is never modified.
+// Barrier is an exception to a feed's closed revision: a large delete may still write its spans above UpTo. It is never modified.
 //
 // An ordinary transaction keeps the whole shard from closing, for about one round trip. A large delete takes seconds, so only the
-// subscriptions that overlap it wait. They go on up to UpTo, and read the rest from the disk when the hold has ended.
-type Hold struct {
+// subscriptions that overlap it wait. They go on up to UpTo, and read the rest from the disk when the barrier has ended.
+type Barrier struct {
 	Spans []shard.Span
 	UpTo  shard.Revision
 }
 
-func (h *Hold) overlaps(span shard.Span) bool {
-	return slices.ContainsFunc(h.Spans, func(held shard.Span) bool {
+func (b *Barrier) overlaps(span shard.Span) bool {
+	return slices.ContainsFunc(b.Spans, func(held shard.Span) bool {
 		return bytes.Compare(held.Start, span.End) < 0 && bytes.Compare(span.Start, held.End) < 0
 	})
 }
@@ -25,17 +25,17 @@ func (h *Hold) overlaps(span shard.Span) bool {
 // limitOf returns the revision above which a span is held, or shard.MaxRevision.
 func (f *Feed) limitOf(span shard.Span) shard.Revision {
 	limit := shard.MaxRevision
-	for _, h := range f.holds {
-		if h.UpTo < limit && h.overlaps(span) {
-			limit = h.UpTo
+	for _, b := range f.barriers {
+		if b.UpTo < limit && b.overlaps(span) {
+			limit = b.UpTo
 		}
 	}
 	return limit
 }
 
-// setHolds must precede the advance of the update that has the holds. Otherwise a subscription is told that the delete's revision is closed.
-func (f *Feed) setHolds(holds []*Hold) {
-	f.holds = holds
+// setBarriers must precede the advance of the update that has the barriers. Otherwise a subscription is told that the delete's revision is closed.
+func (f *Feed) setBarriers(barriers []*Barrier) {
+	f.barriers = barriers
 	for _, s := range f.subscriptions.all() {
 		// A delete that is new to the feed writes above all that was closed. So no subscription's reach goes back.
 		if s.limit = max(f.limitOf(s.span), s.reach()); s.state == live && s.isLimited() {
@@ -44,7 +44,7 @@ func (f *Feed) setHolds(holds []*Hold) {
 	}
 }
 
-// resumeHeld lets those subscriptions go on whose holds have ended, or whose reach has risen.
+// resumeHeld lets those subscriptions go on whose barriers have ended, or whose reach has risen.
 func (f *Feed) resumeHeld() {
 	for range f.held.Len() {
 		if s := first(&f.held); s.isLimited() && s.closed() >= s.reach() {
