@@ -66,6 +66,7 @@ func TestLargeDeletes(t *testing.T) {
 		"operation":          largeDeleteAsOperation,
 		"transact":           largeDeleteInTransact,
 		"transact beyond":    largeDeleteThatIsNoRead,
+		"transact replaces":  transactReplacesARange,
 		"lease":              largeLease,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -194,6 +195,19 @@ func largeDeleteInTransact(t *testing.T, r largeRange) {
 	r.expect(revision, 1501, 1)
 }
 
+// The puts cut the range into more pieces than a batch has operations.
+func transactReplacesARange(t *testing.T, r largeRange) {
+	r.fill(700)
+	r.expect(must(r.Transact(t.Context(), func(tx *client.Tx) error {
+		check(tx.Delete(r.key(650)))
+		must(tx.DeleteRange(r.start, r.end))
+		for i := range 600 {
+			check(tx.Put(r.key(i), nil))
+		}
+		return nil
+	})), 700, 600)
+}
+
 // A commit could not compare so many keys.
 func largeDeleteThatIsNoRead(t *testing.T, r largeRange) {
 	const keys = shard.DeleteRangeVersionsMax/2 + 1
@@ -233,7 +247,11 @@ func TestDeleteOverManyShards(t *testing.T) {
 		t.Fatal(errs)
 	}
 	must(r.Put(t.Context(), []byte("unleased"), nil))
-	r.expect(must(r.RevokeWithRevision(t.Context(), id)), 257, 1)
+	r.expect(must(r.Transact(t.Context(), func(tx *client.Tx) error {
+		must(tx.DeleteRange([]byte{0x80}, nil))
+		return nil
+	})), 257, 129)
+	r.expect(must(r.RevokeWithRevision(t.Context(), id)), 129, 1)
 	res := must(r.etcd.DeleteRange(t.Context(), &etcdpb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}))
 	if r.expect(client.Revision(res.Header.Revision), 1, 0); res.Deleted != 1 {
 		t.Errorf("%v", res)

@@ -157,6 +157,8 @@ type Tx struct {
 
 	deleted     []shard.Span // that are deleted whole, in order and without overlaps; writes within them came later
 	deletedKeys int          // in those of them that count as read
+	// namedDeletes are the keys of those spans. If there are more than shard.BatchOpsMax, some may be missing.
+	namedDeletes map[string]bool
 }
 
 // Attempt returns how often the function was called for this transaction; 1 in the first call.
@@ -220,8 +222,8 @@ func (tx *Tx) call(f func(*Tx) error) error {
 }
 
 func (tx *Tx) commit() (Revision, error) {
-	b := BatchRequest{Compares: tx.compares(), Then: tx.withDeletedSpans(tx.writesIn(nil, nil)), noWait: true, age: tx.age, noResults: true}
-	res, err := tx.c.batch(tx.ctx, &b, nil)
+	b := BatchRequest{Compares: tx.compares(), noWait: true, age: tx.age, noResults: true}
+	res, err := tx.send(&b)
 	switch {
 	case err == nil && !res.Held:
 		tx.conflict = errConflict

@@ -9,14 +9,9 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	// namedDeletesMax is up to how many writes a transaction deletes the keys of a range one by one. The rest of a batch is left
-	// to its compares and other writes.
-	namedDeletesMax = shard.BatchOpsMax / 2
-	// comparedDeletesMax bounds the keys in the deleted ranges that count as read. A commit reads all keys that it compares, and
-	// the rest of its limit is left to scans.
-	comparedDeletesMax = shard.DeleteRangeVersionsMax / 2
-)
+// comparedDeletesMax bounds the keys in the deleted ranges that count as read. A commit reads all keys that it compares, and
+// the rest of its limit is left to scans.
+const comparedDeletesMax = shard.DeleteRangeVersionsMax / 2
 
 // DeleteRange removes the keys of [start, end) that have a value, however many they are, and returns their number. Empty bounds
 // are unbounded.
@@ -24,19 +19,17 @@ const (
 // The range counts as read, as long as all such ranges of the transaction have up to 25,000 keys. Beyond that the number is a snapshot
 // read: a key that others write before the commit is no conflict, and is removed with the rest.
 func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
-	var keys [][]byte
-	scans, room := len(tx.scans), namedDeletesMax-len(tx.writes)
+	scans := len(tx.scans)
 	for kv, err := range tx.Scan(ScanOptions{Start: start, End: end, KeysOnly: true}) {
 		if err != nil {
 			return 0, err
 		}
-		if deleted++; deleted <= room {
-			keys = append(keys, kv.Key)
-		}
+		tx.nameDelete(kv.Key)
+		deleted++
 	}
 	switch {
-	case len(keys) == deleted:
-		return tx.deleteKeys(keys)
+	case deleted == 0:
+		return 0, nil
 	case tx.readOnly:
 		return 0, tx.fail(&OpError{Op: "delete range", Key: start, Err: errReadOnly})
 	case tx.deletedKeys+deleted > comparedDeletesMax:
@@ -44,18 +37,45 @@ func (tx *Tx) DeleteRange(start, end []byte) (deleted int, err error) {
 	default:
 		tx.deletedKeys += deleted
 	}
+	for _, w := range tx.writesIn(start, end) { // the scan has left out the deletes among them
+		tx.nameDelete(w.Key)
+	}
 	span, _ := userSpan(start, end) // the scan has checked it
 	tx.deleteSpan(span)
 	return deleted, nil
 }
 
-func (tx *Tx) deleteKeys(keys [][]byte) (deleted int, err error) {
-	for _, key := range keys {
-		if err := tx.Delete(key); err != nil {
-			return 0, err
+// nameDelete notes a key of a deleted span.
+func (tx *Tx) nameDelete(key []byte) {
+	if tx.namedDeletes == nil {
+		tx.namedDeletes = map[string]bool{}
+	}
+	if len(tx.namedDeletes) <= shard.BatchOpsMax {
+		tx.namedDeletes[string(key)] = true
+	}
+}
+
+// send sends the writes with the compares of a batch. The keys of the deleted spans are named as long as a batch takes that: later
+// writes may cut a span into more pieces than it has keys.
+func (tx *Tx) send(b *BatchRequest) (BatchResult, error) {
+	if len(tx.namedDeletes) <= shard.BatchOpsMax {
+		b.Then = tx.withNamedDeletes(tx.writesIn(nil, nil))
+		if res, err := tx.c.batch(tx.ctx, b, nil); len(tx.deleted) == 0 || shard.RefusedInput(err) != shard.InputBatch {
+			return res, err
 		}
 	}
-	return len(keys), nil
+	b.Then = tx.withDeletedSpans(tx.writesIn(nil, nil))
+	return tx.c.batch(tx.ctx, b, nil)
+}
+
+// withNamedDeletes returns writes, and the deletes of the keys of the spans that were not written again.
+func (tx *Tx) withNamedDeletes(writes []BatchOp) []BatchOp {
+	for _, key := range slices.Sorted(maps.Keys(tx.namedDeletes)) {
+		if _, written := tx.writes[key]; !written {
+			writes = append(writes, DeleteOp([]byte(key)))
+		}
+	}
+	return writes
 }
 
 // deleteSpan records the delete of a span, which replaces the earlier writes within it.
@@ -76,14 +96,15 @@ func (tx *Tx) deleteSpan(span shard.Span) {
 
 // isDeleted reports whether a key lies in a deleted span.
 func (tx *Tx) isDeleted(key []byte) bool {
-	return slices.ContainsFunc(tx.deleted, func(s shard.Span) bool { return s.Contains(shard.UserKey(key)) })
+	if len(tx.deleted) == 0 {
+		return false
+	}
+	fullKey := shard.UserKey(key)
+	return slices.ContainsFunc(tx.deleted, func(s shard.Span) bool { return s.Contains(fullKey) })
 }
 
 // withDeletedSpans returns writes, which are in order, and the deletes of the spans around them: a list writes no key twice.
 func (tx *Tx) withDeletedSpans(writes []BatchOp) []BatchOp {
-	if len(tx.deleted) == 0 {
-		return writes
-	}
 	written := make([]shard.Span, len(writes))
 	for i := range writes {
 		key := shard.UserKey(writes[i].Key)
