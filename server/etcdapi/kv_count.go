@@ -85,7 +85,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 	}
 	defer done()
 	start, end := keys.bounds()
-	if spans := v.s.cfg.SpansShards; large || spans != nil && spans(start, end, largeCountShards) {
+	if large || v.s.spansShards(keys, largeCountShards) {
 		paced, err := v.s.largeCounts.Reserve(ctx)
 		if err != nil {
 			return 0, err
@@ -93,6 +93,12 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 		defer paced()
 	}
 	return v.s.client.Count(ctx, start, end, v.at)
+}
+
+// spansShards reports whether a span, which is not empty, is known to lie in more than n shards.
+func (s *kvService) spansShards(keys keySpan, n int) bool {
+	start, end := keys.bounds()
+	return s.cfg.SpansShards != nil && s.cfg.SpansShards(start, end, n)
 }
 
 // countRest is count for what follows a page of a list. The page begins at start and has a number of rows.

@@ -24,6 +24,7 @@ package etcdapi
 // # Large deletes
 //
 // A deleted range may have any size: the client library sends a batch that is too large again, in a form that reads no range.
+// A rehearsal comes first (txn_rehearse.go).
 //
 // Before cluster version 6 a batch refuses a range with too many shards, however few keys it has. Then the plan names each key that
 // the range has at G. This is the one exception to the invariant: a key that is created between G and R stays.

@@ -142,18 +142,3 @@ func (t *txn) planDelete(ctx context.Context, keys keySpan) (writes []keySpan, e
 	}
 	return writes, err
 }
-
-// changesKeys reports whether the plan puts a key, or deletes one that has a value.
-func (t *txn) changesKeys(ctx context.Context) (bool, error) {
-	if slices.ContainsFunc(t.steps, txnStep.isPut) {
-		return true, nil
-	}
-	for i := range t.steps {
-		for _, keys := range t.steps[i].writes {
-			if found, err := t.view.firstKeys(ctx, keys, 1); err != nil || len(found) > 0 {
-				return true, err
-			}
-		}
-	}
-	return false, nil
-}

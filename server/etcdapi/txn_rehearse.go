@@ -1,0 +1,97 @@
+package etcdapi
+
+// The delete of a range is rehearsed by a read before it holds any key. A failure of the commit or of the answer would leave its
+// outcome open. The rehearsal refuses it with the reason instead, if a shard does not answer or if prev_kv does not fit the memory.
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/words"
+)
+
+// refusalMarginMax is how long before the caller's deadline a rehearsal ends at most, so that the caller gets the reason.
+const refusalMarginMax = 500 * time.Millisecond
+
+// changesKeys reports whether the plan puts a key, or deletes one that has a value. It rehearses the deletes of ranges.
+func (t *txn) changesKeys(ctx context.Context) (bool, error) {
+	changes := slices.ContainsFunc(t.steps, txnStep.isPut)
+	for i := range t.steps {
+		step := &t.steps[i]
+		for _, keys := range step.writes {
+			switch {
+			case keys.kind == manyKeys && (!changes || step.wantsPrevious() || t.view.s.spansShards(keys, 1)):
+				found, err := t.rehearseDelete(ctx, step, t.steps[:i])
+				if err != nil {
+					return false, err
+				}
+				changes = changes || found
+			case !changes:
+				found, err := t.view.firstKeys(ctx, keys, 1)
+				if err != nil {
+					return false, err
+				}
+				changes = len(found) > 0
+			}
+		}
+	}
+	return changes, nil
+}
+
+// rehearseDelete reports whether the range of a step has a key.
+func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier []txnStep) (found bool, err error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline.Add(-min(time.Until(deadline)/5, refusalMarginMax)))
+		defer cancel()
+	}
+	var keys int64
+	if step.wantsPrevious() {
+		keys, err = t.view.holdPrevious(ctx, step.keys, earlier)
+	} else {
+		keys, err = t.view.countUnpaced(ctx, step.keys)
+	}
+	gaveUp, ok := errors.AsType[*client.GaveUpError](err)
+	switch {
+	case errors.Is(err, client.ErrCompacted):
+		err = errPlanAgain
+	case ok && errors.Is(err, context.DeadlineExceeded) && !t.view.s.monitor.leaderless():
+		err = status.Errorf(codes.Unavailable, "nothing was deleted, because the range could not be read: %v; see `kiloraft doctor`", gaveUp)
+	}
+	return keys > 0, err
+}
+
+// holdPrevious holds the memory of the rows of a span that no earlier step deletes, and returns their number. It keeps no row.
+func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier []txnStep) (keys int64, err error) {
+	var overlay kvOverlay
+	for i := range earlier {
+		overlay.written = append(overlay.written, earlier[i].writes...)
+	}
+	_, err = v.scan(ctx, kvScan{keys: span}, func(rows []client.KeyValue, _ bool) error {
+		rows = slices.DeleteFunc(rows, func(kv client.KeyValue) bool { return overlay.touches(spanOf(kv.Key, nil)) })
+		keys += int64(len(rows))
+		return v.hold(ctx, rows...)
+	})
+	if err == rpctypes.ErrGRPCRequestTooManyRequests {
+		err = status.Errorf(codes.ResourceExhausted, "nothing was deleted, because the node has no memory for prev_kv of %s or more; "+
+			"delete without prev_kv or in smaller ranges, or raise --memory", words.Plural(keys, "key"))
+	}
+	return keys, err
+}
+
+// countUnpaced counts the keys of a range for a write, which does not wait behind the counts of readers.
+func (v *kvView) countUnpaced(ctx context.Context, keys keySpan) (int64, error) {
+	done, err := reserveScanSlot(ctx)
+	if err != nil {
+		return 0, err
+	}
+	defer done()
+	return v.s.client.Count(ctx, keys.start, keys.end, v.at)
+}

@@ -1,0 +1,84 @@
+package etcdapi
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router/routertest"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// serviceWithKeys returns a service for a cluster with keys from "k0000" on, and a call that may hold 2 MiB.
+func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes int) (*kvService, *call) {
+	for i := range keys {
+		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(fmt.Appendf(nil, "k%04d", i)), Value: make([]byte, valueBytes)})
+	}
+	c, err := client.Open(t.Context(), client.Options{Endpoints: []string{cluster.AddressOf(1)}, Dialer: &routertest.Direct{Cluster: cluster}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	s := newKVService(&Server{client: c, cfg: Config{
+		MetaLeader:  func() (shard.NodeID, uint64) { return 1, 1 },
+		SpansShards: func([]byte, []byte, int) bool { return len(cluster.Shards()) > 2 },
+	}})
+	s.largePages, s.largeCounts = &notingPacer{}, &notingPacer{}
+	return s, &call{Context: t.Context(), method: &method{ofAuth: true}, memory: admission.NewBudget(4 << 20).Connection(t.Context()).NewReservation()}
+}
+
+func deleteOp(start, end string) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte(start), RangeEnd: []byte(end), PrevKv: true}}}
+}
+
+func TestDeleteWhosePreviousValuesExceedTheBudget(t *testing.T) {
+	cluster := routertest.NewCluster(1, 1, 1)
+	s, ctx := serviceWithKeys(t, cluster, 400, 10<<10)
+	_, err := s.DeleteRange(ctx, deleteOp("k", "l").GetRequestDeleteRange())
+	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "prev_kv") {
+		t.Errorf("the refusal: %v", err)
+	}
+	if _, found := cluster.Value(shard.UserKey([]byte("k0000"))); !found {
+		t.Fatal("the keys are deleted")
+	}
+	// A key counts once, however many operations delete it.
+	same := deleteOp("k", "k0060")
+	res, err := s.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{same, same, same, same}})
+	if err != nil || len(res.Responses[0].GetResponseDeleteRange().PrevKvs) != 60 {
+		t.Errorf("a delete that fits: %v", err)
+	}
+}
+
+func TestDeleteNamesTheShardWithoutALeader(t *testing.T) {
+	t.Parallel()
+	all := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("k"), RangeEnd: []byte{0}}}}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a")}}}
+	for name, list := range map[string][]*pb.RequestOp{"alone": {all}, "after a put": {put, all}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			cluster := routertest.NewCluster(1, 3, 2)
+			s, c := serviceWithKeys(t, cluster, 1, 1)
+			last := cluster.ShardOf(shard.UserKey([]byte{0xff}))
+			cluster.Change(func() {
+				cluster.Answer = func(_ shard.NodeID, q *shard.Request, cmd *shard.Command) (shard.Response, bool) {
+					return shard.Response{Err: &shard.NotLeaderError{Shard: last.Descriptor.ID}}, q.Target.Shard == last.Descriptor.ID || cmd.Kind.IsWrite()
+				}
+			})
+			ctx, cancel := context.WithTimeout(c, 2*time.Second)
+			defer cancel()
+			_, err := s.Txn(ctx, &pb.TxnRequest{Success: list})
+			if err = statusOf(err); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "nothing was deleted") ||
+				!strings.Contains(err.Error(), fmt.Sprint("shard ", last.Descriptor.ID)) {
+				t.Error(err)
+			}
+		})
+	}
+}
