@@ -67,15 +67,26 @@ func (c *config) measureDeletes(ctx context.Context, r *report, s system) error 
 
 // split divides the range evenly, waits until the leaders have spread, and pauses placement.
 func (t *deleteTurn) split(ctx context.Context) error {
-	args := []string{"shard", "split"}
-	for i := 1; i < t.deletes.shards; i++ {
-		args = append(args, "--at", string(rangeKey(i*t.deletes.keys/t.deletes.shards)))
-	}
-	if err := t.command(ctx, t.cluster, args...); err != nil {
+	if err := t.splitRange(ctx, t.cluster, t.deletes.keys, t.deletes.shards); err != nil {
 		return err
 	}
 	_ = t.cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return t.readStatus(ctx, t.cluster.nodes[0].address).balanced() })
 	return t.pausePlacement(ctx, t.cluster)
+}
+
+// splitRange divides the first keys of the range evenly among some shards.
+func (c *config) splitRange(ctx context.Context, cluster *cluster, keys, shards int) error {
+	const keysPerCommand = 100
+	for first := 1; first < shards; first += keysPerCommand {
+		args := []string{"shard", "split", "--timeout", formTimeout.String()}
+		for i := first; i < min(first+keysPerCommand, shards); i++ {
+			args = append(args, "--at", string(rangeKey(i*keys/shards)))
+		}
+		if err := c.command(ctx, cluster, args...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // measureRange deletes the range with one call, while other keys are written.

@@ -34,7 +34,7 @@
 // written, and revokes a lease with 100,000 keys, in etcd and in Kiloraft. -merge selects the steps of the second:
 //
 //	churn   the p99 at half load, without and with twenty splits and twenty merges in a minute
-//	shrink  how 1,000 shards that placement has made merge after a delete of all keys, and the disk space
+//	shrink  how 1,000 shards whose borders are not kept merge after a delete of all keys, and the disk space
 //
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.

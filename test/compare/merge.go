@@ -24,9 +24,7 @@ const (
 	churnClients = 64
 	churnMerges  = 20
 
-	// shrinkShardBytes is the split.size with which the shards come about.
 	shrinkShardBytes = 256 << 10
-	defaultSplitSize = "256MiB"
 	shrinkValueBytes = 4 << 10
 	// shrunkShards is the number of shards to fall below, with the meta shard.
 	shrunkShards  = 10
@@ -139,7 +137,7 @@ func (t *mergeTurn) splitAndMerge(ctx context.Context) error {
 	return nil
 }
 
-// shrink lets placement split a range by size, deletes all keys, and waits for the merges and the disk space.
+// shrink fills many mergeable shards, deletes all keys, and waits for the merges and the disk space.
 func (t *mergeTurn) shrink(ctx context.Context) error {
 	store, err := dialEtcdAPI(t.cluster)
 	if err != nil {
@@ -147,11 +145,10 @@ func (t *mergeTurn) shrink(ctx context.Context) error {
 	}
 	defer store.close()
 	f := rangeFill{keys: t.merges.shards * shrinkShardBytes / shrinkValueBytes, stride: 1, valueBytes: shrinkValueBytes}
-	empty := t.cluster.diskBytes()
 	if err := t.grow(ctx, store, f); err != nil {
 		return err
 	}
-	filled := t.cluster.diskBytes()
+	filled := t.cluster.diskSpace()
 	t.note("shards before the delete", float64(t.shardCount(ctx)))
 	began := time.Now()
 	if err := store.deleteRange(ctx, f.keys); err != nil {
@@ -162,33 +159,32 @@ func (t *mergeTurn) shrink(ctx context.Context) error {
 	if err := errors.Join(t.set(ctx, "kv.retention", "1s"), t.set(ctx, "merge.after", "1s")); err != nil {
 		return err
 	}
-	if err := t.awaitShards(ctx, func(n int) bool { return n < shrunkShards }); err != nil {
+	if err := t.awaitShrunk(ctx); err != nil {
 		return err
 	}
 	t.note(fmt.Sprintf("fewer than %d shards after, s", shrunkShards), time.Since(began).Seconds())
 	// Space that does not come back is a result.
-	_ = t.cluster.waitUntil(ctx, spaceWait, func(context.Context) bool { return t.cluster.diskBytes() <= empty+(filled-empty)/10 })
-	t.note("disk space of all nodes when new, MiB", float64(empty)/mebibyte)
-	t.note("disk space before the delete, MiB", float64(filled)/mebibyte)
-	t.note("disk space at the end, MiB", float64(t.cluster.diskBytes())/mebibyte)
+	_ = t.cluster.waitUntil(ctx, spaceWait, func(context.Context) bool { return t.cluster.diskSpace().data <= filled.data/10 })
+	left := t.cluster.diskSpace()
+	t.note("tables and blob files of all nodes before the delete, MiB", float64(filled.data)/mebibyte)
+	t.note("tables and blob files at the end, MiB", float64(left.data)/mebibyte)
+	t.note("other files before the delete, MiB", float64(filled.other)/mebibyte)
+	t.note("other files at the end, MiB", float64(left.other)/mebibyte)
 	t.note("the end, after the delete, s", time.Since(began).Seconds())
 	t.note("shards at the end", float64(t.shardCount(ctx)))
 	return store.expectEmptyRange(ctx)
 }
 
-// grow fills the range, and lowers split.size until placement has made enough shards.
+// grow fills the range, and divides it at borders that are not kept. Splits by size would leave the same, and take minutes.
 func (t *mergeTurn) grow(ctx context.Context, store *etcdAPI, f rangeFill) error {
 	logf("%-10s  filling %v", kiloraftName, f)
 	if err := store.fill(ctx, f); err != nil {
 		return err
 	}
-	if err := t.set(ctx, "split.size", fmt.Sprint(shrinkShardBytes)); err != nil {
+	if err := t.splitRange(ctx, t.cluster, f.keys, t.merges.shards); err != nil {
 		return err
 	}
-	if err := t.awaitShards(ctx, func(n int) bool { return n > t.merges.shards }); err != nil {
-		return err
-	}
-	if err := t.set(ctx, "split.size", defaultSplitSize); err != nil {
+	if err := t.command(ctx, t.cluster, "shard", "unsplit", "--all", "--timeout", formTimeout.String()); err != nil {
 		return err
 	}
 	return t.cluster.awaitRest(ctx, deleteRestWait)
@@ -203,7 +199,7 @@ func (t *mergeTurn) shardCount(ctx context.Context) int {
 	return t.readStatus(ctx, t.cluster.nodes[0].address).Shards
 }
 
-func (t *mergeTurn) awaitShards(ctx context.Context, reached func(shards int) bool) error {
+func (t *mergeTurn) awaitShrunk(ctx context.Context) error {
 	const pollsPerLine = 10
 	shards, polls := 0, 0
 	err := t.cluster.waitUntil(ctx, shrinkTimeout, func(ctx context.Context) bool {
@@ -214,7 +210,7 @@ func (t *mergeTurn) awaitShards(ctx context.Context, reached func(shards int) bo
 		if polls++; polls%pollsPerLine == 0 {
 			logf("%-10s  %d shards", kiloraftName, shards)
 		}
-		return shards > 0 && reached(shards)
+		return shards > 0 && shards < shrunkShards
 	})
 	if err != nil {
 		return fmt.Errorf("with %d shards: %w", shards, err)
@@ -222,21 +218,31 @@ func (t *mergeTurn) awaitShards(ctx context.Context, reached func(shards int) bo
 	return nil
 }
 
-// diskBytes returns the space that the stores of all nodes take. It leaves out files that vanish meanwhile.
-func (c *cluster) diskBytes() (bytes int64) {
+// diskSpace is what the stores of all nodes take, in bytes.
+type diskSpace struct {
+	data  int64 // tables and blob files
+	other int64 // mostly write-ahead logs and ballast, whose size follows from --memory
+}
+
+// diskSpace leaves out files that vanish meanwhile.
+func (c *cluster) diskSpace() (s diskSpace) {
 	const blockBytes = 512
 	for i := range c.nodes {
-		_ = filepath.WalkDir(c.store(i), func(_ string, entry fs.DirEntry, err error) error {
+		_ = filepath.WalkDir(c.store(i), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil {
 				return nil
 			}
+			sum := &s.other
+			if kind := filepath.Ext(path); kind == ".sst" || kind == ".blob" {
+				sum = &s.data
+			}
 			if info, err := entry.Info(); err == nil {
-				bytes += info.Sys().(*syscall.Stat_t).Blocks * blockBytes
+				*sum += info.Sys().(*syscall.Stat_t).Blocks * blockBytes
 			}
 			return nil
 		})
 	}
-	return bytes
+	return s
 }
 
 func (r *report) mergeTable() [][]string {
