@@ -184,3 +184,21 @@ func TestRetryAcrossMerge(t *testing.T) {
 		t.Errorf("right has answered %q, and left answers %q", first, again)
 	}
 }
+
+// The decision of a transaction leaves a marker beside its writes, if these lack the anchor. After the merge the next attempt is a plain batch.
+func TestTransactionRepeatedAsBatch(t *testing.T) {
+	f := newMergeFixture(t, nothingBefore)
+	withOp := func(c shard.Command) shard.Command {
+		c.Op = transactionOp(1)
+		return c
+	}
+	own, other, whole := batch("+c", "c=1", ""), batch("", "", "n=1"), batch("+c", "c=1", "n=1")
+	f.expect(f.right.do(0, prepare(1, other)).Err, "")
+	f.expect(f.left.do(20, withOp(decide(1, true, own))).Err, "")
+	f.right.do(0, shard.Command{Kind: shard.KindResolve, Key: key("n"), Revision: 20, Transaction: &shard.Transaction{Attempt: attempt(1)}})
+	f.merge()
+	if again := describe(f.left.do(31, retry(withOp(whole), 5))); again != "at 20 [ @20]" {
+		t.Errorf("the second attempt gets %q", again)
+	}
+	f.expect(f.left.do(32, retry(withOp(batch("+c", "c=1", "n=2")), 5)).Err, errOperationIDReused.Error())
+}

@@ -90,13 +90,18 @@ func (m *Machine) findEarlierWrites(c *shard.Command) (rev shard.Revision, keys 
 // else, or its marker if the effect writes nothing. keys is the number of keys that it
 // wrote there. If not, its ID was used for two operations, and the outcome of the other one
 // is not an answer.
+//
+// A transaction that has not written its anchor has a marker there beside its writes. After a merge all its keys may lie in this shard.
 func (m *Machine) wasWritten(c *shard.Command, e *effect, rev shard.Revision, keys int) (bool, error) {
-	if e.refusal != nil || max(1, len(e.writes)) != keys {
+	markers := keys - len(e.writes)
+	if e.refusal != nil || markers < 0 || markers > 1 {
 		return false, nil
 	}
-	if len(e.writes) == 0 {
+	if markers == 1 {
 		v, found, err := m.versionAt(markerKey(c), rev)
-		return found && v.rev == rev && v.header.Op == c.Op && v.header.Marker, err
+		if err != nil || !found || v.rev != rev || v.header.Op != c.Op || !v.header.Marker {
+			return false, err
+		}
 	}
 	for i := range e.writes {
 		o := &e.writes[i]
