@@ -147,7 +147,7 @@ func (m *mergeRun) probe(begin *shard.Command) {
 	for _, member := range members {
 		m.send(m.command(shard.KindMergeReady), router.Options{Node: member.Node, Timeout: mergeTimeout}, func(_ shard.Result, err error) {
 			if err != nil {
-				m.end(shard.Result{}, &shard.NotReadyError{Shard: m.r.shardID, Reason: fmt.Sprintf("node %d does not answer, and a merge needs all replicas", member.Node)})
+				m.refuse(&shard.NotReadyError{Shard: m.r.shardID, Reason: fmt.Sprintf("node %d does not answer, and a merge needs all replicas", member.Node)})
 			} else if m.awaited--; m.awaited == 0 {
 				m.begin(begin)
 			}
@@ -160,12 +160,17 @@ func (m *mergeRun) begin(c *shard.Command) {
 	c.Revision = m.r.store.NewestRevision()
 	m.propose(c, func(_ shard.Result, err error) {
 		if err != nil {
-			m.end(shard.Result{}, err)
-			m.r.resumeMerge() // if it took effect after all
+			m.refuse(err)
 			return
 		}
 		m.freeze()
 	})
+}
+
+// refuse ends a run that has opened no merge, as far as it knows. One may be open all the same, and resumeMerge has left it to this run.
+func (m *mergeRun) refuse(err error) {
+	m.end(shard.Result{}, err)
+	m.r.resumeMerge()
 }
 
 func (m *mergeRun) freeze() {

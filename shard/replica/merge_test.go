@@ -323,6 +323,21 @@ func TestMergeOvertakesACoordinator(t *testing.T) {
 	}
 }
 
+// The merge of an earlier leader is found open while a request waits for the nodes, which keeps a second run from beginning.
+func TestRefusedRequestLeavesNoMergeOpen(t *testing.T) {
+	h := newMergeTest(t)
+	h.withheld = shard.KindMergeReady
+	c := h.mergeCommand()
+	a := h.requestMerge()
+	h.pass(mergeTimeout / 2)
+	h.left.addToLog(t, 0, shard.Command{Kind: shard.KindBeginMerge, Merge: c.Merge})
+	h.do(h.right, shard.Command{Kind: shard.KindFreeze, Key: c.Merge.Right.Span.Start, Merge: c.Merge})
+	h.expectPhases("open frozen")
+	h.await(a)
+	h.pass(mergeTimeout)
+	h.expectPhases("none none")
+}
+
 // Left was written long ago, and right's GC threshold is above that.
 func TestPagedScanAcrossMerge(t *testing.T) {
 	h := newMergeTest(t)
@@ -330,11 +345,16 @@ func TestPagedScanAcrossMerge(t *testing.T) {
 	h.do(h.left, put("\x02d", "v"))
 	h.right.addToLog(t, 0, shard.Command{Kind: shard.KindSetGCThreshold, Revision: h.do(h.right, put("\x02n", "v")).Result.Revision})
 	page := scan("\x02b", "\x02m")
+	whole := page
+	whole.Revision = h.do(h.left, whole).Result.Revision
 	page.Limit = 1
 	first := h.do(h.left, page).Result
 	h.expectMerged(h.requestMerge())
 	page.Start, page.Revision = first.Resume, first.Revision
 	if p := h.do(h.left, page); p.Err != nil || len(p.Result.Rows) != 1 {
 		t.Errorf("the second page, at revision %d: %+v", page.Revision, p)
+	}
+	if p := h.do(h.left, whole); p.Err != nil || len(p.Result.Rows) != 2 {
+		t.Errorf("a scan of one page, repeated at revision %d: %+v", whole.Revision, p)
 	}
 }

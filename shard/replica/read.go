@@ -362,12 +362,9 @@ func (rd *read) scanPage(v view, span shard.Span, at shard.Revision) (res shard.
 		}
 	}
 	if at != shard.MaxRevision {
-		res.Revision = at
-		// The last revision of an idle shard may be old. A merge could raise the GC threshold above it before the next page.
+		// The last revision of an idle shard may be old. A merge could raise the GC threshold above it before the caller reads at it again.
 		// The page is that of rd.closed, too (read_at_revision.go).
-		if res.Resume != nil {
-			res.Revision = max(at, rd.closed)
-		}
+		res.Revision = max(at, rd.closed)
 	}
 	return res, nil
 }

@@ -130,7 +130,7 @@ func (t *Tracker) ChecksApplied(checks []machine.Check) {
 			t.leaderDigestApplied(&c)
 		case c.State.Descriptor.Epoch.Version != state.Descriptor.Epoch.Version:
 			// A part of the content belongs to another shard by now, or was removed.
-			t.setCheckReport(CheckReport{Index: c.Position.Index, State: CheckNotCompared, Applied: state.Applied, Reason: "the shard was split in the batch that has the check"})
+			t.setCheckReport(CheckReport{Index: c.Position.Index, State: CheckNotCompared, Applied: state.Applied, Reason: "the shard was split or merged in the batch that has the check"})
 		default:
 			t.m.checker.startDigest(t, c, state.Applied)
 		}
