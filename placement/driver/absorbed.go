@@ -40,7 +40,12 @@ type cleaning struct {
 
 // provesOrphans reports whether d proves that the replicas of another shard may be erased without a copy. Those of a shard that
 // a recovery has given up may not, although its descriptor can look absorbed as well.
-func provesOrphans(d, other *shard.Descriptor) bool { return !d.GaveUp(other) && d.Absorbed(other) }
+//
+// A left shard that was recovered before the merge began passes GaveUp, too. The frozen descriptor shows that, by the merge's ID.
+func provesOrphans(d, other *shard.Descriptor) bool {
+	recoveredEarlier := other.IsFrozen() && d.Epoch.ConfVersion < other.Merge.ID.ConfVersion+shard.RecoveryJump
+	return d.Absorbed(other) && (!d.GaveUp(other) || recoveredEarlier)
+}
 
 // findAbsorbed drops the shards that, by the reports of the poll at now, were absorbed.
 func (d *Driver) findAbsorbed(now time.Duration) {

@@ -322,3 +322,17 @@ func TestDirectoryIsNotReadWhileNothingChanges(t *testing.T) {
 	}
 	w.env.Advance(2 * cleaningPauseMax)
 }
+
+// Left was recovered long before the merge, so its ConfVersion is far above right's. That gives up nothing.
+func TestOrphansOfARecoveredShard(t *testing.T) {
+	border := shard.UserKey([]byte("m"))
+	frozen := shard.Descriptor{ID: 3, Span: shard.Span{Start: border, End: shard.UserSpan().End}, Epoch: shard.Epoch{Version: 2, ConfVersion: 5},
+		Merge: shard.Merge{Phase: shard.MergeFrozen, ID: shard.MergeID{Left: 2, ConfVersion: 2 * shard.RecoveryJump}, Right: 3}}
+	merged := shard.Descriptor{ID: 2, Span: shard.UserSpan(), Epoch: shard.Epoch{Version: 3, ConfVersion: 2*shard.RecoveryJump + 2}}
+	if !provesOrphans(&merged, &frozen) {
+		t.Error("the nodes of an ordinary orphan set their stores aside")
+	}
+	if merged.Epoch.ConfVersion += 2 * shard.RecoveryJump; provesOrphans(&merged, &frozen) {
+		t.Error("a recovery after the freeze may have given right up, and no copy is kept")
+	}
+}
