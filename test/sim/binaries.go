@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -128,8 +129,8 @@ func (n *Nemesis) restartWith(node *Node, binary clusterversion.Version) {
 	}
 }
 
-// completeUpgrade ends the random upgrades. It gives all nodes a binary with merges and large deletes, and finalizes until their
-// version is active.
+// completeUpgrade ends the random upgrades. It gives all nodes a binary with merges and large deletes, decommissions the lost ones, for
+// which a finalization would wait, and finalizes until that version is active.
 func (n *Nemesis) completeUpgrade() {
 	n.upgradeEnds = true
 	if n.stopped || n.cluster.checker.versions.active >= clusterversion.V6 {
@@ -142,7 +143,13 @@ func (n *Nemesis) completeUpgrade() {
 		node.replaceBinary(max(clusterversion.V6, n.cluster.checker.versions.minimum, node.storeMinimum()))
 		n.restartAfter(node, n.cluster.loop.between(time.Millisecond, 200*time.Millisecond))
 	}
-	n.finalize(n.randomNode())
+	at := n.randomNode()
+	for _, id := range n.lostNodes {
+		if at.Serving() {
+			at.node.Catalog().SetNodeState(id, shard.Decommissioning, 0, func(router.NodeRecord, error) {})
+		}
+	}
+	n.finalize(at)
 	n.cluster.loop.After(200*time.Millisecond, "complete the upgrade", n.completeUpgrade)
 }
 

@@ -13,6 +13,7 @@ import (
 //
 //   - A merge is committed only while right's own log has it frozen for that merge, on the same nodes as left.
 //   - The merged shard starts above all that both shards had: epoch, last revision and GC threshold.
+//   - A caller is told of a commit only after it, and of an abort only if there never is a commit.
 //   - A kept border goes only if the merge has asked for that.
 //   - A frozen shard applies nothing but steps of merges, and an absorbed one never thaws.
 //   - Once everything is healed, no merge is left, and no replica of an absorbed shard.
@@ -26,10 +27,11 @@ type mergeLog struct {
 
 // loggedMerge is a merge as the first replica of left has applied it.
 type loggedMerge struct {
-	evenIfKept bool
-	aborted    bool
-	commit     logIndex         // zero until then
-	right      shard.Descriptor // frozen; set by the commit
+	evenIfKept  bool
+	aborted     bool
+	toldAborted bool             // a caller was
+	commit      logIndex         // zero until then
+	right       shard.Descriptor // frozen; set by the commit
 }
 
 func newMergeLog() mergeLog {
@@ -81,6 +83,8 @@ func (ck *Checker) applyCommit(at logIndex, c *shard.MergeCommand, left, merged 
 	switch {
 	case merge.aborted:
 		flaw = "the merge is aborted"
+	case merge.toldAborted:
+		flaw = "a caller was told that the merge was aborted"
 	case !right.Merge.Is(shard.MergeFrozen, c.ID):
 		flaw = "right is not frozen for the merge"
 	case !right.Mergeable && !merge.evenIfKept:

@@ -23,12 +23,14 @@
 //	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go)
 //	router.Dialer         Dialer: streams of clients that stall and break (dialer.go)
 //
-// A run has five phases. The nodes start; clients work while the Nemesis injects random faults;
+// A run has five phases. The nodes start; clients work while the Nemesis injects random faults,
+// until there have been at least 20 splits and moves, ten merges and a large delete;
 // everything is healed, except perhaps one node that stays down, and the cluster must converge;
 // all keys are read once more; and the history is checked. faults.go lists the faults.
 //
 // A Scenario replaces the random faults where an interleaving is too rare (scenario_test.go). A Script
 // is one that is written from top to bottom (upgrade_test.go, policy_test.go, restore_test.go).
+// script_changes.go has its steps for splits, merges and large deletes.
 //
 // # What is checked
 //
@@ -47,8 +49,10 @@
 //     and catches up once everything is healed.
 //   - Leases on keys: none ends before its time, all end finally, and each takes exactly its own
 //     keys with it (check_leases.go).
-//   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go),
-//     and the directory finally agrees (check_directory.go).
+//   - Shards: every key has exactly one (check_coverage.go), also through splits (check_split.go)
+//     and merges (check_merge.go), and the directory finally agrees (check_directory.go).
+//   - Large deletes: the model deletes all keys at the decision, and the steps of the sweeps write
+//     exactly those tombstones (check_sweep.go).
 //   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).

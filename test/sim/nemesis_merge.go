@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -125,6 +126,11 @@ func (n *Nemesis) checkMergeAnswer(asked *shard.MergeCommand, merged []byte, err
 	ck := n.cluster.checker
 	if errors.As(err, new(*shard.InvalidError)) && !ck.isTooNew(err) {
 		ck.Fail("merge %v was refused as invalid: %v", asked.ID, err)
+	}
+	if merge := ck.merges.begun[asked.ID]; merge != nil && errors.As(err, new(*shard.NotReadyError)) && strings.Contains(err.Error(), "was aborted") {
+		if merge.toldAborted = true; merge.commit != (logIndex{}) {
+			ck.Fail("shard %d has committed merge %v, and a caller is told: %v", asked.ID.Left, asked.ID, err)
+		}
 	}
 	if err != nil {
 		return

@@ -123,7 +123,7 @@ func (c *Cluster) pendingPlacement() string {
 		return "an operation is in progress: " + p.Operations[0].Text
 	}
 	for _, n := range p.Nodes {
-		if n.State != shard.Serving.String() {
+		if n.State != shard.Serving.String() && c.nodeName(shard.NodeID(n.Id)) != "" { // a lost one may be decommissioned
 			return "placement knows of a node that is " + n.State
 		}
 	}

@@ -95,12 +95,10 @@ type Report struct {
 	Splits, Moves                       int // completed ones
 	Merges, MergesAborted               int
 	MergesUnderFaults                   int // before the faults have ended; see changesMin
-	// NeedsMerges: the run had to have merges and a large delete, because their cluster version was active before the healing.
-	NeedsMerges                      bool
-	LargeDeletes, LargeLeaseEnds     int // with more keys than a step takes
-	SweepSteps, SweptKeys, Fragments int
-	ClusterVersion                   clusterversion.Version // active at the end
-	ReplicasCompared                 uint64                 // comparisons with a leader that found no difference
+	LargeDeletes, LargeLeaseEnds        int // with more keys than a step takes
+	SweepSteps, SweptKeys, Fragments    int
+	ClusterVersion                      clusterversion.Version // active at the end
+	ReplicasCompared                    uint64                 // comparisons with a leader that found no difference
 }
 
 func (r *Report) String() string {
@@ -182,9 +180,7 @@ type run struct {
 	nemesis  *Nemesis
 	script   *Script // of the scenario; may be nil
 
-	// See Report.
-	mergesUnderFaults int
-	needsMerges       bool
+	mergesUnderFaults int // see Report
 }
 
 func newRun(cfg Config) (*run, error) {
@@ -351,7 +347,6 @@ func (r *run) completeChanges() error {
 		r.workload.SlowDown()
 		ok, err = r.runFor(changesTimeout, enough)
 	}
-	r.needsMerges = r.checker.versions.active >= clusterversion.V6
 	if err == nil && !ok {
 		err = fmt.Errorf("too few %s, even in %v without faults", r.missingChanges(), changesTimeout)
 	}
@@ -364,8 +359,6 @@ func (r *run) missingChanges() string {
 	switch {
 	case len(ck.splits)+n.moves < changesMin:
 		return "splits and moves"
-	case ck.versions.active < clusterversion.V6 && (!n.faults.Has(UpgradeNodes) || len(n.lostNodes) > 0): // a finalization waits for lost nodes
-		return ""
 	case n.faults.Has(MergeShards) && len(ck.merges.absorbed) < mergesMin:
 		return "merges"
 	case r.workload.cfg.LargeDeleteInterval > 0 && ck.writes.sweeps.deletes == 0:
@@ -468,7 +461,7 @@ func (r *run) report() Report {
 		Operations: r.workload.Operations, Histories: r.workload.history.linearizableKeys, Injected: r.nemesis.injected, DiskFailures: r.nemesis.diskFailures, CorruptionsFound: r.checker.corruptionsFound,
 		Watches: len(r.workload.watchers), Events: r.workload.Events, LeasesEnded: r.checker.writes.leases.ended, LeasedKeysDeleted: r.checker.writes.leases.keysDeleted,
 		Snapshots: r.checker.installs, Removals: r.checker.removals, Splits: len(r.checker.splits), Moves: r.nemesis.moves, ReplicasCompared: r.cluster.replicasCompared(),
-		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, NeedsMerges: r.needsMerges, Fragments: r.workload.Fragments,
+		Merges: len(r.checker.merges.absorbed), MergesAborted: r.checker.merges.aborted, MergesUnderFaults: r.mergesUnderFaults, Fragments: r.workload.Fragments,
 		LargeDeletes: sweeps.deletes, LargeLeaseEnds: sweeps.leaseEnds, SweepSteps: sweeps.steps, SweptKeys: sweeps.keys,
 		ClusterVersion: r.checker.versions.active}
 }

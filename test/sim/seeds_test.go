@@ -188,14 +188,11 @@ type summary struct {
 
 // changeCounts sums up the merges and large deletes. Each run checks that it has had enough of them.
 type changeCounts struct {
-	seeds, mergesMin, deletesMin int // of the seeds with Report.NeedsMerges
+	seeds, mergesMin, deletesMin int
 	sum                          Report
 }
 
 func (c *changeCounts) add(r *Report) {
-	if !r.NeedsMerges {
-		return
-	}
 	if c.seeds++; c.seeds == 1 {
 		c.mergesMin, c.deletesMin = r.Merges, r.LargeDeletes
 	}
@@ -212,7 +209,7 @@ func (c *changeCounts) add(r *Report) {
 
 func (c *changeCounts) print() {
 	s := &c.sum
-	fmt.Printf("sim: %d seeds with cluster version 6 had at least %d merges and %d large deletes each\n", c.seeds, c.mergesMin, c.deletesMin)
+	fmt.Printf("sim: each seed had at least %d merges and %d large deletes\n", c.mergesMin, c.deletesMin)
 	fmt.Printf("sim: %d merges, %d of them before the faults ended, and %d aborted; %d large deletes and %d large ends of leases; %d steps swept %d keys; %d fragments of revisions\n",
 		s.Merges, s.MergesUnderFaults, s.MergesAborted, s.LargeDeletes, s.LargeLeaseEnds, s.SweepSteps, s.SweptKeys, s.Fragments)
 }
