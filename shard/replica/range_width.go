@@ -55,9 +55,6 @@ func (s *Store) checkWidth(c *shard.Command) error {
 	} else {
 		k.command(c)
 	}
-	if most := s.cfg.Sweeps.SmallDeleteKeysMax; most > 0 && !c.Retry && s.gate.IsActive(clusterversion.V6) {
-		k.limitDeletes(c, most)
-	}
 	if err := v.Close(); k.err == nil {
 		k.err = err
 	}
@@ -118,16 +115,6 @@ func (k *widthCheck) command(c *shard.Command) {
 			default:
 				k.scan(o)
 			}
-		}
-	}
-}
-
-// limitDeletes makes a batch too wide if its delete-ranges hold more than some keys.
-func (k *widthCheck) limitDeletes(c *shard.Command, keysMax int) {
-	k.left = min(k.left, keysMax)
-	for _, o := range slices.Concat(c.Then, c.Else) {
-		if o.Kind == shard.KindDeleteRange {
-			k.walk(shard.Span{Start: o.Key, End: o.End}, shard.MaxRevision)
 		}
 	}
 }

@@ -51,9 +51,6 @@ import (
 type SweepConfig struct {
 	StepKeys int // that one step deletes; default 1,000
 	StepsMax int // in flight for all leaders of the node; default 4
-	// SmallDeleteKeysMax is for tests. If it is not 0, a leader refuses the first attempt of a batch as too wide if its delete-ranges
-	// hold more keys in the shard. The caller then makes a large delete of it.
-	SmallDeleteKeysMax int
 }
 
 func (c *SweepConfig) setDefaults() {
