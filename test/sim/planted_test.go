@@ -264,9 +264,9 @@ var pendingBugs = map[planted.Bug]string{
 
 func plant(bug string) { planted.Choose(planted.Bug(bug)) }
 
-// runPlanted prints which check found each bug. The last line is the summary.
+// runPlanted prints which check found each bug, as soon as it has. The last line is the summary.
 func runPlanted() int {
-	rows, found, remembered := make([]string, len(plantedBugs)), make(map[int]uint64), readRememberedSeeds()
+	found, remembered := make(map[int]uint64), readRememberedSeeds()
 	var tasks []func(func(*job) result)
 	var mu sync.Mutex
 	for i := range plantedBugs {
@@ -277,18 +277,14 @@ func runPlanted() int {
 			row, seed := catch(i, remembered.order(i), run)
 			mu.Lock()
 			defer mu.Unlock()
-			if rows[i] = row; seed != 0 {
+			fmt.Println(row)
+			if seed != 0 {
 				found[i] = seed
 			}
 		})
 	}
-	inParallel(*procsFlag, tasks)
 	fmt.Printf("%-50s %-21s  %-36s  %s\n", "bug", "seed   tries      CPU", "invariant", "violation")
-	for _, row := range rows {
-		if row != "" {
-			fmt.Println(row)
-		}
-	}
+	inParallel(*procsFlag, tasks)
 	for _, b := range planted.Bugs() {
 		if why := pendingBugs[b]; why != "" {
 			fmt.Printf("%-50s elsewhere              %s\n", b, why)
