@@ -37,7 +37,7 @@ var scenarios = map[string]func(*Scenario){
 	"LeasesEndUnderLoad":             slowFrames,
 	"WatchesResumeUnderLoad":         resumingWatches,
 	"DeposedLeaderClosesNothing":     deposedLeaderCloses,
-	"UnsupportedLeaderClosesNothing": unsupportedLeaderCloses,
+	"UnsupportedLeaderClosesNothing": Scripted(unsupportedLeaderCloses),
 	"DenseWatches":                   denseWatches,
 	"CrashesOnFastDisks":             crashesOnFastDisks,
 	"RemovedWhileAway":               removedWhileAway,

@@ -23,24 +23,22 @@ func denseWatches(s *Scenario) {
 }
 
 // unsupportedLeaderCloses cuts a watched leader off from its followers. It still reaches the meta shard's leader. Its successor
-// writes, and the watch asks for progress up to that write. The old leader has not stepped down yet.
-func unsupportedLeaderCloses(s *Scenario) {
-	const id = shard.MetaID + 1
+// writes, and the watch asks for progress up to that write. That is repeated until the old leader has not stepped down by then.
+func unsupportedLeaderCloses(s *Script) {
+	const id, away = shard.MetaID + 1, 5 * time.Second
 	c, w, raw := s.run.cluster, s.run.workload, NewRawClient(s.run.workload, 0)
 	c.setSetting(catalog.PlacementRebalance, "false")
-	meta, key, asked := c.nodes[0], w.keys[0], 0 // the first node has no replica of the shard
+	meta, key := c.nodes[0], w.keys[0] // the first node has no replica of the shard
 	x := w.clients[0].watch(router.WatchOptions{Span: shard.Span{Start: key, End: w.keys[1]}}, func() {})
-	var again func()
-	again = func() {
+	for asked := false; !asked; {
+		s.Sleep(2 * time.Second)
 		old := s.Leader(id)
 		if s.TransferLeader(shard.MetaID, meta); old == nil || s.Leader(shard.MetaID) != meta {
-			s.After(time.Second, again)
-			return
+			continue
 		}
-		s.After(7*time.Second, again)
 		for _, n := range c.nodes[1:] {
 			if n != old {
-				s.Partition(n.Name, old.Name, 5*time.Second)
+				s.Partition(n.Name, old.Name, away)
 			}
 		}
 		successors := func() []*Node {
@@ -50,18 +48,13 @@ func unsupportedLeaderCloses(s *Scenario) {
 			o := raw.putAt(successors()[0], key)
 			s.When(func() bool { return o.Outcome != pending }, func() {
 				if o.Outcome == done && slices.Contains(raw.believedLeaders(key), old) && x.closed < o.Revision {
-					asked++
+					asked = true
 					x.requestProgress(o.Revision)
 				}
 			})
 		})
+		s.Sleep(away)
 	}
-	s.After(2*time.Second, again)
-	s.After(9*time.Second, func() {
-		if asked == 0 {
-			c.checker.Fail("no leader without support was asked to close")
-		}
-	})
 }
 
 // bundlesAfterFinalize watches all keys through an upgrade. Nodes say nothing of bundles before the finalization. Afterwards they
