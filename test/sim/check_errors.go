@@ -18,7 +18,7 @@ func (w *Workload) checkCallerError(c *shard.Command, err error) {
 	case err == nil, errors.As(err, new(*client.GaveUpError)):
 	case errors.Is(err, shard.ErrSpansShards), errors.As(err, &lost) && lost.BySplit():
 		if c.Within(checker.coverage.smallestSpanAround(c.RoutingKey())) {
-			checker.Fail("a caller got %q, but one shard has always covered all keys of %+v", err, *c)
+			checker.Fail("a caller got %q, but at all times one shard covers all keys of %+v", err, *c)
 		}
 	case errors.Is(err, shard.ErrUndetermined):
 	case errors.Is(err, shard.ErrCompacted), errors.Is(err, shard.ErrFutureRevision): // see Workload.checkRefusedRead

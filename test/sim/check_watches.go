@@ -12,9 +12,9 @@ import (
 // watchHistory is what one watch has delivered.
 //
 // Invariant: that is exactly what the logs of all shards have for its options up to closed, in order. With
-// fragments the first events of one more revision may follow. Each
-// delivery is compared with the logs as they are then. The whole is compared again at the end of the run,
-// because a write may appear below a revision that was said to be closed.
+// fragments the first events of one more revision may follow. Each delivery is compared with the logs as they
+// are then. The whole is compared again at the end of the run, because a write may appear below a revision
+// that was said to be closed.
 type watchHistory struct {
 	name      string
 	options   router.WatchOptions

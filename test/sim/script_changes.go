@@ -67,11 +67,11 @@ func (s *Script) UntilApplied(kind shard.Kind, node *Node) (by *Node) {
 	return by
 }
 
-// Fill returns when one batch has put all keys of the workload in a span. They name a lease, unless that is omitted.
-func (s *Script) Fill(span shard.Span, lease ...shard.LeaseID) {
+// Fill returns when one batch has put all keys of the workload in a span.
+func (s *Script) Fill(span shard.Span) {
 	wc := s.run.workload.clients[0]
 	for {
-		o := wc.runMultiOp(wc.fill(span, append(lease, 0)[0]), patientTimeout, 0, func() {})
+		o := wc.runMultiOp(wc.fill(span, 0), patientTimeout, 0, func() {})
 		if s.Until("the keys are put", func() bool { return o.Outcome != pending }); o.Outcome == done {
 			return
 		}
