@@ -30,6 +30,7 @@ func newLessorTest(t *testing.T, nodes, shards int) *lessorTest {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = r.close() })
+	r.cluster.sweeps.StepKeys = 0 // the default: leases have thousands of keys here
 	r.cluster.Start()
 	s := &lessorTest{Scenario: &Scenario{r}, t: t, client: r.workload.clients[0].core}
 	s.wait(5 * time.Second)
@@ -411,7 +412,7 @@ func TestLessorRefusesLateAndForbiddenCommands(t *testing.T) {
 	}
 }
 
-func TestLargeLeaseEndsByThousands(t *testing.T) {
+func TestLargeLeaseEndsAtOneRevision(t *testing.T) {
 	s := newLessorTest(t, 3, 3)
 	const keys = 5500 // more than a node finds at once
 	s.grant(1, time.Hour)
@@ -428,7 +429,8 @@ func TestLargeLeaseEndsByThousands(t *testing.T) {
 	for _, c := range []*lessorCall{s.ask(shard.KindRevoke, 1), s.ask(shard.KindRevoke, 2)} {
 		c.expect(nil)
 	}
-	if got := s.deletions(keys + 7); listed != keys || !slices.Equal(got, []int{7, 500, 1000, 1000, 1000, 1000, 1000}) {
+	s.wait(time.Second) // a revoke is answered at the decision, before the sweeps
+	if got := s.deletions(keys + 7); listed != keys || !slices.Equal(got, []int{7, keys}) {
 		t.Errorf("%d keys were listed, and deleted so: %v", listed, got)
 	}
 	s.wait(time.Minute)

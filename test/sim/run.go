@@ -225,7 +225,7 @@ func newRun(cfg Config) (*run, error) {
 		return nil, err
 	}
 	r.cluster.manualMoves = faults.Has(MoveReplica) && faults.needPlacement()
-	if cfg.Scenario == nil {
+	if cfg.Scenario == nil && cfg.Workload == nil {
 		r.cluster.sweeps = randomSweepConfig(r.loop)
 		r.cluster.namedLeaseKeysMax = []int{0, 1, 2, 2}[r.loop.rand.IntN(4)]
 	}

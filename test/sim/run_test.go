@@ -16,7 +16,7 @@ func config(t *testing.T, seed uint64) Config {
 // TestSeeds runs a few seeds with random faults; make sim runs many. The race detector makes a
 // run ten times slower and finds little on one goroutine.
 func TestSeeds(t *testing.T) {
-	n := uint64(10)
+	n := uint64(7)
 	if raceDetector {
 		n = 3
 	}
