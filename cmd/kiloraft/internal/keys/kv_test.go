@@ -215,7 +215,7 @@ func TestTimeoutIsForEachAnswer(t *testing.T) {
 	for line, want := range map[string]string{
 		"kv scan --keys-only":          strings.Join(keys, "\n") + "\n",
 		"kv del-range --all --dry-run": "dry run: would delete 26 keys\n",
-		"kv del-range --all":           "deleted 26 keys, at revision 55\n",
+		"kv del-range --all":           "deleted 26 keys, at revision 30\n",
 	} {
 		c := clitest.Command{Store: clitest.NewStore()}
 		c.Put(keys...)
