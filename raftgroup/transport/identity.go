@@ -81,6 +81,11 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string { return e.Reason.String() + ": " + e.Text }
 
+// Is reports a node that starts or stops as shard.ErrUnavailable, like one that is down.
+func (e *RefusedError) Is(target error) bool {
+	return e.Reason == NotReady && target == shard.ErrUnavailable
+}
+
 func refuse(reason Reason, format string, args ...any) *RefusedError {
 	return &RefusedError{Reason: reason, Text: fmt.Sprintf(format, args...)}
 }
