@@ -8,6 +8,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/test/compare/load"
@@ -149,19 +151,31 @@ func (t *deleteTurn) timeRemoval(ctx context.Context, name string, remove func(c
 	ctx, cancel := context.WithTimeout(ctx, deleteTimeout)
 	defer cancel()
 	began := time.Now()
-	if err := remove(ctx); err != nil {
+	switch err := remove(ctx); {
+	case t.etcdGaveUp(err):
+		t.note(name+" is answered as timed out after, s", time.Since(began).Seconds())
+	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
+	default:
+		t.note(name+" is answered after, s", time.Since(began).Seconds())
 	}
-	answered := time.Since(began)
-	if err := t.store.expectEmptyRange(ctx); err != nil {
+	err := t.store.expectEmptyRange(ctx)
+	for t.etcdGaveUp(err) {
+		err = t.store.expectEmptyRange(ctx)
+	}
+	if err != nil {
 		return fmt.Errorf("after %s: %w", name, err)
 	}
-	t.note(name+" is answered after, s", answered.Seconds())
 	t.note(name+" and a count of its range, s", time.Since(began).Seconds())
 	return nil
 }
 
-// withOtherPuts returns the latency of puts outside the range, in an open loop, while work runs. It fails if a put does.
+// etcdGaveUp reports whether etcd has ended a call at its own limit of 7 s. It still carries a write out.
+func (t *deleteTurn) etcdGaveUp(err error) bool {
+	return t.system.name == etcdSystem && grpcstatus.Code(err) == codes.Unavailable
+}
+
+// withOtherPuts returns the latency of puts outside the range, in an open loop, while work runs. It fails if a put to Kiloraft does.
 func (t *deleteTurn) withOtherPuts(ctx context.Context, work func() error) (bench.Latency, error) {
 	putCtx, stop := context.WithCancel(ctx)
 	defer stop()
@@ -178,7 +192,9 @@ func (t *deleteTurn) withOtherPuts(ctx context.Context, work func() error) (benc
 	if err := errors.Join(<-worked, err); err != nil {
 		return bench.Latency{}, err
 	}
-	if report.Errors > 0 {
+	if report.Errors > 0 && t.system.name == etcdSystem {
+		t.note("puts to other keys that have failed", float64(report.Errors))
+	} else if report.Errors > 0 {
 		err = fmt.Errorf("%d puts to other keys have failed: %s", report.Errors, strings.Join(report.FirstErrors, "; "))
 	}
 	return report.Latency, err
