@@ -42,6 +42,8 @@ type deleteTurn struct {
 	system  system
 	cluster *cluster
 	store   *etcdAPI
+
+	putsFailed bool // the latency of the others says nothing then
 }
 
 func (t *deleteTurn) note(name string, value float64) { t.figures.note(t.system.name, name, value) }
@@ -115,6 +117,9 @@ func (t *deleteTurn) measureRange(ctx context.Context) error {
 	}
 	t.note("most resident memory added on a node, MiB", float64(added)/mebibyte)
 	t.note("p99 of puts to other keys before, ms", quiet.P99)
+	if t.putsFailed {
+		return t.cluster.awaitRest(ctx, deleteTimeout)
+	}
 	t.note("p99 of these puts meanwhile, ms", busy.P99)
 	t.note("p99 meanwhile, to before", busy.P99/quiet.P99)
 	t.note("the longest of these puts, ms", busy.Max)
@@ -152,7 +157,7 @@ func (t *deleteTurn) timeRemoval(ctx context.Context, name string, remove func(c
 	defer cancel()
 	began := time.Now()
 	switch err := remove(ctx); {
-	case t.etcdGaveUp(err):
+	case t.system.name == etcdSystem && timedOut(err): // it still carries the call out
 		t.note(name+" is answered as timed out after, s", time.Since(began).Seconds())
 	case err != nil:
 		return fmt.Errorf("%s: %w", name, err)
@@ -160,7 +165,7 @@ func (t *deleteTurn) timeRemoval(ctx context.Context, name string, remove func(c
 		t.note(name+" is answered after, s", time.Since(began).Seconds())
 	}
 	err := t.store.expectEmptyRange(ctx)
-	for t.etcdGaveUp(err) {
+	for timedOut(err) {
 		err = t.store.expectEmptyRange(ctx)
 	}
 	if err != nil {
@@ -170,10 +175,8 @@ func (t *deleteTurn) timeRemoval(ctx context.Context, name string, remove func(c
 	return nil
 }
 
-// etcdGaveUp reports whether etcd has ended a call at its own limit of 7 s. It still carries a write out.
-func (t *deleteTurn) etcdGaveUp(err error) bool {
-	return t.system.name == etcdSystem && grpcstatus.Code(err) == codes.Unavailable
-}
+// timedOut reports whether a server has ended a call at its own limit of 7 s.
+func timedOut(err error) bool { return grpcstatus.Code(err) == codes.Unavailable }
 
 // withOtherPuts returns the latency of puts outside the range, in an open loop, while work runs. It fails if a put to Kiloraft does.
 func (t *deleteTurn) withOtherPuts(ctx context.Context, work func() error) (bench.Latency, error) {
@@ -193,6 +196,7 @@ func (t *deleteTurn) withOtherPuts(ctx context.Context, work func() error) (benc
 		return bench.Latency{}, err
 	}
 	if report.Errors > 0 && t.system.name == etcdSystem {
+		t.putsFailed = true
 		t.note("puts to other keys that have failed", float64(report.Errors))
 	} else if report.Errors > 0 {
 		err = fmt.Errorf("%d puts to other keys have failed: %s", report.Errors, strings.Join(report.FirstErrors, "; "))
