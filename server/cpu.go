@@ -24,6 +24,9 @@ func processorTime() node.ProcessorTime {
 	return t
 }
 
+// sweepRestFactor leaves two thirds of the time to other writes, if there are any.
+const sweepRestFactor = 2
+
 // sweepStepsMax returns how many steps of sweeps the node has in flight. A step keeps a CPU busy on each of its replicas. More steps
 // than the CPUs can serve would end no sooner, and other writes would queue behind them.
 func sweepStepsMax() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), 4) }

@@ -51,6 +51,9 @@ import (
 type SweepConfig struct {
 	StepKeys int // that one step deletes; default 1,000
 	StepsMax int // in flight for all leaders of the node; default 4
+	// RestFactor lets sweeps give way. While the cluster is written, a step has half the keys, and its room stays taken for this many
+	// times as long as the step took. Default: sweeps do not give way.
+	RestFactor int
 }
 
 func (c *SweepConfig) setDefaults() {
@@ -62,6 +65,8 @@ const (
 	sweepRetryDelay = 100 * time.Millisecond
 	// sweepStepOverdue is how long a proposed step counts as in flight. A shard that cannot commit must not stop the others.
 	sweepStepOverdue = 250 * time.Millisecond
+	// sweepQuietTime is how long after the last new revision the cluster still counts as written. Sweeps take no revisions.
+	sweepQuietTime = 50 * time.Millisecond
 )
 
 // sweeper makes the steps of sweeps for all leaders of the node. A replica makes one step at a time, so an unrelated write waits for one
@@ -75,6 +80,8 @@ type sweeper struct {
 	mu             sync.Mutex
 	partial, whole []*Replica // wait for their turn; by whether a sweep covers all of the span
 	inFlight       int
+	newest         shard.Revision // when a step last looked
+	writtenUntil   time.Duration  // by the clock of the environment
 }
 
 // sweepState is a replica as the sweeper sees it.
@@ -147,8 +154,12 @@ func (x *sweeper) step(r *Replica) {
 	}
 	p := sweeps[r.sweeping.steps%len(sweeps)]
 	r.sweeping.steps++
+	began, keys, restFactor := x.store.cfg.Env.Now(), x.store.cfg.Sweeps.StepKeys, 0
+	if x.store.cfg.Sweeps.RestFactor > 0 && x.isClusterWritten(began) {
+		keys, restFactor = max(keys/2, 1), x.store.cfg.Sweeps.RestFactor
+	}
 	v := x.store.cfg.Engine.NewView()
-	c, err := v.NextSweepStep(p, x.store.cfg.Sweeps.StepKeys)
+	c, err := v.NextSweepStep(p, keys)
 	if err = errors.Join(err, v.Close()); err != nil {
 		x.store.cfg.Logger.Warn("listing the keys of a large delete", "shard", uint64(r.shardID), "error", err)
 		x.stepEnded(r, err)
@@ -158,10 +169,28 @@ func (x *sweeper) step(r *Replica) {
 	if planted.On(planted.FreedBeforeStep) && c.End != nil {
 		r.publishParts([]*shard.Part{p.WithCursor(c.End)})
 	}
-	x.propose(r, l.Term, &c)
+	x.propose(r, l.Term, &c, func() {
+		if rest := time.Duration(restFactor) * (x.store.cfg.Env.Now() - began); rest > 0 {
+			x.store.cfg.Env.AfterFunc(min(rest, sweepStepOverdue), x.store.timerQueue, x.makeRoom)
+		} else {
+			x.makeRoom()
+		}
+	})
 }
 
-func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command) {
+// isClusterWritten reports whether the node has lately learned of a new revision.
+func (x *sweeper) isClusterWritten(now time.Duration) bool {
+	newest := x.store.NewestRevision()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if newest > x.newest {
+		x.newest, x.writtenUntil = newest, now+sweepQuietTime
+	}
+	return now < x.writtenUntil
+}
+
+// propose proposes a step. It calls inTime when the step has ended, unless it is overdue by then.
+func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command, inTime func()) {
 	overdue := x.store.cfg.Env.AfterFunc(sweepStepOverdue, x.store.timerQueue, x.makeRoom)
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, step, func(res raftgroup.Result, err error) {
 		if detail, ok := res.Detail.(*shard.Result); ok {
@@ -172,7 +201,7 @@ func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command) {
 		}
 		x.stepEnded(r, err)
 		if overdue.Stop() {
-			x.makeRoom()
+			inTime()
 		}
 	})
 }

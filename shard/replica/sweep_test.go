@@ -252,6 +252,26 @@ func TestStepsOfANodeAreBounded(t *testing.T) {
 }
 
 // Shard 8 commits nothing, and has the node's only step in flight.
+func TestSweepGivesWayToWrites(t *testing.T) {
+	h := newSweepTest(t, "", func(c *Config) { c.Sweeps.StepsMax, c.Sweeps.RestFactor = 1, 2 })
+	h.beginSweep(h.g, 50, deleteAllOf("f", "k"))
+	expect := func(after time.Duration, swept uint64, proposed int) {
+		t.Helper()
+		h.env.Advance(after)
+		h.env.Drain()
+		if got := h.store.stats.keysSwept.Load(); got != swept || len(h.g.proposals) != proposed {
+			t.Fatalf("%d keys are swept and %d steps proposed, want %d and %d", got, len(h.g.proposals), swept, proposed)
+		}
+	}
+	expect(sweepQuietTime/2, 0, 1)
+	h.step()
+	expect(sweepQuietTime-time.Millisecond, 1, 0)
+	expect(time.Millisecond, 1, 1) // there was no write meanwhile
+	expect(sweepQuietTime/2, 1, 1)
+	h.step()
+	expect(0, 3, 1)
+}
+
 func TestStuckSweepDelaysNoOther(t *testing.T) {
 	h := newSweepTest(t, "", func(c *Config) { c.Sweeps.StepsMax = 1 })
 	h.beginSweep(h.g, 50, deleteAllOf("f", "k"))
