@@ -68,10 +68,11 @@ func TestStartIsRefusedWithTheCause(t *testing.T) {
 	}
 }
 
-// The shard's last write is older than the backup, so its latest state is of an earlier revision.
+// The shard's last write is older than the backup, so its latest state is of an earlier revision. From cluster version 6 on it is
+// that only on a node that has not heard of the newest one.
 func TestOnceCopiesRangesAtFreshRevisions(t *testing.T) {
 	t.Parallel()
-	h := newHarness(t, clustertest.Config{})
+	h := newHarness(t, clustertest.Config{Version: clusterversion.V5})
 	h.write(100)
 	must(h.admin.AdvanceRevision(h.ctx, &pb.AdvanceRevisionRequest{Revision: 5000}))
 	want := h.read(0)
