@@ -60,8 +60,10 @@ sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SE
 	@$(GO) test -c -o bin/sim.test ./test/sim
 	@bin/sim.test $(if $(SEED),-sim.seed=$(SEED) $(if $(TRACE),-sim.trace=$(abspath $(TRACE))),-sim.seeds=$(SEEDS) -sim.start=$(START)) $(if $(ORDER),-sim.order=$(abspath $(ORDER)))
 
+PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
+
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
-	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
+	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' $(PLANTED_PACKAGES)
 	@$(GO) test -tags planted -c -o bin/sim-planted.test ./test/sim
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)' $(if $(REMEMBER),-sim.remember=test/sim/testdata/planted_seeds.txt)
 
@@ -129,7 +131,7 @@ badinput: ## feed a real node bad input over every way in
 	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput' $(ARGS)
 
 crash: ## simulate a power failure at every operation on a disk, with STORIES (5) seeds
-	KILORAFT_CRASH_SEEDS=$(or $(STORIES),5) $(GO) test ./raftgroup -count=1 -v -run '^TestCrashPoints$$' $(ARGS)
+	KILORAFT_CRASH_SEEDS=$(or $(STORIES),5) $(GO) test ./raftgroup -count=1 -timeout 30m -v -run '^TestCrashPoints$$' $(ARGS)
 
 soak: ## rounds of simulation, crashes, chaos and fuzzing with fresh seeds, for HOURS (8)
 	@internal/tools/soak $(or $(HOURS),8)
