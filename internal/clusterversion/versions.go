@@ -12,7 +12,7 @@ const (
 	V6 Version = 6
 
 	// Newest is the newest version that this binary supports.
-	Newest = V5
+	Newest = V6
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -77,6 +77,18 @@ var All = []Entry{
 			"a node may read a record only if it has changed, and ask another to refresh its copy of users and roles",
 			"a command about leases may name a user, the record of a lease has its owner, and a chosen lease ID is a hash",
 			"the meta shard has a record with the URLs of each node's port for etcd's clients",
+		},
+	},
+	{
+		Version: V6, Release: "0.6.0", PebbleFormat: 24,
+		Changes: []string{
+			"a shard may be restoring: three commands, a replicated state of format 2, and an error",
+			"the meta shard has records of the backup, of a restore and of restores of prefixes; the setting backup.hold",
+			"a watch may ask for its events in batches",
+			"large deletes: a batch operation, the command of a sweep's step, parts with a cursor, decisions of more than 64 shards",
+			"merges: their commands, descriptors of format 2 in replicated states, a flag of splits, and a flag of replica tombstones",
+			"an operation may be a merge; the settings merge.after and merge.size",
+			"format 1 of the repository of backups, which needs no finalization",
 		},
 	},
 }

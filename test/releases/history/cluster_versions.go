@@ -16,4 +16,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V2, "c974d6a"},
 	{clusterversion.V3, "525e59b"},
 	{clusterversion.V4, "4e1633e"},
+	{clusterversion.V5, "a7140b4"},
 }
