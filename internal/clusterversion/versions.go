@@ -10,6 +10,7 @@ const (
 	V4 Version = 4
 	V5 Version = 5
 	V6 Version = 6
+	V7 Version = 7
 
 	// Newest is the newest version that this binary supports.
 	Newest = V6
