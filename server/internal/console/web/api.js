@@ -1,0 +1,98 @@
+// Calls the node that serves the page. The token of a login lives in this module alone: no cookie, no storage.
+
+const timeoutMilliseconds = 10_000;
+
+/** Code has the status codes of gRPC that pages tell apart. */
+export const Code = Object.freeze({
+  unknown: 2, invalidArgument: 3, deadlineExceeded: 4, notFound: 5, permissionDenied: 7, resourceExhausted: 8, failedPrecondition: 9,
+  outOfRange: 11, unimplemented: 12, unavailable: 14, unauthenticated: 16,
+});
+
+/** APIError is a call that failed. unreachable is true if the node has not answered at all. */
+export class APIError extends Error {
+  constructor(code, message, { unreachable = false } = {}) {
+    super(message);
+    Object.assign(this, { name: 'APIError', code, unreachable });
+  }
+}
+
+/** events has "trouble" whenever a call finds the node unreachable, or the caller without an identity. */
+export const events = new EventTarget();
+
+let token = '';
+
+export function setToken(text) {
+  token = text;
+}
+
+export function hasToken() {
+  return token !== '';
+}
+
+/** call calls a method of the service Cluster: await call('ListShards', {id: '7'}, {signal}). */
+export function call(method, request = {}, options = {}) {
+  return postJSON(`api/${method}`, request, options);
+}
+
+/** etcd calls etcd's API: await etcd('kv/range', {key: toBase64(key)}, {signal}). */
+export function etcd(path, request = {}, options = {}) {
+  return postJSON(`../v3/${path}`, request, options);
+}
+
+/** etcdStream yields the results of a streaming call like 'watch', until the signal or the node ends it. It has no timeout. */
+export async function* etcdStream(path, request, { signal } = {}) {
+  let reader;
+  try {
+    reader = (await post(`../v3/${path}`, request, signal)).body.pipeThrough(new TextDecoderStream()).getReader();
+    for (let rest = ''; ; ) {
+      const { done, value } = await reader.read();
+      if (done) return;
+      const lines = value.split('\n');
+      lines[0] = rest + lines[0];
+      rest = lines.pop();
+      for (const line of lines.filter(Boolean)) {
+        const { result, error } = JSON.parse(line);
+        if (error) throw new APIError(error.code, error.message);
+        yield result;
+      }
+    }
+  } catch (error) {
+    throw failure(error, signal);
+  } finally {
+    reader?.cancel().catch(() => {}); // it has failed already
+  }
+}
+
+// postJSON throws an APIError, or the signal's reason. The option timeout is in milliseconds.
+async function postJSON(url, request, { signal, timeout = timeoutMilliseconds }) {
+  const deadline = AbortSignal.timeout(timeout);
+  try {
+    return await (await post(url, request, signal ? AbortSignal.any([signal, deadline]) : deadline)).json();
+  } catch (error) {
+    throw failure(deadline.aborted ? new APIError(Code.deadlineExceeded, `no answer within ${timeout / 1000} s`, { unreachable: true }) : error, signal);
+  }
+}
+
+async function post(url, request, signal) {
+  const headers = { 'Content-Type': 'application/json', ...(token && { Authorization: token }) };
+  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(request), signal });
+  if (response.ok) return response;
+  const body = await response.json().catch(() => ({})); // a proxy may answer with a page of its own
+  const { code, message } = typeof body.error === 'object' ? body.error : body;
+  if (message) throw new APIError(code, message);
+  throw new APIError(Code.unknown, `the answer is HTTP status ${response.status}`, { unreachable: response.status >= 502 });
+}
+
+function failure(error, signal) {
+  if (signal?.aborted) return signal.reason;
+  if (!(error instanceof APIError)) error = new APIError(Code.unavailable, 'the node does not answer', { unreachable: true });
+  if (error.unreachable || error.code === Code.unauthenticated || error.message.endsWith('user name is empty')) {
+    events.dispatchEvent(new Event('trouble'));
+  }
+  return error;
+}
+
+/** errorText returns what went wrong, as a clause for people. */
+export function errorText(error) {
+  return error.code === Code.permissionDenied ? 'you have no right to see this' : error.message.replace(/^etcdserver: /, '');
+}

@@ -1,0 +1,102 @@
+// The frame around all pages: who the user is, and whether the node answers and has a majority.
+
+import { APIError, call, errorText, events, hasToken, setToken } from './api.js';
+import { formatName } from './bytes.js';
+import { fill, h, update } from './dom.js';
+import { clock, sentence } from './format.js';
+import { loginForm } from './login.js';
+import { refreshAll } from './poll.js';
+import { href, leave, pages, route } from './router.js';
+import { isDark, onThemeChange, toggleTheme } from './theme.js';
+
+const heartbeatMilliseconds = 3000;
+const heartbeatTimeoutMilliseconds = 5000;
+
+const main = document.getElementById('main');
+
+let session; // the node's last answer
+let answeredAt = 0;
+let condition = 'connecting'; // then 'live', 'no-majority' or 'unreachable'
+let heartbeatTimer;
+let heartbeats = 0; // the number of the latest one
+let waiting = false; // for its answer
+
+// heartbeat asks the node who the user is. The answer of an earlier heartbeat is dropped: it may be about an earlier token.
+async function heartbeat() {
+  clearTimeout(heartbeatTimer);
+  if (document.hidden && session) return;
+  const number = ++heartbeats;
+  waiting = true;
+  const answer = await call('Session', {}, { timeout: heartbeatTimeoutMilliseconds }).catch((error) => error);
+  if (number !== heartbeats) return;
+  waiting = false;
+  heartbeatTimer = setTimeout(heartbeat, heartbeatMilliseconds);
+  if (answer instanceof APIError) return setCondition('unreachable', answer);
+  const before = session;
+  [session, answeredAt] = [answer, Date.now()];
+  setCondition(session.not_ready ? 'no-majority' : 'live');
+  if (!before || ['needs_login', 'user', 'root'].some((field) => before[field] !== session[field])) showSession();
+}
+
+function setCondition(next, error) {
+  const changed = condition !== next && condition !== 'connecting';
+  document.body.dataset.condition = condition = next;
+  const node = session?.node_id ? `Node ${session.node_id}` : 'The node';
+  const word = { live: 'live', 'no-majority': 'not ready', unreachable: 'no answer' }[condition];
+  update(document.getElementById('condition'), h('span.dot'), h('span', h('span.wide', `${node} · `), word));
+  update(document.getElementById('banner'), bannerText(node, error));
+  if (changed) refreshAll();
+}
+
+function bannerText(node, error) {
+  switch (condition) {
+    case 'unreachable':
+      return h('p',
+        h('strong', error.unreachable ? `${node} at ${location.host} does not answer. ` : `${node} refuses the console: ${errorText(error)}. `),
+        answeredAt > 0 && `All figures are old: its last answer came at ${clock(answeredAt)}. `,
+        'The page keeps trying. Every other node has this console, too.');
+    case 'no-majority':
+      return h('p', h('strong', `${node} cannot serve. `), sentence(session.not_ready),
+        ' The figures are what this node alone sees, and may be old.');
+  }
+  return null;
+}
+
+// showSession shows the login or the page, for a user who has changed. Nothing of the earlier user stays.
+function showSession() {
+  leave();
+  const visible = session.needs_login ? [] : pages.filter((page) => page.anyUser || session.root);
+  fill(document.getElementById('navigation'), visible.map((page) => h('a', { href: href(page.name) }, page.title)));
+  fill(document.getElementById('user'), !session.needs_login && [
+    session.user && h('bdi.user-name', { title: 'Your user' }, formatName(session.user, 24)),
+    hasToken() && h('button.quiet', { type: 'button', onclick: logOut }, 'Log out'),
+  ]);
+  fill(main);
+  if (!session.needs_login) return route(main, session);
+  const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
+  setToken('');
+  document.title = 'Log in · Kiloraft';
+  fill(main, loginForm({ reason, onLogin: heartbeat }));
+  main.querySelector('input').focus();
+}
+
+function logOut() {
+  setToken('');
+  session = { ...session, needs_login: true };
+  showSession();
+  heartbeat();
+}
+
+function labelThemeButton() {
+  const button = document.getElementById('theme');
+  button.title = button.ariaLabel = `Switch to the ${isDark() ? 'light' : 'dark'} theme`;
+}
+
+document.getElementById('theme').addEventListener('click', toggleTheme);
+document.getElementById('skip').addEventListener('click', () => main.focus());
+document.addEventListener('visibilitychange', heartbeat);
+addEventListener('hashchange', () => session && !session.needs_login && route(main, session, { focus: true }));
+events.addEventListener('trouble', () => condition !== 'unreachable' && !waiting && heartbeat());
+onThemeChange(labelThemeButton);
+labelThemeButton();
+heartbeat();

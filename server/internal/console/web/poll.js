@@ -1,0 +1,85 @@
+// Keeps a part of a page current, and says so when it is not.
+//
+// Invariant: figures are either the answer to the last call, which is recent, or are marked as old with their time.
+
+import { APIError, errorText } from './api.js';
+import { h } from './dom.js';
+import { clock, sentence } from './format.js';
+
+// graceMilliseconds is how long a refresh may be overdue before the figures count as old.
+const graceMilliseconds = 4000;
+
+const polls = new Set();
+
+/**
+ * poll calls load(signal) and passes the result to render: at once, and `every` milliseconds after each answer, until the signal ends.
+ * It rests while the tab is hidden. The element `region` is busy until the first answer. After an APIError, or while an answer is
+ * overdue, it has the class "stale" and begins with a note; what render has put there stays. So render into a child of region.
+ *
+ * The result's refresh() drops a call that is under way, and calls again: use it when the question has changed.
+ */
+export function poll({ signal, region, every = 5000, load, render }) {
+  const note = h('p.stale-note', { role: 'status' });
+  let attempt, nextTimer, overdueTimer;
+  let loadedAt = 0;
+
+  function markStale(reason) {
+    if (!region) return;
+    note.textContent = loadedAt ? `Old figures, from ${clock(loadedAt)}: ${reason}.` : sentence(reason);
+    region.classList.add('stale');
+    region.removeAttribute('aria-busy');
+    if (!note.isConnected) region.prepend(note);
+  }
+
+  function markCurrent() {
+    loadedAt = Date.now();
+    region?.classList.remove('stale');
+    region?.removeAttribute('aria-busy');
+    note.remove();
+  }
+
+  function rest() {
+    attempt?.abort();
+    clearTimeout(nextTimer);
+    clearTimeout(overdueTimer);
+  }
+
+  async function refresh() {
+    rest();
+    if (signal.aborted || (document.hidden && loadedAt)) return;
+    const current = (attempt = new AbortController());
+    if (loadedAt && !note.isConnected) {
+      const overdue = Date.now() - loadedAt > every + graceMilliseconds; // the tab was hidden, or the computer asleep
+      overdueTimer = setTimeout(markStale, overdue ? 0 : graceMilliseconds, 'waiting for the node');
+    }
+    try {
+      const result = await load(current.signal);
+      if (current.signal.aborted) return;
+      markCurrent();
+      render(result);
+    } catch (error) {
+      if (current.signal.aborted) return;
+      markStale(errorText(error));
+      if (!(error instanceof APIError)) reportError(error);
+    }
+    if (current.signal.aborted) return;
+    clearTimeout(overdueTimer);
+    nextTimer = setTimeout(refresh, every);
+  }
+
+  const handle = { refresh };
+  polls.add(handle);
+  signal.addEventListener('abort', () => {
+    rest();
+    polls.delete(handle);
+  });
+  document.addEventListener('visibilitychange', refresh, { signal });
+  region?.setAttribute('aria-busy', 'true');
+  refresh();
+  return handle;
+}
+
+/** refreshAll refreshes every part of the page, because the node has gone or is back. */
+export function refreshAll() {
+  for (const handle of polls) handle.refresh();
+}

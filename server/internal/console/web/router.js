@@ -1,0 +1,119 @@
+// Shows the page that the address names: #/NAME/PATH?QUERY. A page is a module that is loaded when it is first shown:
+//
+//   export const stylesheet = 'example.css'; // optional
+//   export function show(page) {
+//     page.root.append(heading('Example'));
+//     return (page) => {}; // optional: it is called, instead of show, when only the path or the query changes
+//   }
+
+import { formatName } from './bytes.js';
+import { fill, h, loadStylesheet } from './dom.js';
+import { poll } from './poll.js';
+import { heading, notice } from './widgets.js';
+
+/** pages are in the order of the navigation. Only those for anyUser are shown to users without the role root. */
+export const pages = [
+  { name: 'overview', title: 'Overview', module: './overview.js' },
+  { name: 'heatmap', title: 'Heat map', module: './heatmap.js' },
+  { name: 'shards', title: 'Shards', module: './shards.js' },
+  { name: 'keys', title: 'Keys', module: './keys.js', anyUser: true },
+  { name: 'limits', title: 'Limits', module: './limits.js' },
+  { name: 'operations', title: 'Operations', module: './operations.js' },
+];
+
+/** href returns the address of a page: href('shards/7'), href('keys', {key: formatKey(key)}). Empty parameters are left out. */
+export function href(path, parameters = {}) {
+  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => (value ?? '') !== ''));
+  return `#/${path}${query.size > 0 ? `?${query.toString().replaceAll('%2F', '/')}` : ''}`;
+}
+
+/** Page is what a module gets. */
+class Page {
+  #ended = new AbortController();
+  /** root is the element to fill. */
+  root = h('.page');
+  /** signal ends when the user leaves the page. */
+  signal = this.#ended.signal;
+  /** path has the parts of the address after the page's name, and query its URLSearchParams. */
+  path;
+  query;
+
+  /** session is {node_id, auth_enabled, user, root}. */
+  constructor(name, session) {
+    Object.assign(this, { name, session });
+  }
+
+  /** poll is that of poll.js, until the user leaves the page. */
+  poll(options) {
+    return poll({ signal: this.signal, ...options });
+  }
+
+  /** setQuery changes the address without a step in the browser's history, and without calling the module. */
+  setQuery(parameters) {
+    history.replaceState(null, '', href([this.name, ...this.path].join('/'), parameters));
+    this.query = readAddress().query;
+  }
+
+  setTitle(title) {
+    document.title = `${title} · Kiloraft`;
+  }
+
+  end() {
+    this.#ended.abort();
+  }
+}
+
+function readAddress() {
+  const [, path, query] = location.hash.match(/^#?\/?([^?]*)\??(.*)$/s);
+  const [name, ...rest] = path.split('/').filter(Boolean);
+  return { name, path: rest, query: new URLSearchParams(query) };
+}
+
+let current; // {page, navigate}
+
+/** leave ends the page that is shown. */
+export function leave() {
+  current?.page.end();
+  current = undefined;
+}
+
+/** route shows the page of the address in main. With focus, it then moves the keyboard's focus there. */
+export async function route(main, session, { focus = false } = {}) {
+  const { name = session.root ? 'overview' : 'keys', path, query } = readAddress();
+  if (current?.page.name === name && current.navigate) return current.navigate(Object.assign(current.page, { path, query }));
+
+  leave();
+  const page = Object.assign(new Page(name, session), { path, query });
+  const shown = (current = { page });
+  const entry = pages.find((p) => p.name === name);
+  page.setTitle(entry?.title ?? 'No such page');
+  for (const link of document.querySelectorAll('#navigation a')) link.ariaCurrent = link.hash === href(name) ? 'page' : null;
+
+  const { show } = await moduleOf(entry, session);
+  if (page.signal.aborted) return;
+  fill(main, page.root);
+  const navigate = show(page);
+  if (typeof navigate === 'function') shown.navigate = navigate;
+  if (focus) {
+    scrollTo(0, 0);
+    if (!main.contains(document.activeElement)) (main.querySelector('h1[tabindex]') ?? main).focus({ preventScroll: true });
+  }
+}
+
+async function moduleOf(entry, session) {
+  const message = (title, ...text) => ({ show: (page) => page.root.append(heading(title), notice('info', text)) });
+  if (!entry) return message('No such page', 'The console has no page at this address. ', h('a', { href: '#/' }, 'Go to the start.'));
+  if (!entry.anyUser && !session.root) {
+    return message(entry.title, 'Only users with the role root see this page, and ', h('bdi.key', formatName(session.user ?? '', 64)),
+      ' does not have it. ', h('a', { href: href('keys') }, 'See the keys that you may read.'));
+  }
+  try {
+    const module = await import(entry.module);
+    if (module.stylesheet) await loadStylesheet(module.stylesheet);
+    return module;
+  } catch (error) {
+    reportError(error);
+    // A browser does not try a failed import again.
+    return message(entry.title, 'The node has not sent this page. ', h('button', { type: 'button', onclick: () => location.reload() }, 'Reload'));
+  }
+}
