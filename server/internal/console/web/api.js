@@ -66,15 +66,16 @@ export async function* etcdStream(path, request, { signal } = {}) {
 // postJSON throws an APIError, or the signal's reason. The option timeout is in milliseconds.
 async function postJSON(url, request, { signal, timeout = timeoutMilliseconds }) {
   const deadline = AbortSignal.timeout(timeout);
+  const headers = { 'Grpc-Timeout': `${Math.round(timeout * 0.9)}m` }; // so the node's answer, or its reason, comes in time
   try {
-    return await (await post(url, request, signal ? AbortSignal.any([signal, deadline]) : deadline)).json();
+    return await (await post(url, request, signal ? AbortSignal.any([signal, deadline]) : deadline, headers)).json();
   } catch (error) {
     throw failure(deadline.aborted ? new APIError(Code.deadlineExceeded, `no answer within ${timeout / 1000} s`, { unreachable: true }) : error, signal);
   }
 }
 
-async function post(url, request, signal) {
-  const headers = { 'Content-Type': 'application/json', ...(token && { Authorization: token }) };
+async function post(url, request, signal, moreHeaders) {
+  const headers = { ...moreHeaders, 'Content-Type': 'application/json', ...(token && { Authorization: token }) };
   const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(request), signal });
   if (response.ok) return response;
   const body = await response.json().catch(() => ({})); // a proxy may answer with a page of its own

@@ -6,7 +6,7 @@ import { sentence } from './format.js';
 
 /** loginForm returns the form. It shows `reason` at first, and calls onLogin once the token is set. */
 export function loginForm({ reason, onLogin }) {
-  const name = h('input', { id: 'login-name', name: 'username', autocomplete: 'username', autocapitalize: 'none', spellcheck: 'false', required: true });
+  const name = h('input', { id: 'login-name', name: 'user', autocomplete: 'username', autocapitalize: 'none', spellcheck: 'false', required: true });
   const password = h('input', { id: 'login-password', name: 'password', type: 'password', autocomplete: 'current-password', required: true });
   const problem = h('p.problem', { id: 'login-problem', role: 'alert' }, reason);
   const button = h('button.primary', { type: 'submit' }, 'Log in');

@@ -8,9 +8,10 @@ import { loginForm } from './login.js';
 import { refreshAll } from './poll.js';
 import { href, leave, pages, route } from './router.js';
 import { isDark, onThemeChange, toggleTheme } from './theme.js';
+import { heading, notice } from './widgets.js';
 
 const heartbeatMilliseconds = 3000;
-const heartbeatTimeoutMilliseconds = 5000;
+const heartbeatTimeoutMilliseconds = 9000; // a node without a majority holds a user's call for 7 s
 
 const main = document.getElementById('main');
 
@@ -27,7 +28,7 @@ async function heartbeat() {
   if (document.hidden && session) return;
   const number = ++heartbeats;
   waiting = true;
-  const answer = await call('Session', {}, { timeout: heartbeatTimeoutMilliseconds }).catch((error) => error);
+  const answer = await call('WhoAmI', {}, { timeout: heartbeatTimeoutMilliseconds }).catch((error) => error);
   if (number !== heartbeats) return;
   waiting = false;
   heartbeatTimer = setTimeout(heartbeat, heartbeatMilliseconds);
@@ -35,13 +36,18 @@ async function heartbeat() {
   const before = session;
   [session, answeredAt] = [answer, Date.now()];
   setCondition(session.not_ready ? 'no-majority' : 'live');
-  if (!before || ['needs_login', 'user', 'root'].some((field) => before[field] !== session[field])) showSession();
+  if (!before || identity(before) !== identity(session)) showSession();
+}
+
+function identity({ admitted, user, root, readable }) {
+  return JSON.stringify([admitted, user, root, readable]);
 }
 
 function setCondition(next, error) {
   const changed = condition !== next && condition !== 'connecting';
   document.body.dataset.condition = condition = next;
-  const node = session?.node_id ? `Node ${session.node_id}` : 'The node';
+  document.body.toggleAttribute('data-stale', condition !== 'live');
+  const node = session?.node ? `Node ${session.node}` : 'The node';
   const word = { live: 'live', 'no-majority': 'not ready', unreachable: 'no answer' }[condition];
   update(document.getElementById('condition'), h('span.dot'), h('span', h('span.wide', `${node} · `), word));
   update(document.getElementById('banner'), bannerText(node, error));
@@ -65,14 +71,15 @@ function bannerText(node, error) {
 // showSession shows the login or the page, for a user who has changed. Nothing of the earlier user stays.
 function showSession() {
   leave();
-  const visible = session.needs_login ? [] : pages.filter((page) => page.anyUser || session.root);
+  const visible = !session.admitted ? [] : pages.filter((page) => page.anyUser || session.root);
   fill(document.getElementById('navigation'), visible.map((page) => h('a', { href: href(page.name) }, page.title)));
-  fill(document.getElementById('user'), !session.needs_login && [
+  fill(document.getElementById('user'), session.admitted && [
     session.user && h('bdi.user-name', { title: 'Your user' }, formatName(session.user, 24)),
     hasToken() && h('button.quiet', { type: 'button', onclick: logOut }, 'Log out'),
   ]);
   fill(main);
-  if (!session.needs_login) return route(main, session);
+  if (session.admitted) return route(main, session);
+  if (!session.auth_enabled) return fill(main, h('.page', heading('No access'), notice('warning', sentence(session.refusal))));
   const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
   setToken('');
   document.title = 'Log in · Kiloraft';
@@ -82,7 +89,7 @@ function showSession() {
 
 function logOut() {
   setToken('');
-  session = { ...session, needs_login: true };
+  session = { ...session, admitted: false };
   showSession();
   heartbeat();
 }
@@ -95,7 +102,7 @@ function labelThemeButton() {
 document.getElementById('theme').addEventListener('click', toggleTheme);
 document.getElementById('skip').addEventListener('click', () => main.focus());
 document.addEventListener('visibilitychange', heartbeat);
-addEventListener('hashchange', () => session && !session.needs_login && route(main, session, { focus: true }));
+addEventListener('hashchange', () => session?.admitted && route(main, session, { focus: true }));
 events.addEventListener('trouble', () => condition !== 'unreachable' && !waiting && heartbeat());
 onThemeChange(labelThemeButton);
 labelThemeButton();

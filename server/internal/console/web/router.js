@@ -38,7 +38,7 @@ class Page {
   path;
   query;
 
-  /** session is {node_id, auth_enabled, user, root}. */
+  /** session is the answer to WhoAmI: {node, auth_enabled, user, root, readable, …}. */
   constructor(name, session) {
     Object.assign(this, { name, session });
   }
