@@ -60,7 +60,7 @@ sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SE
 	@$(GO) test -c -o bin/sim.test ./test/sim
 	@bin/sim.test $(if $(SEED),-sim.seed=$(SEED) $(if $(TRACE),-sim.trace=$(abspath $(TRACE))),-sim.seeds=$(SEEDS) -sim.start=$(START)) $(if $(ORDER),-sim.order=$(abspath $(ORDER)))
 
-PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
+PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
 	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' $(PLANTED_PACKAGES)

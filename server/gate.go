@@ -36,7 +36,11 @@ const clientRequestBytesMax = 64 << 10
 // control returns the registrar for the protobuf services of the node itself. It asks the gate before a request is read, and
 // counts requests and responses against a budget. intercept is called around each unary handler.
 func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
-	return etcdapi.NewControl(rpc, etcdapi.ControlConfig{
+	return etcdapi.NewControl(rpc, g.controlConfig(intercept))
+}
+
+func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) etcdapi.ControlConfig {
+	return etcdapi.ControlConfig{
 		Admit: g.admit, Intercept: auditingAdmins(intercept),
 		Privileged: func(ctx context.Context) bool {
 			owner, _ := g.authenticator.ByCertificate(ctx).Certificate()
@@ -48,7 +52,7 @@ func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) 
 			}
 			return api.PeerFrameBytesMax
 		},
-	})
+	}
 }
 
 // options installs the gate as the first interceptor of a server. A unary interceptor runs after its request was decoded, so it

@@ -1,7 +1,7 @@
 package server
 
-// The cluster port and the etcd port serve HTTP beside gRPC: etcd's API as JSON, health checks and metrics. The HTTP port has health
-// checks, metrics and profiles, and no keys.
+// The cluster port and the etcd port serve HTTP beside gRPC: etcd's API as JSON, the console, health checks and metrics. The HTTP port has
+// health checks, metrics and profiles, and no keys.
 
 import (
 	"context"
@@ -33,6 +33,7 @@ type httpServers struct{ cluster, etcd, monitoring *httpport.Server }
 // from the listeners of gRPC.
 func (s *server) startHTTP() {
 	s.gateway = gateway.New(func(ctx context.Context) gateway.Reservation { return s.etcd.NewReservation(ctx) })
+	s.openConsole()
 	advertised := []string{(&url.URL{Host: s.advertise}).Hostname()}
 	s.http.cluster = httpport.New(httpport.Config{Handler: s.clientRoutes(advertised), AuthInfo: clusterAuthInfo, Log: s.log})
 	if s.etcdPort != nil {
@@ -67,6 +68,7 @@ func (s *server) clientRoutes(hosts []string) http.Handler {
 	for _, prefix := range gateway.Prefixes {
 		mux.HandleFunc(prefix, s.serveJSON)
 	}
+	s.addConsoleRoutes(mux, hosts)
 	return httpport.SameOrigin(hosts, mux)
 }
 
@@ -81,7 +83,7 @@ func (s *server) monitoringRoutes(hosts []string) http.Handler {
 	g := s.security.gate()
 	mux := s.commonRoutes()
 	mux.Handle("/debug/pprof/", g.http(admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles)))))
-	mux.Handle("/", g.http(clients, http.NotFoundHandler()))
+	s.addConsoleRedirects(mux, g.http(clients, http.NotFoundHandler()))
 	return mux
 }
 

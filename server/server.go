@@ -59,7 +59,7 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := s.startNode(ctx); err != nil {
 		return err
 	}
-	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality)
+	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", consoleAt(s.advertise, s.security.secure()))
 	s.logRefusingNodes()
 	if cfg.Ready != nil {
 		cfg.Ready(s.identity)
@@ -91,6 +91,7 @@ type server struct {
 
 	http    httpServers
 	gateway *gateway.Gateway // has its services once health has the node
+	console consoleServices
 	health  health
 	metrics *prometheus.Registry
 	signals *stopSignals

@@ -67,6 +67,7 @@ func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
 	stopped.Wait()
 	s.etcd.Wait()
 	s.control.Wait()
+	s.console.control.Wait()
 	if s.bulkRouter != nil {
 		s.bulkRouter.Close()
 	}

@@ -23,6 +23,7 @@ var layers = [][]string{
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/backup", "internal/etcdimport", "internal/restore", "internal/format1"},
 	{"server/internal/gateway"},
+	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/clustertest"},
 	{"cmd", "bench", "node"}, // the last two are former import paths

@@ -138,6 +138,7 @@ const (
 	GatewayAsNode               Bug = "gateway-as-node: JSON calls have the node's identity"
 	CrossSitePut                Bug = "cross-site-put: the Origin is not checked"
 	ReboundHost                 Bug = "rebound-host: a browser's Host is not checked"
+	KeyAsHTML                   Bug = "key-as-html: the console makes HTML of text"
 	SystemScan                  Bug = "system-scan: clients read all system records"
 	DeleteRangeUnread           Bug = "prev-kv: a native delete-range needs no read"
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
@@ -241,7 +242,7 @@ func Bugs() []Bug {
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,
-		GatewayAsNode, CrossSitePut, ReboundHost,
+		GatewayAsNode, CrossSitePut, ReboundHost, KeyAsHTML,
 		SystemScan, DeleteRangeUnread, ElseUnchecked, SessionTaken, SessionOfUserTaken,
 		PeerOnEtcdPort, ForeignRole, DisableOpens,
 		SharedName, RestoreInsideCopy, ForeignCluster, ExpireToEnd, LeaseSinceListing,

@@ -88,6 +88,9 @@ func (f *Finding) Summary() string {
 	return fmt.Sprintf("%s: %s (for %s)", f.About, f.What, words.Elapsed(float64(f.SinceSeconds)))
 }
 
+// IsEvent reports whether SinceSeconds is the time since it happened. Otherwise it has lasted that long.
+func (f *Finding) IsEvent() bool { return f.event }
+
 // CountProblems counts the findings that are not notes.
 func CountProblems(found []Finding) (n uint64) {
 	for _, f := range found {

@@ -55,6 +55,11 @@ func (c *Control) RegisterService(desc *grpc.ServiceDesc, service any) {
 	c.registrar.RegisterService(desc, service)
 }
 
+// NewReservation is Server.NewReservation for the budget of these services.
+func (c *Control) NewReservation(ctx context.Context) *admission.Reservation {
+	return new(c.registrar.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation())
+}
+
 // Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
 func (c *Control) Wait() { c.registrar.Wait() }
 

@@ -182,6 +182,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.GatewayAsNode:               "runs have no HTTP; server's tests cover it",
 	planted.CrossSitePut:                "runs have no HTTP; server/internal/httpport's tests cover it",
 	planted.ReboundHost:                 "likewise",
+	planted.KeyAsHTML:                   "runs have no HTTP; server/internal/console's tests cover it",
 	planted.OpenEndAsKey:                "runs do not have etcd's API; server/etcdapi's tests cover it",
 	planted.EtcdPrevKV:                  "likewise",
 	planted.EtcdNestedTxn:               "likewise",

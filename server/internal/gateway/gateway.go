@@ -21,8 +21,9 @@ type Reservation interface {
 	Close()
 }
 
-// Gateway is the http.Handler of all Routes. The contexts of its requests must have gRPC's peer; see package httpport.
+// Gateway is the http.Handler of a set of routes. The contexts of its requests must have gRPC's peer; see package httpport.
 type Gateway struct {
+	routes         []Route
 	newReservation func(context.Context) Reservation
 	endpoints      map[string]*endpoint // by path
 }
@@ -36,13 +37,18 @@ type endpoint struct {
 
 // New returns a gateway without services. newReservation returns an empty reservation for the connection of a call.
 func New(newReservation func(context.Context) Reservation) *Gateway {
-	return &Gateway{newReservation: newReservation, endpoints: map[string]*endpoint{}}
+	return NewFor(Routes(), newReservation)
+}
+
+// NewFor is New for other routes than etcd's.
+func NewFor(routes []Route, newReservation func(context.Context) Reservation) *Gateway {
+	return &Gateway{routes: routes, newReservation: newReservation, endpoints: map[string]*endpoint{}}
 }
 
 // RegisterService implements grpc.ServiceRegistrar for package etcdapi, which describes unary methods as streams too. It is called
 // before the gateway serves.
 func (g *Gateway) RegisterService(desc *grpc.ServiceDesc, service any) {
-	for _, route := range Routes() {
+	for _, route := range g.routes {
 		for _, stream := range desc.Streams {
 			if route.Method == "/"+desc.ServiceName+"/"+stream.StreamName {
 				g.endpoints[route.Path] = &endpoint{route, stream, service}

@@ -92,6 +92,10 @@ func (c *cost) add(encoded []byte, kind protoreflect.MessageDescriptor) {
 		number, wireType, tagBytes := protowire.ConsumeTag(encoded)
 		field, value := kind.Fields().ByNumber(number), encoded[tagBytes:]
 		encoded = value[protowire.ConsumeFieldValue(number, wireType, value):]
+		if field == nil { // of a newer node's report; the JSON omits it
+			c.decoded += len(value) - len(encoded)
+			continue
+		}
 		c.text += len(field.Name()) + punctuationBytes
 		if wireType != protowire.BytesType {
 			c.text += numberBytes

@@ -23,7 +23,7 @@ type Route struct {
 	request, response protoreflect.MessageType
 }
 
-// Routes returns all routes, under each of Prefixes. No other service than these can be reached through a Gateway.
+// Routes returns etcd's routes, under each of Prefixes. No other service than these can be reached through the Gateway of New.
 func Routes() (routes []Route) {
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_rpc_proto, concurrencypb.File_server_etcdapi_concurrencypb_lock_proto, concurrencypb.File_server_etcdapi_concurrencypb_election_proto,
@@ -41,13 +41,23 @@ func Routes() (routes []Route) {
 func routesOf(m protoreflect.MethodDescriptor) (routes []Route) {
 	for _, path := range pathsOf(m) {
 		for _, prefix := range Prefixes {
-			routes = append(routes, Route{
-				Path: prefix + strings.TrimPrefix(path, Prefixes[0]), Method: "/" + string(m.Parent().FullName()) + "/" + string(m.Name()),
-				request: typeOf(m.Input()), response: typeOf(m.Output()),
-			})
+			routes = append(routes, newRoute(prefix+strings.TrimPrefix(path, Prefixes[0]), m))
 		}
 	}
 	return routes
+}
+
+// RoutesOf returns a route for each method of a service. Its path is prefix and the method's name.
+func RoutesOf(prefix string, service protoreflect.ServiceDescriptor) (routes []Route) {
+	for i := range service.Methods().Len() {
+		m := service.Methods().Get(i)
+		routes = append(routes, newRoute(prefix+string(m.Name()), m))
+	}
+	return routes
+}
+
+func newRoute(path string, m protoreflect.MethodDescriptor) Route {
+	return Route{Path: path, Method: "/" + string(m.Parent().FullName()) + "/" + string(m.Name()), request: typeOf(m.Input()), response: typeOf(m.Output())}
 }
 
 // pathsOf returns the paths in a method's annotation. A method without one has /v3/service/method, which is what etcd gives those

@@ -239,6 +239,11 @@ func (d *demo) printInstructions(status *kiloraftpb.StatusResponse) {
 	for _, n := range d.nodes {
 		d.printf("  node %-2d %-15s  %s://%-15s  %s\n", n.number, n.address, scheme, n.http, words.Plural(leaders[n.address], "leader"))
 	}
+	d.printf("\nThe console: %s://%s/console/\n", scheme, d.nodes[0].address)
+	if d.secure {
+		d.printf("A browser needs the file ca.crt as an authority, and the certificate that this command makes:\n"+
+			"  openssl pkcs12 -export -in %[1]s.crt -inkey %[1]s.key -out %[1]s.p12\n", filepath.Join(d.certsDir(), "client."+demoClient))
+	}
 	d.printf(`
 Try, in another terminal:
   export KILORAFT_ENDPOINTS=%s%[3]s

@@ -100,13 +100,13 @@ func interruptDemo(t *testing.T, after string, wantCode int, flags ...string) cl
 
 func TestSecureDemoPrintsInstructions(t *testing.T) {
 	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone, "--nodes", "1", "--secure")
-	r.Succeeds(t, "https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR="+os.TempDir(), "/certs\n")
+	r.Succeeds(t, "https://127.0.0.1:", "\n  export KILORAFT_CERTS_DIR="+os.TempDir(), "/certs\n", "The console: https://127.0.0.1:", "openssl pkcs12")
 }
 
 func TestDemoUntilInterrupted(t *testing.T) {
 	r := interruptDemo(t, "Ctrl-C stops the cluster.", cli.ExitDone)
 	r.Succeeds(t, "kiloraft demo: 3 nodes, 8 shards, everything in a temporary folder (removed at the end)\n\n  node 1  127.0.0.1:",
-		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:")
+		"\n  node 3  127.0.0.1:", "0 leaders\n", "1 leader\n", "The console: http://127.0.0.1:", "/console/\n", "export KILORAFT_ENDPOINTS=127.0.0.1:", "kv put hello world\n", "\n  etcdctl --endpoints 127.0.0.1:")
 }
 
 // The exit code is the command's own. The shell runs its trap after its child has ended, so the signal must reach the child, too.

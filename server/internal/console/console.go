@@ -1,0 +1,108 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/klauspost/compress/gzhttp"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/httpport"
+)
+
+const (
+	// Path begins all of the console's paths.
+	Path    = "/console/"
+	apiPath = Path + "api/"
+)
+
+// The content security policy. base-uri and form-action do not follow default-src.
+const (
+	ownSourcesOnly = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+	noHTMLOfText   = "; require-trusted-types-for 'script'"
+)
+
+// Config is what the console of one port needs from its node. Its functions are called concurrently.
+type Config struct {
+	// Hosts are the names that the port advertises.
+	Hosts []string
+	// Started returns an error until the node has its services. Until then the fields below are not used.
+	Started func() error
+	// Calls serves Routes.
+	Calls http.Handler
+	// Admit returns the caller if it has the rights for a method of the service Cluster. A refusal names route.
+	Admit func(ctx context.Context, route, method string) (authn.Caller, error)
+	// Node returns what every caller may know of the node. It takes at most half a second.
+	Node   func(context.Context) Node
+	Doctor *Doctor
+}
+
+// Routes returns a route for each method of the service Cluster.
+func Routes() []gateway.Route {
+	return gateway.RoutesOf(apiPath, pb.File_api_kiloraft_proto.Services().ByName("Cluster"))
+}
+
+type console struct{ Config }
+
+// New returns the handler of Path. The contexts of its requests must have gRPC's peer; see package httpport.
+func New(cfg Config) http.Handler {
+	c := &console{cfg}
+	mux := http.NewServeMux()
+	// Under a name that the port does not advertise, every call of the page would be refused. So the page itself says why.
+	mux.Handle(Path, httpport.OwnHost(cfg.Hosts, http.HandlerFunc(serveFile)))
+	mux.Handle(apiPath, c.onceStarted(cfg.Calls))
+	mux.Handle("POST "+apiPath+"WhoAmI", answering(c.whoAmI))
+	mux.Handle("POST "+apiPath+"Doctor", c.onceStarted(answering(c.doctor)))
+	compressing, err := gzhttp.NewWrapper(gzhttp.EnableZstd(false)) // zstd's encoders take megabytes
+	if err != nil {
+		panic(err)
+	}
+	return protecting(compressing(mux))
+}
+
+// protecting adds the headers that all responses have.
+func protecting(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		policy := ownSourcesOnly + noHTMLOfText
+		if planted.On(planted.KeyAsHTML) {
+			policy = ownSourcesOnly
+		}
+		header := w.Header()
+		header.Set("Content-Security-Policy", policy)
+		header.Set("X-Content-Type-Options", "nosniff")
+		header.Set("Cache-Control", "no-store")
+		header.Set("Cross-Origin-Resource-Policy", "same-origin")
+		header.Set("Referrer-Policy", "same-origin")
+		h.ServeHTTP(w, r)
+	})
+}
+
+func (c *console) onceStarted(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := c.Started(); err != nil {
+			gateway.Refuse(w, status.Error(codes.Unavailable, err.Error()))
+			return
+		}
+		h.ServeHTTP(w, r)
+	})
+}
+
+// answering returns the handler of a route that takes no request. Its errors have the shape of the gateway's.
+func answering[T any](answer func(ctx context.Context, route string) (T, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		response, err := answer(gateway.IncomingContext(r), r.URL.Path)
+		if err != nil {
+			gateway.Refuse(w, api.Status(err))
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(response) // if it fails, the caller has left
+	})
+}

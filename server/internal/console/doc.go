@@ -1,0 +1,28 @@
+// Package console serves the web console: its files, and the data that its pages show. docs/operating/console.md describes it for
+// users.
+//
+//	calls := gateway.NewFor(console.Routes(), newReservation) // gets the service Cluster
+//	mux.Handle(console.Path, console.New(console.Config{Hosts: hosts, Calls: calls, Doctor: doctor, ...}))
+//
+// # Routes
+//
+//	GET  /console/…           the files of the folder web, which are inside the binary (files.go); they need no identity
+//	POST /console/api/METHOD  a method of the service Cluster as JSON, through package gateway
+//	POST /console/api/WhoAmI  the caller's name and rights, or why it is refused (whoami.go)
+//	POST /console/api/Doctor  the findings of package doctor (doctor.go)
+//
+// The pages read keys and log in through etcd's API under /v3/, like any client.
+//
+// # Invariants
+//
+// The console changes nothing: the service Cluster only reads, and no other service has a route here.
+//
+// The console has no identity of its own. Each request passes the gate as its caller, with a certificate or with a token in a header.
+// There are no cookies. Package httpport refuses the requests of other sites' pages.
+//
+// Keys, values and names are text. The pages put them into text nodes. Should one forget that, the content security policy forbids
+// the browser to make HTML of a string, and to load or send anything elsewhere.
+//
+// The folder web has plain ES modules and CSS, and no build step. A binary that is built with the tag consoledev serves the folder
+// that KILORAFT_CONSOLE_DIR names instead, so a reload shows an edit. `make console-test` drives a browser through all pages.
+package console

@@ -1,0 +1,84 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// admissionTimeout is how long WhoAmI waits while the node's copy of the policy is stale. Other calls wait much longer.
+const admissionTimeout = 1500 * time.Millisecond
+
+// Node is what every caller may know of a node. /readyz and etcd's AuthStatus tell the same without an identity.
+type Node struct {
+	ID          shard.NodeID
+	AuthEnabled bool
+	CutOff      error // nil while the node reaches the meta shard
+}
+
+// identity is the response of WhoAmI.
+type identity struct {
+	Node        shard.NodeID `json:"node"`
+	NotReady    string       `json:"not_ready"` // why the node's figures may be old
+	AuthEnabled bool         `json:"auth_enabled"`
+	// Undecided: the node cannot tell who calls, and NotReady says why. The fields below are empty.
+	Undecided   bool       `json:"undecided"`
+	Admitted    bool       `json:"admitted"`
+	Refusal     string     `json:"refusal"` // why the caller is not admitted
+	User        string     `json:"user"`    // "": an admin, a node, or authentication is off
+	Root        bool       `json:"root"`
+	Certificate string     `json:"certificate"` // its common name
+	Readable    []keyRange `json:"readable"`
+}
+
+// keyRange is a span of keys as etcd's API takes it.
+type keyRange struct {
+	Key      []byte `json:"key"`
+	RangeEnd []byte `json:"range_end"`
+}
+
+// whoAmI is the page's heartbeat. It never fails: the page asks before it knows whether it needs a login, and a browser reports every
+// refused request as an error.
+func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
+	who := identity{Readable: []keyRange{}}
+	if err := c.Started(); err != nil {
+		who.Undecided, who.NotReady = true, err.Error()
+		return who, nil
+	}
+	node := c.Node(ctx)
+	who.Node, who.AuthEnabled = node.ID, node.AuthEnabled
+	if node.CutOff != nil {
+		who.NotReady = node.CutOff.Error()
+	}
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
+	defer cancel()
+	caller, err := c.Admit(ctx, route, pb.Cluster_Info_FullMethodName)
+	switch outcome := status.Convert(api.Status(err)); outcome.Code() {
+	case codes.OK:
+		who.admit(caller)
+	case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
+		who.Refusal = outcome.Message()
+	default:
+		who.Undecided, who.NotReady = true, cmp.Or(who.NotReady, "this node cannot check users, because the meta shard does not answer")
+	}
+	return who, nil
+}
+
+func (who *identity) admit(caller authn.Caller) {
+	owner, _ := caller.Certificate()
+	who.Admitted, who.User, who.Root, who.Certificate = true, caller.User(), caller.Rights().IsRoot(), owner.Name
+	for start, end := range caller.Rights().Readable() {
+		if end == nil {
+			end = []byte{0}
+		}
+		who.Readable = append(who.Readable, keyRange{start, end})
+	}
+}
