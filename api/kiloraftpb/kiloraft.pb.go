@@ -1781,12 +1781,20 @@ func (x *LargeKey) GetBytes() uint64 {
 	return 0
 }
 
+// ListShardsRequest selects the shards that meet all its conditions; an empty one selects all. A node whose binary does not support
+// cluster version 7 knows only id and key, and answers without total.
 type ListShardsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Id              uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Key             []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`       // a user key that the shard contains
+	Prefix          []byte                 `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"` // of user keys, some of which the shard may contain
+	Node            uint64                 `protobuf:"varint,4,opt,name=node,proto3" json:"node,omitempty"`    // that has a replica of the shard
+	UnderReplicated bool                   `protobuf:"varint,5,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"`
+	Order           string                 `protobuf:"bytes,6,opt,name=order,proto3" json:"order,omitempty"`    // "key" or empty; or "bytes", "reads" or "writes", the largest first
+	Offset          uint64                 `protobuf:"varint,7,opt,name=offset,proto3" json:"offset,omitempty"` // shards to skip, in that order
+	Limit           uint64                 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`   // 0: all
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ListShardsRequest) Reset() {
@@ -1833,9 +1841,52 @@ func (x *ListShardsRequest) GetKey() []byte {
 	return nil
 }
 
+func (x *ListShardsRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *ListShardsRequest) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *ListShardsRequest) GetUnderReplicated() bool {
+	if x != nil {
+		return x.UnderReplicated
+	}
+	return false
+}
+
+func (x *ListShardsRequest) GetOrder() string {
+	if x != nil {
+		return x.Order
+	}
+	return ""
+}
+
+func (x *ListShardsRequest) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
+func (x *ListShardsRequest) GetLimit() uint64 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
 type ListShardsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []*ShardInfo           `protobuf:"bytes,1,rep,name=shards,proto3" json:"shards,omitempty"`
+	Total         *uint64                `protobuf:"varint,2,opt,name=total,proto3,oneof" json:"total,omitempty"` // shards that meet the conditions, whatever offset and limit are
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1877,6 +1928,13 @@ func (x *ListShardsResponse) GetShards() []*ShardInfo {
 	return nil
 }
 
+func (x *ListShardsResponse) GetTotal() uint64 {
+	if x != nil && x.Total != nil {
+		return *x.Total
+	}
+	return 0
+}
+
 type ShardInfo struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Descriptor_ *Descriptor            `protobuf:"bytes,1,opt,name=descriptor,proto3" json:"descriptor,omitempty"`
@@ -1887,11 +1945,12 @@ type ShardInfo struct {
 	Revision    uint64                 `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
 	// Of the nodes that answered: for one shard all replicas, and in a list of all shards the leader, those
 	// that follow none, and those that have stopped or differ from their leader.
-	Replicas      []*ReplicaInfo `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
-	Lease         bool           `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`         // the leader has a lease: it answers reads without asking its followers
-	Restoring     bool           `protobuf:"varint,9,opt,name=restoring,proto3" json:"restoring,omitempty"` // as its leader says
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Replicas        []*ReplicaInfo `protobuf:"bytes,7,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	Lease           bool           `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`                                             // the leader has a lease: it answers reads without asking its followers
+	Restoring       bool           `protobuf:"varint,9,opt,name=restoring,proto3" json:"restoring,omitempty"`                                     // as its leader says
+	UnderReplicated bool           `protobuf:"varint,10,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // only from ListShards: it counts in StatusResponse.under_replicated
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ShardInfo) Reset() {
@@ -1983,6 +2042,13 @@ func (x *ShardInfo) GetLease() bool {
 func (x *ShardInfo) GetRestoring() bool {
 	if x != nil {
 		return x.Restoring
+	}
+	return false
+}
+
+func (x *ShardInfo) GetUnderReplicated() bool {
+	if x != nil {
+		return x.UnderReplicated
 	}
 	return false
 }
@@ -8140,12 +8206,20 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\ridlest_worker\x18\x04 \x01(\x01R\fidlestWorker\"2\n" +
 	"\bLargeKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"5\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xd0\x01\n" +
 	"\x11ListShardsRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"D\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x12\n" +
+	"\x04node\x18\x04 \x01(\x04R\x04node\x12)\n" +
+	"\x10under_replicated\x18\x05 \x01(\bR\x0funderReplicated\x12\x14\n" +
+	"\x05order\x18\x06 \x01(\tR\x05order\x12\x16\n" +
+	"\x06offset\x18\a \x01(\x04R\x06offset\x12\x14\n" +
+	"\x05limit\x18\b \x01(\x04R\x05limit\"i\n" +
 	"\x12ListShardsResponse\x12.\n" +
-	"\x06shards\x18\x01 \x03(\v2\x16.kiloraft.v1.ShardInfoR\x06shards\"\xa9\x02\n" +
+	"\x06shards\x18\x01 \x03(\v2\x16.kiloraft.v1.ShardInfoR\x06shards\x12\x19\n" +
+	"\x05total\x18\x02 \x01(\x04H\x00R\x05total\x88\x01\x01B\b\n" +
+	"\x06_total\"\xd4\x02\n" +
 	"\tShardInfo\x127\n" +
 	"\n" +
 	"descriptor\x18\x01 \x01(\v2\x17.kiloraft.v1.DescriptorR\n" +
@@ -8158,7 +8232,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\brevision\x18\x06 \x01(\x04R\brevision\x124\n" +
 	"\breplicas\x18\a \x03(\v2\x18.kiloraft.v1.ReplicaInfoR\breplicas\x12\x14\n" +
 	"\x05lease\x18\b \x01(\bR\x05lease\x12\x1c\n" +
-	"\trestoring\x18\t \x01(\bR\trestoring\"\x8d\b\n" +
+	"\trestoring\x18\t \x01(\bR\trestoring\x12)\n" +
+	"\x10under_replicated\x18\n" +
+	" \x01(\bR\x0funderReplicated\"\x8d\b\n" +
 	"\vReplicaInfo\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +
@@ -9000,6 +9076,7 @@ func file_api_kiloraft_proto_init() {
 		return
 	}
 	file_api_kiloraft_proto_msgTypes[16].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[26].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

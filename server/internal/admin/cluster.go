@@ -52,24 +52,3 @@ func (s *Service) addRecordedEtcdURLs(ctx context.Context, nodes []*pb.NodeInfo)
 		n.EtcdUrls = urls[shard.NodeID(n.Id)]
 	}
 }
-
-func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.ListShardsResponse, error) {
-	query := allWithKeys
-	if q.Id != 0 {
-		query.Shards, query.LeadingOnly = []shard.ID{shard.ID(q.Id)}, false
-	}
-	if len(q.Key) > 0 {
-		query.Key, query.LeadingOnly = shard.UserKey(q.Key), false
-	}
-	v, err := s.view(ctx, query)
-	if err != nil {
-		return nil, err
-	}
-	r := &pb.ListShardsResponse{}
-	for _, sh := range v.shards() {
-		if (q.Id == 0 || sh.Descriptor_.Id == q.Id) && (len(q.Key) == 0 || spanOf(sh).Contains(query.Key)) {
-			r.Shards = append(r.Shards, sh)
-		}
-	}
-	return r, nil
-}

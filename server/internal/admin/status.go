@@ -111,6 +111,14 @@ func (v *clusterView) wantedMetaVoters() int {
 	return max(v.wantedVoters(), placement.VotersWanted(shard.MetaID, serve))
 }
 
+// wantedVotersOf returns wantedVoters or wantedMetaVoters.
+func (v *clusterView) wantedVotersOf(sh *pb.ShardInfo) int {
+	if sh.Descriptor_.Id == uint64(shard.MetaID) {
+		return v.wantedMetaVoters()
+	}
+	return v.wantedVoters()
+}
+
 // count adds the totals of all shards to s. lacking is the number of shards below the replication
 // factor. The meta shard exists even if no node reports it, and if it does not answer (metaSilent)
 // it has no leader, whatever a node reports.
@@ -129,15 +137,11 @@ func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) (lacking int)
 		}
 		isMeta := sh.Descriptor_.Id == uint64(shard.MetaID)
 		voters := caughtUpVoters(sh)
-		want := v.wantedVoters()
-		if isMeta {
-			want = v.wantedMetaVoters()
-		}
 		switch {
 		case sh.LeaderNode == 0 || isMeta && metaSilent:
 			s.Leaderless++
 			s.UnderReplicated++
-		case voters < want:
+		case voters < v.wantedVotersOf(sh):
 			s.UnderReplicated++
 		}
 		if voters < placement.ReplicationFactor {

@@ -1,0 +1,67 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// shardWeights has what each order of ListShards sorts by, the largest first. Shards of equal weight stay in key order.
+var shardWeights = map[string]func(*pb.ShardInfo) float64{
+	"":       nil,
+	"key":    nil,
+	"bytes":  func(sh *pb.ShardInfo) float64 { return float64(sh.Bytes) },
+	"reads":  func(sh *pb.ShardInfo) float64 { return leaderReport(sh).GetReadsPerSecond() },
+	"writes": func(sh *pb.ShardInfo) float64 { return leaderReport(sh).GetWritesPerSecond() },
+}
+
+// ListShards returns a page of the shards that meet the request's conditions. Only an ID or a key spares the nodes from
+// reporting all shards: a page bounds the answer, not the work.
+func (s *Service) ListShards(ctx context.Context, q *pb.ListShardsRequest) (*pb.ListShardsResponse, error) {
+	if _, known := shardWeights[q.Order]; !known {
+		return nil, invalidf("order", "must be key, bytes, reads or writes")
+	}
+	query := allWithKeys
+	if q.Id != 0 {
+		query.Shards, query.LeadingOnly = []shard.ID{shard.ID(q.Id)}, false
+	}
+	if len(q.Key) > 0 {
+		query.Key, query.LeadingOnly = shard.UserKey(q.Key), false
+	}
+	v, err := s.view(ctx, query)
+	if err != nil {
+		return nil, err
+	}
+	return v.listShards(q), nil
+}
+
+func (v *clusterView) listShards(q *pb.ListShardsRequest) *pb.ListShardsResponse {
+	key, prefix := shard.UserKey(q.Key), shard.UserKey(q.Prefix)
+	var selected []*pb.ShardInfo
+	for _, sh := range v.shards() {
+		sh.UnderReplicated = sh.LeaderNode == 0 || caughtUpVoters(sh) < v.wantedVotersOf(sh)
+		span := spanOf(sh)
+		if (q.Id == 0 || sh.Descriptor_.Id == q.Id) &&
+			(len(q.Key) == 0 || span.Contains(key)) &&
+			(len(q.Prefix) == 0 || span.Contains(prefix) || bytes.HasPrefix(span.Start, prefix)) &&
+			(q.Node == 0 || replicaOn(sh, q.Node) != nil) &&
+			(!q.UnderReplicated || sh.UnderReplicated) {
+			selected = append(selected, sh)
+		}
+	}
+	if weight := shardWeights[q.Order]; weight != nil {
+		slices.SortStableFunc(selected, func(a, b *pb.ShardInfo) int { return cmp.Compare(weight(b), weight(a)) })
+	}
+	total := uint64(len(selected))
+	page := selected[min(q.Offset, total):]
+	if q.Limit != 0 && q.Limit < uint64(len(page)) {
+		page = page[:q.Limit]
+	}
+	return &pb.ListShardsResponse{Shards: page, Total: proto.Uint64(total)}
+}
