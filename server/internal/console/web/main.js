@@ -11,11 +11,13 @@ import { isDark, onThemeChange, toggleTheme } from './theme.js';
 import { heading, notice } from './widgets.js';
 
 const heartbeatMilliseconds = 3000;
-const heartbeatTimeoutMilliseconds = 9000; // a node without a majority holds a user's call for 7 s
+const heartbeatTimeoutMilliseconds = 5000;
+const otherNodesMax = 4;
 
 const main = document.getElementById('main');
 
-let session; // the node's last answer
+let session; // the node's last answer that said who the user is
+let otherNodes = []; // {node_id, address} of those whose console the browser can reach like this one
 let answeredAt = 0;
 let condition = 'connecting'; // then 'live', 'no-majority' or 'unreachable'
 let heartbeatTimer;
@@ -33,9 +35,11 @@ async function heartbeat() {
   waiting = false;
   heartbeatTimer = setTimeout(heartbeat, heartbeatMilliseconds);
   if (answer instanceof APIError) return setCondition('unreachable', answer);
+  answeredAt = Date.now();
   const before = session;
-  [session, answeredAt] = [answer, Date.now()];
-  setCondition(session.not_ready ? 'no-majority' : 'live');
+  if (!answer.undecided) session = answer; // a node that is starting or cut off cannot tell, which ends no login
+  setCondition(answer.not_ready || answer.undecided ? 'no-majority' : 'live', answer);
+  if (answer.undecided) return;
   if (!before || identity(before) !== identity(session)) showSession();
 }
 
@@ -43,27 +47,31 @@ function identity({ admitted, user, root, readable }) {
   return JSON.stringify([admitted, user, root, readable]);
 }
 
-function setCondition(next, error) {
+// setCondition shows a condition. Its cause is an APIError or the node's answer.
+function setCondition(next, cause) {
   const changed = condition !== next && condition !== 'connecting';
   document.body.dataset.condition = condition = next;
   document.body.toggleAttribute('data-stale', condition !== 'live');
   const node = session?.node ? `Node ${session.node}` : 'The node';
   const word = { live: 'live', 'no-majority': 'not ready', unreachable: 'no answer' }[condition];
   update(document.getElementById('condition'), h('span.dot'), h('span', h('span.wide', `${node} · `), word));
-  update(document.getElementById('banner'), bannerText(node, error));
+  update(document.getElementById('banner'), bannerText(node, cause));
   if (changed) refreshAll();
 }
 
-function bannerText(node, error) {
+function bannerText(node, cause) {
+  const links = otherNodes.map(({ node_id: id, address }, i) =>
+    [i > 0 && ', ', h('a', { href: `${location.protocol}//${address}${location.pathname}${location.hash}` }, `node ${id}`)]);
+  const elsewhere = links.length > 0 ? ['Try the console of ', links, '.'] : 'Every other node has this console, too.';
   switch (condition) {
     case 'unreachable':
       return h('p',
-        h('strong', error.unreachable ? `${node} at ${location.host} does not answer. ` : `${node} refuses the console: ${errorText(error)}. `),
+        h('strong', cause.unreachable ? `${node} at ${location.host} does not answer. ` : `${node} refuses the console: ${errorText(cause)}. `),
         answeredAt > 0 && `All figures are old: its last answer came at ${clock(answeredAt)}. `,
-        'The page keeps trying. Every other node has this console, too.');
+        'The page keeps trying. ', elsewhere);
     case 'no-majority':
-      return h('p', h('strong', `${node} cannot serve. `), sentence(session.not_ready),
-        ' The figures are what this node alone sees, and may be old.');
+      return h('p', h('strong', `${node} cannot serve. `), sentence(cause.not_ready || 'it cannot tell who you are'),
+        session && ' The figures are what this node alone sees, and may be old.', ' ', elsewhere);
   }
   return null;
 }
@@ -78,13 +86,20 @@ function showSession() {
     hasToken() && h('button.quiet', { type: 'button', onclick: logOut }, 'Log out'),
   ]);
   fill(main);
-  if (session.admitted) return route(main, session);
+  if (session.admitted) return Promise.all([route(main, session), findOtherNodes()]);
   if (!session.auth_enabled) return fill(main, h('.page', heading('No access'), notice('warning', sentence(session.refusal))));
   const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
   setToken('');
   document.title = 'Log in · Kiloraft';
   fill(main, loginForm({ reason, onLogin: heartbeat }));
   main.querySelector('input').focus();
+}
+
+// findOtherNodes remembers where else to go when this node fails. Nodes only know each other's cluster ports.
+async function findOtherNodes() {
+  const { node_id: self, nodes = [] } = await call('Info').catch(() => ({})); // the banner does without
+  const onClusterPort = nodes.some((node) => node.node_id === self && node.address === location.host);
+  otherNodes = onClusterPort ? nodes.filter((node) => node.node_id !== self && node.address).slice(0, otherNodesMax) : [];
 }
 
 function logOut() {

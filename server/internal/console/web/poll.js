@@ -6,27 +6,29 @@ import { APIError, errorText } from './api.js';
 import { h } from './dom.js';
 import { clock, sentence } from './format.js';
 
-// graceMilliseconds is how long a refresh may be overdue before the figures count as old.
-const graceMilliseconds = 4000;
-
 const polls = new Set();
 
 /**
  * poll calls load(signal) and passes the result to render: at once, and `every` milliseconds after each answer, until the signal ends.
- * It rests while the tab is hidden. The element `region` is busy until the first answer. After an APIError, or while an answer is
- * overdue, it has the class "stale" and begins with a note; what render has put there stays. So render into a child of region.
+ * `every` may be a function. The poll rests while the tab is hidden.
+ *
+ * The element `region` is busy until the first answer. After an error, or when a call takes longer than `patience` milliseconds, it
+ * has the class "stale" and begins with a note; what render has put there stays. So render into a child of region. The elements
+ * `followers` show parts of the same answer elsewhere, and are greyed with it.
  *
  * The result's refresh() drops a call that is under way, and calls again: use it when the question has changed.
  */
-export function poll({ signal, region, every = 5000, load, render }) {
+export function poll({ signal, region, followers = [], every = 5000, patience = 4000, load, render }) {
   const note = h('p.stale-note', { role: 'status' });
   let attempt, nextTimer, overdueTimer;
   let loadedAt = 0;
+  const interval = typeof every === 'function' ? every : () => every;
 
   function markStale(reason) {
     if (!region) return;
     note.textContent = loadedAt ? `Old figures, from ${clock(loadedAt)}: ${reason}.` : sentence(reason);
     region.classList.add('stale');
+    for (const element of followers) element.classList.add('stale-follower');
     region.removeAttribute('aria-busy');
     if (!note.isConnected) region.prepend(note);
   }
@@ -34,6 +36,7 @@ export function poll({ signal, region, every = 5000, load, render }) {
   function markCurrent() {
     loadedAt = Date.now();
     region?.classList.remove('stale');
+    for (const element of followers) element.classList.remove('stale-follower');
     region?.removeAttribute('aria-busy');
     note.remove();
   }
@@ -49,8 +52,8 @@ export function poll({ signal, region, every = 5000, load, render }) {
     if (signal.aborted || (document.hidden && loadedAt)) return;
     const current = (attempt = new AbortController());
     if (loadedAt && !note.isConnected) {
-      const overdue = Date.now() - loadedAt > every + graceMilliseconds; // the tab was hidden, or the computer asleep
-      overdueTimer = setTimeout(markStale, overdue ? 0 : graceMilliseconds, 'waiting for the node');
+      const overdue = Date.now() - loadedAt > interval() + patience; // the tab was hidden, or the computer asleep
+      overdueTimer = setTimeout(markStale, overdue ? 0 : patience, 'waiting for the node');
     }
     try {
       const result = await load(current.signal);
@@ -64,7 +67,7 @@ export function poll({ signal, region, every = 5000, load, render }) {
     }
     if (current.signal.aborted) return;
     clearTimeout(overdueTimer);
-    nextTimer = setTimeout(refresh, every);
+    nextTimer = setTimeout(refresh, interval());
   }
 
   const handle = { refresh };

@@ -1,0 +1,45 @@
+// What a status says is under way in the whole cluster: an upgrade, restores, the full copy of a backup.
+
+import { formatName, fromBase64 } from './bytes.js';
+import { command } from './command.js';
+import { h } from './dom.js';
+import { number, plural, size } from './format.js';
+import { card, keyText, meter } from './widgets.js';
+
+/** activities returns a card for each. */
+export function activities({ node_infos: nodes = [], backup = {} }) {
+  const copy = backup.backup?.copy;
+  return [
+    upgradeCard(upgradeOf(nodes)),
+    backup.restore && card('A restore is under way',
+      h('p', `From ${formatName(backup.restore.description ?? '')}. The cluster serves no keys until it ends.`), progress(backup.restore.progress ?? {})),
+    (backup.prefix_restores ?? []).map((restore) => card('A prefix is partly restored',
+      h('p', keyText(fromBase64(restore.target)), ` from ${formatName(restore.description ?? '')}: ${plural(restore.keys_done, 'key')} so far.`))),
+    copy && card('A full backup is being copied', h('p', `To ${formatName(backup.backup.location ?? '')}.`), progress(copy)),
+  ];
+}
+
+/** upgradeOf returns the phase of an upgrade as package upgrade does, its target, and the nodes that have come as far as it needs. */
+export function upgradeOf(nodes) {
+  const version = (node, which) => node.cluster_versions?.[which] ?? 1;
+  const [newest, minimum, active] = ['newest', 'minimum', 'active'].map((which) => Math.max(1, ...nodes.map((node) => version(node, which))));
+  const live = nodes.filter((node) => node.live);
+  if (active < minimum) return { phase: 'finalizing', active, target: minimum, nodes, ready: live.filter((node) => version(node, 'minimum') >= minimum) };
+  const ready = live.filter((node) => version(node, 'newest') > active);
+  return { phase: active === newest ? 'finalized' : ready.length < live.length ? 'mixed' : 'upgraded', active, target: newest, nodes, ready };
+}
+
+function upgradeCard({ phase, active, target, nodes, ready }) {
+  if (phase === 'finalized') return null;
+  const fraction = `${ready.length} of ${plural(nodes.length, 'node')}`;
+  const canFinalize = phase === 'upgraded' && ready.length === nodes.length;
+  return card(`An upgrade from cluster version ${active} to ${target} is under way`,
+    h('p', phase === 'finalizing' ? `It is being finalized, and no node can go back. Done on ${fraction}.` : `The new binary runs on ${fraction}. Every node can still go back.`),
+    meter(ready.length / nodes.length),
+    canFinalize ? command('kiloraft upgrade finalize', 'Finalize it, which ends the way back') : command('kiloraft upgrade status', 'See what is left to do'));
+}
+
+function progress({ bytes_done: done, bytes_total: total }) {
+  if (!total) return h('p.muted', `${size(done)} so far`);
+  return [meter(number(done) / number(total)), h('p.muted', `${size(done)} of about ${size(Math.max(number(done), number(total)))}`)];
+}

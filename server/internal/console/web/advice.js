@@ -1,0 +1,25 @@
+// Shows the server's messages, which have commands in backquotes: "start it again, or run `kiloraft node decommission 3`".
+
+import { command } from './command.js';
+import { h } from './dom.js';
+import { sentence } from './format.js';
+
+// A command has plain words and words in single quotes, which may contain backquotes. Other text is never offered for copying: a
+// message may quote a key, and a shell would run what follows a semicolon in it.
+const commandPattern = /`(kiloraft (?:[\w@%+=:,./ -]|\\'|'[^']*')*)`/g;
+
+/** commandsIn returns the different commands of a message. */
+export function commandsIn(message) {
+  return [...new Set(Array.from(message.matchAll(commandPattern), (match) => match[1]))];
+}
+
+/** prose returns a message as a sentence, with its commands set as code. */
+export function prose(message) {
+  return sentence(message).split(commandPattern).map((text, i) => (i % 2 === 1 ? h('code', text) : text));
+}
+
+/** advice returns what the operator can do, and a line to copy for each command in it. */
+export function advice(message) {
+  const commands = commandsIn(message);
+  return [message !== `\`${commands[0]}\`` && h('p', prose(message)), commands.map((line) => command(line))];
+}

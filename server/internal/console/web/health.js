@@ -1,0 +1,79 @@
+// The top of the overview: the cluster's health in one word, its main figures, and the doctor's findings.
+
+import { advice, prose } from './advice.js';
+import { h } from './dom.js';
+import { compact, count, elapsed, number, plural, size } from './format.js';
+import { href } from './router.js';
+import { badge, facts } from './widgets.js';
+
+/** verdict returns the health in the words of `kiloraft status`. The doctor's examination may be missing; it can only add doubt. */
+export function verdict(status, examination) {
+  const nodes = `${count(status.nodes_live)} of ${plural(status.nodes, 'node')} live${status.joining ? `, ${status.joining.length} still joining` : ''}`;
+  const shards = plural(status.shards, 'shard');
+  if (status.leaderless) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(status.leaderless)} of ${shards} cannot serve.` };
+  if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
+  if (!status.healthy) {
+    const lacking = status.under_replicated ? `, ${count(status.under_replicated)} with too few caught-up voters` : '';
+    return { word: 'Degraded', tone: 'warning', text: `${nodes}. All ${shards} serve${lacking}.` };
+  }
+  const text = `${nodes}. All ${shards} have a leader and enough caught-up voters.`;
+  if (examination?.problems > 0) return { word: 'Needs attention', tone: examination.findings[0].severity, text };
+  return { word: 'Healthy', tone: 'good', text };
+}
+
+/** summary returns the verdict and the main figures. */
+export function summary(status, examination) {
+  const { word, tone, text } = verdict(status, examination);
+  const lacking = status.under_replicated && h('a', { href: href('shards', { show: 'under-replicated' }) }, `${count(status.under_replicated)} under-replicated`);
+  const atLeast = status.leaderless ? '≥ ' : ''; // shards whose nodes are all silent are missing
+  return [
+    h('.verdict', { class: tone }, h('span.verdict-sign', { 'aria-hidden': true }, tone === 'good' ? '✓' : '!'),
+      h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text))),
+    h('dl.figures',
+      figure('Keys', atLeast + compact(status.keys), 'estimated'),
+      figure('Data', atLeast + size(status.bytes), 'without replicas'),
+      figure('Shards', count(status.shards), lacking || h('a', { href: href('shards') }, 'list')),
+      figure('Revision', count(status.revision), status.compacted_revision === undefined ? 'the newest seen' : `compacted ${count(status.compacted_revision)}`),
+      backupFigure(status.backup, examination)),
+  ];
+}
+
+function figure(name, value, note, tone) {
+  return h('div', { class: tone }, h('dt', name), h('dd.figure', value), h('dd.muted.small', note));
+}
+
+function backupFigure(status, examination) {
+  if (!status) return figure('Backup', 'Unknown', 'the meta shard does not answer');
+  if (!status.backup) return figure('Backup', 'None', 'no continuous one runs');
+  const tone = examination?.findings?.some((f) => f.about === 'backup' && f.severity !== 'note') ? 'warning' : null;
+  if (!status.backup.restorable_unix_nanos) return figure('Backup', 'Not yet', 'nothing is restorable', tone);
+  return figure('Backup', `${elapsed(status.age_seconds)} old`, `up to revision ${count(status.backup.restorable_revision)}`, tone);
+}
+
+/**
+ * findings returns what the doctor has found. An examination takes seconds and is shared, so it may not know yet what the status
+ * does. Until it does, the status's own list of problems stands in.
+ */
+export function findings(status, examination) {
+  const all = examination?.findings ?? [];
+  const [problems, notes] = [all.filter((f) => f.severity !== 'note'), all.filter((f) => f.severity === 'note')];
+  const early = problems.length === 0 && status && !status.healthy ? (status.problems ?? []) : [];
+  return [
+    h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', prose(problem)))), problems.map(finding)),
+    examination?.omitted > 0 && h('p.muted', prose(`${plural(examination.omitted, 'more finding')}: see \`kiloraft doctor\``)),
+    notes.length > 0 && h('details.notes',
+      h('summary', problems.length + early.length === 0 ? `The doctor finds no problem, and has ${plural(notes.length, 'note')}` : plural(notes.length, 'note')),
+      h('ul.findings', notes.map(finding))),
+    examination && all.length + early.length === 0 && h('p.muted.notes', 'The doctor finds no problem.'),
+  ];
+}
+
+function finding(f) {
+  const since = number(f.since_seconds) > 0 && (f.event ? `${elapsed(f.since_seconds)} ago` : `for ${elapsed(f.since_seconds)}`);
+  const shard = f.about.match(/^shard (\d+)$/)?.[1];
+  return h('li',
+    h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
+      shard ? h('a', { href: href(`shards/${shard}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
+    h('p', prose(f.what)),
+    (f.doing || f.todo) && facts(f.doing && ['What happens', prose(f.doing)], f.todo && ['What to do', advice(f.todo)]));
+}

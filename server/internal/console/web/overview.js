@@ -1,0 +1,67 @@
+// The first page. Its parts are asked for at the same time, and each shows when its answer comes.
+
+import { activities } from './activities.js';
+import { call } from './api.js';
+import { fromBase64, toHex } from './bytes.js';
+import { h, update } from './dom.js';
+import { number } from './format.js';
+import { findings, summary } from './health.js';
+import { limitTable, mostUsedFirst } from './limit-table.js';
+import { nodeTable } from './nodes.js';
+import { href } from './router.js';
+import { card, heading } from './widgets.js';
+
+export const stylesheet = 'overview.css';
+
+const limitsMax = 5;
+
+export function show(page) {
+  const parts = { cluster: h('span.muted.small'), summary: h('.summary'), findings: h('div'), activities: h('.stack.activities'), nodes: h('.stack') };
+  const regions = { summary: h('div', parts.summary), findings: h('.examination', parts.findings) };
+  const traffic = h('section.stack.traffic');
+  page.root.append(heading('Overview', null, parts.cluster), h('section.card.health', regions.summary, regions.findings), parts.activities, traffic, parts.nodes);
+
+  let status, examination;
+  function showHealth() {
+    if (status) update(parts.summary, summary(status, examination));
+    update(parts.findings, findings(status, examination));
+  }
+
+  page.poll({
+    region: regions.summary,
+    followers: [parts.activities, parts.nodes],
+    every: () => 3000 + number(status?.shards), // each status has all leaders report
+    load: (signal) => call('Status', {}, { signal }),
+    render(answer) {
+      status = answer;
+      showHealth();
+      update(parts.cluster, 'Cluster ', h('span.mono', toHex(fromBase64(status.cluster_id)).slice(0, 8)), ` · authentication ${status.auth_enabled ? 'on' : 'off'}`);
+      update(parts.activities, activities(status), nearLimits(status.limits ?? []));
+      update(parts.nodes, card('Nodes', nodeTable(status.node_infos ?? [])));
+      examinations ??= examine(); // only now, or the first status would compete with the doctor's two
+    },
+  });
+
+  let examinations;
+  const examine = () => page.poll({
+    region: regions.findings,
+    every: () => 5000 + number(status.shards),
+    patience: 20_000,
+    load: (signal) => call('Doctor', {}, { signal, timeout: 30_000 }),
+    render(answer) {
+      examination = answer;
+      showHealth();
+    },
+  });
+
+  // The chart library is larger than all the rest, so nothing waits for it.
+  import('./traffic.js').then(
+    ({ showTraffic }) => page.signal.aborted || showTraffic(page, traffic),
+    () => update(traffic, h('p.empty', 'The node has not sent the charts. Reload the page.')));
+}
+
+function nearLimits(limits) {
+  return limits.length > 0 && card('Limits that are near or reached',
+    limitTable(mostUsedFirst(limits).slice(0, limitsMax)),
+    h('p', h('a', { href: href('limits') }, limits.length > limitsMax ? `See all ${limits.length}` : 'See all limits')));
+}

@@ -1,0 +1,146 @@
+// The page of one shard: its span and load, its hot keys, its replicas, and why placement keeps them where they are.
+
+import { prose } from './advice.js';
+import { call } from './api.js';
+import { formatKey } from './bytes.js';
+import { command, commandLine } from './command.js';
+import { h, update } from './dom.js';
+import { count, elapsed, number, percent, plural, rate, size } from './format.js';
+import { href } from './router.js';
+import { bound, isMeta, leaderOf, members, roleOf, troubles, userKey } from './shard-info.js';
+import { badge, card, facts, heading, keyText, meter, notice, table } from './widgets.js';
+
+/** isID reports whether a text can be the ID of a shard or a node. */
+export function isID(text) {
+  return /^[1-9]\d{0,18}$/.test(text);
+}
+
+export function showShard(page, id) {
+  const back = h('a.button', { href: href('shards') }, 'All shards');
+  if (!isID(id)) return page.root.append(heading('No such shard', null, back), notice('info', 'The ID of a shard is a number, like 7.'));
+
+  const content = h('.stack');
+  const region = h('.stack', content);
+  page.setTitle(`Shard ${id}`);
+  page.root.append(heading(`Shard ${id}`, null, back), region);
+  page.poll({
+    region,
+    every: 3000,
+    async load(signal) {
+      const shard = (await call('ListShards', { id }, { signal })).shards?.[0];
+      return { shard, explanation: shard && (await call('ExplainPlacement', { shard: id }, { signal })) };
+    },
+    render({ shard, explanation }) {
+      if (!shard) return update(content, notice('info', `No node that answers knows shard ${id}. It may have been merged into the shard before it.`));
+      update(content,
+        h('.columns', card('Keys and load', summary(shard)), card('Hot keys', hotKeys(shard))),
+        card('Replicas', replicas(shard)),
+        h('.columns', card('Placement', placement(explanation)), card('Commands', commands(shard))));
+    },
+  });
+}
+
+function summary(shard) {
+  const { epoch = {}, mergeable, start } = shard.descriptor;
+  const leader = leaderOf(shard);
+  const meta = isMeta(shard);
+  const badges = troubles(shard);
+  const hasBorder = !meta && userKey(start).length > 0;
+  return facts(
+    ['State', [badges.length > 0 ? badges : badge('serving', 'good'), leader?.asleep && h('span.muted', ' asleep until its next write')]],
+    meta && ['Holds', 'The records of the cluster: nodes, shards, settings, users and leases.'],
+    !meta && ['Start', [bound(shard, 'start', 256), hasBorder && !mergeable && [' ', h('span', { title: 'Placement never merges across this border.' }, badge('kept'))]]],
+    !meta && ['End', bound(shard, 'end', 256)],
+    ['Size', meta ? size(shard.bytes) : `about ${size(shard.bytes)} in ${plural(shard.keys, 'key')}`],
+    leader && ['Reads', rate(leader.reads_per_second)],
+    leader && ['Writes', [rate(leader.writes_per_second), h('span.muted', ` with ${size(leader.bytes_written_per_second)}/s`)]],
+    ['Revision', count(shard.revision)],
+    ['Epoch', [`${count(epoch.version)}.${count(epoch.conf_version)}`, shard.term && h('span.muted', ` in term ${count(shard.term)}`)]],
+    leader?.split_reason && ['Split', splitText(leader)],
+    leader?.old_parts && ['Blocked', blockedText(leader.old_parts)],
+    leader?.sweeps && ['Deleting', `${plural(leader.sweeps.length, 'large delete')} still to sweep`]);
+}
+
+function splitText({ split_reason: reason, split_key: key, split_refusal: refusal }) {
+  return key ? [`Because of its ${reason}, at `, keyText(userKey(key))] : `Its ${reason} asks for one, but ${refusal}.`;
+}
+
+function blockedText({ count: parts, oldest, keys }) {
+  return [`${plural(parts, 'transaction')} without an outcome, for ${elapsed(oldest?.age_seconds)}`, keys && [', at ', keyText(userKey(keys[0].start))]];
+}
+
+function hotKeys(shard) {
+  const leader = leaderOf(shard);
+  const all = number(leader?.reads_per_second) + number(leader?.writes_per_second);
+  const fraction = (hot) => Math.min(1, number(hot.per_second) / all || 0);
+  const link = (key) => (isMeta(shard) ? keyText(key) : h('a', { href: href('keys', { key: formatKey(key) }) }, keyText(key)));
+  return table({
+    label: 'Hot keys',
+    items: leader?.hot_keys ?? [],
+    empty: !leader ? 'Only a leader knows them.' : all < 1 ? 'The shard has hardly any requests now.' : 'No key stands out: the requests are spread over many.',
+    columns: [
+      { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
+      { title: 'Requests', numeric: true, cell: (hot) => rate(hot.per_second) },
+      { title: 'Of the shard’s', cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
+    ],
+  });
+}
+
+function replicas(shard) {
+  const leader = leaderOf(shard);
+  const items = members(shard).map((member) => ({
+    member,
+    report: shard.replicas?.find((r) => r.replica === member.id),
+    progress: leader?.progress?.find((p) => p.replica === member.id),
+  }));
+  const reported = (cell) => ({ report }) => (report ? cell(report) : '–');
+  return table({
+    label: 'Replicas',
+    items,
+    columns: [
+      { title: 'Node', cell: ({ member }) => h('a', { href: href('shards', { node: member.node }), 'aria-label': `Shards on node ${member.node}` }, member.node) },
+      { title: 'Role', cell: ({ member }) => roleOf(shard, member) },
+      { title: 'State', cell: (item) => replicaState(item, leader) },
+      { title: 'Replica', numeric: true, wide: true, cell: ({ member }) => member.id },
+      { title: 'Term', numeric: true, wide: true, cell: reported((r) => count(r.term)) },
+      { title: 'Last index', numeric: true, wide: true, cell: reported((r) => count(r.last)) },
+      { title: 'Committed', numeric: true, wide: true, cell: reported((r) => count(r.commit)) },
+      { title: 'Applied', numeric: true, cell: reported((r) => count(r.applied)) },
+      { title: 'Raft log', numeric: true, wide: true, cell: reported((r) => size(r.log_bytes)) },
+    ],
+  });
+}
+
+// caughtUpEntries is that of the status: under load followers always lag a little.
+const caughtUpEntries = 512;
+
+function replicaState({ report, progress }, leader) {
+  if (report?.stopped) return [badge('stopped', 'critical'), ' ', report.stopped];
+  if (report?.check?.differs) return badge('differs from the leader', 'critical');
+  if (progress?.snapshot) return [badge('gets a snapshot', 'info'), ` ${size(progress.snapshot_bytes)} sent`];
+  if (!report) return badge('not answering', 'critical');
+  if (!leader) return badge('has no leader', 'warning');
+  if (report === leader) return badge('leads', 'good');
+  if (!progress?.active) return badge('not heard by the leader', 'warning');
+  const behind = number(leader.commit) - number(progress.match);
+  return behind > caughtUpEntries ? badge(`${plural(behind, 'entry', 'entries')} behind`, 'warning') : badge('caught up', 'good');
+}
+
+function placement({ lines = [] }) {
+  const reasons = lines.filter((line) => !/^replica \d+ on node \d+: \w+(, leads)?$/.test(line)); // the table has these
+  return h('ul.lines', reasons.map((line) => h('li', prose(line))));
+}
+
+function commands(shard) {
+  const { id, start } = shard.descriptor;
+  const leader = leaderOf(shard);
+  const follower = leader && members(shard).find((member) => roleOf(shard, member) === 'voter' && leader.progress?.some((p) => p.replica === member.id && p.active));
+  const border = !isMeta(shard) && userKey(start).length > 0 && userKey(start);
+  return [
+    command(commandLine('shard', 'show', id), 'Show it in a terminal'),
+    follower && command(commandLine('shard', 'transfer-leader', id, '--to', follower.node), `Let node ${follower.node} lead it`),
+    leader?.split_key && command(commandLine('shard', 'split', id, '--at', userKey(leader.split_key)), 'Split it at the suggested key'),
+    border && command(commandLine('shard', 'merge', '--at', border, '--dry-run'), 'See what a merge with the shard before it would do'),
+    command(commandLine('debug', 'check', id), 'Compare the data of its replicas'),
+  ];
+}

@@ -1,0 +1,66 @@
+// The overview's charts: rates, latencies and gauges over the last hour, of the cluster or of one node.
+
+import { call } from './api.js';
+import { Chart } from './chart.js';
+import { fill, h, update } from './dom.js';
+import { clock, compact, latency, size } from './format.js';
+import { choice } from './widgets.js';
+
+const charts = [
+  { title: 'Requests', hint: 'per second', format: compact, least: 1, lines: [
+    { field: 'reads_per_second', label: 'Reads', color: '--series-1', filled: true },
+    { field: 'writes_per_second', label: 'Writes', color: '--series-2', filled: true },
+    { field: 'errors_per_second', label: 'Failed attempts', color: '--critical', dashed: true },
+  ] },
+  { title: 'Latency', hint: 'at the shards', format: latency, least: 0.001, lines: [
+    { field: 'read_p99_seconds', label: 'Read p99', color: '--series-1' },
+    { field: 'read_p50_seconds', label: 'p50', color: '--series-1', dashed: true },
+    { field: 'write_p99_seconds', label: 'Write p99', color: '--series-2' },
+    { field: 'write_p50_seconds', label: 'p50', color: '--series-2', dashed: true },
+  ] },
+  { title: 'CPU', hint: 'in cores', format: compact, least: 0.1, lines: [{ field: 'cpu_cores', label: 'In use', color: '--series-3', filled: true }] },
+  { title: 'Stores', hint: 'with all replicas', format: size, least: 1 << 20, binary: true, lines: [
+    { field: 'disk_bytes', label: 'On disk', color: '--series-4', filled: true },
+  ] },
+];
+
+const periods = [['5m', '5 min'], ['15m', '15 min'], ['', 'Last hour']];
+const periodSeconds = new Map([['5m', 300], ['15m', 900]]); // otherwise as much as the nodes remember
+
+/** showTraffic fills a section with the charts and their controls. The address keeps the period and the node. */
+export function showTraffic(page, section) {
+  const view = { period: periodSeconds.has(page.query.get('period')) ? page.query.get('period') : '', node: page.query.get('node') ?? '' };
+  const change = (changes) => {
+    page.setQuery(Object.assign(view, changes));
+    history.refresh();
+  };
+  const nodes = h('select', { 'aria-label': 'Node', onchange: () => change({ node: nodes.value }) }, h('option', { value: '' }, 'All nodes'));
+  const drawn = charts.map((options) => new Chart({ ...options, signal: page.signal }));
+  const gaps = h('p.gaps.muted.small');
+  const region = h('.stack', h('.charts', drawn.map((chart) => chart.element)), gaps);
+  fill(section,
+    h('.section-heading', h('h2', 'Traffic'),
+      h('.toolbar', nodes, choice({ label: 'Period', options: periods, value: view.period, onchange: (period) => change({ period }) }))),
+    region);
+
+  const history = page.poll({
+    region,
+    every: 4000,
+    load: (signal) => call('History', { seconds: periodSeconds.get(view.period), by_node: view.node !== '' }, { signal }),
+    render({ timeline, cluster = {} }) {
+      const node = timeline.nodes?.find(({ id }) => id === view.node);
+      update(nodes, h('option', { value: '' }, 'All nodes'), timeline.nodes?.map(({ id }) => h('option', { value: id }, `Node ${id}`)));
+      nodes.value = node?.id ?? '';
+      const times = Array.from({ length: timeline.steps ?? 0 }, (_, i) => timeline.start_unix + i * timeline.step_seconds);
+      const incomplete = times.map((_, i) => (node ? typeof node.series?.reads_per_second?.[i] !== 'number' : timeline.missing_nodes?.[i] > 0));
+      for (const chart of drawn) chart.show(times, node ? (node.series ?? {}) : cluster, incomplete);
+      update(gaps, incomplete.includes(true) && [h('span.shade'), gapsText(node ? [node] : timeline.nodes, !node)]);
+    },
+  });
+}
+
+function gapsText(nodes, summed) {
+  const reasons = nodes.filter((node) => node.gap).map(({ id, gap, since_unix: since }) =>
+    `node ${id}: ${gap}${gap === 'restarted' && since ? ` at ${clock(since * 1000)}` : ''}`);
+  return `Figures are missing here${summed ? ', so the sums may be too low' : ''}${reasons.length > 0 ? ` (${reasons.join('; ')})` : ''}.`;
+}
