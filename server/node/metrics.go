@@ -57,6 +57,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"operations_blocked", "Reads and writes that wait now for a part of a transaction, or for a sweep.", float64(replicas.Blocked)},
 		{"incoming_bytes", "Bytes of received raft messages that are not processed yet.", float64(host.IncomingBytes)},
 	}
+	all = append(all, n.replicaGauges()...)
 	all = append(all, n.watchGauges()...)
 	all = append(all, n.policyGauges()...)
 	all = append(all, n.backupGauges()...)

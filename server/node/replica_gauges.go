@@ -1,0 +1,53 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/raftgroup"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// replicaHealth counts the replicas of a node that need attention. It follows from what the node knows by itself, so
+// that it can be scraped while the meta shard has no leader.
+type replicaHealth struct{ stopped, leaderless, underReplicated int }
+
+// add counts an initialized replica.
+func (h *replicaHealth) add(d *shard.Descriptor, s *raftgroup.Status) {
+	switch {
+	case errors.Is(s.Err, raftgroup.ErrRemoved): // it is about to be erased
+	case s.Err != nil:
+		h.stopped++
+	case s.LeaderNode == 0:
+		h.leaderless++
+	case s.Leading && countAnsweringVoters(d, s) < placement.ReplicationFactor:
+		h.underReplicated++
+	}
+}
+
+// countAnsweringVoters returns the number of voters that a leader hears and can send its log to, itself included.
+func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) (count int) {
+	for _, p := range leader.Progress {
+		member, ok := d.Replica(p.Replica)
+		votes := ok && (member.Role == shard.Voter || member.Role == shard.Incoming)
+		if votes && (p.Replica == leader.Replica || p.Active && !p.Snapshot) {
+			count++
+		}
+	}
+	return count
+}
+
+func (n *Node) replicaGauges() []Gauge {
+	var h replicaHealth
+	for _, r := range n.store.Replicas() {
+		if state, initialized := r.State(); initialized {
+			status := r.Group().Status()
+			h.add(&state.Descriptor, &status)
+		}
+	}
+	return []Gauge{
+		{"replicas_stopped", "Replicas on this node that have stopped because of an error.", float64(h.stopped)},
+		{"replicas_leaderless", "Replicas on this node that know no leader of their shard.", float64(h.leaderless)},
+		{"shards_under_replicated", "Shards that this node leads, and of which fewer than 3 voters answer and need no snapshot.", float64(h.underReplicated)},
+	}
+}
