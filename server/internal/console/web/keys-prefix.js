@@ -1,0 +1,104 @@
+// What the page shows of a prefix: its size, the largest prefixes below it, its changes, and commands.
+
+import { errorText } from './api.js';
+import { fromBase64 } from './bytes.js';
+import { command, commandLine } from './command.js';
+import { fill, h } from './dom.js';
+import { count, number, percent, plural, size } from './format.js';
+import { clip, covers, equalSpans, keySpan, prefixSpan } from './keys-spans.js';
+import { tail } from './keys-tail.js';
+import { card, keyText, meter, table } from './widgets.js';
+
+const largestRows = 6;
+const readableRows = 100;
+
+/** prefixPanel returns {element, showUsage(promise)}. The tree reads the usage, which it needs, too. */
+export function prefixPanel(place, signal) {
+  const { prefix } = place;
+  const readable = clip(place.readable, prefixSpan(prefix));
+  const whole = covers(readable, prefixSpan(prefix));
+  const summary = h('.stack', !whole && readableList(place, readable));
+  let latest;
+
+  async function showUsage(promise) {
+    latest = promise;
+    if (!whole) return;
+    summary.ariaBusy = !summary.hasChildNodes();
+    const content = await promise.then((usage) => usageView(place, usage), (error) => h('p.problem', `The size is not known: ${errorText(error)}.`));
+    if (promise !== latest) return;
+    summary.ariaBusy = null;
+    fill(summary, content);
+  }
+
+  const element = [
+    h('section.card', h('h2.keys-title', prefix.length > 0 ? keyText(prefix, 400) : 'All keys'), summary),
+    readable.length === 1 && tail(place, readable[0], signal),
+    whole && card('Commands', commands(prefix)),
+  ];
+  return { element, showUsage };
+}
+
+function usageView(place, usage) {
+  if (usage.partial) {
+    return h('p.muted', `More than ${plural(usage.keys, 'key')}. Sizes of large prefixes appear here once the upgrade is finalized. `,
+      'Until then ', h('code', 'kiloraft usage'), ' counts them key by key.');
+  }
+  const about = usage.exact ? '' : '~';
+  const figure = (value, name) => h('div', h('dt', name), h('dd', value));
+  const mean = number(usage.keys) > 0 && figure(about + size(number(usage.bytes) / number(usage.keys)), 'A key with its value');
+  return [
+    h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(about + size(usage.bytes), 'Keys and values'), mean),
+    usage.children?.length > 0 && largestTable(place, usage, about),
+    !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes leave out old versions and replicas.'),
+  ];
+}
+
+function largestTable(place, usage, about) {
+  const rest = usage.children.slice(largestRows);
+  const sum = (field) => rest.reduce((total, child) => total + number(child[field]), number(usage[`other_${field}`]));
+  const link = (prefix) => h('a', { href: place.href({ prefix }) }, keyText(prefix, 60));
+  const items = [
+    ...usage.children.slice(0, largestRows).map((child) => ({ ...child, name: link(fromBase64(child.prefix)) })),
+    { name: h('span.muted', 'other prefixes'), keys: sum('keys'), bytes: sum('bytes') },
+    { name: h('span.muted', 'keys directly here'), keys: usage.direct_keys, bytes: usage.direct_bytes },
+  ].filter((item) => number(item.keys) > 0);
+  const fraction = (item) => number(item.bytes) / number(usage.bytes);
+  return table({
+    label: 'The largest prefixes',
+    items,
+    columns: [
+      { title: 'Largest prefixes', cell: (item) => item.name },
+      { title: 'Keys', numeric: true, cell: (item) => about + count(item.keys) },
+      { title: 'Size', numeric: true, cell: (item) => about + size(item.bytes) },
+      { title: 'Of all bytes', wide: true, cell: (item) => h('.keys-fraction', meter(fraction(item)), percent(fraction(item))) },
+    ],
+  });
+}
+
+// readableList is for a user who may not read all of a prefix.
+function readableList(place, spans) {
+  if (spans.length === 0) return h('p.muted', 'You may not read these keys.');
+  const describe = (span) => {
+    const { start, end } = span;
+    if (equalSpans(span, prefixSpan(start))) return ['the prefix ', h('a', { href: place.href({ prefix: start }) }, keyText(start))];
+    if (equalSpans(span, keySpan(start))) return ['the key ', h('a', { href: place.href({ prefix: place.parentOf(start), key: start }) }, keyText(start))];
+    const first = h('a', { href: place.href({ prefix: place.parentOf(start), from: start }) }, keyText(start));
+    return ['the keys from ', first, end ? [' to before ', keyText(end)] : ' on'];
+  };
+  return [
+    h('p.muted', 'You may read some of these keys, and the tree has only those. Choose a prefix to see its size and its changes.'),
+    h('ul.keys-readable', spans.slice(0, readableRows).map((span) => h('li', describe(span))),
+      spans.length > readableRows && h('li.muted', `and ${count(spans.length - readableRows)} more`)),
+  ];
+}
+
+function commands(prefix) {
+  const some = prefix.length > 0;
+  const flag = some ? ['--prefix', prefix] : [];
+  return [
+    command(commandLine('usage', ...flag.slice(1), '--exact'), 'Count exactly'),
+    command(commandLine('kv', 'scan', ...flag, '--limit', '100'), 'List keys with their values'),
+    command(commandLine('watch', ...flag), 'Print every change'),
+    some && command(commandLine('kv', 'del-range', ...flag, '--dry-run'), 'See how many keys a delete of the prefix would remove'),
+  ];
+}

@@ -1,0 +1,223 @@
+// The tree of prefixes and keys. Names come from Range, in order and a page at a time. Sizes come from Usage, which may estimate, so
+// it never decides what is listed. The work for a level depends on the size of a page, not on the number of keys.
+
+import { APIError, call, errorText, etcd } from './api.js';
+import { compareBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
+import { fill, h, svg } from './dom.js';
+import { clock, compact, count, number, plural, sentence, size } from './format.js';
+import { childOf, clip, covers, equalBytes, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
+import { keyText, meter } from './widgets.js';
+
+const pageRows = 50;
+const largestChildren = 200; // whose sizes come with those of their parent; each other one takes a call
+
+/** entries yields {prefix} or {key} for what lies one level below a prefix, from a key on. It skips the keys of each child. */
+async function* entries(place, parent, from, signal) {
+  for (const span of clip(place.readable, prefixSpan(parent))) {
+    for (let rest; from && ([rest] = clip([span], { start: from, end: null })).length > 0; ) {
+      const { kvs = [], more } = await etcd('kv/range', { ...rangeOf(rest), limit: pageRows + 1, keys_only: true }, { signal });
+      for (const key of kvs.map((kv) => fromBase64(kv.key))) {
+        if (!from || compareBytes(key, from) < 0) continue;
+        const prefix = childOf(parent, key, place.separator);
+        yield prefix ? { prefix } : { key };
+        from = prefix ? prefixSpan(prefix).end : nextKey(key);
+      }
+      if (!more) break;
+    }
+  }
+}
+
+/** readUsage returns the answer to Usage, or null if the user may not read the whole prefix. */
+async function readUsage(place, prefix, top, signal) {
+  if (!covers(place.readable, prefixSpan(prefix))) return null;
+  const request = { prefix: toBase64(prefix), separator: btoa(place.separatorText), top };
+  // Before cluster version 7 the answer takes a walk over all keys. The page does not go on with it: it has the keys so far.
+  const { usage = {}, exact, continuation } = await call('Usage', request, { signal });
+  return { ...usage, exact, partial: Boolean(continuation) };
+}
+
+/** Level is the list of one prefix. */
+class Level {
+  element = h('.keys-level');
+  #list = h('ul');
+  #foot = h('.keys-foot');
+  #starts; // of this page, which is last, and of those that led to it
+  #loading;
+  #usage; // a promise
+
+  // row is that of the prefix in the level above, or null for the root.
+  constructor(shared, prefix, row, from, signal) {
+    Object.assign(this, { shared, prefix, row, signal });
+    this.#starts = [prefix, from].filter(Boolean);
+    this.element.append(this.#list, this.#foot);
+    this.refresh();
+  }
+
+  refresh() {
+    const { place, showUsage } = this.shared;
+    this.#usage = readUsage(place, this.prefix, largestChildren, this.signal);
+    if (this.row) this.#usage.then((usage) => this.row.showSize(usage), () => {}); // showPage reports the error
+    else showUsage(this.#usage);
+    return this.#showPage();
+  }
+
+  async #showPage() {
+    this.#loading?.abort();
+    const signal = AbortSignal.any([this.signal, (this.#loading = new AbortController()).signal]);
+    const hadFocus = this.#foot.contains(document.activeElement);
+    fill(this.#list);
+    fill(this.#foot);
+    this.element.ariaBusy = true;
+    try {
+      const { rows, next } = await this.#listPage(signal);
+      if (this.#seekChosenKey(next)) return this.#showPage();
+      this.element.ariaBusy = null;
+      fill(this.#foot, this.#pager(next));
+      if (hadFocus) this.#list.querySelector('a, button')?.focus();
+      await this.#showSizes(rows, signal);
+    } catch (error) {
+      if (signal.aborted) return;
+      if (!(error instanceof APIError)) throw error;
+      this.element.ariaBusy = null;
+      this.#foot.append(h('p.problem', { role: 'status' }, sentence(errorText(error)), ' ', button('Try again', () => this.refresh())));
+    }
+  }
+
+  // listPage adds rows as they come. It returns those of prefixes, and the start of the next page.
+  async #listPage(signal) {
+    const { place } = this.shared;
+    // The root may end within a name, which is then shown whole.
+    const hidden = this.prefix.at(-1) === place.separator ? this.prefix.length : place.parentOf(this.prefix).length;
+    const rows = [];
+    for await (const { prefix, key } of entries(place, this.prefix, this.#starts.at(-1), signal)) {
+      if (this.#list.childElementCount === pageRows) return { rows, next: prefix ?? key };
+      if (prefix) rows.push(new PrefixRow(this.shared, prefix, hidden, signal));
+      this.#list.append(prefix ? rows.at(-1).element : keyRow(this.shared, key, hidden));
+    }
+    return { rows };
+  }
+
+  // seekChosenKey begins the root's list at the key of a link, if the first page ends before it.
+  #seekChosenKey(next) {
+    const key = this.shared.sought;
+    this.shared.sought = null;
+    if (!key || !next || compareBytes(key, next) < 0 || !covers([prefixSpan(this.prefix)], { start: key, end: nextKey(key) })) return false;
+    return this.#starts.push(key) > 0;
+  }
+
+  async #showSizes(rows, signal) {
+    const usage = await this.#usage;
+    if (signal.aborted) return;
+    if (number(usage?.direct_keys) > pageRows && !usage.partial) {
+      this.#foot.append(h('span.muted', `${usage.exact ? '' : 'about '}${plural(usage.direct_keys, 'key')} directly here`));
+    }
+    if (usage?.partial) return; // each child would take a walk, too
+    const listed = new Map(usage?.children?.map((child) => [child.prefix, child]));
+    const unlisted = [];
+    for (const row of rows) {
+      const child = listed.get(toBase64(row.prefix));
+      row.parentBytes = number(usage?.bytes);
+      if (child) row.showSize({ ...child, exact: usage.exact });
+      else unlisted.push(row);
+    }
+    for (const row of unlisted) row.showSize(await readUsage(this.shared.place, row.prefix, 1, signal));
+  }
+
+  #pager(next) {
+    const turn = (change) => () => {
+      change();
+      this.#showPage();
+    };
+    const first = this.#starts.length === 1;
+    return [
+      this.#list.childElementCount === 0 && h('p.muted', first ? 'No keys.' : 'No keys follow.'),
+      !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', turn(() => this.#starts.pop())),
+      next && button('Next ›', turn(() => this.#starts.push(next))),
+    ];
+  }
+}
+
+/** PrefixRow is a prefix that opens in place. */
+class PrefixRow {
+  parentBytes = 0;
+  #figures = h('span.keys-figures');
+  #opened;
+
+  constructor(shared, prefix, hidden, signal) {
+    Object.assign(this, { shared, prefix, signal });
+    this.toggle = h('button.keys-name', { type: 'button', 'aria-expanded': false, onclick: () => this.#toggle() },
+      icon('M6 4l4 4-4 4'), keyText(prefix.subarray(hidden), 120), this.#figures);
+    const link = h('a.keys-open', { href: shared.place.href({ prefix }), title: 'Go to this prefix', 'aria-label': `Go to ${formatKey(prefix, 120)}` },
+      icon('M3 8h10M9 4l4 4-4 4'));
+    this.element = h('li', h('.keys-row', this.toggle, link));
+  }
+
+  showSize(usage) {
+    if (!usage || usage.partial) return;
+    const about = usage.exact ? '' : '~';
+    this.#figures.title = `${about}${plural(usage.keys, 'key')}, ${about}${count(usage.bytes)} bytes`;
+    fill(this.#figures,
+      h('span', `${about}${compact(usage.keys)} ${number(usage.keys) === 1 ? 'key' : 'keys'}`), h('span', about + size(usage.bytes)),
+      meter(this.parentBytes && number(usage.bytes) / this.parentBytes));
+  }
+
+  #toggle() {
+    const open = this.toggle.ariaExpanded === 'false';
+    this.toggle.ariaExpanded = open;
+    this.#opened?.abort();
+    this.element.querySelector('.keys-level')?.remove();
+    if (!open) return;
+    this.#opened = new AbortController();
+    this.element.append(new Level(this.shared, this.prefix, this, null, AbortSignal.any([this.signal, this.#opened.signal])).element);
+  }
+}
+
+function keyRow({ place, chosen }, key, hidden) {
+  const name = keyText(key.length > hidden ? key.subarray(hidden) : key, 120); // a key may equal its prefix
+  return h('li', h('.keys-row',
+    h('a.keys-name', { href: place.href({ key }), 'data-key': toBase64(key), 'aria-current': Boolean(chosen && equalBytes(chosen, key)) }, icon('M8 7.9v.2'), name)));
+}
+
+function icon(path) {
+  return svg('svg', { viewBox: '0 0 16 16', 'aria-hidden': true }, svg('path', { d: path }));
+}
+
+function button(text, onclick) {
+  return h('button', { type: 'button', onclick }, text);
+}
+
+// The arrow keys move as in a file manager.
+function onkeydown(event) {
+  const row = event.target.closest('.keys-row')?.firstChild;
+  if (!row || event.altKey || event.metaKey || event.ctrlKey) return;
+  const rows = [...this.querySelectorAll('.keys-name')];
+  const at = rows.indexOf(row);
+  const action = {
+    ArrowDown: () => rows[at + 1]?.focus(),
+    ArrowUp: () => rows[at - 1]?.focus(),
+    ArrowRight: () => row.ariaExpanded === 'false' && row.click(),
+    ArrowLeft: () => (row.ariaExpanded === 'true' ? row.click() : row.closest('.keys-level').closest('li')?.querySelector('.keys-name').focus()),
+  }[event.key];
+  if (!action) return;
+  event.preventDefault();
+  action();
+}
+
+/** tree returns {element, mark(key)}. It passes a promise of the root's usage to showUsage whenever it reads that. */
+export function tree(place, showUsage, signal) {
+  const shared = { place, showUsage, chosen: place.key, sought: place.key };
+  const root = new Level(shared, place.prefix, null, place.from, signal);
+  const readAt = h('span', `As of ${clock(Date.now())}`);
+  const refresh = () => {
+    readAt.textContent = `As of ${clock(Date.now())}`;
+    root.refresh();
+  };
+  return {
+    element: [h('.keys-tree', { onkeydown }, root.element), h('.keys-as-of.muted.small', readAt, h('button.quiet', { type: 'button', onclick: refresh }, 'Refresh'))],
+    mark(key) {
+      shared.chosen = key;
+      const chosen = key && toBase64(key);
+      for (const link of root.element.querySelectorAll('[data-key]')) link.ariaCurrent = link.dataset.key === chosen;
+    },
+  };
+}
