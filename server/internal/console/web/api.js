@@ -39,7 +39,10 @@ export function etcd(path, request = {}, options = {}) {
   return postJSON(`../v3/${path}`, request, options);
 }
 
-/** etcdStream yields the results of a streaming call like 'watch', until the signal or the node ends it. It has no timeout. */
+/**
+ * etcdStream yields the results of a streaming call like 'watch', until the signal or the node ends it. It has no timeout. The request
+ * may be an array of several.
+ */
 export async function* etcdStream(path, request, { signal } = {}) {
   let reader;
   try {
@@ -76,7 +79,8 @@ async function postJSON(url, request, { signal, timeout = timeoutMilliseconds })
 
 async function post(url, request, signal, moreHeaders) {
   const headers = { ...moreHeaders, 'Content-Type': 'application/json', ...(token && { Authorization: token }) };
-  const response = await fetch(url, { method: 'POST', headers, body: JSON.stringify(request), signal });
+  const lines = [request].flat().map((message) => JSON.stringify(message));
+  const response = await fetch(url, { method: 'POST', headers, body: lines.join('\n'), signal });
   if (response.ok) return response;
   const body = await response.json().catch(() => ({})); // a proxy may answer with a page of its own
   const { code, message } = typeof body.error === 'object' ? body.error : body;
