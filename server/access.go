@@ -55,6 +55,9 @@ var accessTable = map[string]access{
 	pb.Cluster_ListSettings_FullMethodName: clients,
 	pb.Cluster_InspectKey_FullMethodName:   clients,
 
+	pb.Cluster_History_FullMethodName: clients,
+	pb.Cluster_HeatMap_FullMethodName: clients,
+
 	pb.Cluster_ListOperations_FullMethodName:   clients,
 	pb.Cluster_ExplainPlacement_FullMethodName: clients,
 
@@ -159,6 +162,7 @@ var accessTable = map[string]access{
 
 	pb.Peer_Join_FullMethodName:             nodes,
 	pb.Peer_NodeReport_FullMethodName:       nodes,
+	pb.Peer_NodeHistory_FullMethodName:      nodes,
 	pb.Peer_ChangeMembership_FullMethodName: nodes,
 	pb.Peer_SplitShard_FullMethodName:       nodes,
 	pb.Peer_TransferShard_FullMethodName:    nodes,

@@ -61,6 +61,9 @@ var userTable = map[string]userAccess{
 	pb.Cluster_ListOperations_FullMethodName:   rootUser | unlessInsecure,
 	pb.Cluster_ExplainPlacement_FullMethodName: rootUser | unlessInsecure,
 
+	pb.Cluster_History_FullMethodName: rootUser | unlessInsecure,
+	pb.Cluster_HeatMap_FullMethodName: rootUser, // it shows keys
+
 	pb.Admin_ExportPolicy_FullMethodName: rootOrAdmin, // it shows the hashes of passwords
 	pb.Admin_ExportLeases_FullMethodName: rootOrAdmin, // it shows the leases of all users, and their names
 

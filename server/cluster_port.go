@@ -20,13 +20,14 @@ func (s *server) newClusterRPC() *grpc.Server {
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
 		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
+		History: s.newHistory(),
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
 	pb.RegisterClusterServer(s.control, service)
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
-	pb.RegisterPeerServer(s.control, &peerService{node: s.node})
+	pb.RegisterPeerServer(s.control, &peerService{node: s.node, recorder: s.recorder})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
 	s.registerDeprecatedKV(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})

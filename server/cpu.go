@@ -15,13 +15,17 @@ import (
 // processorTime returns the processor time of this process, user and system, and the idle time of the
 // machine.
 func processorTime() node.ProcessorTime {
-	t := node.ProcessorTime{Processors: min(float64(runtime.GOMAXPROCS(0)), cgroup.Processors(os.ReadFile)), Idle: machineIdleSeconds()}
+	return node.ProcessorTime{Processors: min(float64(runtime.GOMAXPROCS(0)), cgroup.Processors(os.ReadFile)), Used: processCPUSeconds(), Idle: machineIdleSeconds()}
+}
+
+// processCPUSeconds returns the user and system time of this process, or 0 if the system does not tell it.
+func processCPUSeconds() float64 {
 	var u unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &u) == nil {
-		seconds := func(t unix.Timeval) float64 { return float64(t.Sec) + float64(t.Usec)/1e6 }
-		t.Used = seconds(u.Utime) + seconds(u.Stime)
+	if unix.Getrusage(unix.RUSAGE_SELF, &u) != nil {
+		return 0
 	}
-	return t
+	seconds := func(t unix.Timeval) float64 { return float64(t.Sec) + float64(t.Usec)/1e6 }
+	return seconds(u.Utime) + seconds(u.Stime)
 }
 
 // sweepRestFactor leaves two thirds of the time to other writes, if there are any.

@@ -30,18 +30,18 @@ func TestOneShardAnswersAsMany(t *testing.T) {
 	})
 }
 
-func openWithShards(t *testing.T, shards int) *history {
+func openWithShards(t *testing.T, shards int) *programRun {
 	conn := startServerWith(t, shards, func(*Config) {})
 	c, err := client.Open(t.Context(), client.Options{Endpoints: []string{strings.TrimPrefix(conn.Target(), "passthrough:///")}})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
-	return &history{Client: c, conn: conn, t: t}
+	return &programRun{Client: c, conn: conn, t: t}
 }
 
-// history is a cluster with the revisions of a program's steps. Programs name revisions by their step.
-type history struct {
+// programRun is a cluster with the revisions of a program's steps. Programs name revisions by their step.
+type programRun struct {
 	*client.Client
 	conn   *grpc.ClientConn
 	t      *testing.T
@@ -51,10 +51,10 @@ type history struct {
 
 // A step returns the answer of a cluster as text, and a revision at which the state after it can be read; 0: that
 // of the step before.
-type step func(h *history) (answer string, state client.Revision)
+type step func(h *programRun) (answer string, state client.Revision)
 
 // run runs a program on an empty keyspace.
-func (h *history) run(t *testing.T, steps []step) (answers []string) {
+func (h *programRun) run(t *testing.T, steps []step) (answers []string) {
 	if _, err := h.DeleteRange(t.Context(), nil, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func (h *history) run(t *testing.T, steps []step) (answers []string) {
 }
 
 // wrote records the revision of a write, and returns its name.
-func (h *history) wrote(r client.Revision) string {
+func (h *programRun) wrote(r client.Revision) string {
 	if r != 0 {
 		if r <= h.states[len(h.states)-1] {
 			return fmt.Sprintf("revision %d after %d", r, h.states[len(h.states)-1])
@@ -83,14 +83,14 @@ func (h *history) wrote(r client.Revision) string {
 }
 
 // name returns which write had a revision.
-func (h *history) name(r client.Revision) string {
+func (h *programRun) name(r client.Revision) string {
 	if r == 0 {
 		return "@-"
 	}
 	return fmt.Sprintf("@%d", slices.Index(h.writes, r))
 }
 
-func (h *history) rows(rows []client.KeyValue) string {
+func (h *programRun) rows(rows []client.KeyValue) string {
 	var b strings.Builder
 	for _, kv := range rows {
 		fmt.Fprintf(&b, " %q=%q%s", kv.Key, kv.Value, h.name(kv.Revision))
@@ -128,7 +128,7 @@ func drawStep(t *rapid.T) step {
 func drawOldScan(t *rapid.T) step {
 	o := drawScan(t)
 	after := rapid.IntRange(0, 12).Draw(t, "after")
-	return func(h *history) (string, client.Revision) {
+	return func(h *programRun) (string, client.Revision) {
 		o := o
 		o.Revision = h.states[after%len(h.states)]
 		rows, _, err := h.ScanPage(h.t.Context(), o)
@@ -144,7 +144,7 @@ func drawScan(t *rapid.T) client.ScanOptions {
 func drawBatch(t *rapid.T) step {
 	compares := rapid.SliceOfN(rapid.Custom(drawCompare), 0, 3).Draw(t, "compares")
 	then, otherwise := drawList(t), drawList(t)
-	return func(h *history) (string, client.Revision) {
+	return func(h *programRun) (string, client.Revision) {
 		q := client.BatchRequest{Then: then, Else: otherwise}
 		for _, compare := range compares {
 			q.Compares = append(q.Compares, compare(h))
@@ -170,7 +170,7 @@ func drawBatch(t *rapid.T) step {
 }
 
 // repeatGets repeats the gets of a batch that could only read, at its revision.
-func (h *history) repeatGets(res *client.BatchResult) {
+func (h *programRun) repeatGets(res *client.BatchResult) {
 	for _, r := range res.Results {
 		if r.Rows != nil || r.Revision == 0 {
 			continue
@@ -182,11 +182,11 @@ func (h *history) repeatGets(res *client.BatchResult) {
 }
 
 // drawCompare returns a compare whose revision is that of an earlier step.
-func drawCompare(t *rapid.T) func(*history) client.Compare {
+func drawCompare(t *rapid.T) func(*programRun) client.Compare {
 	key, value, after := drawKey(t), drawValue(t), rapid.IntRange(0, 12).Draw(t, "after")
 	start, end := drawRange(t)
 	kind := rapid.IntRange(0, 5).Draw(t, "condition")
-	return func(h *history) client.Compare {
+	return func(h *programRun) client.Compare {
 		switch kind {
 		case 0:
 			return client.Compare{Key: key, If: client.IfAbsent()}
@@ -245,7 +245,7 @@ var errGivenUp = errors.New("given up")
 func drawTransaction(t *rapid.T) step {
 	ops := rapid.SliceOfN(rapid.Custom(drawTxOp), 1, 6).Draw(t, "operations")
 	givesUp := rapid.IntRange(0, 9).Draw(t, "gives up") == 9
-	return func(h *history) (string, client.Revision) {
+	return func(h *programRun) (string, client.Revision) {
 		var b strings.Builder
 		r, err := h.Transact(h.t.Context(), func(tx *client.Tx) error {
 			// Attempts differ: the last transaction may still hold keys in other shards.
@@ -265,31 +265,31 @@ func drawTransaction(t *rapid.T) step {
 }
 
 // drawTxOp returns an operation of a transaction, which returns its answer as text.
-func drawTxOp(t *rapid.T) func(*history, *client.Tx) string {
+func drawTxOp(t *rapid.T) func(*programRun, *client.Tx) string {
 	switch rapid.IntRange(0, 4).Draw(t, "operation") {
 	case 0:
 		key, value := drawKey(t), drawValue(t)
-		return func(_ *history, tx *client.Tx) string {
+		return func(_ *programRun, tx *client.Tx) string {
 			return fmt.Sprintf("put %q=%q: %v", key, value, tx.Put(key, value))
 		}
 	case 1:
 		key := drawKey(t)
-		return func(_ *history, tx *client.Tx) string { return fmt.Sprintf("delete %q: %v", key, tx.Delete(key)) }
+		return func(_ *programRun, tx *client.Tx) string { return fmt.Sprintf("delete %q: %v", key, tx.Delete(key)) }
 	case 2:
 		key := drawKey(t)
-		return func(h *history, tx *client.Tx) string {
+		return func(h *programRun, tx *client.Tx) string {
 			kv, err := tx.Get(key)
 			return fmt.Sprintf("get %q: %q%s, %v", key, kv.Value, h.name(kv.Revision), err)
 		}
 	case 3:
 		start, end := drawRange(t)
-		return func(_ *history, tx *client.Tx) string {
+		return func(_ *programRun, tx *client.Tx) string {
 			n, err := tx.DeleteRange(start, end)
 			return fmt.Sprintf("delete %q-%q: %d, %v", start, end, n, err)
 		}
 	}
 	o := drawScan(t)
-	return func(h *history, tx *client.Tx) string {
+	return func(h *programRun, tx *client.Tx) string {
 		var rows []client.KeyValue
 		for kv, err := range tx.Scan(o) {
 			if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -17,7 +18,8 @@ import (
 // peerService serves the calls between nodes. etcdapi.Control makes statuses of its errors.
 type peerService struct {
 	pb.UnimplementedPeerServer
-	node *node.Node
+	node     *node.Node
+	recorder *history.Recorder
 }
 
 func (s *peerService) Join(ctx context.Context, q *pb.JoinRequest) (*pb.JoinResponse, error) {

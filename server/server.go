@@ -25,6 +25,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -109,6 +110,7 @@ type server struct {
 	node      *node.Node
 	etcd      *etcdapi.Server
 	control   *etcdapi.Control
+	recorder  *history.Recorder
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
 }
@@ -210,7 +212,10 @@ func (s *server) serve(ctx context.Context) error {
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)
 	}
+	s.recorder = s.newRecorder()
+	all.Go(func() error { return s.record(ctx) })
 	rpc := s.newClusterRPC()
+	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)

@@ -27,6 +27,8 @@ const (
 	Cluster_Status_FullMethodName           = "/kiloraft.v1.Cluster/Status"
 	Cluster_ListNodes_FullMethodName        = "/kiloraft.v1.Cluster/ListNodes"
 	Cluster_ListShards_FullMethodName       = "/kiloraft.v1.Cluster/ListShards"
+	Cluster_History_FullMethodName          = "/kiloraft.v1.Cluster/History"
+	Cluster_HeatMap_FullMethodName          = "/kiloraft.v1.Cluster/HeatMap"
 	Cluster_ListSettings_FullMethodName     = "/kiloraft.v1.Cluster/ListSettings"
 	Cluster_InspectKey_FullMethodName       = "/kiloraft.v1.Cluster/InspectKey"
 	Cluster_ListOperations_FullMethodName   = "/kiloraft.v1.Cluster/ListOperations"
@@ -45,6 +47,10 @@ type ClusterClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
 	ListShards(ctx context.Context, in *ListShardsRequest, opts ...grpc.CallOption) (*ListShardsResponse, error)
+	// History returns rates, latencies and a few gauges over the last hour. Nodes keep them in memory.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
+	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
+	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
 	ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error)
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
@@ -104,6 +110,26 @@ func (c *clusterClient) ListShards(ctx context.Context, in *ListShardsRequest, o
 	return out, nil
 }
 
+func (c *clusterClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryResponse)
+	err := c.cc.Invoke(ctx, Cluster_History_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *clusterClient) HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HeatMapResponse)
+	err := c.cc.Invoke(ctx, Cluster_HeatMap_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListSettingsResponse)
@@ -156,6 +182,10 @@ type ClusterServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
 	ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error)
+	// History returns rates, latencies and a few gauges over the last hour. Nodes keep them in memory.
+	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
+	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
+	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
 	ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error)
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
@@ -186,6 +216,12 @@ func (UnimplementedClusterServer) ListNodes(context.Context, *ListNodesRequest) 
 }
 func (UnimplementedClusterServer) ListShards(context.Context, *ListShardsRequest) (*ListShardsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListShards not implemented")
+}
+func (UnimplementedClusterServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
+}
+func (UnimplementedClusterServer) HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HeatMap not implemented")
 }
 func (UnimplementedClusterServer) ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
@@ -292,6 +328,42 @@ func _Cluster_ListShards_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).History(ctx, req.(*HistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Cluster_HeatMap_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HeatMapRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).HeatMap(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_HeatMap_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).HeatMap(ctx, req.(*HeatMapRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListSettingsRequest)
 	if err := dec(in); err != nil {
@@ -386,6 +458,14 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListShards",
 			Handler:    _Cluster_ListShards_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Cluster_History_Handler,
+		},
+		{
+			MethodName: "HeatMap",
+			Handler:    _Cluster_HeatMap_Handler,
 		},
 		{
 			MethodName: "ListSettings",
@@ -1625,6 +1705,7 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 const (
 	Peer_Join_FullMethodName             = "/kiloraft.v1.Peer/Join"
 	Peer_NodeReport_FullMethodName       = "/kiloraft.v1.Peer/NodeReport"
+	Peer_NodeHistory_FullMethodName      = "/kiloraft.v1.Peer/NodeHistory"
 	Peer_ChangeMembership_FullMethodName = "/kiloraft.v1.Peer/ChangeMembership"
 	Peer_SplitShard_FullMethodName       = "/kiloraft.v1.Peer/SplitShard"
 	Peer_TransferShard_FullMethodName    = "/kiloraft.v1.Peer/TransferShard"
@@ -1641,6 +1722,8 @@ type PeerClient interface {
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	// NodeReport returns what a node knows about itself and its replicas.
 	NodeReport(ctx context.Context, in *NodeReportRequest, opts ...grpc.CallOption) (*NodeReportResponse, error)
+	// NodeHistory returns what a node has recorded for Cluster.History and Cluster.HeatMap.
+	NodeHistory(ctx context.Context, in *NodeHistoryRequest, opts ...grpc.CallOption) (*NodeHistoryResponse, error)
 	// ChangeMembership asks the leader of a shard to change its membership.
 	ChangeMembership(ctx context.Context, in *ChangeMembershipRequest, opts ...grpc.CallOption) (*ChangeMembershipResponse, error)
 	// SplitShard asks the leader of a shard to split it at one key or at several.
@@ -1673,6 +1756,16 @@ func (c *peerClient) NodeReport(ctx context.Context, in *NodeReportRequest, opts
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NodeReportResponse)
 	err := c.cc.Invoke(ctx, Peer_NodeReport_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) NodeHistory(ctx context.Context, in *NodeHistoryRequest, opts ...grpc.CallOption) (*NodeHistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeHistoryResponse)
+	err := c.cc.Invoke(ctx, Peer_NodeHistory_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -1729,6 +1822,8 @@ type PeerServer interface {
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	// NodeReport returns what a node knows about itself and its replicas.
 	NodeReport(context.Context, *NodeReportRequest) (*NodeReportResponse, error)
+	// NodeHistory returns what a node has recorded for Cluster.History and Cluster.HeatMap.
+	NodeHistory(context.Context, *NodeHistoryRequest) (*NodeHistoryResponse, error)
 	// ChangeMembership asks the leader of a shard to change its membership.
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
 	// SplitShard asks the leader of a shard to split it at one key or at several.
@@ -1752,6 +1847,9 @@ func (UnimplementedPeerServer) Join(context.Context, *JoinRequest) (*JoinRespons
 }
 func (UnimplementedPeerServer) NodeReport(context.Context, *NodeReportRequest) (*NodeReportResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method NodeReport not implemented")
+}
+func (UnimplementedPeerServer) NodeHistory(context.Context, *NodeHistoryRequest) (*NodeHistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method NodeHistory not implemented")
 }
 func (UnimplementedPeerServer) ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeMembership not implemented")
@@ -1818,6 +1916,24 @@ func _Peer_NodeReport_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).NodeReport(ctx, req.(*NodeReportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_NodeHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(NodeHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).NodeHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_NodeHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).NodeHistory(ctx, req.(*NodeHistoryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1908,6 +2024,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "NodeReport",
 			Handler:    _Peer_NodeReport_Handler,
+		},
+		{
+			MethodName: "NodeHistory",
+			Handler:    _Peer_NodeHistory_Handler,
 		},
 		{
 			MethodName: "ChangeMembership",

@@ -93,14 +93,16 @@ func allHeld(all []shard.ShareResult) bool {
 func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.Response)) {
 	id, batch, bytes := q.ID, *c, len(q.Command)
 	if !s.readBudget.take(bytes) {
-		s.fail(id, shard.ErrBusy, reply)
+		s.refuse(id, c, shard.ErrBusy, reply)
 		return
 	}
 	s.stats.read(c)
+	measured := s.measure(c, 0)
 	finish := func(p shard.Response) {
 		if p.ID = id; p.Err != nil {
 			s.stats.failed(p.Err)
 		}
+		measured.endCommand(s, 0, &batch, &p)
 		reply(p)
 		s.readBudget.release(bytes)
 	}

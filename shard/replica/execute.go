@@ -47,7 +47,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		err = s.checkDisks(r, &c)
 	}
 	if err != nil {
-		s.fail(q.ID, err, reply)
+		s.refuse(q.ID, &c, err, reply)
 		return
 	}
 	switch {

@@ -32,6 +32,8 @@ type read struct {
 	// When the read came to each stage, for slowRequests.
 	arrivedAt, waitedAt, queuedAt, servedAt time.Duration
 
+	measurement measurement
+
 	// Loaded before the view is opened.
 	sequence     uint64 // of the replica's seqlock
 	lastRevision shard.Revision
@@ -43,11 +45,12 @@ func (s *Store) read(r *Replica, q *shard.Request, c *shard.Command, reply func(
 	if c.Kind == shard.KindGetChanged {
 		s.readBudget.overdraw(len(q.Command)) // or readers could make all copies of the policy stale; a node has few under way
 	} else if !s.readBudget.take(len(q.Command)) {
-		s.fail(q.ID, shard.ErrBusy, reply)
+		s.refuse(q.ID, c, shard.ErrBusy, reply)
 		return
 	}
 	rd := s.newAdmittedRead(r, len(q.Command), reply)
 	s.stats.read(c)
+	rd.measurement = s.measure(c, rd.arrivedAt)
 	rd.id, rd.epochVersion, rd.command = q.ID, q.Target.EpochVersion, *c
 	if c.Revision != 0 {
 		rd.readAtRevision()
@@ -101,7 +104,8 @@ func (rd *read) finish(p shard.Response) {
 	if p.Err != nil {
 		s.stats.failed(p.Err)
 	}
-	s.slow.finished(rd.r, rd.command.Kind, p.Err, stage{"confirm", rd.arrivedAt}, stage{"blocked", rd.waitedAt}, stage{"queue", rd.queuedAt}, stage{"view", rd.servedAt})
+	now := s.slow.finished(rd.r, rd.command.Kind, p.Err, stage{"confirm", rd.arrivedAt}, stage{"blocked", rd.waitedAt}, stage{"queue", rd.queuedAt}, stage{"view", rd.servedAt})
+	rd.measurement.endCommand(s, now, &rd.command, &p)
 	rd.reply(p)
 	if rd.memory != nil {
 		s.pagePool.Put(rd.memory)

@@ -55,16 +55,17 @@ type stage struct {
 }
 
 // finished logs a request that was slow. The first stage is the one in which it arrived. A request that
-// arrived while nothing was logged is ignored.
-func (s *slowRequests) finished(r *Replica, kind shard.Kind, err error, stages ...stage) {
+// arrived while nothing was logged is ignored. It returns the time, or 0 if it has not read the clock.
+func (s *slowRequests) finished(r *Replica, kind shard.Kind, err error, stages ...stage) time.Duration {
 	threshold := time.Duration(s.threshold.Load())
 	if threshold == 0 || stages[0].began == 0 {
-		return
+		return 0
 	}
 	now := s.clock()
 	if took := now - stages[0].began; took >= threshold {
 		s.report(r, kind, err, now, took, stages)
 	}
+	return now
 }
 
 func (s *slowRequests) report(r *Replica, kind shard.Kind, err error, now, took time.Duration, stages []stage) {

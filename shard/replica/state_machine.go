@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
+	"github.com/kiloraft/kiloraft/shard/traffic"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -46,9 +47,11 @@ func (m stateMachine) Apply(b *storage.Batch, position raftgroup.Position, op []
 	}
 	if res.Child != nil {
 		m.children = append(m.children, res.Child)
+		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Split, m.shardID, &res.Child.Descriptor)
 	}
 	if res.Absorbed != nil {
 		m.mergeCommitted(res.Absorbed)
+		m.store.traffic.Events.BorderChanged(m.store.cfg.Env.Now(), traffic.Merge, m.shardID, res.Absorbed)
 	}
 	if m.machine.State().Descriptor.Epoch != epoch {
 		m.beginDescriptorChange()
@@ -96,8 +99,10 @@ func (m stateMachine) boundResult(res *raftgroup.Result, detail *shard.Result) {
 
 // ApplyMembership applies a membership change.
 func (m stateMachine) ApplyMembership(_ *storage.Batch, position raftgroup.Position, change []byte) (bool, raftgroup.Result, error) {
+	before := m.machine.State().Descriptor
 	accepted, res, err := m.machine.ApplyMembership(position, change)
 	if accepted {
+		m.store.traffic.Events.MembershipChanged(m.store.cfg.Env.Now(), &before, &m.machine.State().Descriptor)
 		m.beginDescriptorChange()
 	}
 	return accepted, res, err

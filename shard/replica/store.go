@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
+	"github.com/kiloraft/kiloraft/shard/traffic"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -28,6 +29,7 @@ type Store struct {
 	previous      previousReader
 	stats         counters
 	slow          slowRequests
+	traffic       traffic.Meter
 	transactions  transactions
 	sweeper       sweeper
 	feeds         *feed.Hub

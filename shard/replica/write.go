@@ -43,6 +43,7 @@ type writeAttempt struct {
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
 	revision    shard.Revision             // 0 unless revisionAllocator.proposed counts the write
 	allocations int                        // of revisions, so far
+	measurement measurement
 	previous    previousValue
 	guard       guard
 	header      machine.Header // for the next proposal
@@ -67,7 +68,7 @@ func newWrite() any {
 func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	w := s.acceptWrite(r, q, c, reply)
 	if w == nil {
-		s.fail(q.ID, shard.ErrBusy, reply)
+		s.refuse(q.ID, c, shard.ErrBusy, reply)
 		return
 	}
 	if st != nil && !st.add(w, c.Retry) {
@@ -110,6 +111,7 @@ func (s *Store) acceptWrite(r *Replica, q *shard.Request, c *shard.Command, repl
 	}
 	w.setGuard(c)
 	w.moveTo(writeArrived, s.slow.now())
+	w.measurement = s.measure(c, w.enteredAt[writeArrived])
 	w.proposal.Cancelled.Store(false)
 	return w
 }
@@ -323,8 +325,9 @@ func (w *write) finish(p shard.Response) {
 		s.stats.failed(p.Err)
 	}
 	at := &w.enteredAt
-	s.slow.finished(r, kind, p.Err, stage{"queue", at[writeArrived]}, stage{"blocked", at[writeBlocked]}, stage{"prepare", at[writePreparing]},
+	now := s.slow.finished(r, kind, p.Err, stage{"queue", at[writeArrived]}, stage{"blocked", at[writeBlocked]}, stage{"prepare", at[writePreparing]},
 		stage{"revision", at[writeAllocating]}, stage{"quorum", at[writeProposed]}, stage{"apply", at[writeApplied]})
+	w.endMeasurement(now, p.Err)
 	w.reply(p)
 	if w.budgetBytes > 0 {
 		s.budgetOf(kind).release(w.budgetBytes)

@@ -26,8 +26,9 @@ type Sampler struct {
 	countdown atomic.Int64 // the request that finds 1 is sampled
 
 	mu          sync.Mutex
+	size        int // of a full sample
 	randomState uint64
-	w           float64  // of algorithm L: the largest of SampleSize random numbers; it only falls
+	w           float64  // of algorithm L: the largest of size random numbers; it only falls
 	sample      []Access // of this window
 }
 
@@ -39,8 +40,11 @@ const (
 	sampledKeyBytesMax = 512
 )
 
-func NewSampler(seed uint64) *Sampler {
-	s := &Sampler{randomState: seed, w: 1, sample: make([]Access, 0, SampleSize)}
+func NewSampler(seed uint64) *Sampler { return NewSamplerOf(SampleSize, seed) }
+
+// NewSamplerOf returns a sampler that keeps another number of requests than SampleSize.
+func NewSamplerOf(size int, seed uint64) *Sampler {
+	s := &Sampler{size: size, randomState: seed, w: 1, sample: make([]Access, 0, size)}
 	s.countdown.Store(1)
 	return s
 }
@@ -53,10 +57,10 @@ func (s *Sampler) Add(start, end []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := len(s.sample)
-	if i < SampleSize {
+	if i < s.size {
 		s.sample = s.sample[:i+1] // with the memory of an earlier window
 	} else {
-		i = int(s.randomFloat() * SampleSize)
+		i = int(s.randomFloat() * float64(s.size))
 	}
 	a := &s.sample[i]
 	a.Start, a.End = append(a.Start[:0], truncateKey(start)...), a.End[:0]
@@ -68,10 +72,10 @@ func (s *Sampler) Add(start, end []byte) {
 
 // untilNext returns the number of requests up to the next one to sample, which is included.
 func (s *Sampler) untilNext() int64 {
-	if len(s.sample) < SampleSize {
+	if len(s.sample) < s.size {
 		return 1
 	}
-	s.w *= math.Exp(math.Log(s.randomFloat()) / SampleSize)
+	s.w *= math.Exp(math.Log(s.randomFloat()) / float64(s.size))
 	const skippedMax = 1 << 40 // more than a window has
 	return 1 + int64(min(math.Log(s.randomFloat())/math.Log1p(-s.w), skippedMax))
 }
@@ -82,7 +86,7 @@ func (s *Sampler) NextWindow(spare []Access) []Access {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sample := s.sample
-	s.sample, s.w = slices.Grow(spare[:0], SampleSize), 1
+	s.sample, s.w = slices.Grow(spare[:0], s.size), 1
 	s.countdown.Store(1)
 	return sample
 }

@@ -9,6 +9,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -25,6 +26,7 @@ type Config struct {
 	Router    Router
 	Catalog   *catalog.Catalog
 	Peers     Peers
+	History   *history.Service
 	Logger    *slog.Logger
 	// Stopping is closed when the node stops. That ends the work that the service does by itself.
 	Stopping <-chan struct{}

@@ -1,0 +1,107 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/history"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard/traffic"
+)
+
+// historyDirectoryTimeout bounds the wait for the directory. Without it a heat map names no shards.
+const historyDirectoryTimeout = 2 * time.Second
+
+func (s *server) newRecorder() *history.Recorder {
+	return history.NewRecorder(history.RecorderConfig{
+		Cluster: s.identity.Cluster, Node: s.identity.Node, Restarted: s.identity.Incarnation > 1,
+		Meter: s.node.Store().Traffic(), Now: s.env.Now, CPUSeconds: processCPUSeconds, Addresses: s.node.Addresses,
+		Gauges: func() history.Gauges {
+			info := s.node.Report(node.ReportQuery{LeadingOnly: true}).Node // the cheapest report
+			return history.Gauges{DiskBytes: float64(info.Bytes), Leaders: float64(info.Leaders)}
+		},
+	}, s.env.Uint64())
+}
+
+// record records the node's history until ctx ends. It wakes at the same moments as the node's other periodic work.
+func (s *server) record(ctx context.Context) error {
+	for {
+		select {
+		case <-time.After(env.UntilNext(s.env, history.Interval)):
+			s.recorder.Record()
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (s *server) newHistory() *history.Service {
+	return history.NewService(history.Config{Recorder: s.recorder, Ask: s.peers.nodeHistory, Heard: s.node.Host().SupportedBy, Shards: s.listShards, WallClock: time.Now})
+}
+
+// listShards is history.Config.Shards.
+func (s *server) listShards(ctx context.Context) (shards []*pb.Descriptor) {
+	ctx, cancel := context.WithTimeout(ctx, historyDirectoryTimeout)
+	defer cancel()
+	rows, err := await.Result(ctx, s.node.Catalog().ListDirectory)
+	if err != nil {
+		return nil
+	}
+	for i := range rows {
+		shards = append(shards, api.FromDescriptor(&rows[i].Descriptor))
+	}
+	return shards
+}
+
+func (p *peerClient) nodeHistory(ctx context.Context, address string, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
+	conn, err := p.conn(address)
+	if err != nil {
+		return nil, err
+	}
+	return pb.NewPeerClient(conn).NodeHistory(ctx, q)
+}
+
+func (s *peerService) NodeHistory(_ context.Context, q *pb.NodeHistoryRequest) (*pb.NodeHistoryResponse, error) {
+	return s.recorder.NodeHistory(q)
+}
+
+var (
+	durationMetric = prometheus.NewDesc("kiloraft_request_duration_seconds",
+		"Time from the arrival of a read or a write at its shard to the answer, for those that have succeeded on this node. A batch and a page of a scan are one each.", []string{"kind"}, nil)
+	errorsMetric = prometheus.NewDesc("kiloraft_request_errors_total",
+		"Attempts of reads and writes that have failed on this node through no fault of the caller: no leader, overload, a full disk. Most are retried.", []string{"kind"}, nil)
+)
+
+// The histogram of /metrics has every power of two from 125 µs to 16 s.
+const firstMetricBucket, lastMetricBucket = 5 * traffic.BucketsPerOctave, 22 * traffic.BucketsPerOctave
+
+// trafficCollector exports a node's reads and writes.
+type trafficCollector struct{ meter *traffic.Meter }
+
+// Describe implements prometheus.Collector.
+func (trafficCollector) Describe(out chan<- *prometheus.Desc) {
+	out <- durationMetric
+	out <- errorsMetric
+}
+
+// Collect implements prometheus.Collector.
+func (c trafficCollector) Collect(out chan<- prometheus.Metric) {
+	for kind, counts := range map[string]traffic.Counts{"read": c.meter.Reads.Counts(), "write": c.meter.Writes.Counts()} {
+		var total uint64
+		below := map[float64]uint64{}
+		for bucket, n := range counts.Served {
+			if bucket%traffic.BucketsPerOctave == 0 && firstMetricBucket <= bucket && bucket <= lastMetricBucket {
+				below[traffic.BucketStart(bucket)] = total
+			}
+			total += n
+		}
+		out <- prometheus.MustNewConstHistogram(durationMetric, total, counts.Seconds, below, kind)
+		out <- prometheus.MustNewConstMetric(errorsMetric, prometheus.CounterValue, float64(counts.Errors), kind)
+	}
+}

@@ -1,0 +1,101 @@
+package history
+
+import (
+	"context"
+	"math"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/shard/traffic"
+)
+
+// History answers Cluster.History.
+func (s *Service) History(ctx context.Context, q *pb.HistoryRequest) (*pb.HistoryResponse, error) {
+	v, err := s.survey(ctx, q.Seconds)
+	if err != nil {
+		return nil, err
+	}
+	v.ask(ctx, &pb.NodeHistoryRequest{Series: true})
+	r := &pb.HistoryResponse{Timeline: v.timeline(), Cluster: seriesOf(v.nodes, v.grid.steps)}
+	if q.ByNode {
+		for i, n := range r.Timeline.Nodes {
+			n.Series = seriesOf(v.nodes[i:i+1], v.grid.steps)
+		}
+	}
+	return r, ctx.Err()
+}
+
+// seriesOf adds up the figures of some nodes. Percentiles are those of all their requests.
+func seriesOf(nodes []*surveyed, steps int) *pb.Series {
+	s := new(pb.Series)
+	for i := range steps {
+		var reads, writes histogram
+		var errors, cpuCores, diskBytes, leaders float64
+		recorded := false
+		for _, n := range nodes {
+			if step := n.step(i); step != nil {
+				recorded = true
+				reads.add(step.Reads)
+				writes.add(step.Writes)
+				errors += float64(step.Errors)
+				cpuCores += float64(step.CpuCores)
+				diskBytes += float64(step.DiskBytes)
+				leaders += float64(step.Leaders)
+			}
+		}
+		put := func(list *[]float32, value float64) {
+			if !recorded {
+				value = math.NaN()
+			}
+			*list = append(*list, rounded(value, 4))
+		}
+		put(&s.ReadsPerSecond, reads.total())
+		put(&s.WritesPerSecond, writes.total())
+		put(&s.ErrorsPerSecond, errors)
+		put(&s.ReadP50Seconds, reads.quantile(0.5))
+		put(&s.ReadP99Seconds, reads.quantile(0.99))
+		put(&s.WriteP50Seconds, writes.quantile(0.5))
+		put(&s.WriteP99Seconds, writes.quantile(0.99))
+		put(&s.CpuCores, cpuCores)
+		put(&s.DiskBytes, diskBytes)
+		put(&s.Leaders, leaders)
+	}
+	return s
+}
+
+// rounded keeps so many significant digits, which makes JSON short.
+func rounded(value float64, digits int) float32 {
+	if !(value > 0) {
+		return float32(value)
+	}
+	unit := math.Pow10(int(math.Floor(math.Log10(value))) + 1 - digits)
+	return float32(math.Round(value/unit) * unit)
+}
+
+// histogram is requests per second by bucket of latency.
+type histogram [traffic.Buckets]float64
+
+func (h *histogram) add(l *pb.Latencies) {
+	for i, n := range l.GetCounts() {
+		h[min(int(l.FirstBucket)+i, len(h)-1)] += float64(n)
+	}
+}
+
+func (h *histogram) total() (sum float64) {
+	for _, n := range h {
+		sum += n
+	}
+	return sum
+}
+
+// quantile interpolates within a bucket. It is NaN without requests.
+func (h *histogram) quantile(q float64) float64 {
+	below := q * h.total()
+	for i, n := range h {
+		if n > 0 && n >= below {
+			start, end := traffic.BucketStart(i), traffic.BucketStart(i+1)
+			return start + (end-start)*below/n
+		}
+		below -= n
+	}
+	return math.NaN()
+}
