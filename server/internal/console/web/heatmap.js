@@ -1,0 +1,146 @@
+// The page #/heatmap?show=reads&seconds=900&prefix=P: reads and writes by key and time, and the same in two tables.
+
+import { call } from './api.js';
+import { formatKey, parseKey, toBase64 } from './bytes.js';
+import { fill, h, update } from './dom.js';
+import { clock, elapsed, percent, plural, rate } from './format.js';
+import { Chart, mark, shardAddress } from './heatmap-chart.js';
+import { eventText, readMap } from './heatmap-model.js';
+import { href } from './router.js';
+import { card, choice, heading, keyText, notice, table } from './widgets.js';
+
+export const stylesheet = 'heatmap.css';
+
+const kinds = [['all', 'All'], ['reads', 'Reads'], ['writes', 'Writes']];
+const windows = [['0', 'Fit'], ['60', '1 min'], ['300', '5 min'], ['900', '15 min'], ['3600', '1 h']];
+const prefixBytesMax = 127; // nodes remember no more of a key
+const listedMax = 8;
+
+export function show(page) {
+  const chosen = (name, options) => (options.find(([value]) => value === page.query.get(name)) ?? options[0])[0];
+  let [kind, seconds] = [chosen('show', kinds), chosen('seconds', windows)];
+  const prefixText = page.query.get('prefix') ?? '';
+  const parameters = (prefix) => ({ show: kind === 'all' ? '' : kind, seconds: seconds === '0' ? '' : seconds, prefix });
+  const zoomAddress = (prefix) => href('heatmap', parameters(formatKey(prefix)));
+  let map, polling;
+
+  page.root.append(heading('Heat map', 'Which keys are read and written, and when. A click leads to the shard and its hot keys.',
+    prefixForm(prefixText, (text) => (location.hash = href('heatmap', parameters(text)))),
+    choice({ label: 'Requests', options: kinds, value: kind, onchange: (value) => change(() => (kind = value), render) }),
+    choice({ label: 'Time', options: windows, value: seconds, onchange: (value) => change(() => (seconds = value), polling?.refresh) })));
+
+  let prefix;
+  try {
+    prefix = parsePrefix(prefixText);
+  } catch (error) {
+    page.root.append(notice('warning', `The prefix is not valid. ${error.message}`));
+    return;
+  }
+
+  const chart = new Chart(page.signal, zoomAddress);
+  const [above, below, tables] = [h('.stack'), h('p.muted.small.heat-caption'), h('.columns')];
+  const content = h('.stack', { hidden: true }, above, card('', chart.element, below), tables);
+  const region = h('.stack', content);
+  page.root.append(region);
+
+  function change(set, then) {
+    set();
+    page.setQuery(parameters(prefixText));
+    then?.();
+  }
+
+  function render() {
+    if (!map) return;
+    content.hidden = false;
+    update(above, notices(map, kind, prefix, zoomAddress));
+    chart.show(map, kind, prefix);
+    fill(below, caption(map));
+    update(tables, card('Busiest keys', busiestTable(map, kind)), card('Splits, merges and moves', eventTable(map)));
+  }
+
+  polling = page.poll({
+    region,
+    every: () => Math.min(Math.max(map?.stepSeconds ?? 0, 3), 10) * 1000,
+    load: (signal) => call('HeatMap', { seconds: Number(seconds), prefix: toBase64(prefix), rows: innerWidth < 640 ? 96 : 128 }, { signal }),
+    render(answer) {
+      map = readMap(answer);
+      render();
+    },
+  });
+}
+
+function parsePrefix(text) {
+  const prefix = parseKey(text);
+  if (prefix.length > prefixBytesMax) throw new Error(`Nodes remember the first ${prefixBytesMax} bytes of a key: use a shorter one.`);
+  return prefix;
+}
+
+function prefixForm(value, go) {
+  const input = h('input.mono', { type: 'search', name: 'prefix', value, placeholder: 'Only keys with a prefix', 'aria-label': 'Prefix', autocapitalize: 'none', autocomplete: 'off', spellcheck: 'false' });
+  return h('form.heat-prefix', {
+    role: 'search',
+    onsubmit(event) {
+      event.preventDefault();
+      go(input.value);
+    },
+  }, input);
+}
+
+function notices(map, kind, prefix, zoomAddress) {
+  const gaps = map.nodes.filter((node) => node.gap);
+  const quiet = map.rows.every((row) => !row[kind].some(Boolean));
+  return [
+    prefix.length > 0 && h('p', 'Keys that begin with ', keyText(prefix), '. ', h('a', { href: zoomAddress(new Uint8Array()) }, 'Show all keys')),
+    gaps.length > 0 && notice('warning', gaps.slice(0, 5).map(gapText), gaps.length > 5 && `And ${plural(gaps.length - 5, 'other node')}. `,
+      'Where the map is hatched, it lacks what ', gaps.length === 1 ? 'that node has' : 'these nodes have', ' served.'),
+    quiet && notice('info', `No ${kind === 'all' ? 'reads or writes' : kind} in this time. They show here a few seconds after they happen.`),
+  ];
+}
+
+function gapText({ id, gap, since_unix }) {
+  const why = {
+    restarted: `restarted at ${clock(since_unix * 1000)}`,
+    'not answering': 'is not answering',
+    'older version': 'runs an older version, which keeps no history',
+    removed: 'has left the cluster',
+  }[gap] ?? gap;
+  return `Node ${id} ${why}. `;
+}
+
+function caption(map) {
+  return `The last ${elapsed(map.steps * map.stepSeconds).replace(/ 0[ms]$/, '')} in steps of ${map.stepSeconds}s. ` +
+    'Rows follow the keys in use, so their height is not their size. Rates are estimated from samples.';
+}
+
+function busiestTable(map, kind) {
+  const sum = (rates) => rates.reduce((a, b) => a + b, 0);
+  const total = sum(map.rows.map((row) => sum(row[kind])));
+  const items = map.rows.filter((row) => sum(row[kind]) > 0).sort((a, b) => sum(b[kind]) - sum(a[kind])).slice(0, listedMax);
+  const keys = (row) => (row.hotKey ? [h('span.muted', 'around '), keyText(row.hotKey, 48)]
+    : [h('span.muted', 'from '), row.start.length > 0 ? keyText(row.start, 48) : 'the first key']);
+  return table({
+    label: 'Busiest keys', items, empty: 'No requests in this time.',
+    columns: [
+      { title: 'Row', cell: keys },
+      { title: 'Share', numeric: true, cell: (row) => percent(sum(row[kind]) / total) },
+      { title: 'Peak', numeric: true, wide: true, cell: (row) => rate(Math.max(...row[kind])) },
+      { title: 'Shard', numeric: true, cell: (row) => h('a', { href: shardAddress(row) }, row.shard ?? 'find') },
+    ],
+  });
+}
+
+function eventTable(map) {
+  const items = map.events.slice(-listedMax).reverse();
+  const earlier = map.events.slice(0, -listedMax).reduce((sum, event) => sum + event.count, 0);
+  return [
+    table({
+      label: 'Splits, merges and moves', items, empty: 'None in this time.',
+      columns: [
+        { title: 'Time', cell: (event) => clock(event.unix * 1000) },
+        { title: 'Change', cell: (event) => [mark(event.kind), h('a', { href: href(`shards/${event.shard}`) }, eventText(event))] },
+        { title: 'At key', wide: true, cell: (event) => (event.key.length > 0 ? keyText(event.key, 28) : h('span.muted', 'the first')) },
+      ],
+    }),
+    (earlier > 0 || map.eventsOmitted) && h('p.muted.small', map.eventsOmitted ? 'There were more than the map shows.' : `The map has ${plural(earlier, 'earlier one')}.`),
+  ];
+}
