@@ -53,6 +53,7 @@ var accessTable = map[string]access{
 	pb.Cluster_ListNodes_FullMethodName:    clients,
 	pb.Cluster_ListShards_FullMethodName:   clients,
 	pb.Cluster_ListSettings_FullMethodName: clients,
+	pb.Cluster_ListLimits_FullMethodName:   clients,
 	pb.Cluster_InspectKey_FullMethodName:   clients,
 
 	pb.Cluster_History_FullMethodName: clients,
@@ -72,6 +73,8 @@ var accessTable = map[string]access{
 	pb.Admin_CancelOperation_FullMethodName:  admins,
 	pb.Admin_TransferLeader_FullMethodName:   admins,
 	pb.Admin_SetSetting_FullMethodName:       admins,
+	pb.Admin_SetLimit_FullMethodName:         admins,
+	pb.Admin_RemoveLimit_FullMethodName:      admins,
 	pb.Admin_CheckShard_FullMethodName:       admins,
 	pb.Admin_SplitShard_FullMethodName:       admins,
 	pb.Admin_MergeShards_FullMethodName:      admins,
@@ -90,6 +93,7 @@ var accessTable = map[string]access{
 	pb.Admin_UpdateRestore_FullMethodName:       admins,
 	pb.Admin_ImportLeases_FullMethodName:        admins,
 	pb.Admin_ImportPolicy_FullMethodName:        admins,
+	pb.Admin_ImportLimits_FullMethodName:        admins,
 	pb.Admin_EndRestore_FullMethodName:          admins,
 	pb.Admin_PutPrefixRestore_FullMethodName:    admins,
 	pb.Admin_ListPrefixRestores_FullMethodName:  admins,
@@ -167,6 +171,7 @@ var accessTable = map[string]access{
 	pb.Peer_SplitShard_FullMethodName:       nodes,
 	pb.Peer_TransferShard_FullMethodName:    nodes,
 	pb.Peer_RefreshPolicy_FullMethodName:    nodes,
+	pb.Peer_RefreshLimits_FullMethodName:    nodes,
 	api.RefusedPeerMethod:                   nodes,
 	api.PeerSnapshotMethod:                  nodes,
 }

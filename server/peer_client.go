@@ -175,3 +175,10 @@ func (p *peerClient) RefreshPolicy(address string, cluster shard.ClusterID, id s
 		return pb.NewPeerClient(c).RefreshPolicy(ctx, &pb.RefreshPolicyRequest{ClusterId: cluster[:], NodeId: uint64(id)})
 	}, func(_ *pb.RefreshPolicyResponse, err error) { done(err) })
 }
+
+// RefreshLimits implements admin.Peers.
+func (p *peerClient) RefreshLimits(address string, timeout time.Duration, done func(error)) {
+	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.RefreshLimitsResponse, error) {
+		return pb.NewPeerClient(c).RefreshLimits(ctx, &pb.RefreshLimitsRequest{})
+	}, func(_ *pb.RefreshLimitsResponse, err error) { done(err) })
+}

@@ -104,3 +104,10 @@ func (s *peerService) RefreshPolicy(ctx context.Context, q *pb.RefreshPolicyRequ
 		s.node.Policy().Refresh(cluster, shard.NodeID(q.NodeId), func(err error) { done(&pb.RefreshPolicyResponse{}, err) })
 	})
 }
+
+// RefreshLimits returns when this node enforces the cluster's limits.
+func (s *peerService) RefreshLimits(ctx context.Context, _ *pb.RefreshLimitsRequest) (*pb.RefreshLimitsResponse, error) {
+	return await.Result(ctx, func(done func(*pb.RefreshLimitsResponse, error)) {
+		s.node.Limits().Refresh(func(err error) { done(&pb.RefreshLimitsResponse{}, err) })
+	})
+}

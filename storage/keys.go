@@ -31,6 +31,7 @@ const (
 	lineageRecord       byte = 'l'
 	markRecord          byte = 'm'
 	policyCopyRecord    byte = 'p'
+	limitsCopyRecord    byte = 'q'
 
 	replicaRecords byte = 'r'
 
@@ -69,6 +70,8 @@ func activeVersionKey() []byte {
 func lineageKey() []byte { return []byte{localPrefix, storeRecords, lineageRecord, sentinel} }
 
 func policyCopyKey() []byte { return []byte{localPrefix, storeRecords, policyCopyRecord, sentinel} }
+
+func limitsCopyKey() []byte { return []byte{localPrefix, storeRecords, limitsCopyRecord, sentinel} }
 
 func markKey(node shard.NodeID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{localPrefix, storeRecords, markRecord}, uint64(node)), sentinel)

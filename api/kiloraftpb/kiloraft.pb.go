@@ -114,6 +114,78 @@ func (*RefreshPolicyResponse) Descriptor() ([]byte, []int) {
 	return file_api_kiloraft_proto_rawDescGZIP(), []int{1}
 }
 
+type RefreshLimitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefreshLimitsRequest) Reset() {
+	*x = RefreshLimitsRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefreshLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefreshLimitsRequest) ProtoMessage() {}
+
+func (x *RefreshLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefreshLimitsRequest.ProtoReflect.Descriptor instead.
+func (*RefreshLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{2}
+}
+
+type RefreshLimitsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefreshLimitsResponse) Reset() {
+	*x = RefreshLimitsResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefreshLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefreshLimitsResponse) ProtoMessage() {}
+
+func (x *RefreshLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefreshLimitsResponse.ProtoReflect.Descriptor instead.
+func (*RefreshLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{3}
+}
+
 type InfoRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -122,7 +194,7 @@ type InfoRequest struct {
 
 func (x *InfoRequest) Reset() {
 	*x = InfoRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[2]
+	mi := &file_api_kiloraft_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -134,7 +206,7 @@ func (x *InfoRequest) String() string {
 func (*InfoRequest) ProtoMessage() {}
 
 func (x *InfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[2]
+	mi := &file_api_kiloraft_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -147,7 +219,7 @@ func (x *InfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoRequest.ProtoReflect.Descriptor instead.
 func (*InfoRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{2}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{4}
 }
 
 type InfoResponse struct {
@@ -167,7 +239,7 @@ type InfoResponse struct {
 
 func (x *InfoResponse) Reset() {
 	*x = InfoResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[3]
+	mi := &file_api_kiloraft_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -179,7 +251,7 @@ func (x *InfoResponse) String() string {
 func (*InfoResponse) ProtoMessage() {}
 
 func (x *InfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[3]
+	mi := &file_api_kiloraft_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -192,7 +264,7 @@ func (x *InfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InfoResponse.ProtoReflect.Descriptor instead.
 func (*InfoResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{3}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *InfoResponse) GetClusterId() []byte {
@@ -270,7 +342,7 @@ type ClusterVersions struct {
 
 func (x *ClusterVersions) Reset() {
 	*x = ClusterVersions{}
-	mi := &file_api_kiloraft_proto_msgTypes[4]
+	mi := &file_api_kiloraft_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -282,7 +354,7 @@ func (x *ClusterVersions) String() string {
 func (*ClusterVersions) ProtoMessage() {}
 
 func (x *ClusterVersions) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[4]
+	mi := &file_api_kiloraft_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -295,7 +367,7 @@ func (x *ClusterVersions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterVersions.ProtoReflect.Descriptor instead.
 func (*ClusterVersions) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{4}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ClusterVersions) GetNewest() uint32 {
@@ -331,7 +403,7 @@ type NodeAddress struct {
 
 func (x *NodeAddress) Reset() {
 	*x = NodeAddress{}
-	mi := &file_api_kiloraft_proto_msgTypes[5]
+	mi := &file_api_kiloraft_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -343,7 +415,7 @@ func (x *NodeAddress) String() string {
 func (*NodeAddress) ProtoMessage() {}
 
 func (x *NodeAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[5]
+	mi := &file_api_kiloraft_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -356,7 +428,7 @@ func (x *NodeAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeAddress.ProtoReflect.Descriptor instead.
 func (*NodeAddress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{5}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *NodeAddress) GetNodeId() uint64 {
@@ -399,7 +471,7 @@ type Uninitialized struct {
 
 func (x *Uninitialized) Reset() {
 	*x = Uninitialized{}
-	mi := &file_api_kiloraft_proto_msgTypes[6]
+	mi := &file_api_kiloraft_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -411,7 +483,7 @@ func (x *Uninitialized) String() string {
 func (*Uninitialized) ProtoMessage() {}
 
 func (x *Uninitialized) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[6]
+	mi := &file_api_kiloraft_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -424,7 +496,7 @@ func (x *Uninitialized) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Uninitialized.ProtoReflect.Descriptor instead.
 func (*Uninitialized) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{6}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Uninitialized) GetToken() uint64 {
@@ -458,7 +530,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[7]
+	mi := &file_api_kiloraft_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +542,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[7]
+	mi := &file_api_kiloraft_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +555,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{7}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *InitRequest) GetShards() uint32 {
@@ -511,7 +583,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[8]
+	mi := &file_api_kiloraft_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +595,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[8]
+	mi := &file_api_kiloraft_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +608,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{8}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *InitResponse) GetClusterId() []byte {
@@ -569,7 +641,7 @@ type FinalizeUpgradeRequest struct {
 
 func (x *FinalizeUpgradeRequest) Reset() {
 	*x = FinalizeUpgradeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[9]
+	mi := &file_api_kiloraft_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +653,7 @@ func (x *FinalizeUpgradeRequest) String() string {
 func (*FinalizeUpgradeRequest) ProtoMessage() {}
 
 func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[9]
+	mi := &file_api_kiloraft_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +666,7 @@ func (x *FinalizeUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{9}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *FinalizeUpgradeRequest) GetDryRun() bool {
@@ -615,7 +687,7 @@ type FinalizeUpgradeResponse struct {
 
 func (x *FinalizeUpgradeResponse) Reset() {
 	*x = FinalizeUpgradeResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[10]
+	mi := &file_api_kiloraft_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -627,7 +699,7 @@ func (x *FinalizeUpgradeResponse) String() string {
 func (*FinalizeUpgradeResponse) ProtoMessage() {}
 
 func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[10]
+	mi := &file_api_kiloraft_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -640,7 +712,7 @@ func (x *FinalizeUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinalizeUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinalizeUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{10}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *FinalizeUpgradeResponse) GetBefore() uint32 {
@@ -674,7 +746,7 @@ type Epoch struct {
 
 func (x *Epoch) Reset() {
 	*x = Epoch{}
-	mi := &file_api_kiloraft_proto_msgTypes[11]
+	mi := &file_api_kiloraft_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +758,7 @@ func (x *Epoch) String() string {
 func (*Epoch) ProtoMessage() {}
 
 func (x *Epoch) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[11]
+	mi := &file_api_kiloraft_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +771,7 @@ func (x *Epoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Epoch.ProtoReflect.Descriptor instead.
 func (*Epoch) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{11}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Epoch) GetVersion() uint64 {
@@ -733,7 +805,7 @@ type Descriptor struct {
 
 func (x *Descriptor) Reset() {
 	*x = Descriptor{}
-	mi := &file_api_kiloraft_proto_msgTypes[12]
+	mi := &file_api_kiloraft_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +817,7 @@ func (x *Descriptor) String() string {
 func (*Descriptor) ProtoMessage() {}
 
 func (x *Descriptor) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[12]
+	mi := &file_api_kiloraft_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +830,7 @@ func (x *Descriptor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Descriptor.ProtoReflect.Descriptor instead.
 func (*Descriptor) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{12}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Descriptor) GetId() uint64 {
@@ -831,7 +903,7 @@ type Merge struct {
 
 func (x *Merge) Reset() {
 	*x = Merge{}
-	mi := &file_api_kiloraft_proto_msgTypes[13]
+	mi := &file_api_kiloraft_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +915,7 @@ func (x *Merge) String() string {
 func (*Merge) ProtoMessage() {}
 
 func (x *Merge) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[13]
+	mi := &file_api_kiloraft_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +928,7 @@ func (x *Merge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Merge.ProtoReflect.Descriptor instead.
 func (*Merge) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{13}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Merge) GetPhase() uint32 {
@@ -905,7 +977,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_api_kiloraft_proto_msgTypes[14]
+	mi := &file_api_kiloraft_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +989,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[14]
+	mi := &file_api_kiloraft_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1002,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{14}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Replica) GetId() uint64 {
@@ -963,7 +1035,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[15]
+	mi := &file_api_kiloraft_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -975,7 +1047,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[15]
+	mi := &file_api_kiloraft_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -988,7 +1060,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{15}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StatusRequest) GetShards() bool {
@@ -1025,7 +1097,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[16]
+	mi := &file_api_kiloraft_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1037,7 +1109,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[16]
+	mi := &file_api_kiloraft_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1050,7 +1122,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{16}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StatusResponse) GetHealthy() bool {
@@ -1195,7 +1267,7 @@ type AdvanceRevisionRequest struct {
 
 func (x *AdvanceRevisionRequest) Reset() {
 	*x = AdvanceRevisionRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[17]
+	mi := &file_api_kiloraft_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1279,7 @@ func (x *AdvanceRevisionRequest) String() string {
 func (*AdvanceRevisionRequest) ProtoMessage() {}
 
 func (x *AdvanceRevisionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[17]
+	mi := &file_api_kiloraft_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1292,7 @@ func (x *AdvanceRevisionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionRequest.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{17}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AdvanceRevisionRequest) GetRevision() uint64 {
@@ -1238,7 +1310,7 @@ type AdvanceRevisionResponse struct {
 
 func (x *AdvanceRevisionResponse) Reset() {
 	*x = AdvanceRevisionResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[18]
+	mi := &file_api_kiloraft_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1322,7 @@ func (x *AdvanceRevisionResponse) String() string {
 func (*AdvanceRevisionResponse) ProtoMessage() {}
 
 func (x *AdvanceRevisionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[18]
+	mi := &file_api_kiloraft_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1335,7 @@ func (x *AdvanceRevisionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceRevisionResponse.ProtoReflect.Descriptor instead.
 func (*AdvanceRevisionResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{18}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{20}
 }
 
 type ListNodesRequest struct {
@@ -1274,7 +1346,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[19]
+	mi := &file_api_kiloraft_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1358,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[19]
+	mi := &file_api_kiloraft_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1371,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{19}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{21}
 }
 
 type ListNodesResponse struct {
@@ -1311,7 +1383,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[20]
+	mi := &file_api_kiloraft_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1395,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[20]
+	mi := &file_api_kiloraft_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1408,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{20}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -1380,7 +1452,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[21]
+	mi := &file_api_kiloraft_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1464,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[21]
+	mi := &file_api_kiloraft_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1405,7 +1477,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{21}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -1603,7 +1675,7 @@ type RefusedStore struct {
 
 func (x *RefusedStore) Reset() {
 	*x = RefusedStore{}
-	mi := &file_api_kiloraft_proto_msgTypes[22]
+	mi := &file_api_kiloraft_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1687,7 @@ func (x *RefusedStore) String() string {
 func (*RefusedStore) ProtoMessage() {}
 
 func (x *RefusedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[22]
+	mi := &file_api_kiloraft_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1700,7 @@ func (x *RefusedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedStore.ProtoReflect.Descriptor instead.
 func (*RefusedStore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{22}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RefusedStore) GetNode() uint64 {
@@ -1672,7 +1744,7 @@ type Processors struct {
 
 func (x *Processors) Reset() {
 	*x = Processors{}
-	mi := &file_api_kiloraft_proto_msgTypes[23]
+	mi := &file_api_kiloraft_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1684,7 +1756,7 @@ func (x *Processors) String() string {
 func (*Processors) ProtoMessage() {}
 
 func (x *Processors) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[23]
+	mi := &file_api_kiloraft_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1697,7 +1769,7 @@ func (x *Processors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Processors.ProtoReflect.Descriptor instead.
 func (*Processors) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{23}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Processors) GetCount() float64 {
@@ -1739,7 +1811,7 @@ type LargeKey struct {
 
 func (x *LargeKey) Reset() {
 	*x = LargeKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[24]
+	mi := &file_api_kiloraft_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1823,7 @@ func (x *LargeKey) String() string {
 func (*LargeKey) ProtoMessage() {}
 
 func (x *LargeKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[24]
+	mi := &file_api_kiloraft_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1836,7 @@ func (x *LargeKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeKey.ProtoReflect.Descriptor instead.
 func (*LargeKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{24}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LargeKey) GetKey() []byte {
@@ -1799,7 +1871,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[25]
+	mi := &file_api_kiloraft_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1811,7 +1883,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[25]
+	mi := &file_api_kiloraft_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1824,7 +1896,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{25}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ListShardsRequest) GetId() uint64 {
@@ -1893,7 +1965,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[26]
+	mi := &file_api_kiloraft_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +1977,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[26]
+	mi := &file_api_kiloraft_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +1990,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{26}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardInfo {
@@ -1955,7 +2027,7 @@ type ShardInfo struct {
 
 func (x *ShardInfo) Reset() {
 	*x = ShardInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[27]
+	mi := &file_api_kiloraft_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2039,7 @@ func (x *ShardInfo) String() string {
 func (*ShardInfo) ProtoMessage() {}
 
 func (x *ShardInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[27]
+	mi := &file_api_kiloraft_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2052,7 @@ func (x *ShardInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardInfo.ProtoReflect.Descriptor instead.
 func (*ShardInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{27}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ShardInfo) GetDescriptor_() *Descriptor {
@@ -2096,7 +2168,7 @@ type ReplicaInfo struct {
 
 func (x *ReplicaInfo) Reset() {
 	*x = ReplicaInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[28]
+	mi := &file_api_kiloraft_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2108,7 +2180,7 @@ func (x *ReplicaInfo) String() string {
 func (*ReplicaInfo) ProtoMessage() {}
 
 func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[28]
+	mi := &file_api_kiloraft_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2121,7 +2193,7 @@ func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaInfo.ProtoReflect.Descriptor instead.
 func (*ReplicaInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{28}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReplicaInfo) GetShard() uint64 {
@@ -2355,7 +2427,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_api_kiloraft_proto_msgTypes[29]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2439,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[29]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2452,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{29}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Sweep) GetRevision() uint64 {
@@ -2433,7 +2505,7 @@ type OldParts struct {
 
 func (x *OldParts) Reset() {
 	*x = OldParts{}
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2517,7 @@ func (x *OldParts) String() string {
 func (*OldParts) ProtoMessage() {}
 
 func (x *OldParts) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2530,7 @@ func (x *OldParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldParts.ProtoReflect.Descriptor instead.
 func (*OldParts) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OldParts) GetCount() uint64 {
@@ -2509,7 +2581,7 @@ type HeldPart struct {
 
 func (x *HeldPart) Reset() {
 	*x = HeldPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2521,7 +2593,7 @@ func (x *HeldPart) String() string {
 func (*HeldPart) ProtoMessage() {}
 
 func (x *HeldPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2534,7 +2606,7 @@ func (x *HeldPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPart.ProtoReflect.Descriptor instead.
 func (*HeldPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HeldPart) GetAttempt() string {
@@ -2576,7 +2648,7 @@ type BlockedKeys struct {
 
 func (x *BlockedKeys) Reset() {
 	*x = BlockedKeys{}
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2588,7 +2660,7 @@ func (x *BlockedKeys) String() string {
 func (*BlockedKeys) ProtoMessage() {}
 
 func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2601,7 +2673,7 @@ func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKeys.ProtoReflect.Descriptor instead.
 func (*BlockedKeys) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BlockedKeys) GetStart() []byte {
@@ -2629,7 +2701,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2641,7 +2713,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2654,7 +2726,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -2688,7 +2760,7 @@ type ReplicaCheck struct {
 
 func (x *ReplicaCheck) Reset() {
 	*x = ReplicaCheck{}
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2772,7 @@ func (x *ReplicaCheck) String() string {
 func (*ReplicaCheck) ProtoMessage() {}
 
 func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2785,7 @@ func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCheck.ProtoReflect.Descriptor instead.
 func (*ReplicaCheck) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReplicaCheck) GetIndex() uint64 {
@@ -2785,7 +2857,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2797,7 +2869,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2810,7 +2882,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MemberProgress) GetReplica() uint64 {
@@ -2858,7 +2930,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +2942,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2883,7 +2955,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HistoryRequest) GetSeconds() uint32 {
@@ -2910,7 +2982,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2922,7 +2994,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2935,7 +3007,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HistoryResponse) GetTimeline() *Timeline {
@@ -2966,7 +3038,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3050,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3063,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Timeline) GetStartUnix() float64 {
@@ -3042,7 +3114,7 @@ type HistoryNode struct {
 
 func (x *HistoryNode) Reset() {
 	*x = HistoryNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3054,7 +3126,7 @@ func (x *HistoryNode) String() string {
 func (*HistoryNode) ProtoMessage() {}
 
 func (x *HistoryNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3067,7 +3139,7 @@ func (x *HistoryNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryNode.ProtoReflect.Descriptor instead.
 func (*HistoryNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HistoryNode) GetId() uint64 {
@@ -3119,7 +3191,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3203,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3216,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Series) GetReadsPerSecond() []float32 {
@@ -3228,7 +3300,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3240,7 +3312,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3253,7 +3325,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HeatMapRequest) GetSeconds() uint32 {
@@ -3289,7 +3361,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3373,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3386,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *HeatMapResponse) GetTimeline() *Timeline {
@@ -3362,7 +3434,7 @@ type HeatRow struct {
 
 func (x *HeatRow) Reset() {
 	*x = HeatRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3374,7 +3446,7 @@ func (x *HeatRow) String() string {
 func (*HeatRow) ProtoMessage() {}
 
 func (x *HeatRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3387,7 +3459,7 @@ func (x *HeatRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatRow.ProtoReflect.Descriptor instead.
 func (*HeatRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeatRow) GetStart() []byte {
@@ -3453,7 +3525,7 @@ type HeatEvent struct {
 
 func (x *HeatEvent) Reset() {
 	*x = HeatEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3465,7 +3537,7 @@ func (x *HeatEvent) String() string {
 func (*HeatEvent) ProtoMessage() {}
 
 func (x *HeatEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3478,7 +3550,7 @@ func (x *HeatEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatEvent.ProtoReflect.Descriptor instead.
 func (*HeatEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HeatEvent) GetEvent() *ShardEvent {
@@ -3534,7 +3606,7 @@ type ShardEvent struct {
 
 func (x *ShardEvent) Reset() {
 	*x = ShardEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3546,7 +3618,7 @@ func (x *ShardEvent) String() string {
 func (*ShardEvent) ProtoMessage() {}
 
 func (x *ShardEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3559,7 +3631,7 @@ func (x *ShardEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEvent.ProtoReflect.Descriptor instead.
 func (*ShardEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ShardEvent) GetKind() string {
@@ -3643,7 +3715,7 @@ type NodeHistoryRequest struct {
 
 func (x *NodeHistoryRequest) Reset() {
 	*x = NodeHistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3655,7 +3727,7 @@ func (x *NodeHistoryRequest) String() string {
 func (*NodeHistoryRequest) ProtoMessage() {}
 
 func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3668,7 +3740,7 @@ func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryRequest.ProtoReflect.Descriptor instead.
 func (*NodeHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *NodeHistoryRequest) GetStartAgeSeconds() float64 {
@@ -3743,7 +3815,7 @@ type NodeHistoryResponse struct {
 
 func (x *NodeHistoryResponse) Reset() {
 	*x = NodeHistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3755,7 +3827,7 @@ func (x *NodeHistoryResponse) String() string {
 func (*NodeHistoryResponse) ProtoMessage() {}
 
 func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3768,7 +3840,7 @@ func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryResponse.ProtoReflect.Descriptor instead.
 func (*NodeHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *NodeHistoryResponse) GetClusterId() []byte {
@@ -3845,7 +3917,7 @@ type NodeStep struct {
 
 func (x *NodeStep) Reset() {
 	*x = NodeStep{}
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3857,7 +3929,7 @@ func (x *NodeStep) String() string {
 func (*NodeStep) ProtoMessage() {}
 
 func (x *NodeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3870,7 +3942,7 @@ func (x *NodeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStep.ProtoReflect.Descriptor instead.
 func (*NodeStep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *NodeStep) GetRecorded() bool {
@@ -3947,7 +4019,7 @@ type Latencies struct {
 
 func (x *Latencies) Reset() {
 	*x = Latencies{}
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3959,7 +4031,7 @@ func (x *Latencies) String() string {
 func (*Latencies) ProtoMessage() {}
 
 func (x *Latencies) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3972,7 +4044,7 @@ func (x *Latencies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latencies.ProtoReflect.Descriptor instead.
 func (*Latencies) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Latencies) GetFirstBucket() uint32 {
@@ -3989,6 +4061,736 @@ func (x *Latencies) GetCounts() []float32 {
 	return nil
 }
 
+// Limit bounds what a prefix or a user may use. It has one of the two. A bound of 0 is no bound.
+type Limit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // of user keys
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Keys          uint64                 `protobuf:"varint,3,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"` // of keys and their newest values
+	Rate          uint64                 `protobuf:"varint,5,opt,name=rate,proto3" json:"rate,omitempty"`   // requests per second on each node
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Limit) Reset() {
+	*x = Limit{}
+	mi := &file_api_kiloraft_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Limit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Limit) ProtoMessage() {}
+
+func (x *Limit) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Limit.ProtoReflect.Descriptor instead.
+func (*Limit) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *Limit) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Limit) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Limit) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *Limit) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Limit) GetRate() uint64 {
+	if x != nil {
+		return x.Rate
+	}
+	return 0
+}
+
+type LimitInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         *Limit                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	Quota         *QuotaUse              `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"` // absent: not known
+	Rate          *RateUse               `protobuf:"bytes,3,opt,name=rate,proto3" json:"rate,omitempty"`   // absent: not known
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitInfo) Reset() {
+	*x = LimitInfo{}
+	mi := &file_api_kiloraft_proto_msgTypes[53]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitInfo) ProtoMessage() {}
+
+func (x *LimitInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[53]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitInfo.ProtoReflect.Descriptor instead.
+func (*LimitInfo) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
+}
+
+func (x *LimitInfo) GetLimit() *Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+func (x *LimitInfo) GetQuota() *QuotaUse {
+	if x != nil {
+		return x.Quota
+	}
+	return nil
+}
+
+func (x *LimitInfo) GetRate() *RateUse {
+	if x != nil {
+		return x.Rate
+	}
+	return nil
+}
+
+type QuotaUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          uint64                 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Exact         bool                   `protobuf:"varint,3,opt,name=exact,proto3" json:"exact,omitempty"`
+	Full          bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"` // puts are refused
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaUse) Reset() {
+	*x = QuotaUse{}
+	mi := &file_api_kiloraft_proto_msgTypes[54]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaUse) ProtoMessage() {}
+
+func (x *QuotaUse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[54]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
+func (*QuotaUse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
+}
+
+func (x *QuotaUse) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *QuotaUse) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *QuotaUse) GetExact() bool {
+	if x != nil {
+		return x.Exact
+	}
+	return false
+}
+
+func (x *QuotaUse) GetFull() bool {
+	if x != nil {
+		return x.Full
+	}
+	return false
+}
+
+type ListLimitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithoutUse    bool                   `protobuf:"varint,1,opt,name=without_use,json=withoutUse,proto3" json:"without_use,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLimitsRequest) Reset() {
+	*x = ListLimitsRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLimitsRequest) ProtoMessage() {}
+
+func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLimitsRequest.ProtoReflect.Descriptor instead.
+func (*ListLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *ListLimitsRequest) GetWithoutUse() bool {
+	if x != nil {
+		return x.WithoutUse
+	}
+	return false
+}
+
+type ListLimitsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limits        []*LimitInfo           `protobuf:"bytes,1,rep,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListLimitsResponse) Reset() {
+	*x = ListLimitsResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListLimitsResponse) ProtoMessage() {}
+
+func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListLimitsResponse.ProtoReflect.Descriptor instead.
+func (*ListLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *ListLimitsResponse) GetLimits() []*LimitInfo {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type RateUse struct {
+	state                protoimpl.MessageState `protogen:"open.v1"`
+	AdmittedPerSecond    float64                `protobuf:"fixed64,1,opt,name=admitted_per_second,json=admittedPerSecond,proto3" json:"admitted_per_second,omitempty"` // on all nodes together
+	RefusedPerSecond     float64                `protobuf:"fixed64,2,opt,name=refused_per_second,json=refusedPerSecond,proto3" json:"refused_per_second,omitempty"`
+	BusiestNodePerSecond float64                `protobuf:"fixed64,3,opt,name=busiest_node_per_second,json=busiestNodePerSecond,proto3" json:"busiest_node_per_second,omitempty"` // admitted on one node, which is what Limit.rate bounds
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *RateUse) Reset() {
+	*x = RateUse{}
+	mi := &file_api_kiloraft_proto_msgTypes[57]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RateUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RateUse) ProtoMessage() {}
+
+func (x *RateUse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[57]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RateUse.ProtoReflect.Descriptor instead.
+func (*RateUse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
+}
+
+func (x *RateUse) GetAdmittedPerSecond() float64 {
+	if x != nil {
+		return x.AdmittedPerSecond
+	}
+	return 0
+}
+
+func (x *RateUse) GetRefusedPerSecond() float64 {
+	if x != nil {
+		return x.RefusedPerSecond
+	}
+	return 0
+}
+
+func (x *RateUse) GetBusiestNodePerSecond() float64 {
+	if x != nil {
+		return x.BusiestNodePerSecond
+	}
+	return 0
+}
+
+// A bound that is absent stays as it is, and 0 lifts it.
+type SetLimitRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	Keys          *uint64                `protobuf:"varint,3,opt,name=keys,proto3,oneof" json:"keys,omitempty"`
+	Bytes         *uint64                `protobuf:"varint,4,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	Rate          *uint64                `protobuf:"varint,5,opt,name=rate,proto3,oneof" json:"rate,omitempty"`
+	DryRun        bool                   `protobuf:"varint,6,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLimitRequest) Reset() {
+	*x = SetLimitRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[58]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLimitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLimitRequest) ProtoMessage() {}
+
+func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[58]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
+func (*SetLimitRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
+}
+
+func (x *SetLimitRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *SetLimitRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *SetLimitRequest) GetKeys() uint64 {
+	if x != nil && x.Keys != nil {
+		return *x.Keys
+	}
+	return 0
+}
+
+func (x *SetLimitRequest) GetBytes() uint64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *SetLimitRequest) GetRate() uint64 {
+	if x != nil && x.Rate != nil {
+		return *x.Rate
+	}
+	return 0
+}
+
+func (x *SetLimitRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type SetLimitResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         *Limit                 `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	Previous      *Limit                 `protobuf:"bytes,2,opt,name=previous,proto3" json:"previous,omitempty"`                                  // absent: there was none
+	Borders       [][]byte               `protobuf:"bytes,3,rep,name=borders,proto3" json:"borders,omitempty"`                                    // user keys that had no kept border
+	SilentNodes   []uint64               `protobuf:"varint,4,rep,packed,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"` // have not confirmed the change, and follow it when they reach the meta shard
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLimitResponse) Reset() {
+	*x = SetLimitResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLimitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLimitResponse) ProtoMessage() {}
+
+func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
+func (*SetLimitResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *SetLimitResponse) GetLimit() *Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+func (x *SetLimitResponse) GetPrevious() *Limit {
+	if x != nil {
+		return x.Previous
+	}
+	return nil
+}
+
+func (x *SetLimitResponse) GetBorders() [][]byte {
+	if x != nil {
+		return x.Borders
+	}
+	return nil
+}
+
+func (x *SetLimitResponse) GetSilentNodes() []uint64 {
+	if x != nil {
+		return x.SilentNodes
+	}
+	return nil
+}
+
+type RemoveLimitRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	KeepBorders   bool                   `protobuf:"varint,4,opt,name=keep_borders,json=keepBorders,proto3" json:"keep_borders,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveLimitRequest) Reset() {
+	*x = RemoveLimitRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveLimitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveLimitRequest) ProtoMessage() {}
+
+func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveLimitRequest.ProtoReflect.Descriptor instead.
+func (*RemoveLimitRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *RemoveLimitRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *RemoveLimitRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *RemoveLimitRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+func (x *RemoveLimitRequest) GetKeepBorders() bool {
+	if x != nil {
+		return x.KeepBorders
+	}
+	return false
+}
+
+type RemoveLimitResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       *Limit                 `protobuf:"bytes,1,opt,name=removed,proto3" json:"removed,omitempty"` // absent: there was none
+	Borders       [][]byte               `protobuf:"bytes,2,rep,name=borders,proto3" json:"borders,omitempty"` // user keys whose borders became mergeable
+	SilentNodes   []uint64               `protobuf:"varint,3,rep,packed,name=silent_nodes,json=silentNodes,proto3" json:"silent_nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoveLimitResponse) Reset() {
+	*x = RemoveLimitResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoveLimitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoveLimitResponse) ProtoMessage() {}
+
+func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoveLimitResponse.ProtoReflect.Descriptor instead.
+func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *RemoveLimitResponse) GetRemoved() *Limit {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *RemoveLimitResponse) GetBorders() [][]byte {
+	if x != nil {
+		return x.Borders
+	}
+	return nil
+}
+
+func (x *RemoveLimitResponse) GetSilentNodes() []uint64 {
+	if x != nil {
+		return x.SilentNodes
+	}
+	return nil
+}
+
+type ImportLimitsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RestoreId     uint64                 `protobuf:"fixed64,1,opt,name=restore_id,json=restoreId,proto3" json:"restore_id,omitempty"`
+	Limits        []*Limit               `protobuf:"bytes,2,rep,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLimitsRequest) Reset() {
+	*x = ImportLimitsRequest{}
+	mi := &file_api_kiloraft_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLimitsRequest) ProtoMessage() {}
+
+func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLimitsRequest.ProtoReflect.Descriptor instead.
+func (*ImportLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *ImportLimitsRequest) GetRestoreId() uint64 {
+	if x != nil {
+		return x.RestoreId
+	}
+	return 0
+}
+
+func (x *ImportLimitsRequest) GetLimits() []*Limit {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type ImportLimitsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeftOut       []*Limit               `protobuf:"bytes,1,rep,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportLimitsResponse) Reset() {
+	*x = ImportLimitsResponse{}
+	mi := &file_api_kiloraft_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportLimitsResponse) ProtoMessage() {}
+
+func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportLimitsResponse.ProtoReflect.Descriptor instead.
+func (*ImportLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *ImportLimitsResponse) GetLeftOut() []*Limit {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
 type ListSettingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3997,7 +4799,7 @@ type ListSettingsRequest struct {
 
 func (x *ListSettingsRequest) Reset() {
 	*x = ListSettingsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4009,7 +4811,7 @@ func (x *ListSettingsRequest) String() string {
 func (*ListSettingsRequest) ProtoMessage() {}
 
 func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4022,7 +4824,7 @@ func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ListSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
 }
 
 type ListSettingsResponse struct {
@@ -4034,7 +4836,7 @@ type ListSettingsResponse struct {
 
 func (x *ListSettingsResponse) Reset() {
 	*x = ListSettingsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4046,7 +4848,7 @@ func (x *ListSettingsResponse) String() string {
 func (*ListSettingsResponse) ProtoMessage() {}
 
 func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4059,7 +4861,7 @@ func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsResponse.ProtoReflect.Descriptor instead.
 func (*ListSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ListSettingsResponse) GetSettings() []*Setting {
@@ -4089,7 +4891,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4903,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4916,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Setting) GetName() string {
@@ -4197,7 +4999,7 @@ type SetSettingRequest struct {
 
 func (x *SetSettingRequest) Reset() {
 	*x = SetSettingRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4209,7 +5011,7 @@ func (x *SetSettingRequest) String() string {
 func (*SetSettingRequest) ProtoMessage() {}
 
 func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4222,7 +5024,7 @@ func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingRequest.ProtoReflect.Descriptor instead.
 func (*SetSettingRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *SetSettingRequest) GetName() string {
@@ -4248,7 +5050,7 @@ type SetSettingResponse struct {
 
 func (x *SetSettingResponse) Reset() {
 	*x = SetSettingResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4260,7 +5062,7 @@ func (x *SetSettingResponse) String() string {
 func (*SetSettingResponse) ProtoMessage() {}
 
 func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4273,7 +5075,7 @@ func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingResponse.ProtoReflect.Descriptor instead.
 func (*SetSettingResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SetSettingResponse) GetSetting() *Setting {
@@ -4292,7 +5094,7 @@ type CheckShardRequest struct {
 
 func (x *CheckShardRequest) Reset() {
 	*x = CheckShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +5106,7 @@ func (x *CheckShardRequest) String() string {
 func (*CheckShardRequest) ProtoMessage() {}
 
 func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +5119,7 @@ func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardRequest.ProtoReflect.Descriptor instead.
 func (*CheckShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CheckShardRequest) GetShard() uint64 {
@@ -4336,7 +5138,7 @@ type CheckShardResponse struct {
 
 func (x *CheckShardResponse) Reset() {
 	*x = CheckShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +5150,7 @@ func (x *CheckShardResponse) String() string {
 func (*CheckShardResponse) ProtoMessage() {}
 
 func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +5163,7 @@ func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardResponse.ProtoReflect.Descriptor instead.
 func (*CheckShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *CheckShardResponse) GetIndex() uint64 {
@@ -4380,7 +5182,7 @@ type InspectKeyRequest struct {
 
 func (x *InspectKeyRequest) Reset() {
 	*x = InspectKeyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4392,7 +5194,7 @@ func (x *InspectKeyRequest) String() string {
 func (*InspectKeyRequest) ProtoMessage() {}
 
 func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4405,7 +5207,7 @@ func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyRequest.ProtoReflect.Descriptor instead.
 func (*InspectKeyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *InspectKeyRequest) GetKey() []byte {
@@ -4434,7 +5236,7 @@ type InspectKeyResponse struct {
 
 func (x *InspectKeyResponse) Reset() {
 	*x = InspectKeyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +5248,7 @@ func (x *InspectKeyResponse) String() string {
 func (*InspectKeyResponse) ProtoMessage() {}
 
 func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +5261,7 @@ func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyResponse.ProtoReflect.Descriptor instead.
 func (*InspectKeyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *InspectKeyResponse) GetNode() uint64 {
@@ -4552,7 +5354,7 @@ type KeyDecision struct {
 
 func (x *KeyDecision) Reset() {
 	*x = KeyDecision{}
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4564,7 +5366,7 @@ func (x *KeyDecision) String() string {
 func (*KeyDecision) ProtoMessage() {}
 
 func (x *KeyDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4577,7 +5379,7 @@ func (x *KeyDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDecision.ProtoReflect.Descriptor instead.
 func (*KeyDecision) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *KeyDecision) GetAttempt() string {
@@ -4626,7 +5428,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4638,7 +5440,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4651,7 +5453,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *KeyVersion) GetRevision() uint64 {
@@ -4730,7 +5532,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +5544,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +5557,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint64 {
@@ -4790,7 +5592,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4802,7 +5604,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4815,7 +5617,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransferLeaderResponse) GetLeaderNode() uint64 {
@@ -4850,7 +5652,7 @@ type Forecast struct {
 
 func (x *Forecast) Reset() {
 	*x = Forecast{}
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4862,7 +5664,7 @@ func (x *Forecast) String() string {
 func (*Forecast) ProtoMessage() {}
 
 func (x *Forecast) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4875,7 +5677,7 @@ func (x *Forecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forecast.ProtoReflect.Descriptor instead.
 func (*Forecast) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Forecast) GetChanges() []*ForecastChange {
@@ -4905,7 +5707,7 @@ type ForecastChange struct {
 
 func (x *ForecastChange) Reset() {
 	*x = ForecastChange{}
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +5719,7 @@ func (x *ForecastChange) String() string {
 func (*ForecastChange) ProtoMessage() {}
 
 func (x *ForecastChange) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +5732,7 @@ func (x *ForecastChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastChange.ProtoReflect.Descriptor instead.
 func (*ForecastChange) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ForecastChange) GetKind() string {
@@ -4978,7 +5780,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5792,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5805,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -5033,7 +5835,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5045,7 +5847,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5058,7 +5860,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -5115,7 +5917,7 @@ type NodeReportRequest struct {
 
 func (x *NodeReportRequest) Reset() {
 	*x = NodeReportRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5127,7 +5929,7 @@ func (x *NodeReportRequest) String() string {
 func (*NodeReportRequest) ProtoMessage() {}
 
 func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5140,7 +5942,7 @@ func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportRequest.ProtoReflect.Descriptor instead.
 func (*NodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *NodeReportRequest) GetReplicas() bool {
@@ -5229,7 +6031,7 @@ type NodeReportResponse struct {
 
 func (x *NodeReportResponse) Reset() {
 	*x = NodeReportResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5241,7 +6043,7 @@ func (x *NodeReportResponse) String() string {
 func (*NodeReportResponse) ProtoMessage() {}
 
 func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5254,7 +6056,7 @@ func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportResponse.ProtoReflect.Descriptor instead.
 func (*NodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *NodeReportResponse) GetClusterId() []byte {
@@ -5323,7 +6125,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5335,7 +6137,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5348,7 +6150,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -5385,7 +6187,7 @@ type PlacementReport struct {
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +6199,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +6212,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -5508,7 +6310,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +6322,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +6335,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -5616,7 +6418,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +6430,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +6443,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -5672,7 +6474,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5684,7 +6486,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5697,7 +6499,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -5739,7 +6541,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +6553,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +6566,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -5798,7 +6600,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5810,7 +6612,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5823,7 +6625,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -5849,7 +6651,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5861,7 +6663,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5874,7 +6676,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -5894,7 +6696,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5906,7 +6708,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5919,7 +6721,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -5945,7 +6747,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6759,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6772,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -5989,7 +6791,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6001,7 +6803,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6014,7 +6816,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -6053,7 +6855,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6065,7 +6867,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6078,7 +6880,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -6219,7 +7021,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6231,7 +7033,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6244,7 +7046,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -6271,7 +7073,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6283,7 +7085,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6296,7 +7098,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -6323,7 +7125,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6335,7 +7137,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6348,7 +7150,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -6376,7 +7178,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6388,7 +7190,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6401,7 +7203,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -6435,7 +7237,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6447,7 +7249,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6460,7 +7262,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -6486,7 +7288,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +7300,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +7313,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -6534,7 +7336,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6546,7 +7348,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6559,7 +7361,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -6599,7 +7401,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6611,7 +7413,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6624,7 +7426,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -6646,7 +7448,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6658,7 +7460,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6671,7 +7473,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -6705,7 +7507,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6717,7 +7519,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6730,7 +7532,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -6760,7 +7562,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6772,7 +7574,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6785,7 +7587,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -6834,7 +7636,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6846,7 +7648,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6859,7 +7661,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -6892,7 +7694,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6904,7 +7706,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6917,7 +7719,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -6938,7 +7740,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6950,7 +7752,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6963,7 +7765,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Border) GetKey() []byte {
@@ -7001,7 +7803,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7815,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7828,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -7074,7 +7876,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7086,7 +7888,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7099,7 +7901,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -7126,7 +7928,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7138,7 +7940,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7151,7 +7953,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -7176,7 +7978,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7990,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +8003,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 type ExportPolicyRequest struct {
@@ -7212,7 +8014,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7224,7 +8026,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7237,7 +8039,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 type ExportPolicyResponse struct {
@@ -7249,7 +8051,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7261,7 +8063,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7274,7 +8076,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -7294,7 +8096,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7306,7 +8108,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7319,7 +8121,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -7344,7 +8146,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7356,7 +8158,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7369,7 +8171,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -7384,7 +8186,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +8198,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +8211,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -7443,7 +8245,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7455,7 +8257,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7468,7 +8270,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -7495,7 +8297,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7507,7 +8309,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7520,7 +8322,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -7547,7 +8349,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7559,7 +8361,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7572,7 +8374,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -7597,7 +8399,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7609,7 +8411,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7622,7 +8424,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -7645,7 +8447,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7657,7 +8459,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7670,7 +8472,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Backup) GetOwner() string {
@@ -7754,7 +8556,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7766,7 +8568,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7779,7 +8581,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -7807,7 +8609,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7819,7 +8621,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7832,7 +8634,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -7857,7 +8659,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7869,7 +8671,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7882,7 +8684,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 type GetBackupResponse struct {
@@ -7895,7 +8697,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7907,7 +8709,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7920,7 +8722,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -7947,7 +8749,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7959,7 +8761,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7972,7 +8774,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -8000,7 +8802,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8012,7 +8814,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8025,7 +8827,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -8057,7 +8859,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8069,7 +8871,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8082,7 +8884,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 type StopBackupResponse struct {
@@ -8094,7 +8896,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8106,7 +8908,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8119,7 +8921,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -8147,7 +8949,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8159,7 +8961,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8172,7 +8974,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -8253,7 +9055,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8265,7 +9067,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8278,7 +9080,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -8336,7 +9138,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8348,7 +9150,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8361,7 +9163,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -8409,7 +9211,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8421,7 +9223,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8434,7 +9236,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -8459,7 +9261,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8471,7 +9273,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8484,7 +9286,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 type GetRestoreResponse struct {
@@ -8496,7 +9298,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8508,7 +9310,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8521,7 +9323,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -8541,7 +9343,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8553,7 +9355,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8566,7 +9368,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -8592,7 +9394,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8604,7 +9406,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8617,7 +9419,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -8636,7 +9438,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8648,7 +9450,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8661,7 +9463,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -8679,7 +9481,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8691,7 +9493,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8704,7 +9506,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -8723,7 +9525,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8735,7 +9537,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8748,7 +9550,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -8809,7 +9611,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8821,7 +9623,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8834,7 +9636,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -8852,7 +9654,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8864,7 +9666,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8877,7 +9679,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -8888,7 +9690,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8900,7 +9702,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8913,7 +9715,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -8925,7 +9727,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8937,7 +9739,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8950,7 +9752,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -8970,7 +9772,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8982,7 +9784,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8995,7 +9797,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -9021,7 +9823,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9033,7 +9835,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9046,7 +9848,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -9071,7 +9873,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9083,7 +9885,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9096,7 +9898,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -9152,7 +9954,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9164,7 +9966,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9177,7 +9979,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -9196,7 +9998,9 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"\x17\n" +
-	"\x15RefreshPolicyResponse\"\r\n" +
+	"\x15RefreshPolicyResponse\"\x16\n" +
+	"\x14RefreshLimitsRequest\"\x17\n" +
+	"\x15RefreshLimitsResponse\"\r\n" +
 	"\vInfoRequest\"\x81\x03\n" +
 	"\fInfoResponse\x12\x1d\n" +
 	"\n" +
@@ -9558,7 +10362,61 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"row_writes\x18\t \x03(\x02R\trowWrites\"F\n" +
 	"\tLatencies\x12!\n" +
 	"\ffirst_bucket\x18\x01 \x01(\rR\vfirstBucket\x12\x16\n" +
-	"\x06counts\x18\x02 \x03(\x02R\x06counts\"\x15\n" +
+	"\x06counts\x18\x02 \x03(\x02R\x06counts\"q\n" +
+	"\x05Limit\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x12\n" +
+	"\x04keys\x18\x03 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x12\n" +
+	"\x04rate\x18\x05 \x01(\x04R\x04rate\"\x8c\x01\n" +
+	"\tLimitInfo\x12(\n" +
+	"\x05limit\x18\x01 \x01(\v2\x12.kiloraft.v1.LimitR\x05limit\x12+\n" +
+	"\x05quota\x18\x02 \x01(\v2\x15.kiloraft.v1.QuotaUseR\x05quota\x12(\n" +
+	"\x04rate\x18\x03 \x01(\v2\x14.kiloraft.v1.RateUseR\x04rate\"^\n" +
+	"\bQuotaUse\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x14\n" +
+	"\x05exact\x18\x03 \x01(\bR\x05exact\x12\x12\n" +
+	"\x04full\x18\x04 \x01(\bR\x04full\"4\n" +
+	"\x11ListLimitsRequest\x12\x1f\n" +
+	"\vwithout_use\x18\x01 \x01(\bR\n" +
+	"withoutUse\"D\n" +
+	"\x12ListLimitsResponse\x12.\n" +
+	"\x06limits\x18\x01 \x03(\v2\x16.kiloraft.v1.LimitInfoR\x06limits\"\x9e\x01\n" +
+	"\aRateUse\x12.\n" +
+	"\x13admitted_per_second\x18\x01 \x01(\x01R\x11admittedPerSecond\x12,\n" +
+	"\x12refused_per_second\x18\x02 \x01(\x01R\x10refusedPerSecond\x125\n" +
+	"\x17busiest_node_per_second\x18\x03 \x01(\x01R\x14busiestNodePerSecond\"\xbf\x01\n" +
+	"\x0fSetLimitRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x17\n" +
+	"\x04keys\x18\x03 \x01(\x04H\x00R\x04keys\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\x04 \x01(\x04H\x01R\x05bytes\x88\x01\x01\x12\x17\n" +
+	"\x04rate\x18\x05 \x01(\x04H\x02R\x04rate\x88\x01\x01\x12\x17\n" +
+	"\adry_run\x18\x06 \x01(\bR\x06dryRunB\a\n" +
+	"\x05_keysB\b\n" +
+	"\x06_bytesB\a\n" +
+	"\x05_rate\"\xa9\x01\n" +
+	"\x10SetLimitResponse\x12(\n" +
+	"\x05limit\x18\x01 \x01(\v2\x12.kiloraft.v1.LimitR\x05limit\x12.\n" +
+	"\bprevious\x18\x02 \x01(\v2\x12.kiloraft.v1.LimitR\bprevious\x12\x18\n" +
+	"\aborders\x18\x03 \x03(\fR\aborders\x12!\n" +
+	"\fsilent_nodes\x18\x04 \x03(\x04R\vsilentNodes\"|\n" +
+	"\x12RemoveLimitRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12!\n" +
+	"\fkeep_borders\x18\x04 \x01(\bR\vkeepBorders\"\x80\x01\n" +
+	"\x13RemoveLimitResponse\x12,\n" +
+	"\aremoved\x18\x01 \x01(\v2\x12.kiloraft.v1.LimitR\aremoved\x12\x18\n" +
+	"\aborders\x18\x02 \x03(\fR\aborders\x12!\n" +
+	"\fsilent_nodes\x18\x03 \x03(\x04R\vsilentNodes\"`\n" +
+	"\x13ImportLimitsRequest\x12\x1d\n" +
+	"\n" +
+	"restore_id\x18\x01 \x01(\x06R\trestoreId\x12*\n" +
+	"\x06limits\x18\x02 \x03(\v2\x12.kiloraft.v1.LimitR\x06limits\"E\n" +
+	"\x14ImportLimitsResponse\x12-\n" +
+	"\bleft_out\x18\x01 \x03(\v2\x12.kiloraft.v1.LimitR\aleftOut\"\x15\n" +
 	"\x13ListSettingsRequest\"H\n" +
 	"\x14ListSettingsResponse\x120\n" +
 	"\bsettings\x18\x01 \x03(\v2\x14.kiloraft.v1.SettingR\bsettings\"\xe6\x01\n" +
@@ -9946,7 +10804,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0enow_unix_nanos\x18\x05 \x01(\x03R\fnowUnixNanos\x12!\n" +
 	"\frestore_lost\x18\x06 \x01(\bR\vrestoreLost\"#\n" +
 	"\vErrorDetail\x12\x14\n" +
-	"\x05error\x18\x01 \x01(\fR\x05error2\x90\x06\n" +
+	"\x05error\x18\x01 \x01(\fR\x05error2\xdf\x06\n" +
 	"\aCluster\x12;\n" +
 	"\x04Info\x12\x18.kiloraft.v1.InfoRequest\x1a\x19.kiloraft.v1.InfoResponse\x12A\n" +
 	"\x06Status\x12\x1a.kiloraft.v1.StatusRequest\x1a\x1b.kiloraft.v1.StatusResponse\x12J\n" +
@@ -9957,14 +10815,18 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\aHeatMap\x12\x1b.kiloraft.v1.HeatMapRequest\x1a\x1c.kiloraft.v1.HeatMapResponse\x12S\n" +
 	"\fListSettings\x12 .kiloraft.v1.ListSettingsRequest\x1a!.kiloraft.v1.ListSettingsResponse\x12M\n" +
 	"\n" +
+	"ListLimits\x12\x1e.kiloraft.v1.ListLimitsRequest\x1a\x1f.kiloraft.v1.ListLimitsResponse\x12M\n" +
+	"\n" +
 	"InspectKey\x12\x1e.kiloraft.v1.InspectKeyRequest\x1a\x1f.kiloraft.v1.InspectKeyResponse\x12Y\n" +
 	"\x0eListOperations\x12\".kiloraft.v1.ListOperationsRequest\x1a#.kiloraft.v1.ListOperationsResponse\x12_\n" +
-	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\xdf\x12\n" +
+	"\x10ExplainPlacement\x12$.kiloraft.v1.ExplainPlacementRequest\x1a%.kiloraft.v1.ExplainPlacementResponse2\xcf\x14\n" +
 	"\x05Admin\x12;\n" +
 	"\x04Init\x12\x18.kiloraft.v1.InitRequest\x1a\x19.kiloraft.v1.InitResponse\x12Y\n" +
 	"\x0eTransferLeader\x12\".kiloraft.v1.TransferLeaderRequest\x1a#.kiloraft.v1.TransferLeaderResponse\x12M\n" +
 	"\n" +
-	"SetSetting\x12\x1e.kiloraft.v1.SetSettingRequest\x1a\x1f.kiloraft.v1.SetSettingResponse\x12T\n" +
+	"SetSetting\x12\x1e.kiloraft.v1.SetSettingRequest\x1a\x1f.kiloraft.v1.SetSettingResponse\x12G\n" +
+	"\bSetLimit\x12\x1c.kiloraft.v1.SetLimitRequest\x1a\x1d.kiloraft.v1.SetLimitResponse\x12P\n" +
+	"\vRemoveLimit\x12\x1f.kiloraft.v1.RemoveLimitRequest\x1a .kiloraft.v1.RemoveLimitResponse\x12T\n" +
 	"\x0eChangeReplicas\x12\".kiloraft.v1.ChangeReplicasRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12J\n" +
 	"\tDrainNode\x12\x1d.kiloraft.v1.DrainNodeRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12X\n" +
 	"\x10DecommissionNode\x12$.kiloraft.v1.DecommissionNodeRequest\x1a\x1e.kiloraft.v1.OperationResponse\x12V\n" +
@@ -9989,12 +10851,13 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"GetRestore\x12\x1e.kiloraft.v1.GetRestoreRequest\x1a\x1f.kiloraft.v1.GetRestoreResponse\x12V\n" +
 	"\rUpdateRestore\x12!.kiloraft.v1.UpdateRestoreRequest\x1a\".kiloraft.v1.UpdateRestoreResponse\x12S\n" +
 	"\fImportLeases\x12 .kiloraft.v1.ImportLeasesRequest\x1a!.kiloraft.v1.ImportLeasesResponse\x12S\n" +
-	"\fImportPolicy\x12 .kiloraft.v1.ImportPolicyRequest\x1a!.kiloraft.v1.ImportPolicyResponse\x12M\n" +
+	"\fImportPolicy\x12 .kiloraft.v1.ImportPolicyRequest\x1a!.kiloraft.v1.ImportPolicyResponse\x12S\n" +
+	"\fImportLimits\x12 .kiloraft.v1.ImportLimitsRequest\x1a!.kiloraft.v1.ImportLimitsResponse\x12M\n" +
 	"\n" +
 	"EndRestore\x12\x1e.kiloraft.v1.EndRestoreRequest\x1a\x1f.kiloraft.v1.EndRestoreResponse\x12_\n" +
 	"\x10PutPrefixRestore\x12$.kiloraft.v1.PutPrefixRestoreRequest\x1a%.kiloraft.v1.PutPrefixRestoreResponse\x12e\n" +
 	"\x12ListPrefixRestores\x12&.kiloraft.v1.ListPrefixRestoresRequest\x1a'.kiloraft.v1.ListPrefixRestoresResponse\x12h\n" +
-	"\x13RemovePrefixRestore\x12'.kiloraft.v1.RemovePrefixRestoreRequest\x1a(.kiloraft.v1.RemovePrefixRestoreResponse2\xcc\x04\n" +
+	"\x13RemovePrefixRestore\x12'.kiloraft.v1.RemovePrefixRestoreRequest\x1a(.kiloraft.v1.RemovePrefixRestoreResponse2\xa4\x05\n" +
 	"\x04Peer\x12;\n" +
 	"\x04Join\x12\x18.kiloraft.v1.JoinRequest\x1a\x19.kiloraft.v1.JoinResponse\x12M\n" +
 	"\n" +
@@ -10004,7 +10867,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"SplitShard\x12\".kiloraft.v1.PeerSplitShardRequest\x1a#.kiloraft.v1.PeerSplitShardResponse\x12V\n" +
 	"\rTransferShard\x12!.kiloraft.v1.TransferShardRequest\x1a\".kiloraft.v1.TransferShardResponse\x12V\n" +
-	"\rRefreshPolicy\x12!.kiloraft.v1.RefreshPolicyRequest\x1a\".kiloraft.v1.RefreshPolicyResponseB-Z+github.com/kiloraft/kiloraft/api/kiloraftpbb\x06proto3"
+	"\rRefreshPolicy\x12!.kiloraft.v1.RefreshPolicyRequest\x1a\".kiloraft.v1.RefreshPolicyResponse\x12V\n" +
+	"\rRefreshLimits\x12!.kiloraft.v1.RefreshLimitsRequest\x1a\".kiloraft.v1.RefreshLimitsResponseB-Z+github.com/kiloraft/kiloraft/api/kiloraftpbb\x06proto3"
 
 var (
 	file_api_kiloraft_proto_rawDescOnce sync.Once
@@ -10018,338 +10882,371 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*RefreshPolicyRequest)(nil),        // 0: kiloraft.v1.RefreshPolicyRequest
 	(*RefreshPolicyResponse)(nil),       // 1: kiloraft.v1.RefreshPolicyResponse
-	(*InfoRequest)(nil),                 // 2: kiloraft.v1.InfoRequest
-	(*InfoResponse)(nil),                // 3: kiloraft.v1.InfoResponse
-	(*ClusterVersions)(nil),             // 4: kiloraft.v1.ClusterVersions
-	(*NodeAddress)(nil),                 // 5: kiloraft.v1.NodeAddress
-	(*Uninitialized)(nil),               // 6: kiloraft.v1.Uninitialized
-	(*InitRequest)(nil),                 // 7: kiloraft.v1.InitRequest
-	(*InitResponse)(nil),                // 8: kiloraft.v1.InitResponse
-	(*FinalizeUpgradeRequest)(nil),      // 9: kiloraft.v1.FinalizeUpgradeRequest
-	(*FinalizeUpgradeResponse)(nil),     // 10: kiloraft.v1.FinalizeUpgradeResponse
-	(*Epoch)(nil),                       // 11: kiloraft.v1.Epoch
-	(*Descriptor)(nil),                  // 12: kiloraft.v1.Descriptor
-	(*Merge)(nil),                       // 13: kiloraft.v1.Merge
-	(*Replica)(nil),                     // 14: kiloraft.v1.Replica
-	(*StatusRequest)(nil),               // 15: kiloraft.v1.StatusRequest
-	(*StatusResponse)(nil),              // 16: kiloraft.v1.StatusResponse
-	(*AdvanceRevisionRequest)(nil),      // 17: kiloraft.v1.AdvanceRevisionRequest
-	(*AdvanceRevisionResponse)(nil),     // 18: kiloraft.v1.AdvanceRevisionResponse
-	(*ListNodesRequest)(nil),            // 19: kiloraft.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),           // 20: kiloraft.v1.ListNodesResponse
-	(*NodeInfo)(nil),                    // 21: kiloraft.v1.NodeInfo
-	(*RefusedStore)(nil),                // 22: kiloraft.v1.RefusedStore
-	(*Processors)(nil),                  // 23: kiloraft.v1.Processors
-	(*LargeKey)(nil),                    // 24: kiloraft.v1.LargeKey
-	(*ListShardsRequest)(nil),           // 25: kiloraft.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),          // 26: kiloraft.v1.ListShardsResponse
-	(*ShardInfo)(nil),                   // 27: kiloraft.v1.ShardInfo
-	(*ReplicaInfo)(nil),                 // 28: kiloraft.v1.ReplicaInfo
-	(*Sweep)(nil),                       // 29: kiloraft.v1.Sweep
-	(*OldParts)(nil),                    // 30: kiloraft.v1.OldParts
-	(*HeldPart)(nil),                    // 31: kiloraft.v1.HeldPart
-	(*BlockedKeys)(nil),                 // 32: kiloraft.v1.BlockedKeys
-	(*HotKey)(nil),                      // 33: kiloraft.v1.HotKey
-	(*ReplicaCheck)(nil),                // 34: kiloraft.v1.ReplicaCheck
-	(*MemberProgress)(nil),              // 35: kiloraft.v1.MemberProgress
-	(*HistoryRequest)(nil),              // 36: kiloraft.v1.HistoryRequest
-	(*HistoryResponse)(nil),             // 37: kiloraft.v1.HistoryResponse
-	(*Timeline)(nil),                    // 38: kiloraft.v1.Timeline
-	(*HistoryNode)(nil),                 // 39: kiloraft.v1.HistoryNode
-	(*Series)(nil),                      // 40: kiloraft.v1.Series
-	(*HeatMapRequest)(nil),              // 41: kiloraft.v1.HeatMapRequest
-	(*HeatMapResponse)(nil),             // 42: kiloraft.v1.HeatMapResponse
-	(*HeatRow)(nil),                     // 43: kiloraft.v1.HeatRow
-	(*HeatEvent)(nil),                   // 44: kiloraft.v1.HeatEvent
-	(*ShardEvent)(nil),                  // 45: kiloraft.v1.ShardEvent
-	(*NodeHistoryRequest)(nil),          // 46: kiloraft.v1.NodeHistoryRequest
-	(*NodeHistoryResponse)(nil),         // 47: kiloraft.v1.NodeHistoryResponse
-	(*NodeStep)(nil),                    // 48: kiloraft.v1.NodeStep
-	(*Latencies)(nil),                   // 49: kiloraft.v1.Latencies
-	(*ListSettingsRequest)(nil),         // 50: kiloraft.v1.ListSettingsRequest
-	(*ListSettingsResponse)(nil),        // 51: kiloraft.v1.ListSettingsResponse
-	(*Setting)(nil),                     // 52: kiloraft.v1.Setting
-	(*SetSettingRequest)(nil),           // 53: kiloraft.v1.SetSettingRequest
-	(*SetSettingResponse)(nil),          // 54: kiloraft.v1.SetSettingResponse
-	(*CheckShardRequest)(nil),           // 55: kiloraft.v1.CheckShardRequest
-	(*CheckShardResponse)(nil),          // 56: kiloraft.v1.CheckShardResponse
-	(*InspectKeyRequest)(nil),           // 57: kiloraft.v1.InspectKeyRequest
-	(*InspectKeyResponse)(nil),          // 58: kiloraft.v1.InspectKeyResponse
-	(*KeyDecision)(nil),                 // 59: kiloraft.v1.KeyDecision
-	(*KeyVersion)(nil),                  // 60: kiloraft.v1.KeyVersion
-	(*TransferLeaderRequest)(nil),       // 61: kiloraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),      // 62: kiloraft.v1.TransferLeaderResponse
-	(*Forecast)(nil),                    // 63: kiloraft.v1.Forecast
-	(*ForecastChange)(nil),              // 64: kiloraft.v1.ForecastChange
-	(*JoinRequest)(nil),                 // 65: kiloraft.v1.JoinRequest
-	(*JoinResponse)(nil),                // 66: kiloraft.v1.JoinResponse
-	(*NodeReportRequest)(nil),           // 67: kiloraft.v1.NodeReportRequest
-	(*NodeReportResponse)(nil),          // 68: kiloraft.v1.NodeReportResponse
-	(*SlowPeer)(nil),                    // 69: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 70: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 71: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 72: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 73: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 74: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 75: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 76: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 77: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 78: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 79: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 80: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 81: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 82: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 83: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 84: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 85: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 86: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 87: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 88: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 89: kiloraft.v1.ShardSplit
-	(*MergeShardsRequest)(nil),          // 90: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 91: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 92: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 93: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 94: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 95: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 96: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 97: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 98: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 99: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 100: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 101: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 102: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 103: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 104: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 105: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 106: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 107: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 108: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 109: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 110: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 111: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 112: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 113: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 114: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 115: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 116: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 117: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 118: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 119: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 120: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 121: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 122: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 123: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 124: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 125: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 126: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 127: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 128: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 129: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 130: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 131: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 132: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 133: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 134: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 135: kiloraft.v1.ErrorDetail
-	nil,                                 // 136: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 137: kiloraft.v1.NodeInfo.GaugesEntry
+	(*RefreshLimitsRequest)(nil),        // 2: kiloraft.v1.RefreshLimitsRequest
+	(*RefreshLimitsResponse)(nil),       // 3: kiloraft.v1.RefreshLimitsResponse
+	(*InfoRequest)(nil),                 // 4: kiloraft.v1.InfoRequest
+	(*InfoResponse)(nil),                // 5: kiloraft.v1.InfoResponse
+	(*ClusterVersions)(nil),             // 6: kiloraft.v1.ClusterVersions
+	(*NodeAddress)(nil),                 // 7: kiloraft.v1.NodeAddress
+	(*Uninitialized)(nil),               // 8: kiloraft.v1.Uninitialized
+	(*InitRequest)(nil),                 // 9: kiloraft.v1.InitRequest
+	(*InitResponse)(nil),                // 10: kiloraft.v1.InitResponse
+	(*FinalizeUpgradeRequest)(nil),      // 11: kiloraft.v1.FinalizeUpgradeRequest
+	(*FinalizeUpgradeResponse)(nil),     // 12: kiloraft.v1.FinalizeUpgradeResponse
+	(*Epoch)(nil),                       // 13: kiloraft.v1.Epoch
+	(*Descriptor)(nil),                  // 14: kiloraft.v1.Descriptor
+	(*Merge)(nil),                       // 15: kiloraft.v1.Merge
+	(*Replica)(nil),                     // 16: kiloraft.v1.Replica
+	(*StatusRequest)(nil),               // 17: kiloraft.v1.StatusRequest
+	(*StatusResponse)(nil),              // 18: kiloraft.v1.StatusResponse
+	(*AdvanceRevisionRequest)(nil),      // 19: kiloraft.v1.AdvanceRevisionRequest
+	(*AdvanceRevisionResponse)(nil),     // 20: kiloraft.v1.AdvanceRevisionResponse
+	(*ListNodesRequest)(nil),            // 21: kiloraft.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),           // 22: kiloraft.v1.ListNodesResponse
+	(*NodeInfo)(nil),                    // 23: kiloraft.v1.NodeInfo
+	(*RefusedStore)(nil),                // 24: kiloraft.v1.RefusedStore
+	(*Processors)(nil),                  // 25: kiloraft.v1.Processors
+	(*LargeKey)(nil),                    // 26: kiloraft.v1.LargeKey
+	(*ListShardsRequest)(nil),           // 27: kiloraft.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),          // 28: kiloraft.v1.ListShardsResponse
+	(*ShardInfo)(nil),                   // 29: kiloraft.v1.ShardInfo
+	(*ReplicaInfo)(nil),                 // 30: kiloraft.v1.ReplicaInfo
+	(*Sweep)(nil),                       // 31: kiloraft.v1.Sweep
+	(*OldParts)(nil),                    // 32: kiloraft.v1.OldParts
+	(*HeldPart)(nil),                    // 33: kiloraft.v1.HeldPart
+	(*BlockedKeys)(nil),                 // 34: kiloraft.v1.BlockedKeys
+	(*HotKey)(nil),                      // 35: kiloraft.v1.HotKey
+	(*ReplicaCheck)(nil),                // 36: kiloraft.v1.ReplicaCheck
+	(*MemberProgress)(nil),              // 37: kiloraft.v1.MemberProgress
+	(*HistoryRequest)(nil),              // 38: kiloraft.v1.HistoryRequest
+	(*HistoryResponse)(nil),             // 39: kiloraft.v1.HistoryResponse
+	(*Timeline)(nil),                    // 40: kiloraft.v1.Timeline
+	(*HistoryNode)(nil),                 // 41: kiloraft.v1.HistoryNode
+	(*Series)(nil),                      // 42: kiloraft.v1.Series
+	(*HeatMapRequest)(nil),              // 43: kiloraft.v1.HeatMapRequest
+	(*HeatMapResponse)(nil),             // 44: kiloraft.v1.HeatMapResponse
+	(*HeatRow)(nil),                     // 45: kiloraft.v1.HeatRow
+	(*HeatEvent)(nil),                   // 46: kiloraft.v1.HeatEvent
+	(*ShardEvent)(nil),                  // 47: kiloraft.v1.ShardEvent
+	(*NodeHistoryRequest)(nil),          // 48: kiloraft.v1.NodeHistoryRequest
+	(*NodeHistoryResponse)(nil),         // 49: kiloraft.v1.NodeHistoryResponse
+	(*NodeStep)(nil),                    // 50: kiloraft.v1.NodeStep
+	(*Latencies)(nil),                   // 51: kiloraft.v1.Latencies
+	(*Limit)(nil),                       // 52: kiloraft.v1.Limit
+	(*LimitInfo)(nil),                   // 53: kiloraft.v1.LimitInfo
+	(*QuotaUse)(nil),                    // 54: kiloraft.v1.QuotaUse
+	(*ListLimitsRequest)(nil),           // 55: kiloraft.v1.ListLimitsRequest
+	(*ListLimitsResponse)(nil),          // 56: kiloraft.v1.ListLimitsResponse
+	(*RateUse)(nil),                     // 57: kiloraft.v1.RateUse
+	(*SetLimitRequest)(nil),             // 58: kiloraft.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),            // 59: kiloraft.v1.SetLimitResponse
+	(*RemoveLimitRequest)(nil),          // 60: kiloraft.v1.RemoveLimitRequest
+	(*RemoveLimitResponse)(nil),         // 61: kiloraft.v1.RemoveLimitResponse
+	(*ImportLimitsRequest)(nil),         // 62: kiloraft.v1.ImportLimitsRequest
+	(*ImportLimitsResponse)(nil),        // 63: kiloraft.v1.ImportLimitsResponse
+	(*ListSettingsRequest)(nil),         // 64: kiloraft.v1.ListSettingsRequest
+	(*ListSettingsResponse)(nil),        // 65: kiloraft.v1.ListSettingsResponse
+	(*Setting)(nil),                     // 66: kiloraft.v1.Setting
+	(*SetSettingRequest)(nil),           // 67: kiloraft.v1.SetSettingRequest
+	(*SetSettingResponse)(nil),          // 68: kiloraft.v1.SetSettingResponse
+	(*CheckShardRequest)(nil),           // 69: kiloraft.v1.CheckShardRequest
+	(*CheckShardResponse)(nil),          // 70: kiloraft.v1.CheckShardResponse
+	(*InspectKeyRequest)(nil),           // 71: kiloraft.v1.InspectKeyRequest
+	(*InspectKeyResponse)(nil),          // 72: kiloraft.v1.InspectKeyResponse
+	(*KeyDecision)(nil),                 // 73: kiloraft.v1.KeyDecision
+	(*KeyVersion)(nil),                  // 74: kiloraft.v1.KeyVersion
+	(*TransferLeaderRequest)(nil),       // 75: kiloraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),      // 76: kiloraft.v1.TransferLeaderResponse
+	(*Forecast)(nil),                    // 77: kiloraft.v1.Forecast
+	(*ForecastChange)(nil),              // 78: kiloraft.v1.ForecastChange
+	(*JoinRequest)(nil),                 // 79: kiloraft.v1.JoinRequest
+	(*JoinResponse)(nil),                // 80: kiloraft.v1.JoinResponse
+	(*NodeReportRequest)(nil),           // 81: kiloraft.v1.NodeReportRequest
+	(*NodeReportResponse)(nil),          // 82: kiloraft.v1.NodeReportResponse
+	(*SlowPeer)(nil),                    // 83: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 84: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 85: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 86: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 87: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 88: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 89: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 90: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 91: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 92: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 93: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 94: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 95: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 96: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 97: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 98: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 99: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 100: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 101: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 102: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 103: kiloraft.v1.ShardSplit
+	(*MergeShardsRequest)(nil),          // 104: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 105: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 106: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 107: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 108: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 109: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 110: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 111: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 112: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 113: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 114: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 115: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 116: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 117: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 118: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 119: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 120: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 121: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 122: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 123: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 124: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 125: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 126: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 127: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 128: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 129: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 130: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 131: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 132: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 133: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 134: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 135: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 136: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 137: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 138: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 139: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 140: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 141: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 142: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 143: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 144: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 145: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 146: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 147: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 148: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 149: kiloraft.v1.ErrorDetail
+	nil,                                 // 150: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 151: kiloraft.v1.NodeInfo.GaugesEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
-	12,  // 0: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
-	5,   // 1: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	6,   // 2: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
-	11,  // 3: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
-	14,  // 4: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
-	13,  // 5: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
-	11,  // 6: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
-	21,  // 7: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	27,  // 8: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	134, // 9: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	21,  // 10: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	136, // 11: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	137, // 12: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	24,  // 13: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	23,  // 14: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
-	4,   // 15: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	22,  // 16: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	27,  // 17: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	12,  // 18: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	28,  // 19: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	12,  // 20: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	35,  // 21: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	34,  // 22: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	33,  // 23: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	30,  // 24: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	29,  // 25: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	31,  // 26: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	32,  // 27: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	38,  // 28: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	40,  // 29: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	39,  // 30: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	40,  // 31: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	38,  // 32: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	43,  // 33: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	44,  // 34: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	45,  // 35: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	48,  // 36: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	33,  // 37: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	45,  // 38: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	49,  // 39: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	49,  // 40: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	52,  // 41: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	52,  // 42: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	60,  // 43: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	31,  // 44: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	59,  // 45: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	63,  // 46: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	64,  // 47: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	5,   // 48: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	21,  // 49: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	28,  // 50: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	70,  // 51: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	69,  // 52: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	71,  // 53: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	72,  // 54: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	72,  // 55: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	80,  // 56: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	63,  // 57: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	80,  // 58: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	80,  // 59: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	72,  // 60: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	72,  // 61: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	12,  // 62: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	89,  // 63: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	12,  // 64: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	12,  // 65: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	80,  // 66: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	63,  // 67: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	12,  // 68: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	12,  // 69: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	94,  // 70: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	11,  // 71: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	12,  // 72: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	12,  // 73: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	103, // 74: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	103, // 75: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	109, // 76: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	108, // 77: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	110, // 78: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	110, // 79: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	108, // 80: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	108, // 81: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	110, // 82: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	108, // 83: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	118, // 84: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	117, // 85: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	117, // 86: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	118, // 87: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	117, // 88: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	127, // 89: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	127, // 90: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	127, // 91: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	108, // 92: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	117, // 93: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	127, // 94: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	2,   // 95: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	15,  // 96: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	19,  // 97: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	25,  // 98: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	36,  // 99: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	41,  // 100: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	50,  // 101: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	57,  // 102: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	78,  // 103: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	83,  // 104: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	7,   // 105: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	61,  // 106: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	53,  // 107: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	73,  // 108: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	74,  // 109: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	75,  // 110: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	76,  // 111: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	81,  // 112: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	55,  // 113: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	87,  // 114: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	90,  // 115: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	92,  // 116: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	17,  // 117: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	9,   // 118: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	99,  // 119: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	104, // 120: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	111, // 121: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	113, // 122: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	115, // 123: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	119, // 124: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	121, // 125: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	123, // 126: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	106, // 127: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	101, // 128: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	125, // 129: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	128, // 130: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	130, // 131: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	132, // 132: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	65,  // 133: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	67,  // 134: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	46,  // 135: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	85,  // 136: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	95,  // 137: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	97,  // 138: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 139: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	3,   // 140: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	16,  // 141: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	20,  // 142: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	26,  // 143: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	37,  // 144: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	42,  // 145: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	51,  // 146: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	58,  // 147: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	79,  // 148: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	84,  // 149: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	8,   // 150: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	62,  // 151: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	54,  // 152: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	77,  // 153: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	77,  // 154: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	77,  // 155: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	77,  // 156: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	82,  // 157: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	56,  // 158: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	88,  // 159: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	91,  // 160: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	93,  // 161: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	18,  // 162: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	10,  // 163: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	100, // 164: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	105, // 165: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	112, // 166: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	114, // 167: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	116, // 168: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	120, // 169: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	122, // 170: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	124, // 171: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	107, // 172: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	102, // 173: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	126, // 174: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	129, // 175: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	131, // 176: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	133, // 177: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	66,  // 178: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	68,  // 179: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	47,  // 180: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	86,  // 181: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	96,  // 182: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	98,  // 183: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 184: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	140, // [140:185] is the sub-list for method output_type
-	95,  // [95:140] is the sub-list for method input_type
-	95,  // [95:95] is the sub-list for extension type_name
-	95,  // [95:95] is the sub-list for extension extendee
-	0,   // [0:95] is the sub-list for field type_name
+	14,  // 0: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
+	7,   // 1: kiloraft.v1.InfoResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	8,   // 2: kiloraft.v1.InfoResponse.uninitialized:type_name -> kiloraft.v1.Uninitialized
+	13,  // 3: kiloraft.v1.Descriptor.epoch:type_name -> kiloraft.v1.Epoch
+	16,  // 4: kiloraft.v1.Descriptor.replicas:type_name -> kiloraft.v1.Replica
+	15,  // 5: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
+	13,  // 6: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
+	23,  // 7: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
+	29,  // 8: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	148, // 9: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	23,  // 10: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
+	150, // 11: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	151, // 12: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	26,  // 13: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	25,  // 14: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	6,   // 15: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
+	24,  // 16: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	29,  // 17: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	14,  // 18: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	30,  // 19: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	14,  // 20: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	37,  // 21: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	36,  // 22: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	35,  // 23: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	32,  // 24: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	31,  // 25: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	33,  // 26: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	34,  // 27: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	40,  // 28: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	42,  // 29: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	41,  // 30: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	42,  // 31: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	40,  // 32: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	45,  // 33: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	46,  // 34: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	47,  // 35: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	50,  // 36: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	35,  // 37: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	47,  // 38: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	51,  // 39: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	51,  // 40: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	52,  // 41: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	54,  // 42: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	57,  // 43: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	53,  // 44: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	52,  // 45: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	52,  // 46: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	52,  // 47: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	52,  // 48: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	52,  // 49: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	66,  // 50: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	66,  // 51: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	74,  // 52: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	33,  // 53: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	73,  // 54: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	77,  // 55: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	78,  // 56: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	7,   // 57: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	23,  // 58: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	30,  // 59: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	84,  // 60: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	83,  // 61: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	85,  // 62: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	86,  // 63: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	86,  // 64: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	94,  // 65: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	77,  // 66: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	94,  // 67: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	94,  // 68: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	86,  // 69: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	86,  // 70: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	14,  // 71: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	103, // 72: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	14,  // 73: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 74: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	94,  // 75: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	77,  // 76: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	14,  // 77: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	14,  // 78: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	108, // 79: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	13,  // 80: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	14,  // 81: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 82: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	117, // 83: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	117, // 84: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	123, // 85: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	122, // 86: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	124, // 87: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	124, // 88: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	122, // 89: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	122, // 90: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	124, // 91: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	122, // 92: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	132, // 93: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	131, // 94: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	131, // 95: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	132, // 96: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	131, // 97: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	141, // 98: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	141, // 99: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	141, // 100: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	122, // 101: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	131, // 102: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	141, // 103: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 104: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	17,  // 105: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	21,  // 106: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	27,  // 107: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	38,  // 108: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	43,  // 109: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	64,  // 110: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	55,  // 111: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	71,  // 112: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	92,  // 113: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	97,  // 114: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	9,   // 115: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	75,  // 116: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	67,  // 117: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	58,  // 118: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	60,  // 119: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	87,  // 120: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	88,  // 121: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	89,  // 122: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	90,  // 123: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	95,  // 124: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	69,  // 125: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	101, // 126: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	104, // 127: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	106, // 128: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	19,  // 129: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	11,  // 130: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	113, // 131: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	118, // 132: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	125, // 133: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	127, // 134: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	129, // 135: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	133, // 136: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	135, // 137: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	137, // 138: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	120, // 139: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	115, // 140: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	62,  // 141: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	139, // 142: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	142, // 143: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	144, // 144: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	146, // 145: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	79,  // 146: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	81,  // 147: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	48,  // 148: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	99,  // 149: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	109, // 150: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	111, // 151: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 152: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 153: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	5,   // 154: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	18,  // 155: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	22,  // 156: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	28,  // 157: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	39,  // 158: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	44,  // 159: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	65,  // 160: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	56,  // 161: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	72,  // 162: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	93,  // 163: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	98,  // 164: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	10,  // 165: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	76,  // 166: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	68,  // 167: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	59,  // 168: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	61,  // 169: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	91,  // 170: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	91,  // 171: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	91,  // 172: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	91,  // 173: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	96,  // 174: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	70,  // 175: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	102, // 176: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	105, // 177: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	107, // 178: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	20,  // 179: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	12,  // 180: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	114, // 181: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	119, // 182: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	126, // 183: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	128, // 184: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	130, // 185: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	134, // 186: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	136, // 187: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	138, // 188: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	121, // 189: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	116, // 190: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	63,  // 191: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	140, // 192: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	143, // 193: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	145, // 194: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	147, // 195: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	80,  // 196: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	82,  // 197: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	49,  // 198: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	100, // 199: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	110, // 200: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	112, // 201: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 202: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 203: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	154, // [154:204] is the sub-list for method output_type
+	104, // [104:154] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -10357,15 +11254,16 @@ func file_api_kiloraft_proto_init() {
 	if File_api_kiloraft_proto != nil {
 		return
 	}
-	file_api_kiloraft_proto_msgTypes[16].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[26].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[18].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[28].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   138,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -30,6 +30,7 @@ const (
 	Cluster_History_FullMethodName          = "/kiloraft.v1.Cluster/History"
 	Cluster_HeatMap_FullMethodName          = "/kiloraft.v1.Cluster/HeatMap"
 	Cluster_ListSettings_FullMethodName     = "/kiloraft.v1.Cluster/ListSettings"
+	Cluster_ListLimits_FullMethodName       = "/kiloraft.v1.Cluster/ListLimits"
 	Cluster_InspectKey_FullMethodName       = "/kiloraft.v1.Cluster/InspectKey"
 	Cluster_ListOperations_FullMethodName   = "/kiloraft.v1.Cluster/ListOperations"
 	Cluster_ExplainPlacement_FullMethodName = "/kiloraft.v1.Cluster/ExplainPlacement"
@@ -52,6 +53,8 @@ type ClusterClient interface {
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
 	ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*ListSettingsResponse, error)
+	// ListLimits returns the limits of prefixes and users, and what these use.
+	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
@@ -140,6 +143,16 @@ func (c *clusterClient) ListSettings(ctx context.Context, in *ListSettingsReques
 	return out, nil
 }
 
+func (c *clusterClient) ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListLimitsResponse)
+	err := c.cc.Invoke(ctx, Cluster_ListLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(InspectKeyResponse)
@@ -187,6 +200,8 @@ type ClusterServer interface {
 	// HeatMap returns reads and writes by key and time, with the splits, merges and moves of that time.
 	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
 	ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error)
+	// ListLimits returns the limits of prefixes and users, and what these use.
+	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)
@@ -225,6 +240,9 @@ func (UnimplementedClusterServer) HeatMap(context.Context, *HeatMapRequest) (*He
 }
 func (UnimplementedClusterServer) ListSettings(context.Context, *ListSettingsRequest) (*ListSettingsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
+}
+func (UnimplementedClusterServer) ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListLimits not implemented")
 }
 func (UnimplementedClusterServer) InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method InspectKey not implemented")
@@ -382,6 +400,24 @@ func _Cluster_ListSettings_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_ListLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).ListLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_ListLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).ListLimits(ctx, req.(*ListLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_InspectKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(InspectKeyRequest)
 	if err := dec(in); err != nil {
@@ -472,6 +508,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Cluster_ListSettings_Handler,
 		},
 		{
+			MethodName: "ListLimits",
+			Handler:    _Cluster_ListLimits_Handler,
+		},
+		{
 			MethodName: "InspectKey",
 			Handler:    _Cluster_InspectKey_Handler,
 		},
@@ -492,6 +532,8 @@ const (
 	Admin_Init_FullMethodName                = "/kiloraft.v1.Admin/Init"
 	Admin_TransferLeader_FullMethodName      = "/kiloraft.v1.Admin/TransferLeader"
 	Admin_SetSetting_FullMethodName          = "/kiloraft.v1.Admin/SetSetting"
+	Admin_SetLimit_FullMethodName            = "/kiloraft.v1.Admin/SetLimit"
+	Admin_RemoveLimit_FullMethodName         = "/kiloraft.v1.Admin/RemoveLimit"
 	Admin_ChangeReplicas_FullMethodName      = "/kiloraft.v1.Admin/ChangeReplicas"
 	Admin_DrainNode_FullMethodName           = "/kiloraft.v1.Admin/DrainNode"
 	Admin_DecommissionNode_FullMethodName    = "/kiloraft.v1.Admin/DecommissionNode"
@@ -513,6 +555,7 @@ const (
 	Admin_UpdateRestore_FullMethodName       = "/kiloraft.v1.Admin/UpdateRestore"
 	Admin_ImportLeases_FullMethodName        = "/kiloraft.v1.Admin/ImportLeases"
 	Admin_ImportPolicy_FullMethodName        = "/kiloraft.v1.Admin/ImportPolicy"
+	Admin_ImportLimits_FullMethodName        = "/kiloraft.v1.Admin/ImportLimits"
 	Admin_EndRestore_FullMethodName          = "/kiloraft.v1.Admin/EndRestore"
 	Admin_PutPrefixRestore_FullMethodName    = "/kiloraft.v1.Admin/PutPrefixRestore"
 	Admin_ListPrefixRestores_FullMethodName  = "/kiloraft.v1.Admin/ListPrefixRestores"
@@ -532,6 +575,11 @@ type AdminClient interface {
 	// SetSetting changes a setting of the cluster. Every node uses it within seconds, without a
 	// restart.
 	SetSetting(ctx context.Context, in *SetSettingRequest, opts ...grpc.CallOption) (*SetSettingResponse, error)
+	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
+	// both ends. It may be repeated, and needs cluster version 7.
+	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
+	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
+	RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error)
 	// ChangeReplicas records an operation that adds, removes or moves a replica of a shard, and
 	// returns at once. ListOperations shows its progress. A shard has one operation at a time.
 	ChangeReplicas(ctx context.Context, in *ChangeReplicasRequest, opts ...grpc.CallOption) (*OperationResponse, error)
@@ -586,6 +634,8 @@ type AdminClient interface {
 	ImportLeases(ctx context.Context, in *ImportLeasesRequest, opts ...grpc.CallOption) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(ctx context.Context, in *ImportPolicyRequest, opts ...grpc.CallOption) (*ImportPolicyResponse, error)
+	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated, and needs cluster version 7.
+	ImportLimits(ctx context.Context, in *ImportLimitsRequest, opts ...grpc.CallOption) (*ImportLimitsResponse, error)
 	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error)
 	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
@@ -628,6 +678,26 @@ func (c *adminClient) SetSetting(ctx context.Context, in *SetSettingRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetSettingResponse)
 	err := c.cc.Invoke(ctx, Admin_SetSetting_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetLimitResponse)
+	err := c.cc.Invoke(ctx, Admin_SetLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RemoveLimit(ctx context.Context, in *RemoveLimitRequest, opts ...grpc.CallOption) (*RemoveLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RemoveLimitResponse)
+	err := c.cc.Invoke(ctx, Admin_RemoveLimit_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -844,6 +914,16 @@ func (c *adminClient) ImportPolicy(ctx context.Context, in *ImportPolicyRequest,
 	return out, nil
 }
 
+func (c *adminClient) ImportLimits(ctx context.Context, in *ImportLimitsRequest, opts ...grpc.CallOption) (*ImportLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportLimitsResponse)
+	err := c.cc.Invoke(ctx, Admin_ImportLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) EndRestore(ctx context.Context, in *EndRestoreRequest, opts ...grpc.CallOption) (*EndRestoreResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(EndRestoreResponse)
@@ -897,6 +977,11 @@ type AdminServer interface {
 	// SetSetting changes a setting of the cluster. Every node uses it within seconds, without a
 	// restart.
 	SetSetting(context.Context, *SetSettingRequest) (*SetSettingResponse, error)
+	// SetLimit creates or changes a limit, and returns when the nodes that answer enforce it. A prefix first gets kept borders at
+	// both ends. It may be repeated, and needs cluster version 7.
+	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
+	// RemoveLimit removes a limit, and makes those of its borders mergeable that no other limit needs. It may be repeated.
+	RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error)
 	// ChangeReplicas records an operation that adds, removes or moves a replica of a shard, and
 	// returns at once. ListOperations shows its progress. A shard has one operation at a time.
 	ChangeReplicas(context.Context, *ChangeReplicasRequest) (*OperationResponse, error)
@@ -951,6 +1036,8 @@ type AdminServer interface {
 	ImportLeases(context.Context, *ImportLeasesRequest) (*ImportLeasesResponse, error)
 	// ImportPolicy replaces all users and roles during a restore, and returns when the nodes enforce them. It may be repeated.
 	ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error)
+	// ImportLimits sets limits during a restore, except for targets that have one. It may be repeated, and needs cluster version 7.
+	ImportLimits(context.Context, *ImportLimitsRequest) (*ImportLimitsResponse, error)
 	// EndRestore lets all shards serve, and then marks the record as finished. It may be repeated.
 	EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error)
 	// PutPrefixRestore records that a prefix is being restored, in place of an earlier record with the same target.
@@ -977,6 +1064,12 @@ func (UnimplementedAdminServer) TransferLeader(context.Context, *TransferLeaderR
 }
 func (UnimplementedAdminServer) SetSetting(context.Context, *SetSettingRequest) (*SetSettingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetSetting not implemented")
+}
+func (UnimplementedAdminServer) SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetLimit not implemented")
+}
+func (UnimplementedAdminServer) RemoveLimit(context.Context, *RemoveLimitRequest) (*RemoveLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RemoveLimit not implemented")
 }
 func (UnimplementedAdminServer) ChangeReplicas(context.Context, *ChangeReplicasRequest) (*OperationResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeReplicas not implemented")
@@ -1040,6 +1133,9 @@ func (UnimplementedAdminServer) ImportLeases(context.Context, *ImportLeasesReque
 }
 func (UnimplementedAdminServer) ImportPolicy(context.Context, *ImportPolicyRequest) (*ImportPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ImportPolicy not implemented")
+}
+func (UnimplementedAdminServer) ImportLimits(context.Context, *ImportLimitsRequest) (*ImportLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportLimits not implemented")
 }
 func (UnimplementedAdminServer) EndRestore(context.Context, *EndRestoreRequest) (*EndRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EndRestore not implemented")
@@ -1124,6 +1220,42 @@ func _Admin_SetSetting_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).SetSetting(ctx, req.(*SetSettingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetLimit(ctx, req.(*SetLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RemoveLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RemoveLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RemoveLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RemoveLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RemoveLimit(ctx, req.(*RemoveLimitRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1506,6 +1638,24 @@ func _Admin_ImportPolicy_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ImportLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ImportLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ImportLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ImportLimits(ctx, req.(*ImportLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_EndRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(EndRestoreRequest)
 	if err := dec(in); err != nil {
@@ -1598,6 +1748,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_SetSetting_Handler,
 		},
 		{
+			MethodName: "SetLimit",
+			Handler:    _Admin_SetLimit_Handler,
+		},
+		{
+			MethodName: "RemoveLimit",
+			Handler:    _Admin_RemoveLimit_Handler,
+		},
+		{
 			MethodName: "ChangeReplicas",
 			Handler:    _Admin_ChangeReplicas_Handler,
 		},
@@ -1682,6 +1840,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_ImportPolicy_Handler,
 		},
 		{
+			MethodName: "ImportLimits",
+			Handler:    _Admin_ImportLimits_Handler,
+		},
+		{
 			MethodName: "EndRestore",
 			Handler:    _Admin_EndRestore_Handler,
 		},
@@ -1710,6 +1872,7 @@ const (
 	Peer_SplitShard_FullMethodName       = "/kiloraft.v1.Peer/SplitShard"
 	Peer_TransferShard_FullMethodName    = "/kiloraft.v1.Peer/TransferShard"
 	Peer_RefreshPolicy_FullMethodName    = "/kiloraft.v1.Peer/RefreshPolicy"
+	Peer_RefreshLimits_FullMethodName    = "/kiloraft.v1.Peer/RefreshLimits"
 )
 
 // PeerClient is the client API for Peer service.
@@ -1732,6 +1895,8 @@ type PeerClient interface {
 	TransferShard(ctx context.Context, in *TransferShardRequest, opts ...grpc.CallOption) (*TransferShardResponse, error)
 	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
 	RefreshPolicy(ctx context.Context, in *RefreshPolicyRequest, opts ...grpc.CallOption) (*RefreshPolicyResponse, error)
+	// RefreshLimits returns when the node enforces the limits that were committed before the call.
+	RefreshLimits(ctx context.Context, in *RefreshLimitsRequest, opts ...grpc.CallOption) (*RefreshLimitsResponse, error)
 }
 
 type peerClient struct {
@@ -1812,6 +1977,16 @@ func (c *peerClient) RefreshPolicy(ctx context.Context, in *RefreshPolicyRequest
 	return out, nil
 }
 
+func (c *peerClient) RefreshLimits(ctx context.Context, in *RefreshLimitsRequest, opts ...grpc.CallOption) (*RefreshLimitsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RefreshLimitsResponse)
+	err := c.cc.Invoke(ctx, Peer_RefreshLimits_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -1832,6 +2007,8 @@ type PeerServer interface {
 	TransferShard(context.Context, *TransferShardRequest) (*TransferShardResponse, error)
 	// RefreshPolicy returns when a node enforces the current users and roles, and has synced them. It needs cluster version 5.
 	RefreshPolicy(context.Context, *RefreshPolicyRequest) (*RefreshPolicyResponse, error)
+	// RefreshLimits returns when the node enforces the limits that were committed before the call.
+	RefreshLimits(context.Context, *RefreshLimitsRequest) (*RefreshLimitsResponse, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -1862,6 +2039,9 @@ func (UnimplementedPeerServer) TransferShard(context.Context, *TransferShardRequ
 }
 func (UnimplementedPeerServer) RefreshPolicy(context.Context, *RefreshPolicyRequest) (*RefreshPolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RefreshPolicy not implemented")
+}
+func (UnimplementedPeerServer) RefreshLimits(context.Context, *RefreshLimitsRequest) (*RefreshLimitsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RefreshLimits not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -2010,6 +2190,24 @@ func _Peer_RefreshPolicy_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_RefreshLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RefreshLimitsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).RefreshLimits(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_RefreshLimits_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).RefreshLimits(ctx, req.(*RefreshLimitsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -2044,6 +2242,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RefreshPolicy",
 			Handler:    _Peer_RefreshPolicy_Handler,
+		},
+		{
+			MethodName: "RefreshLimits",
+			Handler:    _Peer_RefreshLimits_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

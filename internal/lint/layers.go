@@ -12,6 +12,7 @@ var layers = [][]string{
 	{"internal/words"},
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
+	{"internal/limits"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade", "internal/backupstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},

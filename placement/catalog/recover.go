@@ -9,6 +9,7 @@ const (
 	recoveredShardsJump     = 100_000
 	recoveredOperationsJump = 1_000_000
 	recoveredPolicyJump     = 1 << 40
+	recoveredLimitsJump     = 1 << 40
 )
 
 // RecoveredCounters returns the counters' records after a recovery of the meta shard. get returns

@@ -249,6 +249,7 @@ func (c *Catalog) ListSettings(done func([]SettingValue, error)) {
 type BackupState struct {
 	Backup  *Backup // nil: there is none
 	Restore RestoreRecord
+	Limited bool  // the cluster has had limits; ReadLimits has them
 	Err     error // a record does not decode, and is missing here
 }
 
@@ -282,7 +283,8 @@ func findBackupState(records []shard.Row) BackupState {
 	backup, backupErr := decodeBackupRecord(value)
 	value, _ = findValue(records, RestoreKey())
 	restore, restoreErr := DecodeRestoreRecord(value)
-	return BackupState{Backup: backup.Backup, Restore: restore, Err: errors.Join(backupErr, restoreErr)}
+	_, limited := findValue(records, limitsMark().Key)
+	return BackupState{Backup: backup.Backup, Restore: restore, Limited: limited, Err: errors.Join(backupErr, restoreErr)}
 }
 
 func findValue(records []shard.Row, key []byte) (value []byte, found bool) {

@@ -26,7 +26,7 @@
 // of an upgrade (finalize.go).
 //
 // It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
-// changes them, and makes the others follow (policy_change.go).
+// changes them, and makes the others follow (policy_change.go). It keeps a copy of the limits, too (limits_copy.go).
 //
 // A start is refused, and the process ends, if the node was decommissioned, or if its binary or its store is from
 // before a finalization. A store that is a copy, or that went back in time, stays refused (condemn.go).
@@ -34,5 +34,5 @@
 // # Recovery
 //
 // A shard whose majority is lost for good is recovered offline, from the store of one
-// replica that remains (recover.go). That keeps the newest users and roles that the store has (recover_policy.go).
+// replica that remains (recover.go). That keeps the newest users, roles and limits that the store has (recover_policy.go).
 package node

@@ -139,6 +139,7 @@ type Node struct {
 	etcdURLs         etcdURLs
 	versions         versionFollower
 	policy           *PolicyCopy
+	limits           *LimitsCopy
 	disks            disks
 	processors       processors
 	backup           atomic.Pointer[catalog.BackupState] // as last read; nil before
@@ -166,6 +167,9 @@ func New(cfg Config) (*Node, error) {
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
 	var err error
 	if n.policy, err = newPolicyCopy(n); err != nil {
+		return nil, err
+	}
+	if n.limits, err = newLimitsCopy(n); err != nil {
 		return nil, err
 	}
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})

@@ -229,6 +229,9 @@ func stageMetaRecovery(e *storage.Engine, b *storage.Batch) error {
 	if err := stagePolicyRecovery(e, b, get); err != nil {
 		return err
 	}
+	if err := stageLimitsRecovery(e, b, get); err != nil {
+		return err
+	}
 	value, err := get(revision.RecordKey())
 	if err != nil {
 		return err

@@ -123,6 +123,7 @@ func (n *Node) listSettings(done func([]catalog.SettingValue, error)) {
 	n.maintenance.catalog.ListSettingsAndBackup(func(values []catalog.SettingValue, backup catalog.BackupState, err error) {
 		if err == nil {
 			n.followBackup(backup)
+			n.limits.follow(backup.Limited)
 		}
 		done(values, err)
 	})

@@ -32,11 +32,17 @@ func (s *Service) UnsplitShards(ctx context.Context, q *pb.UnsplitShardsRequest)
 	if err := s.requireMerges("a border that is not kept"); err != nil {
 		return nil, err
 	}
+	if err := s.checkNoLimitAt(ctx, q.Keys...); err != nil {
+		return nil, err
+	}
 	v, err := s.view(ctx, allShards)
 	if err != nil {
 		return nil, err
 	}
 	shards, err := v.shardsToUnsplit(q)
+	if err == nil && q.All {
+		shards, err = s.withoutLimitBorders(ctx, shards)
+	}
 	if err == nil && !q.DryRun {
 		err = s.unsplitAll(ctx, shards)
 		s.tellPlacement(v)

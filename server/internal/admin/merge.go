@@ -25,6 +25,9 @@ func (s *Service) MergeShards(ctx context.Context, q *pb.MergeShardsRequest) (*p
 	if err != nil {
 		return nil, err
 	}
+	if err := s.checkNoLimitAt(ctx, q.Key); err != nil {
+		return nil, err
+	}
 	policy, err := s.mergePolicy(ctx)
 	if err != nil {
 		return nil, err

@@ -43,6 +43,7 @@ type Node interface {
 	Address(shard.NodeID) string
 	ClusterVersions() clusterversion.State
 	Policy() *node.PolicyCopy
+	Limits() *node.LimitsCopy
 	Addresses() map[shard.NodeID]string
 	Report(node.ReportQuery) *pb.NodeReportResponse
 	Explain(q node.ReportQuery, report *pb.NodeReportResponse, done func(*pb.NodeReportResponse))
@@ -71,6 +72,7 @@ type Peers interface {
 	Report(address string, q node.ReportQuery, timeout time.Duration, done func(*pb.NodeReportResponse, error))
 	SplitShard(address string, q shard.SplitRequest, timeout time.Duration, done func(after []shard.Descriptor, err error))
 	TransferLeadership(address string, id shard.ID, target shard.ReplicaID, timeout time.Duration, done func(error))
+	RefreshLimits(address string, timeout time.Duration, done func(error))
 }
 
 // Service implements pb.ClusterServer and pb.AdminServer. It is safe for concurrent use.

@@ -2,6 +2,7 @@ package audit
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -35,6 +36,8 @@ type about struct {
 	Revision   uint64 `json:"revision,omitempty"`
 	Setting    string `json:"setting,omitempty"`
 	SetTo      string `json:"set_to,omitempty"`
+	Prefix     string `json:"prefix,omitempty"`   // of a limit
+	Limits     int    `json:"limits,omitempty"`   // that a restore has imported
 	Location   string `json:"location,omitempty"` // of a backup
 	Source     string `json:"source,omitempty"`   // of a restore
 	Undo       bool   `json:"undo,omitempty"`
@@ -49,6 +52,7 @@ func (e *Event) about() about {
 		return a // nobody has checked the names in the request
 	}
 	a.takePolicy(e.Request)
+	a.takeLimit(e.Request)
 	if errors.Is(e.Err, rpctypes.ErrGRPCUserNotFound) {
 		a.User = "" // as in `user passwd NAME:PASSWORD`
 	}
@@ -80,6 +84,24 @@ func (a *about) takePolicy(request any) {
 		a.Key, a.RangeEnd = text(q.Perm.GetKey()), text(q.Perm.GetRangeEnd())
 	case *etcdpb.AuthRoleRevokePermissionRequest:
 		a.Role = text(q.Role) // takeKeys has the range
+	}
+}
+
+// takeLimit takes the target of a request about a limit, and the bounds that it names.
+func (a *about) takeLimit(request any) {
+	switch q := request.(type) {
+	case *pb.SetLimitRequest:
+		var bounds []string
+		for i, bound := range []*uint64{q.Keys, q.Bytes, q.Rate} {
+			if bound != nil {
+				bounds = append(bounds, fmt.Sprintf("%s=%d", [...]string{"keys", "bytes", "rate"}[i], *bound))
+			}
+		}
+		a.Prefix, a.User, a.SetTo = text(q.Prefix), text(q.User), strings.Join(bounds, " ")
+	case *pb.RemoveLimitRequest:
+		a.Prefix, a.User = text(q.Prefix), text(q.User)
+	case *pb.ImportLimitsRequest:
+		a.Limits = len(q.Limits)
 	}
 }
 

@@ -1,8 +1,9 @@
 package cli
 
 import (
-	"regexp"
 	"strings"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // CommandLine is a command for a person to paste into a shell.
@@ -13,7 +14,7 @@ func (l CommandLine) With(flag, value string) CommandLine {
 	if value == "" {
 		return l
 	}
-	return append(l[:len(l):len(l)], "--"+flag, quoteForShell(value))
+	return append(l[:len(l):len(l)], "--"+flag, words.ShellQuote(value))
 }
 
 // WithSwitch returns the line with a flag that has no value, if that is on.
@@ -25,13 +26,3 @@ func (l CommandLine) WithSwitch(flag string, on bool) CommandLine {
 }
 
 func (l CommandLine) String() string { return "kiloraft " + strings.Join(l, " ") }
-
-// plainWord matches what a shell leaves as it is.
-var plainWord = regexp.MustCompile(`^[\w@%+:,./-][\w@%+=:,./-]*$`)
-
-func quoteForShell(word string) string {
-	if plainWord.MatchString(word) {
-		return word
-	}
-	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
-}

@@ -1,0 +1,192 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// limitsRefreshTimeout is how long a change of the limits waits for a node. One that misses it follows with the settings.
+const limitsRefreshTimeout = 2 * time.Second
+
+// ListLimits reads the limits from the meta shard, and adds what their targets use.
+func (s *Service) ListLimits(ctx context.Context, q *pb.ListLimitsRequest) (*pb.ListLimitsResponse, error) {
+	set, err := s.readLimits(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r := &pb.ListLimitsResponse{}
+	for _, l := range set.All() {
+		r.Limits = append(r.Limits, &pb.LimitInfo{Limit: api.FromLimit(l)})
+	}
+	if q.WithoutUse || len(r.Limits) == 0 {
+		return r, nil
+	}
+	return r, nil
+}
+
+// SetLimit creates or changes a limit. A prefix gets its borders first, so that it has shards of its own when the limit applies.
+func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetLimitResponse, error) {
+	target := limits.Target{Prefix: string(q.Prefix), User: q.User}
+	edit := func(current *limits.Set) (*limits.Set, error) {
+		l, _ := current.Find(target)
+		return current.With(limits.Limit{Target: target, Keys: givenOr(q.Keys, l.Keys), Bytes: givenOr(q.Bytes, l.Bytes), Rate: givenOr(q.Rate, l.Rate)})
+	}
+	if err := s.cfg.Node.Limits().CheckVersion(); err != nil {
+		return nil, err
+	}
+	before, err := s.readLimits(ctx)
+	if err != nil {
+		return nil, err
+	}
+	after, err := edit(before) // a limit that is refused leaves no borders
+	if err != nil {
+		return nil, err
+	}
+	r := &pb.SetLimitResponse{}
+	if previous, found := before.Find(target); found {
+		r.Previous = api.FromLimit(previous)
+	}
+	if r.Borders, err = s.keepBorders(ctx, target.Borders(), q.DryRun); err != nil {
+		return nil, err
+	}
+	if !q.DryRun {
+		if after, r.SilentNodes, err = s.changeLimits(ctx, edit); err != nil {
+			return nil, err
+		}
+	}
+	l, _ := after.Find(target)
+	r.Limit = api.FromLimit(l)
+	return r, nil
+}
+
+func givenOr(given *uint64, otherwise uint64) uint64 {
+	if given != nil {
+		return *given
+	}
+	return otherwise
+}
+
+// RemoveLimit removes a limit, and then makes those of its borders mergeable that no other limit needs.
+func (s *Service) RemoveLimit(ctx context.Context, q *pb.RemoveLimitRequest) (*pb.RemoveLimitResponse, error) {
+	target := limits.Target{Prefix: string(q.Prefix), User: q.User}
+	if err := target.Check(); err != nil {
+		return nil, err
+	}
+	before, err := s.readLimits(ctx)
+	if err != nil {
+		return nil, err
+	}
+	removed, found := before.Find(target)
+	if !found {
+		return &pb.RemoveLimitResponse{}, nil
+	}
+	r := &pb.RemoveLimitResponse{Removed: api.FromLimit(removed)}
+	after := before.Without(target)
+	if !q.DryRun {
+		after, r.SilentNodes, err = s.changeLimits(ctx, func(current *limits.Set) (*limits.Set, error) { return current.Without(target), nil })
+	}
+	if err != nil {
+		return nil, err
+	}
+	if q.KeepBorders {
+		return r, nil
+	}
+	if r.Borders, err = s.releaseBordersOf(ctx, target, after, q.DryRun); err != nil {
+		return nil, notReadyf("the limit is removed, but its borders may still be kept; `kiloraft shard unsplit` releases them: %v", err)
+	}
+	return r, nil
+}
+
+// ImportLimits sets many limits during a restore. The cluster's own stay: whoever has prepared it knows its machines.
+func (s *Service) ImportLimits(ctx context.Context, q *pb.ImportLimitsRequest) (*pb.ImportLimitsResponse, error) {
+	var imported []limits.Limit
+	for _, m := range q.Limits {
+		imported = append(imported, api.ToLimit(m))
+	}
+	if err := s.cfg.Node.Limits().CheckVersion(); err != nil {
+		return nil, err
+	}
+	before, err := s.readLimits(ctx)
+	if err != nil {
+		return nil, err
+	}
+	after, err := before.With(slices.Concat(imported, before.All())...)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.requireLoading(ctx, q.RestoreId); err != nil {
+		return nil, err
+	}
+	var borders [][]byte
+	for _, key := range slices.Sorted(maps.Keys(after.Borders())) {
+		borders = append(borders, []byte(key))
+	}
+	if _, err := s.keepBorders(ctx, borders, false); err != nil {
+		return nil, err
+	}
+	_, _, err = s.changeLimits(ctx, func(current *limits.Set) (*limits.Set, error) {
+		if !current.Equal(before) && !current.Equal(after) { // a slow call must not undo what an operator changes after the restore
+			return nil, shard.ErrBusy
+		}
+		return after, nil
+	})
+	r := &pb.ImportLimitsResponse{}
+	for _, l := range imported {
+		if set, _ := after.Find(l.Target); set != l {
+			r.LeftOut = append(r.LeftOut, api.FromLimit(l))
+		}
+	}
+	return r, err
+}
+
+func (s *Service) readLimits(ctx context.Context) (*limits.Set, error) {
+	record, err := await.Meta(ctx, func(done func(*catalog.LimitsRecord, error)) { s.cfg.Catalog.ReadLimits(nil, done) })
+	if err != nil {
+		return nil, err
+	}
+	return record.Set, nil
+}
+
+// changeLimits commits a change, and returns when every node enforces it or has failed to say so. silent has the latter.
+func (s *Service) changeLimits(ctx context.Context, edit func(*limits.Set) (*limits.Set, error)) (after *limits.Set, silent []uint64, err error) {
+	record, err := await.MetaWrite(ctx, func(done func(*catalog.LimitsRecord, error)) { s.cfg.Node.Limits().Change(edit, done) })
+	if err != nil {
+		return nil, nil, err
+	}
+	var mu sync.Mutex
+	var asking sync.WaitGroup
+	for id, address := range s.cfg.Node.Addresses() {
+		asking.Go(func() {
+			if s.refreshLimits(ctx, id, address) != nil {
+				mu.Lock()
+				defer mu.Unlock()
+				silent = append(silent, uint64(id))
+			}
+		})
+	}
+	asking.Wait()
+	slices.Sort(silent)
+	return record.Set, silent, nil
+}
+
+func (s *Service) refreshLimits(ctx context.Context, id shard.NodeID, address string) error {
+	_, err := awaitFor(ctx, limitsRefreshTimeout, func(done func(struct{}, error)) {
+		answer := func(err error) { done(struct{}{}, err) }
+		if id == s.cfg.Identity.Node {
+			s.cfg.Node.Limits().Refresh(answer)
+			return
+		}
+		s.cfg.Peers.RefreshLimits(address, limitsRefreshTimeout, answer)
+	})
+	return err
+}
