@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
 	"github.com/kiloraft/kiloraft/shard"
@@ -91,6 +92,19 @@ func (p *process) readSettings(ctx context.Context) (repository.Section, error) 
 		}
 	}
 	return settings, err
+}
+
+func (p *process) readLimits(ctx context.Context) (repository.Section, error) {
+	res, err := call(ctx, p.Cluster.ListLimits, &pb.ListLimitsRequest{WithoutUse: true})
+	if err != nil && !isUnknownMethod(err) { // a cluster with such a node has no limits
+		return nil, err
+	}
+	var all []limits.Limit
+	for _, info := range res.GetLimits() {
+		all = append(all, api.ToLimit(info.Limit))
+	}
+	set, err := limits.NewSet(all...)
+	return repository.Limits{Set: set}, err
 }
 
 func (p *process) readPolicy(ctx context.Context) (repository.Section, error) {

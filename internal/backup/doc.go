@@ -7,7 +7,7 @@
 //
 // One watch brings all events. Meanwhile the keys are copied range by range, each at a fresh revision. A chain runs these side by side:
 //
-//	timestamps.go   each second: read settings and users, ask for the newest revision, read the clock
+//	timestamps.go   each second: read settings, users and limits, ask for the newest revision, read the clock
 //	events.go       collect the watch; at each timestamp write what is closed into a file
 //	state.go        each minute: list shards and leases
 //	full.go         a full backup (copy.go) each day, or when the events outgrow the last one; then the expiry

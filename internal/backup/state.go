@@ -24,10 +24,10 @@ const (
 
 // state is what a cluster has besides its keys. It has no revisions and no events, so it is polled.
 //
-// Settings and policy are read before every timestamp. Shards and leases are listed less often: a restore does not need the newest
+// Settings, policy and limits are read before every timestamp. Shards and leases are listed less often: a restore does not need the newest
 // borders, and the files of keys and events have the leases that these name.
 type state struct {
-	settings, policy, shards, leases section
+	settings, policy, limits, shards, leases section
 	// presence writes nothing. It notices a bucket that was emptied, where new files would still be accepted.
 	presence section
 
@@ -54,12 +54,13 @@ func (s *section) due() time.Time {
 func (s *state) init(c *chain) {
 	s.settings.task, s.settings.read = "read the settings", c.readSettings
 	s.policy.task, s.policy.read = "read the users and roles", c.readPolicy
+	s.limits.task, s.limits.read = "read the limits", c.readLimits
 	s.shards.task, s.shards.read = "list the shards", c.listShards
 	s.leases.task, s.leases.read = "list the leases", c.listLeases
 	s.presence.task, s.presence.read = "find the repository", c.findRepository
 }
 
-func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy} }
+func (s *state) frequent() []*section { return []*section{&s.settings, &s.policy, &s.limits} }
 func (s *state) listed() []*section   { return []*section{&s.presence, &s.shards, &s.leases} }
 func (s *state) all() []*section      { return append(s.listed(), s.frequent()...) }
 

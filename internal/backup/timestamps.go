@@ -141,7 +141,7 @@ func (c *chain) takeTimestamp(ctx context.Context) (t repository.Timestamp, err 
 	return t, err
 }
 
-// tick takes a timestamp for the events. The settings and users from just before it are durable first, so that no timestamp
+// tick takes a timestamp for the events. The settings, users and limits from just before it are durable first, so that no timestamp
 // is restorable ahead of them.
 func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) {
 	c.ticking.Lock()

@@ -9,7 +9,7 @@
 //	2  split      at the source's borders, and where its spans add up to half of split.size                shards.go
 //	3  scatter    the empty shards, if there are more nodes than replicas
 //	4  keys       several spans at once, from the client straight to the shards' leaders                   keys.go, ledger.go
-//	5  settings                                                                                            settings.go
+//	5  settings and limits                                                                                 settings.go, limits.go
 //	6  leases     they do not age before the end                                                           load.go
 //	7  users      and roles; authentication comes on if it is on in the source
 //	8  end        all shards serve

@@ -97,7 +97,10 @@ func (l *loader) runPhase(ctx context.Context) error {
 	case WritingKeys:
 		return l.writeKeys(ctx)
 	case WritingSettings:
-		return l.writeSettings(ctx)
+		if err := l.writeSettings(ctx); err != nil {
+			return err
+		}
+		return l.writeLimits(ctx)
 	case GrantingLeases:
 		return l.grantLeases(ctx)
 	case WritingUsers:

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/limits"
 )
 
 // Source is the state that a load gives to a cluster.
@@ -29,6 +30,7 @@ type Source struct {
 	Keys func(ctx context.Context, start, end []byte) iter.Seq2[client.KeyValue, error]
 
 	Settings map[string]string // by name, as `kiloraft settings set` takes them
+	Limits   *limits.Set
 	// Leases returns the leases, among them all that keys name. It is called after the keys are written; nil: there are none.
 	Leases func(context.Context) ([]Lease, error)
 	Policy *auth.Policy // nil: no users and roles; its token key is not used

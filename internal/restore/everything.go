@@ -24,6 +24,7 @@ type Result struct {
 
 	Keys, Bytes          int64
 	Leases, Users, Roles int
+	Limits               int
 	AuthEnabled          bool
 }
 
@@ -48,7 +49,7 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	if err != nil {
 		return Result{}, err
 	}
-	result := Result{Point: id.Point, Users: len(plan.Policy.Users), Roles: len(plan.Policy.Roles), AuthEnabled: plan.Policy.Enabled}
+	result := Result{Point: id.Point, Users: len(plan.Policy.Users), Roles: len(plan.Policy.Roles), AuthEnabled: plan.Policy.Enabled, Limits: plan.Limits.Len()}
 	switch {
 	case record == nil:
 		result.FirstRevision, err = firstRevision(history{highest: plan.HighestRevision, created: plan.Created, restored: plan.Time}, time.Now(), o.MinRevision)
@@ -110,7 +111,7 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 	result.Leases = len(plan.Leases)
 	source := bulkload.Source{
 		Identity: id.String(), Description: c.describe(id.Point), Command: c.Command, FirstRevision: result.FirstRevision,
-		Borders: keptBorders(plan.Shards), Spans: spans, Keys: reader.Keys, Settings: plan.Settings, Policy: &plan.Policy.Policy,
+		Borders: keptBorders(plan.Shards), Spans: spans, Keys: reader.Keys, Settings: plan.Settings, Limits: plan.Limits.Set, Policy: &plan.Policy.Policy,
 		Leases: func(ctx context.Context) (leases []bulkload.Lease, err error) {
 			saved, err := reader.Leases(ctx)
 			for _, l := range saved {

@@ -10,17 +10,21 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/codec"
+	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// The names of the sections of state. A name has no hyphen. A restore needs every section.
+// The names of the sections of state. A name has no hyphen.
 const (
 	sectionSettings = "settings"
 	sectionPolicy   = "policy"
 	sectionShards   = "shards"
 	sectionLeases   = "leases"
+	// sectionLimits begins with a chain's first limit. So the releases that do not know it restore all other chains.
+	sectionLimits = "limits"
 )
 
+// sections are those that a restore needs.
 var sections = []string{sectionSettings, sectionPolicy, sectionShards, sectionLeases}
 
 // State is what a cluster has besides its keys.
@@ -29,6 +33,7 @@ type State struct {
 	Policy   Policy
 	Shards   Shards
 	Leases   Leases // as last listed; Reader.Leases adds those that were granted since
+	Limits   Limits
 }
 
 // A Section is one field of State.
@@ -94,6 +99,15 @@ func decodePolicy(r *codec.Reader) Policy {
 	p.Enabled, p.TokenKey = kind == policyEnabled, nil
 	return Policy{Policy: *p, Skipped: kind == policySkipped}
 }
+
+// Limits are the limits of prefixes and users.
+type Limits struct{ *limits.Set }
+
+func (l Limits) encode() (string, []byte, error) {
+	return sectionLimits, limits.AppendSet(newPayload(), l.Set), nil
+}
+
+func decodeLimits(r *codec.Reader) Limits { return Limits{limits.ReadSet(r)} }
 
 // Shards are the shards of users' keys, in order.
 type Shards []Shard
@@ -187,6 +201,8 @@ func (s *State) openSection(c *Chain, name stateName, file []byte) (err error) {
 		s.Shards, err = openFile(r, path, file, decodeShards)
 	case sectionLeases:
 		s.Leases, err = openFile(r, path, file, decodeLeases)
+	case sectionLimits:
+		s.Limits, err = openFile(r, path, file, decodeLimits)
 	default:
 		// The seal tells a new section from a file that was renamed.
 		if _, err = openFile(r, path, file, (*codec.Reader).Rest); err == nil {
@@ -200,11 +216,11 @@ func (s *State) openSection(c *Chain, name stateName, file []byte) (err error) {
 type stateFiles map[string]stateName
 
 // stateAt returns the last file of each section up to a revision and a time. A section that was first
-// written after that time has its first file.
+// written after that time has its first file, except the limits: there were none before it.
 func (c *Chain) stateAt(revision shard.Revision, t instant) stateFiles {
 	files := stateFiles{}
 	for _, f := range c.states {
-		if _, found := files[f.section]; f.revision <= revision && (f.time <= t || !found) {
+		if _, found := files[f.section]; f.revision <= revision && (f.time <= t || !found && f.section != sectionLimits) {
 			files[f.section] = f.stateName
 		}
 	}

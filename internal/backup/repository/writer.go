@@ -34,6 +34,7 @@ type Writer struct {
 		digests  map[string][sha256.Size]byte // of the sections that this Writer has written
 		manifest manifestName                 // the newest whole one, or zero
 		partial  manifestName                 // this Writer's last one, or zero
+		limited  bool                         // the chain may have a file of limits
 	}
 }
 
@@ -156,8 +157,8 @@ func (w *Writer) writeManifest(ctx context.Context, m Manifest, name manifestNam
 	return nil
 }
 
-// WriteState writes a section, unless it equals what this Writer wrote last. at is taken after the section
-// was read from the cluster. Calls for one section must not overlap.
+// WriteState writes a section, unless it equals what this Writer wrote last, or is the limits of a chain that never had any.
+// at is taken after the section was read from the cluster. Calls for one section must not overlap.
 func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error {
 	section, buffer, err := s.encode()
 	if err != nil {
@@ -166,6 +167,10 @@ func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error 
 	digest := sha256.Sum256(buffer)
 	w.mu.Lock()
 	previous, unchanged := w.mu.state[section], w.mu.digests[section] == digest
+	if l, isLimits := s.(Limits); isLimits {
+		w.mu.limited = w.mu.limited || l.Len() > 0 || previous != stateName{}
+		unchanged = unchanged || !w.mu.limited
+	}
 	if !unchanged {
 		delete(w.mu.digests, section) // a write that fails may take effect
 	}

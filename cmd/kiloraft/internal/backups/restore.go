@@ -54,7 +54,7 @@ func restoreCommand(cc *cli.Context) *cobra.Command {
 		Short: "Restore a backup into a new cluster, or one prefix into a live one",
 		Long: "Restore a backup of `kiloraft backup run`, as of its newest revision, another one, or a time. `kiloraft backup list` shows which are there." + `
 
-Without --prefix it restores everything into a new cluster of any size: keys with their revisions, leases, settings, shard borders, users and roles. The cluster serves nothing until all is there. Its new revisions are above all that clients have seen. After an interruption the same command continues.
+Without --prefix it restores everything into a new cluster of any size: keys with their revisions, leases, settings, limits, shard borders, users and roles. The cluster serves nothing until all is there. Its new revisions are above all that clients have seen. After an interruption the same command continues.
 
 With --prefix it writes keys of the past into a live cluster, as ordinary puts. That undoes a delete. It deletes nothing, and without --overwrite it changes no key that exists.
 

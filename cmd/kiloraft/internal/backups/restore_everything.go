@@ -17,6 +17,7 @@ type everythingRecord struct {
 	Leases          int            `json:"leases"`
 	Users           int            `json:"users"`
 	Roles           int            `json:"roles"`
+	Limits          int            `json:"limits"`
 	AuthEnabled     bool           `json:"auth_enabled"`
 	AlreadyDone     bool           `json:"already_done"` // by an earlier run
 }
@@ -32,16 +33,23 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 		return r.from.explain(err)
 	}
 	record := everythingRecord{restoreRecord: r.record(result.Point, result.Keys, result.Bytes), ClusterRevision: result.FirstRevision,
-		Leases: result.Leases, Users: result.Users, Roles: result.Roles, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone}
+		Leases: result.Leases, Users: result.Users, Roles: result.Roles, Limits: result.Limits, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone}
 	switch {
 	case record.AlreadyDone:
 		return r.PrintLine(record, "this cluster was already restored to %s; nothing was changed", pointText(result.Point))
 	case record.DryRun:
-		return r.PrintLine(record, "would restore %s\n%s with %s; %s\nnothing was changed",
-			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), usersText(record))
+		return r.PrintLine(record, "would restore %s\n%s with %s; %s%s\nnothing was changed",
+			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), limitsText(record), usersText(record))
 	}
-	return r.PrintLine(record, "restored revision %d: %s\n%s; %s\nthe cluster serves, above revision %d; restart the clients, and start a backup to a new location",
-		record.Revision, amountText(record.Keys, record.Bytes, time.Since(r.started)), words.Plural(record.Leases, "lease"), usersText(record), record.ClusterRevision)
+	return r.PrintLine(record, "restored revision %d: %s\n%s; %s%s\nthe cluster serves, above revision %d; restart the clients, and start a backup to a new location",
+		record.Revision, amountText(record.Keys, record.Bytes, time.Since(r.started)), words.Plural(record.Leases, "lease"), limitsText(record), usersText(record), record.ClusterRevision)
+}
+
+func limitsText(r everythingRecord) string {
+	if r.Limits == 0 {
+		return ""
+	}
+	return words.Plural(r.Limits, "limit") + "; "
 }
 
 func usersText(r everythingRecord) string {

@@ -49,7 +49,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run --to URL",
 		Short: "Back up continuously, or once",
-		Long: `Back up continuously until SIGINT or SIGTERM, or once. It saves every write within seconds, and copies all keys each day. Any revision or second of the last --keep is then restorable: keys, leases, settings, shard borders, users and roles.
+		Long: `Back up continuously until SIGINT or SIGTERM, or once. It saves every write within seconds, and copies all keys each day. Any revision or second of the last --keep is then restorable: keys, leases, settings, limits, shard borders, users and roles.
 
 Run it under a supervisor. After any kind of end it continues where it was. A second process with the same flags stands by, and takes over when the first falls silent. ` +
 			"`kiloraft status` says up to when the backup is restorable, and raises the alarm if that is more than a minute ago, until `kiloraft backup stop`." + `
