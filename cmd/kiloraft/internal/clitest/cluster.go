@@ -26,6 +26,7 @@ type Cluster struct {
 	Nodes    []*kiloraftpb.NodeInfo
 	Shards   []*kiloraftpb.ShardInfo // a request selects them by ID only
 	Settings []*kiloraftpb.Setting
+	Limits   []*kiloraftpb.LimitInfo
 
 	OnInit         func(*kiloraftpb.InitRequest) (*kiloraftpb.InitResponse, error)
 	OnStatus       func() (*kiloraftpb.StatusResponse, error)
@@ -34,6 +35,8 @@ type Cluster struct {
 	OnTransfer     func(*kiloraftpb.TransferLeaderRequest) (*kiloraftpb.TransferLeaderResponse, error)
 	OnSettings     func() (*kiloraftpb.ListSettingsResponse, error)
 	OnSetSetting   func(*kiloraftpb.SetSettingRequest) (*kiloraftpb.SetSettingResponse, error)
+	OnSetLimit     func(*kiloraftpb.SetLimitRequest) (*kiloraftpb.SetLimitResponse, error)
+	OnRemoveLimit  func(*kiloraftpb.RemoveLimitRequest) (*kiloraftpb.RemoveLimitResponse, error)
 	OnInspectKey   func(*kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error)
 	OnChange       func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error)
 	OnScatter      func(*kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error)
@@ -84,6 +87,12 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 		return f.OnTransfer(q)
 	case *kiloraftpb.SetSettingRequest:
 		return f.OnSetSetting(q)
+	case *kiloraftpb.ListLimitsRequest:
+		return &kiloraftpb.ListLimitsResponse{Limits: f.Limits}, nil
+	case *kiloraftpb.SetLimitRequest:
+		return f.OnSetLimit(q)
+	case *kiloraftpb.RemoveLimitRequest:
+		return f.OnRemoveLimit(q)
 	case *kiloraftpb.InspectKeyRequest:
 		return f.OnInspectKey(q)
 	case *kiloraftpb.ChangeReplicasRequest:

@@ -26,6 +26,7 @@ func Commands(cc *cli.Context) []*cobra.Command {
 			placementPauseCommand(cc), placementResumeCommand(cc), placementExplainCommand(cc)),
 		cli.Group("settings", "List and change the cluster's settings",
 			settingsListCommand(cc), settingsGetCommand(cc), settingsSetCommand(cc)),
+		cli.Group("limit", "Limit the keys, bytes and requests of prefixes and users", limitSetCommand(cc), limitListCommand(cc), limitRemoveCommand(cc)),
 		cli.Group("upgrade", "Show and finalize an upgrade of the cluster", upgradeStatusCommand(cc), upgradeFinalizeCommand(cc)),
 	}
 }
