@@ -25,9 +25,9 @@ function largestFraction(info) {
 export function stateOf(info) {
   const { limit, quota, rate: use } = info;
   if (quota?.full) return { word: 'full', tone: 'critical', rank: 4 };
-  if (use?.refused_per_second > 0) return { word: 'refusing', tone: 'critical', rank: 3 };
+  if (use?.refused_per_second > 0) return { word: 'throttled', tone: 'critical', rank: 3 };
   if (largestFraction(info) >= nearFraction) return { word: 'near', tone: 'warning', rank: 2 };
-  if (((limit.keys || limit.bytes) && !quota) || (limit.rate && !use)) return { word: 'not known', rank: 1 };
+  if (((limit.keys || limit.bytes) && !quota) || (limit.rate && !use)) return { word: 'unknown', rank: 1 };
   return { word: 'ok', tone: 'good', rank: 0 };
 }
 
