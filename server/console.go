@@ -29,7 +29,7 @@ func (s *server) openConsole() {
 	c.calls = gateway.NewFor(console.Routes(), func(ctx context.Context) gateway.Reservation { return c.control.NewReservation(ctx) })
 	config := g.controlConfig(s.calls.countUnary)
 	config.Admit = func(ctx context.Context, method string) (authn.Caller, error) {
-		return g.admitViewer(ctx, method, method)
+		return g.admitViewer(ctx, console.PathOf(method), method)
 	}
 	c.control = etcdapi.NewControl(c.calls, config)
 	c.doctor = console.NewDoctor(console.DoctorConfig{
@@ -38,7 +38,7 @@ func (s *server) openConsole() {
 }
 
 // admitViewer is admit for a route of the console, under the rule of a method. While authentication is on, a viewer needs a user also
-// on the insecure port, as for keys.
+// on the insecure port, as for keys. The refusals are etcd's, too.
 func (g *gate) admitViewer(ctx context.Context, route, method string) (authn.Caller, error) {
 	r := ruleOf(method)
 	r.users &^= unlessInsecure

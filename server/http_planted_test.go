@@ -10,5 +10,9 @@ import (
 )
 
 func TestPlantedBugsOfHTTP(t *testing.T) {
-	plantedtest.AllFail(t, []plantedtest.Case{{Bug: planted.GatewayAsNode, Test: TestJSONCallsAreTheCallers}})
+	plantedtest.AllFail(t, []plantedtest.Case{
+		{Bug: planted.GatewayAsNode, Test: TestJSONCallsAreTheCallers},
+		{Bug: planted.CrossSitePut, Test: TestConsoleRefusesOtherSites},
+		{Bug: planted.ReboundHost, Test: TestConsoleRefusesOtherSites},
+	})
 }

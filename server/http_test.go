@@ -49,11 +49,11 @@ func (c webClient) with(name, value string) webClient {
 	return c
 }
 
-// send makes a POST to the paths of the gateway, and a GET to others.
+// send makes a POST to the paths of the gateways, and a GET to others.
 func (c webClient) send(path string, body io.Reader) *http.Response {
 	c.t.Helper()
 	method := http.MethodGet
-	if strings.HasPrefix(path, "/v3") {
+	if strings.HasPrefix(path, "/v3") || strings.HasPrefix(path, "/console/api/") {
 		method = http.MethodPost
 	}
 	request := succeed(http.NewRequest(method, c.url+path, body))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"path"
 
 	"github.com/klauspost/compress/gzhttp"
 	"google.golang.org/grpc/codes"
@@ -48,6 +49,9 @@ type Config struct {
 func Routes() []gateway.Route {
 	return gateway.RoutesOf(apiPath, pb.File_api_kiloraft_proto.Services().ByName("Cluster"))
 }
+
+// PathOf returns the path of a method like "/kiloraft.v1.Cluster/Status".
+func PathOf(method string) string { return apiPath + path.Base(method) }
 
 type console struct{ Config }
 
