@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -91,6 +91,13 @@ backup-drill: build ## back up and restore with a real S3 server, a failing disk
 	$(GO) build -C test/etcd -o $(CURDIR)/bin/etcd-suites .
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -drill -suites '$(DRILLS)' $(ARGS)
+
+console-test: build ## drive Chromium through every page of the console, with faults (2 minutes; ARGS=-short: less); pictures go to bin/console-screenshots
+	$(GO) test -C test/console -count=1 -timeout 20m . $(ARGS)
+
+screenshot: build ## make docs/images/console.png from a demo under load (2 minutes; needs Chromium)
+	$(GO) test -C test/console -c -o $(CURDIR)/bin/console.test .
+	bin/kiloraft demo --nodes 4 --shards 1 --exec 'bin/console.test -test.run TestScreenshot -test.v -kiloraft bin/kiloraft -screenshots bin/console-screenshots -picture docs/images/console.png'
 
 # These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)

@@ -1,0 +1,120 @@
+package console
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+)
+
+// otherSites uses the browser from a page of another origin, and under a name that the node does not advertise.
+func (s *suite) otherSites(t *testing.T) {
+	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, `<!doctype html><link rel="icon" href="data:,"><title>Another site</title>`)
+	}))
+	defer site.Close()
+	node, renamed := "http://"+s.nodes[0].address, strings.Replace(s.nodes[0].address, "127.0.0.1", otherName, 1)
+	b := s.openTab(t, desktop, site.Listener.Addr().String(), renamed)
+	b.tolerate(`status of 403|blocked by CORS policy|net::ERR_(FAILED|BLOCKED_BY_RESPONSE)|frame-ancestors 'none'|ERR_BLOCKED_BY_ORB`)
+	const put = `{"key":"Y3Jvc3Mtc2l0ZQ=="}`
+
+	run(b, chromedp.Navigate(site.URL))
+	evaluate[string](b, `fetch(%s, {method: 'POST', mode: 'no-cors', body: %s}).then(String, String)`, node+"/v3/kv/put", put)
+	for _, name := range []string{"Status", "WhoAmI", "Doctor"} {
+		if answer := evaluate[string](b, `fetch(%s, {method: 'POST'}).then((r) => r.text(), () => '')`, node+"/console/api/"+name); answer != "" {
+			t.Errorf("another site reads %s: %.200s", name, answer)
+		}
+	}
+	evaluate[bool](b, `new Promise((loaded) => document.body.append(Object.assign(document.createElement('iframe'), {src: %s, onload: () => loaded(true)})))`, s.console())
+	if evaluate[int](b, `frames.length`) != 1 || b.hasRequested(s.console()+"main.js") {
+		t.Error("another site shows the console in a frame")
+	}
+
+	run(b, chromedp.Navigate("http://"+renamed+"/console/"))
+	b.awaitText("is not one that this node advertises")
+	b.tolerate(`status of 404.*favicon`)
+	run(b, chromedp.Navigate("http://"+renamed+"/version")) // a page of that origin, as the name's owner could have served before
+	for path, request := range map[string]string{"/v3/kv/put": put, "/console/api/Status": ""} {
+		if code := evaluate[int](b, `fetch(%s, {method: 'POST', body: %s}).then((r) => r.status)`, path, request); code != http.StatusForbidden {
+			t.Errorf("%s under another name: %d", path, code)
+		}
+	}
+	if found := s.call(t, "kv/range", message{"key": []byte("cross-site")}); found["kvs"] != nil {
+		t.Errorf("another site has written %v", found)
+	}
+}
+
+// logIn fills in the form.
+func (b *tab) logIn(user, password string) {
+	b.t.Helper()
+	b.await(`document.querySelector('form button:enabled')`)
+	evaluate[string](b, `document.querySelector('input[name=user]').value = %s`, user)
+	evaluate[bool](b, `(field => (field.value = '', field.focus(), true))(document.querySelector('input[name=password]'))`)
+	run(b, chromedp.KeyEvent(password+kb.Enter))
+}
+
+// users logs in on the port for etcd's clients.
+func (s *suite) users(t *testing.T) {
+	address := "http://" + s.nodes[0].etcd
+	b := s.openTab(t, desktop)
+	b.open(address)
+	b.awaitText("--allow-anonymous")
+	b.inspect("closed-port")
+
+	const reader = markup // the name of a user
+	for _, user := range []string{"root", reader} {
+		s.call(t, "auth/user/add", message{"name": user, "password": "secret"})
+		s.call(t, "auth/role/add", message{"name": user})
+		s.call(t, "auth/user/grant", message{"user": user, "role": user})
+	}
+	s.call(t, "auth/role/grant", message{"name": reader, "perm": message{"permType": "READ", "key": []byte("users/"), "range_end": []byte("users0")}})
+	s.call(t, "auth/enable", nil)
+	b.await(`document.querySelector('input[name=password]')`)
+	b.expectNames("login")
+	b.inspect("login")
+
+	b.tolerate(`status of 400.*/v3/auth/authenticate`)
+	b.logIn(reader, "wrong")
+	b.awaitText("password is wrong")
+	b.logIn(reader, "secret")
+	b.awaitText("users/", "<img")
+	b.await(isLoaded)
+	b.inspect("user")
+	b.visit(keysRoute("key", "users/00007"))
+	b.awaitText(`"id": "users/00007"`)
+	for _, route := range []string{"overview", "heatmap", "shards/2", "limits", "operations"} {
+		b.visit(route)
+		b.awaitText("Only users with the role root")
+	}
+	b.inspect("no-right")
+	b.tolerate(`status of 403`)
+	for _, route := range []string{keysRoute("key", "catalog/00007"), keysRoute("prefix", "catalog/")} {
+		if b.visit(route); strings.Contains(b.text(), "notes") || strings.Contains(b.text(), "00008") {
+			t.Errorf("a user sees another's keys:\n%s", b.text())
+		}
+	}
+	b.inspect("no-right-to-keys")
+	if kept := evaluate[string](b, `document.cookie + Object.keys(localStorage) + Object.keys(sessionStorage)`); kept != "" {
+		t.Errorf("the browser keeps %s", kept)
+	}
+
+	b.click("Log out")
+	b.logIn("root", "secret")
+	b.await(`document.querySelector('#navigation a[href="#/overview"]')`)
+	b.visit("overview")
+	b.awaitText(s.nodes[2].address)
+	if !testing.Short() {
+		s.loginOutlastsALostMajority(t, b)
+	}
+
+	b.tolerate(`status of 401|` + unanswered) // calls that are under way end with Unavailable
+	s.run(t, "user", "passwd", "root", "--user", "root:secret", "--new-user-password", "other")
+	b.awaitText("Log in again")
+	if strings.Contains(b.text(), s.nodes[2].address) {
+		t.Errorf("the figures outlast the login:\n%s", b.text())
+	}
+}

@@ -1,0 +1,158 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+)
+
+// cluster is reached as its users reach it: by the command line, and by etcd's API as JSON.
+type cluster struct {
+	nodes []*node
+	web   *http.Client
+}
+
+type node struct {
+	address, http, etcd string
+	args                []string
+	log                 string
+	process             *subprocess.Process
+}
+
+func newCluster(t *testing.T) *cluster {
+	c := &cluster{web: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	t.Cleanup(c.web.CloseIdleConnections)
+	return c
+}
+
+// startCluster starts three nodes, whose IDs are in the order of cluster.nodes.
+func startCluster(t *testing.T, shards int) *cluster {
+	c := newCluster(t)
+	for i := range 3 {
+		dir := t.TempDir()
+		n := &node{address: porttest.Reserve(t), http: porttest.Reserve(t), etcd: porttest.Reserve(t), log: filepath.Join(dir, "log")}
+		n.args = []string{"start", "--insecure", "--store", filepath.Join(dir, "store"), "--listen", n.address, "--http", n.http,
+			"--listen-client-urls", "http://" + n.etcd, "--allow-plaintext"}
+		if i > 0 {
+			n.args = append(n.args, "--join", c.nodes[0].address)
+		}
+		n.start(t)
+		t.Cleanup(func() { n.process.Kill() })
+		if c.nodes = append(c.nodes, n); i == 0 {
+			c.run(t, "init", "--shards", strconv.Itoa(shards), "--timeout", "5m")
+		}
+		if _, err := n.process.AwaitLog(patience, "the node serves", "console=http://"+n.address+"/console/"); err != nil {
+			t.Fatalf("%v:\n%s", err, subprocess.Tail(n.log, 20))
+		}
+	}
+	c.awaitHealth(t)
+	return c
+}
+
+func (n *node) start(t *testing.T) {
+	var err error
+	if n.process, err = subprocess.Start(subprocess.Command(context.Background(), *binary, n.args...), n.log); err != nil {
+		t.Fatalf("%v; `make console-test` builds the binary", err)
+	}
+}
+
+// revive starts the nodes that were killed, and waits until the cluster is healthy.
+func (c *cluster) revive(t *testing.T) {
+	for _, n := range c.nodes {
+		if !n.process.Running() {
+			n.start(t)
+		}
+	}
+	c.awaitHealth(t)
+}
+
+func (c *cluster) awaitHealth(t *testing.T) { c.run(t, "status", "--wait", "--timeout", "10m") }
+
+// console returns the address of the first node's console.
+func (c *cluster) console() string { return "http://" + c.nodes[0].address + "/console/" }
+
+// run runs a command, and returns what it has printed.
+func (c *cluster) run(t *testing.T, args ...string) string {
+	t.Helper()
+	output := subprocess.Run(subprocess.Command(context.Background(), *binary, append([]string{"--endpoints", c.nodes[0].address, "--timeout", "1m"}, args...)...))
+	if output.Code != 0 {
+		t.Fatalf("kiloraft %.200q: exit code %d: %s%s", args, output.Code, output.Stdout, output.Stderr)
+	}
+	return output.Stdout
+}
+
+// message is a request of etcd's API. A []byte becomes base64.
+type message = map[string]any
+
+// post calls etcd's API on the first node.
+func (c *cluster) post(ctx context.Context, path string, request message) (response message, err error) {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.nodes[0].address+"/v3/"+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r, err := c.web.Do(q)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Body.Close()
+	if body, err = io.ReadAll(r.Body); err != nil || r.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s: %s %s %v", path, r.Status, body, err)
+	}
+	return response, json.Unmarshal(body, &response)
+}
+
+// call is post for a request that must succeed.
+func (c *cluster) call(t *testing.T, path string, request message) message {
+	t.Helper()
+	response, err := c.post(t.Context(), path, request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return response
+}
+
+func (c *cluster) put(t *testing.T, key, value string) {
+	t.Helper()
+	c.call(t, "kv/put", message{"key": []byte(key), "value": []byte(value)})
+}
+
+// shardOf returns the ID of the shard that has a key, which is written as the command line reads it.
+func (c *cluster) shardOf(t *testing.T, key string) string {
+	t.Helper()
+	var shard struct{ ID json.Number }
+	if text := c.run(t, "shard", "show", "--key", key, "-o", "json"); json.Unmarshal([]byte(text), &shard) != nil || shard.ID == "" {
+		t.Fatalf("no ID in %s", text)
+	}
+	return shard.ID.String()
+}
+
+// escaped returns a key as the command line and the console's addresses read it.
+func escaped(key string) string {
+	var text strings.Builder
+	for _, b := range []byte(key) {
+		if b <= ' ' || b > '~' || b == '\\' {
+			fmt.Fprintf(&text, `\x%02x`, b)
+		} else {
+			text.WriteByte(b)
+		}
+	}
+	return text.String()
+}
+
+// patience bounds every wait. No test asserts a speed.
+const patience = time.Minute

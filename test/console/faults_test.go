@@ -1,0 +1,57 @@
+package console
+
+import "testing"
+
+const (
+	saysItIsOld = `document.body.hasAttribute('data-stale') && document.querySelector('[role=alert]').innerText.includes(%s)`
+	isCurrent   = `!document.body.hasAttribute('data-stale') && !document.querySelector('.stale') && !document.querySelector('[role=alert]').innerText`
+)
+
+// faults kills one node after the other, while the overview is open, and starts them again.
+func (s *suite) faults(t *testing.T) {
+	defer s.revive(t)
+	b := s.openTab(t, desktop)
+	b.open(s.console())
+	b.tolerate(unanswered)
+	routes := []string{"heatmap", "shards", "shards/2", "keys", keysRoute("key", "users/00007"), "limits", "operations", "overview"}
+	visitAll := func(fault string) {
+		if testing.Short() {
+			return
+		}
+		for i, route := range routes {
+			b.visit(route)
+			b.inspect(fault + "-" + string(rune('a'+i)))
+		}
+	}
+
+	s.nodes[2].process.Kill()
+	b.awaitText("not answering at " + s.nodes[2].address)
+	b.await(isCurrent)
+	b.inspect("node-killed")
+	visitAll("node-killed")
+
+	s.nodes[1].process.Kill()
+	b.await(saysItIsOld, "no majority")
+	b.inspect("majority-lost")
+	visitAll("majority-lost")
+
+	s.nodes[0].process.Kill()
+	b.await(saysItIsOld, "does not answer")
+	b.inspect("own-node-killed")
+
+	s.revive(t)
+	b.await(isCurrent)
+	b.inspect("revived")
+}
+
+// loginOutlastsALostMajority has a node that cannot check its user. The page must say that, and must not take it for a logout.
+func (s *suite) loginOutlastsALostMajority(t *testing.T, b *tab) {
+	b.tolerate(unanswered)
+	s.nodes[1].process.Kill()
+	s.nodes[2].process.Kill()
+	b.await(saysItIsOld, "no majority")
+	b.inspect("majority-lost-with-users")
+	s.revive(t)
+	b.await(isCurrent)
+	b.awaitText("Log out", s.nodes[2].address)
+}
