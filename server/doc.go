@@ -14,6 +14,8 @@
 //   - The optional HTTP port serves health checks, /metrics and, to loopback addresses, /debug/pprof/. It is open from the start of the
 //     process to its end.
 //
+// The first two also serve the console (console.go), and with it the service Cluster as JSON.
+//
 // The cluster port and the HTTP port use mutual TLS (package internal/certs), or plaintext on loopback addresses. Without a certificate
 // nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
 //

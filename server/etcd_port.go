@@ -2,7 +2,7 @@ package server
 
 // The etcd port has a gRPC server of its own, with etcd's services and health alone. The services of nodes and operators are absent
 // rather than refused, so no mistake in the gate exposes them. etcd's services are the same objects as on the cluster port, with one
-// budget, one monitor and one set of metrics.
+// budget, one monitor and one set of metrics. Over HTTP the port also has the console, which reads the service Cluster for root.
 
 import (
 	"net"

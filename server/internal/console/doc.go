@@ -24,5 +24,5 @@
 // the browser to make HTML of a string, and to load or send anything elsewhere.
 //
 // The folder web has plain ES modules and CSS, and no build step. A binary that is built with the tag consoledev serves the folder
-// that KILORAFT_CONSOLE_DIR names instead, so a reload shows an edit. `make console-test` drives a browser through all pages.
+// that CONSOLE_DIR names instead, so a reload shows an edit. `make console-test` drives a browser through all pages.
 package console

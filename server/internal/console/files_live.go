@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// files returns the folder that the developer names. Without a name it has no files.
-func files() fs.FS { return os.DirFS(os.Getenv("KILORAFT_CONSOLE_DIR")) }
+// files returns the folder that the developer names. The variable has no prefix KILORAFT_, because a demo keeps these from its nodes.
+func files() fs.FS { return os.DirFS(os.Getenv("CONSOLE_DIR")) }
