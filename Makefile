@@ -99,6 +99,11 @@ screenshot: build ## make docs/images/console.png from a demo under load (2 minu
 	$(GO) test -C test/console -c -o $(CURDIR)/bin/console.test .
 	bin/kiloraft demo --nodes 4 --shards 1 --exec 'bin/console.test -test.run TestScreenshot -test.v -kiloraft bin/kiloraft -screenshots bin/console-screenshots -picture docs/images/console.png'
 
+.PHONY: alerts-test
+alerts-test: ## test the alert rules and the dashboard of docs/deploy (needs Prometheus' promtool)
+	@command -v promtool >/dev/null || { echo "promtool is not installed: it comes with Prometheus (Debian: apt install prometheus)" >&2; exit 1; }
+	$(GO) test -count=1 ./test/e2e -run '^TestMonitoring' $(ARGS)
+
 # These tests mostly wait for elections, so more run at once than there are cores.
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
 	$(GO) test -tags releases -count=1 -timeout 20m -parallel 8 ./test/releases/... $(ARGS)

@@ -1,0 +1,430 @@
+# promtool's tests of docs/deploy/prometheus-alerts.yaml. Series have a sample a minute. Each test has a series that fires, and one just short of it.
+rule_files:
+  - ../../../docs/deploy/prometheus-alerts.yaml
+tests:
+  - name: one node is down, beside a real etcd that is down too
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kiloraft",instance="n1"}', values: '1x30'}
+      - {series: 'up{job="kiloraft",instance="n2"}', values: '1x30'}
+      - {series: 'up{job="kiloraft",instance="n3"}', values: '1 1 0x28'}
+      - {series: 'up{job="etcd",instance="e1"}', values: '0x30'}
+      - {series: 'etcd_server_has_leader{job="etcd",instance="e2"}', values: '0x30'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n1"}', values: '1x30'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n2"}', values: '1x30'}
+      - {series: 'kiloraft_shards_under_replicated{job="kiloraft",instance="n1"}', values: '0 0 5x28'}
+      - {series: 'kiloraft_shards_under_replicated{job="kiloraft",instance="n2"}', values: '0 0 4x28'}
+      - {series: 'up{job="kiloraft-single",instance="n9"}', values: '1x30'}
+      - {series: 'etcd_server_has_leader{job="kiloraft-single",instance="n9"}', values: '1x30'}
+      - {series: 'kiloraft_shards_under_replicated{job="kiloraft-single",instance="n9"}', values: '9x30'}
+    alert_rule_test:
+      - {alertname: KiloraftNodeIsDown, eval_time: 3m}
+      - alertname: KiloraftNodeIsDown
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n3}
+            exp_annotations:
+              summary: 'n3 does not answer Prometheus.'
+              runbook: docs/operating/alerts.md#kiloraftnodeisdown
+      - {alertname: KiloraftClusterIsUnavailable, eval_time: 20m}
+      - {alertname: KiloraftIsNotScraped, eval_time: 20m}
+      - {alertname: KiloraftShardsAreUnderReplicated, eval_time: 16m}
+      - alertname: KiloraftShardsAreUnderReplicated
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: '9 shards of kiloraft have fewer than 3 voters that answer.'
+              runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
+
+  - name: the majority is lost, then the last node
+    interval: 1m
+    input_series:
+      - {series: 'up{job="kiloraft",instance="n1"}', values: '1x5 0x15'}
+      - {series: 'up{job="kiloraft",instance="n2"}', values: '1 0x20'}
+      - {series: 'up{job="kiloraft",instance="n3"}', values: '1 0x20'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n1"}', values: '1 0x4 stale'}
+      - {series: 'kiloraft_replicas_leaderless{job="kiloraft",instance="n1"}', values: '0 9x4 stale'}
+    alert_rule_test:
+      - {alertname: KiloraftClusterIsUnavailable, eval_time: 1m}
+      - alertname: KiloraftClusterIsUnavailable
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft}
+            exp_annotations:
+              summary: 'No node of kiloraft answers and reaches a leader of the meta shard.'
+              runbook: docs/operating/alerts.md#kiloraftclusterisunavailable
+      - {alertname: KiloraftNodeIsCutOff, eval_time: 4m}
+      - {alertname: KiloraftShardsHaveNoLeader, eval_time: 4m}
+      - alertname: KiloraftClusterIsUnavailable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft}
+            exp_annotations:
+              summary: 'No node of kiloraft answers and reaches a leader of the meta shard.'
+              runbook: docs/operating/alerts.md#kiloraftclusterisunavailable
+
+  - name: a node is cut off, and later shards lose their leaders
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n1"}', values: '1x40'}
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n2"}', values: '0x40'}
+      - {series: 'kiloraft_replicas_leaderless{job="kiloraft",instance="n1"}', values: '0x9 2x30'}
+      - {series: 'kiloraft_replicas_leaderless{job="kiloraft",instance="n2"}', values: '9x40'}
+      - {series: 'kiloraft_shards{job="kiloraft",instance="n1"}', values: '10x40'}
+      - {series: 'kiloraft_shards{job="kiloraft",instance="n2"}', values: '10x40'}
+      - {series: 'kiloraft_elections_total{job="kiloraft",instance="n1"}', values: '0+1x40'}
+      - {series: 'kiloraft_elections_total{job="kiloraft",instance="n2"}', values: '0+100x40'}
+    alert_rule_test:
+      - {alertname: KiloraftNodeIsCutOff, eval_time: 1m}
+      - alertname: KiloraftNodeIsCutOff
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n2}
+            exp_annotations:
+              summary: 'n2 does not reach the meta shard, and other nodes do.'
+              runbook: docs/operating/alerts.md#kiloraftnodeiscutoff
+      - {alertname: KiloraftShardsHaveNoLeader, eval_time: 10m}
+      - alertname: KiloraftShardsHaveNoLeader
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft}
+            exp_annotations:
+              summary: 'At least 2 shards of kiloraft have no leader.'
+              runbook: docs/operating/alerts.md#kiloraftshardshavenoleader
+      - {alertname: KiloraftElectionsAreFrequent, eval_time: 40m}
+
+  - name: elections and restarts
+    interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="kiloraft",instance="n1"}', values: '1x40'}
+      - {series: 'kiloraft_shards{job="kiloraft",instance="n1"}', values: '10x40'}
+      - {series: 'kiloraft_elections_total{job="kiloraft",instance="n1"}', values: '0+4x40'}
+      - {series: 'process_start_time_seconds{job="kiloraft",instance="n1"}', values: '0 0 100 100 200 300x40'}
+      - {series: 'process_start_time_seconds{job="kiloraft",instance="n2"}', values: '0 100 200x40'}
+    alert_rule_test:
+      - {alertname: KiloraftElectionsAreFrequent, eval_time: 20m}
+      - alertname: KiloraftElectionsAreFrequent
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'n1 has called 6 elections for each of its replicas in 15 minutes.'
+              runbook: docs/operating/alerts.md#kiloraftelectionsarefrequent
+      - alertname: KiloraftNodeRestartsOften
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'n1 has started 3 times in 30 minutes.'
+              runbook: docs/operating/alerts.md#kiloraftnoderestartsoften
+      - {alertname: KiloraftNodeRestartsOften, eval_time: 40m}
+
+  - name: the job has another name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="store",instance="n1"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: KiloraftIsNotScraped, eval_time: 4m}
+      - alertname: KiloraftIsNotScraped
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: 'Prometheus has no target in a job whose name begins with "kiloraft".'
+              runbook: docs/operating/alerts.md#kiloraftisnotscraped
+
+  - name: requests fail, and writes are slow
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_request_duration_seconds_count{job="kiloraft",instance="n1",kind="read"}', values: '0+600x20'}
+      - {series: 'kiloraft_request_duration_seconds_count{job="kiloraft",instance="n1",kind="write"}', values: '0+400x20'}
+      - {series: 'kiloraft_request_errors_total{job="kiloraft",instance="n1"}', values: '0+20x20'}
+      - {series: 'kiloraft_request_duration_seconds_count{job="kiloraft-2",instance="n9",kind="read"}', values: '0+1000x20'}
+      - {series: 'kiloraft_request_errors_total{job="kiloraft-2",instance="n9"}', values: '0+9x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="read",le="0.5"}', values: '0+595x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="read",le="1"}', values: '0+600x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="read",le="+Inf"}', values: '0+600x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="write",le="0.5"}', values: '0+392x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="write",le="1"}', values: '0+400x20'}
+      - {series: 'kiloraft_request_duration_seconds_bucket{job="kiloraft",instance="n1",kind="write",le="+Inf"}', values: '0+400x20'}
+    alert_rule_test:
+      - {alertname: KiloraftRequestsFail, eval_time: 10m}
+      - alertname: KiloraftRequestsFail
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: '2% of the requests to kiloraft fail.'
+              runbook: docs/operating/alerts.md#kiloraftrequestsfail
+      - alertname: KiloraftRequestsAreSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1, kind: write}
+            exp_annotations:
+              summary: 'The slowest 1 % of writes on n1 take more than 750ms.'
+              runbook: docs/operating/alerts.md#kiloraftrequestsareslow
+
+  - name: keys and watches wait
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_oldest_part_seconds{job="kiloraft",instance="n1"}', values: '0+60x5'}
+      - {series: 'kiloraft_oldest_part_seconds{job="kiloraft",instance="n2"}', values: '29x5'}
+      - {series: 'kiloraft_watches_held_back_seconds{job="kiloraft",instance="n1"}', values: '0+60x5'}
+      - {series: 'kiloraft_watches_held_back_seconds{job="kiloraft",instance="n2"}', values: '0 40 0 40 0 40'}
+    alert_rule_test:
+      - alertname: KiloraftTransactionBlocksKeys
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'A transaction without an outcome has blocked keys on n1 for 2m 0s.'
+              runbook: docs/operating/alerts.md#kilorafttransactionblockskeys
+      - alertname: KiloraftWatchesAreHeldBack
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'A shard on n1 has held back watches for 3m 0s.'
+              runbook: docs/operating/alerts.md#kiloraftwatchesareheldback
+
+  - name: replicas are damaged
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_replicas_different{job="kiloraft",instance="n1"}', values: '0 2x5'}
+      - {series: 'kiloraft_replicas_different{job="kiloraft",instance="n2"}', values: '0x6'}
+      - {series: 'kiloraft_replicas_stopped{job="kiloraft",instance="n1"}', values: '0 3x5'}
+      - {series: 'kiloraft_replicas_stopped{job="kiloraft",instance="n2"}', values: '0x6'}
+    alert_rule_test:
+      - alertname: KiloraftReplicasDiffer
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: '2 replicas on n1 differ from their leaders.'
+              runbook: docs/operating/alerts.md#kiloraftreplicasdiffer
+      - alertname: KiloraftReplicasHaveStopped
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: '3 replicas on n1 have stopped because of an error.'
+              runbook: docs/operating/alerts.md#kiloraftreplicashavestopped
+
+  - name: the backup stands still after five minutes; one node is cut off, and another cluster has no backup
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_backup_configured{job="kiloraft",instance="n1"}', values: '1x10'}
+      - {series: 'kiloraft_backup_restorable_timestamp_seconds{job="kiloraft",instance="n1"}', values: '0+60x5 300x5'}
+      - {series: 'kiloraft_backup_configured{job="kiloraft",instance="n2"}', values: '1x10'}
+      - {series: 'kiloraft_backup_restorable_timestamp_seconds{job="kiloraft",instance="n2"}', values: '0x10'}
+      - {series: 'kiloraft_backup_configured{job="kiloraft-2",instance="n9"}', values: '0x10'}
+      - {series: 'kiloraft_backup_restorable_timestamp_seconds{job="kiloraft-2",instance="n9"}', values: '0x10'}
+    alert_rule_test:
+      - {alertname: KiloraftBackupIsOld, eval_time: 7m}
+      - alertname: KiloraftBackupIsOld
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: 'The backup of kiloraft cannot restore the writes of the last minute.'
+              runbook: docs/operating/alerts.md#kiloraftbackupisold
+
+  - name: a disk is low on space, then full
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_disk_pressure{job="kiloraft",instance="n1"}', values: '50x9 100x10'}
+      - {series: 'kiloraft_available_bytes{job="kiloraft",instance="n1"}', values: '2147483648x20'}
+      - {series: 'kiloraft_disk_pressure{job="kiloraft",instance="n2"}', values: '0x20'}
+      - {series: 'kiloraft_available_bytes{job="kiloraft",instance="n2"}', values: '2147483648x20'}
+    alert_rule_test:
+      - alertname: KiloraftDiskIsLowOnSpace
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'The disk of n1 has only 2GiB free.'
+              runbook: docs/operating/alerts.md#kiloraftdiskislowonspace
+      - {alertname: KiloraftDiskIsFull, eval_time: 9m}
+      - {alertname: KiloraftDiskIsLowOnSpace, eval_time: 11m}
+      - alertname: KiloraftDiskIsFull
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'The disk of n1 is full, and its shards refuse values.'
+              runbook: docs/operating/alerts.md#kiloraftdiskisfull
+
+  - name: disks fill; one slowly, and one is still nearly empty
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_capacity_bytes{job="kiloraft",instance="n1"}', values: '1000x60'}
+      - {series: 'kiloraft_capacity_bytes{job="kiloraft",instance="n2"}', values: '1000x60'}
+      - {series: 'kiloraft_capacity_bytes{job="kiloraft",instance="n3"}', values: '1000x60'}
+      - {series: 'kiloraft_available_bytes{job="kiloraft",instance="n1"}', values: '300-1x60'}
+      - {series: 'kiloraft_available_bytes{job="kiloraft",instance="n2"}', values: '300-0.5x60'}
+      - {series: 'kiloraft_available_bytes{job="kiloraft",instance="n3"}', values: '900-5x60'}
+    alert_rule_test:
+      - {alertname: KiloraftDiskFillsUp, eval_time: 25m}
+      - alertname: KiloraftDiskFillsUp
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'At the rate of the last hour, the disk of n1 is full within 6 hours.'
+              runbook: docs/operating/alerts.md#kiloraftdiskfillsup
+
+  - name: a disk hangs, and its node ends
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_disk_stall_seconds{job="kiloraft",instance="n1"}', values: '0 0 12 stale'}
+      - {series: 'kiloraft_disk_stall_seconds{job="kiloraft",instance="n2"}', values: '0x20'}
+    alert_rule_test:
+      - alertname: KiloraftDiskHangs
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'The disk of n1 has hung for at least 12s.'
+              runbook: docs/operating/alerts.md#kiloraftdiskhangs
+      - {alertname: KiloraftDiskHangs, eval_time: 13m}
+
+  - name: a disk is slow, one is just fast enough, and one is idle
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_wal_syncs_total{job="kiloraft",instance="n1"}', values: '0+100x20'}
+      - {series: 'kiloraft_wal_sync_seconds_total{job="kiloraft",instance="n1"}', values: '0+8x20'}
+      - {series: 'kiloraft_wal_syncs_total{job="kiloraft",instance="n2"}', values: '0+100x20'}
+      - {series: 'kiloraft_wal_sync_seconds_total{job="kiloraft",instance="n2"}', values: '0+4x20'}
+      - {series: 'kiloraft_wal_syncs_total{job="kiloraft",instance="n3"}', values: '5x20'}
+      - {series: 'kiloraft_wal_sync_seconds_total{job="kiloraft",instance="n3"}', values: '9x20'}
+      - {series: 'kiloraft_l0_sublevels{job="kiloraft",instance="n1"}', values: '25x20'}
+      - {series: 'kiloraft_l0_sublevels{job="kiloraft",instance="n2"}', values: '19x20'}
+    alert_rule_test:
+      - alertname: KiloraftDiskIsSlow
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'A sync of the WAL of n1 takes 80ms.'
+              runbook: docs/operating/alerts.md#kiloraftdiskisslow
+      - alertname: KiloraftCompactionIsBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'L0 of the store of n1 has 25 sublevels.'
+              runbook: docs/operating/alerts.md#kiloraftcompactionisbehind
+
+  - name: a quota fills while the leader of the meta shard changes
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_quota_used{job="kiloraft",instance="n1",prefix="a/",resource="keys"}', values: '90x9 stale'}
+      - {series: 'kiloraft_quota_limit{job="kiloraft",instance="n1",prefix="a/",resource="keys"}', values: '100x9 stale'}
+      - {series: 'kiloraft_quota_used{job="kiloraft",instance="n2",prefix="a/",resource="keys"}', values: '_x10 90x9 100x5'}
+      - {series: 'kiloraft_quota_limit{job="kiloraft",instance="n2",prefix="a/",resource="keys"}', values: '_x10 100x15'}
+      - {series: 'kiloraft_quota_used{job="kiloraft",instance="n1",prefix="b/",resource="bytes"}', values: '79x25'}
+      - {series: 'kiloraft_quota_limit{job="kiloraft",instance="n1",prefix="b/",resource="bytes"}', values: '100x25'}
+    alert_rule_test:
+      - alertname: KiloraftQuotaIsNearlyFull
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: info, job: kiloraft, prefix: a/, resource: keys}
+            exp_annotations:
+              summary: 'The prefix a/ uses 90% of its quota of keys.'
+              runbook: docs/operating/alerts.md#kiloraftquotaisnearlyfull
+      - {alertname: KiloraftQuotaIsFull, eval_time: 19m}
+      - {alertname: KiloraftQuotaIsNearlyFull, eval_time: 21m}
+      - alertname: KiloraftQuotaIsFull
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, prefix: a/, resource: keys}
+            exp_annotations:
+              summary: 'The prefix a/ has reached its quota of keys, and refuses puts.'
+              runbook: docs/operating/alerts.md#kiloraftquotaisfull
+
+  - name: rates refuse; one only for a moment
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_limit_rate_refused_total{job="kiloraft",instance="n1",prefix="a/"}', values: '0+60x15'}
+      - {series: 'kiloraft_limit_rate_refused_total{job="kiloraft",instance="n2",prefix="a/"}', values: '0+120x15'}
+      - {series: 'kiloraft_limit_rate_refused_total{job="kiloraft",instance="n1",user="bob"}', values: '0+300x15'}
+      - {series: 'kiloraft_limit_rate_refused_total{job="kiloraft",instance="n1",prefix="b/"}', values: '0x5 500x10'}
+    alert_rule_test:
+      - alertname: KiloraftRateIsExceeded
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: info, job: kiloraft, prefix: a/}
+            exp_annotations:
+              summary: 'The rate limit of the prefix a/ refuses 3 requests a second.'
+              runbook: docs/operating/alerts.md#kiloraftrateisexceeded
+          - exp_labels: {severity: info, job: kiloraft, user: bob}
+            exp_annotations:
+              summary: 'The rate limit of the user bob refuses 5 requests a second.'
+              runbook: docs/operating/alerts.md#kiloraftrateisexceeded
+
+  - name: certificates have 10, 2 and 31 days left
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n1"}', values: '864000'}
+      - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n2"}', values: '2678400'}
+      - {series: 'kiloraft_etcd_certificate_expiry_seconds{job="kiloraft",instance="n2"}', values: '172800'}
+      - {series: 'kiloraft_certificate_expiry_seconds{job="kiloraft",instance="n3"}', values: '2678400'}
+    alert_rule_test:
+      - alertname: KiloraftCertificateExpiresSoon
+        eval_time: 0m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'A certificate of n1 has 10d 0h 0m 0s left.'
+              runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
+          - exp_labels: {severity: warning, job: kiloraft, instance: n2}
+            exp_annotations:
+              summary: 'A certificate of n2 has 2d 0h 0m 0s left.'
+              runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
+          - exp_labels: {severity: critical, job: kiloraft, instance: n2}
+            exp_annotations:
+              summary: 'A certificate of n2 has 2d 0h 0m 0s left.'
+              runbook: docs/operating/alerts.md#kiloraftcertificateexpiressoon
+
+  - name: an upgrade has left a node behind
+    interval: 1m
+    input_series:
+      - {series: 'kiloraft_cluster_version_newest{job="kiloraft",instance="n1"}', values: '7x360'}
+      - {series: 'kiloraft_cluster_version_newest{job="kiloraft",instance="n2"}', values: '6x360'}
+      - {series: 'kiloraft_cluster_version_newest{job="kiloraft-2",instance="n9"}', values: '6x360'}
+    alert_rule_test:
+      - {alertname: KiloraftUpgradeIsUnfinished, eval_time: 5h}
+      - alertname: KiloraftUpgradeIsUnfinished
+        eval_time: 6h
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft}
+            exp_annotations:
+              summary: 'The nodes of kiloraft have run different releases for 6 hours.'
+              runbook: docs/operating/alerts.md#kiloraftupgradeisunfinished
+
+  - name: file descriptors and the audit log
+    interval: 1m
+    input_series:
+      - {series: 'process_open_fds{job="kiloraft",instance="n1"}', values: '900x20'}
+      - {series: 'process_max_fds{job="kiloraft",instance="n1"}', values: '1000x20'}
+      - {series: 'process_open_fds{job="kiloraft",instance="n2"}', values: '790x20'}
+      - {series: 'process_max_fds{job="kiloraft",instance="n2"}', values: '1000x20'}
+      - {series: 'kiloraft_audit_events_lost_total{job="kiloraft",instance="n1"}', values: '0 0 4x18'}
+      - {series: 'kiloraft_audit_events_lost_total{job="kiloraft",instance="n2"}', values: '7x20'}
+    alert_rule_test:
+      - alertname: KiloraftFileDescriptorsRunOut
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'n1 uses 90% of its file descriptors.'
+              runbook: docs/operating/alerts.md#kiloraftfiledescriptorsrunout
+      - alertname: KiloraftAuditEventsAreLost
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kiloraft, instance: n1}
+            exp_annotations:
+              summary: 'n1 could not write events to its audit log.'
+              runbook: docs/operating/alerts.md#kiloraftauditeventsarelost
+      - {alertname: KiloraftAuditEventsAreLost, eval_time: 20m}
