@@ -62,7 +62,7 @@ export function keyPanel(place, page, signal) {
 
 function keyFacts(kv, bytes, lease, shard) {
   return h('.keys-facts',
-    facts(['Revision', count(kv.mod_revision)], ['Created at', `revision ${count(kv.create_revision)}`], ['Version', count(kv.version)]),
+    facts(['Revision', count(kv.mod_revision)], ['Created', `revision ${count(kv.create_revision)}`], ['Version', count(kv.version)]),
     facts(['Size', h('span', { title: `${count(bytes)} bytes` }, size(bytes))], ['Lease', lease ? leaseText(kv.lease, lease) : h('span.muted', 'none')],
       shard && ['Shard', h('a', { href: href(`shards/${shard}`) }, shard)]));
 }
