@@ -32,7 +32,7 @@ export function summary(status, examination) {
     h('dl.figures',
       figure('Keys', atLeast + compact(status.keys), 'estimated'),
       figure('Data', atLeast + size(status.bytes), 'without replicas'),
-      figure('Shards', count(status.shards), lacking || h('a', { href: href('shards') }, 'list')),
+      figure('Shards', count(status.shards), lacking || h('a', { href: href('shards') }, 'see all')),
       figure('Revision', count(status.revision), status.compacted_revision === undefined ? 'the newest seen' : `compacted ${count(status.compacted_revision)}`),
       backupFigure(status.backup, examination)),
   ];

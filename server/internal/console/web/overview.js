@@ -29,7 +29,7 @@ export function show(page) {
 
   page.poll({
     region: regions.summary,
-    followers: [parts.activities, parts.nodes],
+    followers: [parts.findings, parts.activities, parts.nodes],
     every: () => 3000 + number(status?.shards), // each status has all leaders report
     load: (signal) => call('Status', {}, { signal }),
     render(answer) {

@@ -81,7 +81,7 @@ function hotKeys(shard) {
     columns: [
       { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
       { title: 'Requests', numeric: true, cell: (hot) => rate(hot.per_second) },
-      { title: 'Of the shard’s', cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
+      { title: 'Of all', cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
     ],
   });
 }

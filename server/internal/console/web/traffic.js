@@ -8,8 +8,8 @@ import { choice } from './widgets.js';
 
 const charts = [
   { title: 'Requests', hint: 'per second', format: compact, least: 1, lines: [
-    { field: 'reads_per_second', label: 'Reads', color: '--series-1', filled: true },
-    { field: 'writes_per_second', label: 'Writes', color: '--series-2', filled: true },
+    { field: 'reads_per_second', label: 'Reads', color: '--series-1' },
+    { field: 'writes_per_second', label: 'Writes', color: '--series-2' },
     { field: 'errors_per_second', label: 'Failed attempts', color: '--critical', dashed: true },
   ] },
   { title: 'Latency', hint: 'at the shards', format: latency, least: 0.001, lines: [
