@@ -57,6 +57,10 @@ var upgradeScenarios = map[string]upgradeScenario{
 	"OldNodeJoinsDuringFinalize": {oldNodeJoinsDuringFinalize, func(cfg *Config) {
 		cfg.Nodes, cfg.Bootstrap = 5, new(true)
 	}},
+	"LimitsAfterFinalize": {limitsAfterFinalize, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{clusterversion.V6} }},
+	"LimitsWithoutMeta":   {limitsWithoutMeta, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
+	"RecoverKeepsLimits":  {recoverKeepsLimits, func(cfg *Config) { cfg.Binaries = []clusterversion.Version{newBinary} }},
+
 	"LeaderLostBetweenPhases":      {script: leaderLostBetweenPhases},
 	"CrashBeforeRatchet":           {script: crashBeforeRatchet},
 	"OldDiskImageReturns":          {script: oldDiskImageReturns},

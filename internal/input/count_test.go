@@ -1,0 +1,20 @@
+package input
+
+import "testing"
+
+func TestParseCountAndRequestRate(t *testing.T) {
+	for text, want := range map[string]int64{"0": 0, " 1,000,000 ": 1e6, "1_000": 1000, "1e6": 1e6, "50k": 50_000, "1.1 M": 1_100_000, "2G": 2e9, "010": 10,
+		"9223372036854775807": 1<<63 - 1} {
+		if got, err := ParseCount(text); got != want || err != nil {
+			t.Errorf("the count %q is %d, %v", text, got, err)
+		}
+		if got, err := ParseRequestRate(text + "/s"); got != want || err != nil {
+			t.Errorf("the rate %q is %d, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"", "-1", "0.5", "1,5", "100m", "1MiB", "10MB/s", "60/min", "0x10", "1e99", "9223372036854775808", "k"} {
+		if got, err := ParseRequestRate(text); err == nil {
+			t.Errorf("%q is read as %d", text, got)
+		}
+	}
+}

@@ -1,0 +1,14 @@
+package storage
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/goldentest"
+)
+
+func TestFormatOfLimitsCopy(t *testing.T) {
+	s := goldentest.NewSamples(t, "v7_limits_copy", *update)
+	s.Bytes("key", limitsCopyKey())
+	s.Bytes("copy of the value 'record'", appendPolicyCopy(nil, []byte("record")))
+	s.Check()
+}
