@@ -33,7 +33,7 @@ func TestCheckPeer(t *testing.T) {
 		{State{2, 2, 2}, State{2, 2, 1}, nil, ""},
 		{State{2, 2, 2}, State{7, 2, 2}, nil, ""},
 		{State{2, 2, 1}, Initial, &tooOld, "up to 1 (Kiloraft 0.1.0), and the cluster was finalized at version 2 (Kiloraft 0.2.0)"},
-		{State{7, 7, 2}, State{2, 2, 2}, &tooOld, "up to 2 (Kiloraft 0.2.0), and the cluster was finalized at version 7;"},
+		{State{99, 99, 2}, State{2, 2, 2}, &tooOld, "up to 2 (Kiloraft 0.2.0), and the cluster was finalized at version 99;"},
 		{State{2, 2, 2}, State{2, 1, 1}, &oldStore, "at cluster version 1, and the cluster was finalized at version 2"},
 	} {
 		err := c.self.CheckPeer(c.peer)
