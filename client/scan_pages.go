@@ -106,6 +106,9 @@ func (s *scan) readSegments(ctx context.Context, yield func([]shard.Row) bool) e
 		if len(s.segments) == 0 {
 			return nil
 		}
+		if err := ctx.Err(); err != nil { // waitPage does not notice it if the page has arrived
+			return err
+		}
 		p := s.segments[0]
 		res, err := s.waitPage(ctx, p)
 		if err != nil {

@@ -90,6 +90,9 @@ func TestPagesArePrefetched(t *testing.T) {
 		rows := 0
 		for _, err := range c.Scan(ended, client.ScanOptions{PageRows: 10, Reverse: reverse}) {
 			if rows++; rows == 25 {
+				if _, err := c.GetAt(ctx, pairs[0].Key, at); err != nil { // meanwhile the next page arrives
+					t.Fatal(err)
+				}
 				end()
 			}
 			if err != nil && !errors.Is(err, context.Canceled) {
@@ -97,8 +100,8 @@ func TestPagesArePrefetched(t *testing.T) {
 			}
 		}
 		end()
-		if rows > 60 {
-			t.Errorf("%d rows after the context had ended", rows)
+		if rows != 31 { // the rest of the page, and the error
+			t.Errorf("%d rows, although the context had ended after 25", rows)
 		}
 	}
 	if _, err := c.Revision(ctx); err != nil {
