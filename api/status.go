@@ -104,6 +104,9 @@ func detailOf(err error) []byte {
 	if errors.Is(err, shard.ErrUndetermined) && !errors.As(err, &lost) {
 		err = shard.ErrUndetermined
 	}
+	if _, ok := errors.AsType[*shard.RateLimitError](err); ok {
+		err = shard.ErrBusy // callers of every release know it, and the status's message names the limit
+	}
 	if invalid, ok := errors.AsType[*shard.InvalidError](err); ok && shard.RefusedInput(err) == shard.InputSplitKeys {
 		err = &shard.InvalidError{Field: encodedSplitKeys, Reason: invalid.Reason}
 	}

@@ -101,7 +101,7 @@ func TestStatusEveryError(t *testing.T) {
 // Each code of package shard's encoding has a case in closedSet. The test fails when package
 // shard gets a new error.
 func TestStatusCoversClosedSet(t *testing.T) {
-	covered := map[byte]bool{}
+	covered := map[byte]bool{shard.AppendError(nil, &shard.RateLimitError{})[0]: true} // by TestStatusOfARateLimit
 	for _, c := range closedSet() {
 		covered[shard.AppendError(nil, c.err)[0]] = true
 	}
@@ -112,6 +112,15 @@ func TestStatusCoversClosedSet(t *testing.T) {
 				t.Errorf("error code %d (%v) is not among the tested ones", code, sent)
 			}
 		}
+	}
+}
+
+// A status does not know its caller's version, so it has an error that every release decodes.
+func TestStatusOfARateLimit(t *testing.T) {
+	limited := &shard.RateLimitError{Prefix: "a/", Rate: 10}
+	wire := Status(limited)
+	if back := Error(wire); status.Code(wire) != codes.ResourceExhausted || errors.Unwrap(back) != shard.ErrBusy || back.Error() != limited.Error() {
+		t.Errorf("%v came back as %#v", wire, back)
 	}
 }
 

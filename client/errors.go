@@ -58,6 +58,9 @@ type (
 	// DiskFullError: the write was refused, because the disk of one of the shard's nodes is full.
 	// Reads and deletes are served. Write again when there is free space.
 	DiskFullError = shard.DiskFullError
+	// RateLimitError names the rate of a prefix or a user that a call has exceeded. The client waits and sends the call again, so it is
+	// found only within a GaveUpError. It wraps ErrBusy.
+	RateLimitError = shard.RateLimitError
 	// OutcomeLostError is an ErrUndetermined that no later call can resolve. Read to find out.
 	OutcomeLostError = shard.OutcomeLostError
 	// GaveUpError: the context ended before the cluster had carried out the operation. Without

@@ -42,17 +42,23 @@ func (r *Router) sendAgain(q *Request) {
 // backOff dispatches a request again after a backoff. A routeBackoff ends early if the route
 // changes. The others last to their end, because another route would not help.
 func (r *Router) backOff(q *Request, b backoff) {
+	state := stateThrottled
+	if b == routeBackoff {
+		state = stateBackingOff
+	}
+	r.backOffFor(q, r.jitter(b, q.backoffs), state)
+}
+
+// backOffFor dispatches a request again after a wait in stateBackingOff or stateThrottled.
+func (r *Router) backOffFor(q *Request, wait time.Duration, state attemptState) {
 	if r.fatal != nil {
 		r.dispatch(q)
 		return
 	}
-	r.timers.set(&q.backoff, r.now+r.jitter(b, q.backoffs))
+	r.timers.set(&q.backoff, r.now+wait)
 	q.backoffs++
 	q.immediateRetries, q.askedDirectory = 0, false
-	q.state = stateThrottled
-	if b == routeBackoff {
-		q.state = stateBackingOff
-	}
+	q.state = state
 	r.backingOff.push(q)
 }
 

@@ -117,6 +117,8 @@
 // once. If an earlier attempt of a write may have taken effect, the error is also shard.ErrUndetermined. A node ends the stream of
 // a user who loses a right. Its requests and subscriptions are sent again like those of any lost stream, and checked anew.
 //
+// A request that exceeds the rate of its user or its prefix waits for its place at that rate, and holds up no other (rate_limit.go).
+//
 // # Records
 //
 // The directory and the nodes' records are records of the system keyspace. Package

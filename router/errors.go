@@ -67,10 +67,13 @@ func (e *GaveUpError) Error() string {
 }
 
 // Unwrap returns the cause, and shard.ErrUndetermined. Last is left out: the error of one
-// attempt is not the operation's.
+// attempt is not the operation's. The exception is a rate, for which the operation was still waiting.
 func (e *GaveUpError) Unwrap() []error {
 	if e.Undetermined {
 		return []error{e.Cause, shard.ErrUndetermined}
+	}
+	if limited, ok := e.Last.(*shard.RateLimitError); ok {
+		return []error{e.Cause, limited}
 	}
 	return []error{e.Cause}
 }

@@ -108,9 +108,13 @@ func (r *Router) failed(q *Request, err error) {
 		q.subscription.leave()
 	}
 	q.lastError = err
+	limited, _ := errors.AsType[*shard.RateLimitError](err)
 	switch {
 	case q.onlyNode != 0:
 		r.finish(q, shard.Result{}, err)
+	case limited != nil:
+		r.stats.retriesBusy.Add(1)
+		r.waitForRate(q, limited)
 	case errors.As(err, &notLeader):
 		r.stats.retriesNotLeader.Add(1)
 		r.notLeader(q, notLeader)

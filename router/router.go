@@ -99,6 +99,7 @@ type Router struct {
 	unready    requestList // wait for the first contact
 	unrouted   requestList // wait for the directory
 	backingOff requestList // wait for their backoff timer
+	rateQueues rateQueues  // of those that wait for a rate
 	finished   []*Request  // completed at the end of the turn
 	watchesDue []*Watch    // served at the end of the turn
 	directory  directory

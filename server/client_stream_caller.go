@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -23,11 +24,21 @@ import (
 func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error {
 	ctx := s.Context()
 	info := nodeInfoOf(o.node, func(session shard.Session, number uint64) (executor, error) {
-		return o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
+		stream, err := o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
+		if err == nil && api.IsBackup(ctx) && mayBackUp(caller) {
+			stream.ExemptFromRates()
+		}
+		return stream, err
 	})
 	defer caller.OnLoss(info.refuse)()
 	info.clientVersion = api.ClientVersion(ctx)
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
+}
+
+// mayBackUp reports whether a caller is an admin or root. A client's certificate has all keys while authentication is off, and is neither.
+func mayBackUp(caller authn.Caller) bool {
+	owner, _ := caller.Certificate()
+	return caller.Rights().IsRoot() && (caller.User() != "" || owner.Role == certs.Admin || caller.PortKind() == authn.InsecurePort)
 }
 
 // serveNobody serves the stream of a caller that is no user although authentication is on. The stream is accepted, and its requests

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
@@ -32,14 +33,15 @@ type deprecatedKV struct {
 	pb.UnimplementedKVServer
 	client *client.Client
 	host   *etcdapi.Server
+	rates  *ratelimit.Limiter
 }
 
 func (s *server) registerDeprecatedKV(rpc grpc.ServiceRegistrar) {
-	pb.RegisterKVServer(s.etcd.Guests(rpc), &deprecatedKV{client: client.FromRouter(s.node.Router()), host: s.etcd})
+	pb.RegisterKVServer(s.etcd.Guests(rpc), &deprecatedKV{client: client.FromRouter(s.node.Router()), host: s.etcd, rates: s.node.Rates()})
 }
 
 func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	var options []client.CallOption
@@ -53,6 +55,7 @@ func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetRespon
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return nil, err
 	}
+	s.chargeRows(ctx, kv)
 	return toGetResponse(kv), s.host.Reserve(ctx, 0, kv)
 }
 
@@ -62,7 +65,7 @@ func toGetResponse(kv client.KeyValue) *pb.GetResponse {
 }
 
 func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	revision, err := s.client.Put(ctx, q.Key, q.Value)
@@ -70,7 +73,7 @@ func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutRespon
 }
 
 func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.DeleteResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	revision, err := s.client.Delete(ctx, q.Key)
@@ -78,7 +81,7 @@ func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.Del
 }
 
 func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	slotDone, err := s.host.ReserveScanSlot(ctx)
@@ -99,7 +102,7 @@ func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest
 }
 
 func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	switch {
@@ -116,6 +119,7 @@ func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanRes
 	if err != nil {
 		return nil, err
 	}
+	s.chargeRows(ctx, rows...)
 	r := &pb.ScanResponse{More: resume != nil, Resume: resume, Revision: uint64(at)}
 	for _, row := range rows {
 		r.Rows = append(r.Rows, &pb.KeyValue{Key: row.Key, Value: row.Value, Revision: uint64(row.Revision)})
@@ -171,13 +175,14 @@ func checkMulti(keys int) error {
 // MultiGet reads one key first. The larger the values have been, the fewer keys it reads at a time, because a value counts against
 // the budget only when it has arrived.
 func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb.MultiGetResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := checkMulti(len(q.Keys)); err != nil {
 		return nil, err
 	}
 	r := &pb.MultiGetResponse{}
+	defer func() { s.chargeResults(ctx, r.Results, func(i int) []byte { return q.Keys[i] }) }()
 	bytes, largest := 0, 1
 	for keys, count := q.Keys, 1; len(keys) > 0; count = min(1+unreservedBytes/largest, multiGetKeysMax, len(keys)) {
 		found, err := s.client.MultiGet(ctx, keys[:count])
@@ -200,7 +205,7 @@ func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb
 }
 
 func (s *deprecatedKV) MultiPut(ctx context.Context, q *pb.MultiPutRequest) (*pb.MultiPutResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := checkMulti(len(q.Pairs)); err != nil {

@@ -12,7 +12,7 @@ import (
 )
 
 func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	condition, err := casCondition(q)
@@ -24,6 +24,7 @@ func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasRespon
 		return nil, err
 	}
 	if !swap.Swapped {
+		s.chargeRows(ctx, client.KeyValue{Key: q.Key, Value: swap.Current.Value})
 		return &pb.CasResponse{Current: toGetResponse(swap.Current)}, s.host.Reserve(ctx, 0, swap.Current)
 	}
 	return &pb.CasResponse{Held: true, Revision: uint64(swap.Revision)}, nil
@@ -46,7 +47,7 @@ func casCondition(q *pb.CasRequest) (none client.Condition, err error) {
 
 // Batch has a revision only if it has written. The client also gives one to a batch that can only read.
 func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, error) {
-	if err := authorizeKV(ctx, q); err != nil {
+	if err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	b, err := toBatchRequest(q)
@@ -71,6 +72,7 @@ func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.Batch
 		r.Revision = uint64(done.Revision)
 		r.Results = append(r.Results, &pb.GetResponse{Revision: r.Revision})
 	}
+	s.chargeResults(ctx, r.Results, func(i int) []byte { return executed[i].Key })
 	if r.Revision == 0 {
 		return r, s.host.Reserve(ctx, bytes)
 	}

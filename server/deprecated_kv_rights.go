@@ -15,7 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
-// authorizeKV returns a DeniedError unless the caller may make a request of kiloraft.v1.KV. Every handler calls it first: the
+// authorizeKV returns a DeniedError unless the caller may make a request of kiloraft.v1.KV. Every handler calls it first (admit): the
 // node's own client, which executes the request, may do everything.
 func authorizeKV(ctx context.Context, request any) error {
 	caller := authn.FromContext(ctx)

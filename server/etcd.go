@@ -37,6 +37,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		OnMemory:    s.cfg.OnCallMemory,
 		Admit:       s.security.gate().admit,
 
+		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,
 		Policy:        restoreGuard{s.node.Policy(), s.node.Catalog()},
 	})

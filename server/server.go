@@ -217,6 +217,7 @@ func (s *server) serve(ctx context.Context) error {
 	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)
+	s.metrics.MustRegister(rateCollector{s.node.Rates()})
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)

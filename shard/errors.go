@@ -242,6 +242,7 @@ const (
 	codeLeaseExists    errorCode = 26
 	codeTooManyLeases  errorCode = 27
 	codeRestoring      errorCode = 28
+	codeRateLimit      errorCode = 30
 )
 
 var codesOfErrors = []struct {
@@ -261,6 +262,9 @@ func ErrorFor(client clusterversion.Version, err error) error {
 	if client < clusterversion.V6 && errors.Is(err, ErrRestoring) {
 		return ErrBusy
 	}
+	if _, limited := errors.AsType[*RateLimitError](err); limited && client < clusterversion.V7 {
+		return ErrBusy
+	}
 	return err
 }
 
@@ -270,6 +274,9 @@ func ErrorFor(client clusterversion.Version, err error) error {
 func AppendError(b []byte, err error) []byte {
 	if err == nil {
 		return append(b, byte(codeOK))
+	}
+	if limited, ok := errors.AsType[*RateLimitError](err); ok { // first: it comes in floods, and the targets below are allocated
+		return appendRateLimit(append(b, byte(codeRateLimit)), limited)
 	}
 	var invalid *InvalidError
 	var notLeader *NotLeaderError
@@ -391,6 +398,8 @@ func (r *reader) error() error {
 		return &CarriedOutError{Revision: r.revision()}
 	case codeDiskFull:
 		return &DiskFullError{Node: NodeID(r.Uvarint())}
+	case codeRateLimit:
+		return r.rateLimit()
 	case codeOutcomeLost:
 		return &OutcomeLostError{Reason: string(r.Bytes())}
 	}

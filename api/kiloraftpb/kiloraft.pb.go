@@ -6025,6 +6025,7 @@ type NodeReportResponse struct {
 	Stopping      bool                   `protobuf:"varint,6,opt,name=stopping,proto3" json:"stopping,omitempty"`                    // the node hands its leaders over and takes none
 	IdleSince     uint64                 `protobuf:"varint,7,opt,name=idle_since,json=idleSince,proto3" json:"idle_since,omitempty"` // while all replicas sleep: a number that changes when one wakes; else 0
 	Indexing      bool                   `protobuf:"varint,8,opt,name=indexing,proto3" json:"indexing,omitempty"`                    // the node's counts would wait for its index, so other nodes are better leaders
+	Rates         []*LimitInfo           `protobuf:"bytes,20,rep,name=rates,proto3" json:"rates,omitempty"`                          // with placement: the rates that were used on this node in the last 10 s
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6113,6 +6114,13 @@ func (x *NodeReportResponse) GetIndexing() bool {
 		return x.Indexing
 	}
 	return false
+}
+
+func (x *NodeReportResponse) GetRates() []*LimitInfo {
+	if x != nil {
+		return x.Rates
+	}
+	return nil
 }
 
 type SlowPeer struct {
@@ -10514,7 +10522,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\rstopping_node\x18\b \x01(\x04R\fstoppingNode\x12\x10\n" +
 	"\x03key\x18\t \x01(\fR\x03key\x12%\n" +
 	"\x0eoperator_acted\x18\n" +
-	" \x01(\bR\roperatorActed\"\xdd\x02\n" +
+	" \x01(\bR\roperatorActed\"\x8b\x03\n" +
 	"\x12NodeReportResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12)\n" +
@@ -10526,7 +10534,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\bstopping\x18\x06 \x01(\bR\bstopping\x12\x1d\n" +
 	"\n" +
 	"idle_since\x18\a \x01(\x04R\tidleSince\x12\x1a\n" +
-	"\bindexing\x18\b \x01(\bR\bindexing\"8\n" +
+	"\bindexing\x18\b \x01(\bR\bindexing\x12,\n" +
+	"\x05rates\x18\x14 \x03(\v2\x16.kiloraft.v1.LimitInfoR\x05rates\"8\n" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
 	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xac\x03\n" +
@@ -11100,153 +11109,154 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	30,  // 59: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
 	84,  // 60: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
 	83,  // 61: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	85,  // 62: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	86,  // 63: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	86,  // 64: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	94,  // 65: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	77,  // 66: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	94,  // 67: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	94,  // 68: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	86,  // 69: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	86,  // 70: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	14,  // 71: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	103, // 72: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	14,  // 73: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	14,  // 74: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	94,  // 75: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	77,  // 76: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	14,  // 77: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	14,  // 78: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	108, // 79: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	13,  // 80: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	14,  // 81: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	14,  // 82: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	117, // 83: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	117, // 84: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	123, // 85: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	122, // 86: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	124, // 87: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	124, // 88: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	122, // 89: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	122, // 90: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	124, // 91: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	122, // 92: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	132, // 93: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	131, // 94: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	131, // 95: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	132, // 96: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	131, // 97: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	141, // 98: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	141, // 99: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	141, // 100: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	122, // 101: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	131, // 102: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	141, // 103: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	4,   // 104: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	17,  // 105: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	21,  // 106: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	27,  // 107: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	38,  // 108: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	43,  // 109: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	64,  // 110: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	55,  // 111: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	71,  // 112: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	92,  // 113: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	97,  // 114: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	9,   // 115: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	75,  // 116: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	67,  // 117: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	58,  // 118: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	60,  // 119: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	87,  // 120: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	88,  // 121: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	89,  // 122: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	90,  // 123: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	95,  // 124: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	69,  // 125: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	101, // 126: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	104, // 127: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	106, // 128: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	19,  // 129: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	11,  // 130: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	113, // 131: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	118, // 132: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	125, // 133: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	127, // 134: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	129, // 135: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	133, // 136: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	135, // 137: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	137, // 138: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	120, // 139: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	115, // 140: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	62,  // 141: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	139, // 142: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	142, // 143: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	144, // 144: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	146, // 145: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	79,  // 146: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	81,  // 147: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	48,  // 148: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	99,  // 149: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	109, // 150: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	111, // 151: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 152: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	2,   // 153: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	5,   // 154: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	18,  // 155: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	22,  // 156: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	28,  // 157: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	39,  // 158: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	44,  // 159: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	65,  // 160: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	56,  // 161: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	72,  // 162: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	93,  // 163: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	98,  // 164: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	10,  // 165: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	76,  // 166: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	68,  // 167: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	59,  // 168: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	61,  // 169: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	91,  // 170: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	91,  // 171: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	91,  // 172: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	91,  // 173: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	96,  // 174: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	70,  // 175: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	102, // 176: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	105, // 177: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	107, // 178: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	20,  // 179: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	12,  // 180: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	114, // 181: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	119, // 182: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	126, // 183: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	128, // 184: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	130, // 185: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	134, // 186: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	136, // 187: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	138, // 188: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	121, // 189: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	116, // 190: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	63,  // 191: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	140, // 192: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	143, // 193: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	145, // 194: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	147, // 195: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	80,  // 196: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	82,  // 197: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	49,  // 198: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	100, // 199: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	110, // 200: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	112, // 201: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 202: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	3,   // 203: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	154, // [154:204] is the sub-list for method output_type
-	104, // [104:154] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	53,  // 62: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	85,  // 63: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	86,  // 64: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	86,  // 65: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	94,  // 66: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	77,  // 67: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	94,  // 68: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	94,  // 69: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	86,  // 70: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	86,  // 71: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	14,  // 72: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	103, // 73: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	14,  // 74: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 75: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	94,  // 76: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	77,  // 77: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	14,  // 78: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	14,  // 79: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	108, // 80: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	13,  // 81: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	14,  // 82: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 83: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	117, // 84: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	117, // 85: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	123, // 86: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	122, // 87: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	124, // 88: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	124, // 89: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	122, // 90: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	122, // 91: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	124, // 92: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	122, // 93: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	132, // 94: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	131, // 95: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	131, // 96: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	132, // 97: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	131, // 98: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	141, // 99: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	141, // 100: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	141, // 101: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	122, // 102: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	131, // 103: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	141, // 104: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 105: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	17,  // 106: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	21,  // 107: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	27,  // 108: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	38,  // 109: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	43,  // 110: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	64,  // 111: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	55,  // 112: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	71,  // 113: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	92,  // 114: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	97,  // 115: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	9,   // 116: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	75,  // 117: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	67,  // 118: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	58,  // 119: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	60,  // 120: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	87,  // 121: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	88,  // 122: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	89,  // 123: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	90,  // 124: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	95,  // 125: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	69,  // 126: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	101, // 127: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	104, // 128: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	106, // 129: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	19,  // 130: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	11,  // 131: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	113, // 132: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	118, // 133: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	125, // 134: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	127, // 135: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	129, // 136: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	133, // 137: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	135, // 138: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	137, // 139: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	120, // 140: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	115, // 141: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	62,  // 142: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	139, // 143: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	142, // 144: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	144, // 145: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	146, // 146: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	79,  // 147: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	81,  // 148: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	48,  // 149: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	99,  // 150: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	109, // 151: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	111, // 152: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 153: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 154: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	5,   // 155: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	18,  // 156: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	22,  // 157: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	28,  // 158: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	39,  // 159: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	44,  // 160: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	65,  // 161: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	56,  // 162: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	72,  // 163: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	93,  // 164: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	98,  // 165: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	10,  // 166: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	76,  // 167: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	68,  // 168: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	59,  // 169: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	61,  // 170: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	91,  // 171: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	91,  // 172: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	91,  // 173: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	91,  // 174: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	96,  // 175: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	70,  // 176: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	102, // 177: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	105, // 178: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	107, // 179: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	20,  // 180: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	12,  // 181: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	114, // 182: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	119, // 183: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	126, // 184: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	128, // 185: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	130, // 186: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	134, // 187: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	136, // 188: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	138, // 189: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	121, // 190: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	116, // 191: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	63,  // 192: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	140, // 193: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	143, // 194: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	145, // 195: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	147, // 196: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	80,  // 197: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	82,  // 198: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	49,  // 199: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	100, // 200: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	110, // 201: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	112, // 202: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 203: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 204: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	155, // [155:205] is the sub-list for method output_type
+	105, // [105:155] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

@@ -13,6 +13,7 @@ var layers = [][]string{
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
 	{"internal/limits"},
+	{"internal/ratelimit"},
 	{"storage", "placement", "api"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade", "internal/backupstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},

@@ -197,6 +197,7 @@ const (
 	EtcdPrevKV                  Bug = "prev-kv: etcd's writes return values without the right to read"
 	EtcdNestedTxn               Bug = "nested-txn: etcd's inner transactions are not checked"
 	LockUnchecked               Bug = "lock-unchecked: anybody may join the queue of a lock"
+	ChargedBeforeCheck          Bug = "charged-before-check: a request that is denied draws from its rates"
 	WatchSurvives               Bug = "watch-survives: open calls keep lost rights"
 	TokenOutlivesPassword       Bug = "token-outlives-password: the hash is not signed"
 	CacheBeforeBucket           Bug = "cache-before-bucket: guesses are tested for free"
@@ -235,7 +236,7 @@ func Bugs() []Bug {
 		ResolveBelowLastRevision, ResolveOfReadsForgotten, PartReadsNotBlocked, PartsIgnoredAtApply, DecideIgnoresParts, FenceIgnored, FenceNotCopied, DecisionForgottenEarly, NoMarkerForDecision, DecideWithoutLookup, PrepareWithoutLookup, PartsEndedUndetermined, AttemptIDKept, PrepareEvaluatedAnew, ReadsIgnoreParts, ReadsAtRevisionIgnoreParts, FollowersIgnoreParts, PartsNotedAfterView, ScanWaitsForPageOnly, SnapshotWithoutParts, SplitWithParts, SplitWithDecisions, GCThresholdPassesParts, DigestPassesParts, NobodyGivesWay,
 		DirectoryNotCleaned,
 		SweepAborted, CursorIgnored, FreedBeforeStep, WaitRestarted, LeasedKeyFree,
-		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked,
+		OpenEndAsKey, EtcdPrevKV, EtcdNestedTxn, LockUnchecked, ChargedBeforeCheck,
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,

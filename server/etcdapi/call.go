@@ -1,6 +1,6 @@
 package etcdapi
 
-// Every call takes the same path: gate, budget, request, handler, response, status, metrics. A usual unary call has no timer,
+// Every call takes the same path: gate, budget, request, rates, handler, response, status, metrics. A usual unary call has no timer,
 // goroutine or cancellable context of its own. The node's router bounds each request to the cluster instead, so a call may take as
 // long as it makes progress.
 
@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -44,6 +45,7 @@ type method struct {
 	name                 string // "/etcdserverpb.KV/Put"
 	unary, clientStreams bool
 	waits                bool // its calls may be open while no request to the cluster is
+	lasting              bool // see lastingMethods
 	guest                bool // not of etcd; see guest.go
 	ofAuth               bool // of the Auth service, whose handlers check the caller against the policy that they read
 	requestBytesMax      int
@@ -67,6 +69,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		m.requestBytesMax = r.requestBytesMax(m.name)
 		m.ofAuth = d.ServiceName == pb.Auth_ServiceDesc.ServiceName
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
+		m.lasting = slices.Contains(lastingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
 			switch {
@@ -74,7 +77,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 				err = errControlMalformed
 			case m.guest:
 				err = guestStatus(err)
-			case err == rpctypes.ErrGRPCRequestTooManyRequests && slices.Contains(lastingMethods, m.name):
+			case err == rpctypes.ErrGRPCRequestTooManyRequests && m.lasting:
 				err = errNoRoom
 			}
 			m.ended[status.Code(err)].Add(1)
@@ -119,6 +122,8 @@ type call struct {
 	caller          authn.Caller
 	requestBytesMax int
 	needsLeader     bool // the caller has sent hasleader
+	limited         bool // a rate applies to its request
+	rates           *ratelimit.Limiter
 	memory          admission.Reservation
 	transport       transportStream
 	prefix          [5]byte // of the request that is being read: compression and size
@@ -166,7 +171,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		return statusOf(err)
 	}
 	c := &call{
-		Context: ctx, method: m, caller: caller, requestBytesMax: m.requestBytesMax,
+		Context: ctx, method: m, caller: caller, requestBytesMax: m.requestBytesMax, rates: s.cfg.Rates,
 		memory:      s.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation(),
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
@@ -201,7 +206,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	if m.waits {
 		defer caller.OnLoss(c.cancel)()
 	}
-	switch err := c.checkError(handle(c, stream)); {
+	switch err := c.checkError(s.finishRefusal(c, handle(c, stream))); {
 	case err == nil || m.guest:
 		return err
 	case ctx.Err() != nil:

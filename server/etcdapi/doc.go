@@ -17,7 +17,8 @@
 //	call.go         asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
 //	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
 //	authorize.go    checks the caller's rights to the keys that it names
-//	call_stream.go  does so for each request of a stream
+//	rates.go        charges the request to the rates of its user and its keys, and later the response
+//	call_stream.go  does all that for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
 //	                watch_share.go lets watches of the same keys share their work

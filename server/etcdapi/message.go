@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -126,7 +127,13 @@ func (c *call) decode(encoded []byte, request proto.Message) (held int, err erro
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, request) != nil {
 		return held, errMalformed
 	}
-	return held, c.authorize(request)
+	if planted.On(planted.ChargedBeforeCheck) {
+		_ = c.chargeRequest(request)
+	}
+	if err := c.authorize(request); err != nil {
+		return held, err
+	}
+	return held, c.chargeRequest(request)
 }
 
 // countFields adds the fields of an encoded message to count, nested ones too. It refuses too many, and too deep ones.
@@ -178,6 +185,7 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	if hasTail {
 		size += tailed.tailSize()
 	}
+	c.chargeResponse(response, size)
 	out := &encodedResponse{memory: c.memory.Connection().NewReservation()}
 	missing := size + queuedBytes
 	if c.method.unary {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -40,6 +42,8 @@ type Config struct {
 	// Authenticator and Policy serve the Auth service. Snapshots have the policy, too.
 	Authenticator *authn.Authenticator
 	Policy        Policy
+	// Rates has the buckets that calls draw from. If it is nil, nothing is limited.
+	Rates *ratelimit.Limiter
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)
@@ -67,6 +71,7 @@ type Server struct {
 	watchGroups watchGroups
 	joinSlot    chan struct{} // has an element while a large revision is joined
 	monitor     monitor
+	delayed     atomic.Int64   // refusals that are being delayed
 	handlers    sync.WaitGroup // goroutines of streams
 }
 

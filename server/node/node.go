@@ -10,6 +10,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -140,6 +141,7 @@ type Node struct {
 	versions         versionFollower
 	policy           *PolicyCopy
 	limits           *LimitsCopy
+	rates            *ratelimit.Limiter
 	disks            disks
 	processors       processors
 	backup           atomic.Pointer[catalog.BackupState] // as last read; nil before
@@ -172,6 +174,7 @@ func New(cfg Config) (*Node, error) {
 	if n.limits, err = newLimitsCopy(n); err != nil {
 		return nil, err
 	}
+	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
 	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow})
 	// The oracle reads n.store, which is set before the first allocation.
@@ -186,7 +189,7 @@ func New(cfg Config) (*Node, error) {
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
 		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, Sweeps: cfg.Sweeps, WriteBytesMax: cfg.WriteBytesMax,
+		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})

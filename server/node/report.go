@@ -118,6 +118,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	}
 	if q.Placement {
 		report.Node.LargeKeys = n.largeKeys()
+		report.Rates = n.describeRates()
 		if summary := n.driver.Summary(); summary != nil {
 			report.Placement = describePlacement(summary)
 		}

@@ -46,6 +46,9 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	if err == nil {
 		err = s.checkDisks(r, &c)
 	}
+	if err == nil {
+		reply, err = s.chargeRates(st, &c, reply)
+	}
 	if err != nil {
 		s.refuse(q.ID, &c, err, reply)
 		return

@@ -20,6 +20,7 @@ type Stream struct {
 	session shard.Session
 	number  uint64
 	trusted bool
+	exempt  bool   // from rates
 	caller  Caller // nil: all keys of users are open
 	user    string // of the caller when the stream was opened
 	watches *feed.Stream

@@ -24,6 +24,9 @@
 // The part `users` measures the first Kiloraft alone: the servers' CPU per get and put without and with authentication, and the p99 of
 // a user's calls without and with a flood of wrong passwords.
 //
+// The part `rates` measures the p99 of one tenant's puts while another keeps within its rate, asks for ten times as much, or asks in a
+// loop. It does so with and without the limit, through both APIs of a Kiloraft, and without one in etcd.
+//
 // The part `backup` gives each Kiloraft half the puts that it can serve, without and with a continuous backup. It notes the CPU per
 // put, and how far the backup is behind.
 //

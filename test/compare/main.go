@@ -41,6 +41,7 @@ type config struct {
 	workloads      []bench.Workload
 	overload, idle bool
 	users          bool
+	eventRate      int // of the part rates; 0 without it
 	backupCost     bool
 	guarded        guardedConfig
 	jsonClients    []int    // empty without the part json
@@ -121,7 +122,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, delete and merge")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, delete and merge")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -131,9 +132,10 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")
 	f.Uint64Var(&c.keys, "keys", 100_000, "`N` different keys")
-	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts kubernetes, large, survive and delete")
+	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts rates, kubernetes, large, survive and delete")
 	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
+	eventRate := f.Int("event-rate", 1000, "the part rates limits events to `N` puts per second")
 	var large largeConfig
 	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the parts large and restore fill `N` keys")
 	f.IntVar(&large.valueBytes, "large-bytes", 4096, "with values of `N` bytes; etcd gets "+strconv.Itoa(smallValueBytes))
@@ -174,6 +176,8 @@ func readFlags(args []string) (*config, error) {
 			c.overload = true
 		case name == usersPart:
 			c.users = true
+		case name == ratesPart:
+			c.eventRate = *eventRate
 		case name == backupPart:
 			c.backupCost = true
 		case name == restorePart:
@@ -231,6 +235,7 @@ func readFlags(args []string) (*config, error) {
 	}
 	return c, errors.Join(
 		checkBounds("-guarded-keys", c.guarded.keys, 1000, 1_000_000),
+		checkBounds("-event-rate", *eventRate, 100, 100_000),
 		checkBounds("-memory-mib", c.memoryMiB, 64, 1<<20),
 		checkBounds("-kubernetes-nodes", c.kubernetesNodes, 50, 1_000_000),
 		checkBounds("-large-keys", large.keys, 1000, 1_000_000_000),

@@ -65,6 +65,9 @@ func (c *config) expectedTime() time.Duration {
 	if c.users {
 		total += c.usersTime()
 	}
+	if c.eventRate > 0 {
+		total += c.ratesTime()
+	}
 	if c.backupCost {
 		total += startAndStop + time.Duration(c.rounds)*4*(c.duration+backupStartTime)
 	}
@@ -115,6 +118,11 @@ func (c *config) measure(ctx context.Context, r *report) error {
 	if c.users {
 		if err := c.measureUsers(ctx, r); err != nil {
 			return fmt.Errorf("users, %w", err)
+		}
+	}
+	if c.eventRate > 0 {
+		if err := c.measureRates(ctx, r); err != nil {
+			return fmt.Errorf("rates, %w", err)
 		}
 	}
 	if c.backupCost {

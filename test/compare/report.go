@@ -29,6 +29,7 @@ type report struct {
 	Figures  []*figure         `json:"figures"`
 	Watch    namedFigures      `json:"watch"`
 	Users    namedFigures      `json:"users"`
+	Rates    namedFigures      `json:"rates"`
 	Backup   namedFigures      `json:"backup"` // of the parts backup and restore
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
@@ -179,7 +180,7 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 
 // tables returns the tables that have more than their heading.
 func (r *report) tables() [][][]string {
-	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
+	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.ratesTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
 		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.mergeTable()}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }

@@ -187,6 +187,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.EtcdPrevKV:                  "likewise",
 	planted.EtcdNestedTxn:               "likewise",
 	planted.LockUnchecked:               "likewise",
+	planted.ChargedBeforeCheck:          "runs have no rates; package server's tests cover it",
 	planted.PeerOnEtcdPort:              "runs have no ports; package server's tests cover it",
 	planted.ForeignRole:                 "likewise",
 	planted.DisableOpens:                "likewise",

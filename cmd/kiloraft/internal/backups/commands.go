@@ -29,6 +29,7 @@ func withCluster(ctx context.Context, cc *cli.Context, do func(*client.Client, *
 	if err != nil {
 		return err
 	}
+	target.ForBackup = true
 	c, err := cc.OpenClient(ctx, target)
 	if err != nil {
 		return err

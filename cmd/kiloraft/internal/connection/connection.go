@@ -33,6 +33,7 @@ type Target struct {
 	User      *login.Login  // nil: none
 	CertsDir  string        // empty: plaintext
 	Timeout   time.Duration // of a call; 0: until its context ends
+	ForBackup bool          // the client of OpenClient backs up or restores; see api.ForBackup
 }
 
 // at returns the target for one address, with the same credentials.
@@ -238,7 +239,11 @@ func IsLoopback(address string) bool {
 
 // OpenClient returns a client for keys and values, which the caller closes.
 func OpenClient(ctx context.Context, t Target) (*client.Client, error) {
-	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds, t.User.DialOptions()...), DialTimeout: t.Timeout, Timeout: t.Timeout})
+	options := t.User.DialOptions()
+	if t.ForBackup {
+		options = append(options, api.ForBackup())
+	}
+	return client.Open(ctx, client.Options{Endpoints: t.Endpoints, Dialer: router.NewGRPCDialer(t.Creds, options...), DialTimeout: t.Timeout, Timeout: t.Timeout})
 }
 
 // grpcConnectionError matches gRPC's text for a failed connection. Its group is the cause.

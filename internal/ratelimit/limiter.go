@@ -1,0 +1,130 @@
+package ratelimit
+
+import (
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Limiter has the buckets of a node. It is safe for concurrent use. A nil *Limiter admits everything.
+type Limiter struct {
+	now   func() time.Duration
+	log   *slog.Logger
+	table atomic.Pointer[table] // nil while no limit has a rate
+
+	// mu guards all buckets. With a lock for each, a request could not take from all of its buckets or from none.
+	mu sync.Mutex
+}
+
+// New returns a limiter without limits. now is a monotonic clock.
+func New(now func() time.Duration, log *slog.Logger) *Limiter { return &Limiter{now: now, log: log} }
+
+// Set replaces the limits. A bucket keeps its counts, and its tokens unless its rate has changed. A new one is full.
+func (l *Limiter) Set(set *limits.Set) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	known := map[limits.Target]*bucket{}
+	if t := l.table.Load(); t != nil {
+		for _, b := range t.buckets {
+			known[b.target] = b
+		}
+	}
+	var buckets []*bucket
+	for _, limit := range set.All() {
+		if limit.Rate == 0 {
+			continue
+		}
+		b := known[limit.Target]
+		if b == nil {
+			b = &bucket{target: limit.Target}
+		}
+		if b.rate != limit.Rate {
+			b.reset(limit.Rate, l.now())
+		}
+		buckets = append(buckets, b)
+	}
+	if buckets == nil {
+		l.table.Store(nil)
+		return
+	}
+	l.table.Store(newTable(buckets))
+}
+
+// Begin returns an empty charge for a user, which is "" for a caller that is none. It returns false if no limit has a rate.
+func (l *Limiter) Begin(user string) (c Charge, ok bool) {
+	if l == nil {
+		return Charge{}, false
+	}
+	t := l.table.Load()
+	if t == nil {
+		return Charge{}, false
+	}
+	index, limited := t.users[user]
+	if !limited {
+		index = none
+	}
+	return Charge{limiter: l, table: t, user: index}, true
+}
+
+// AdmitRange is Charge.Admit for a request with one operation on [start, end). A nil end is unbounded.
+func (l *Limiter) AdmitRange(user string, start, end []byte) error {
+	c, ok := l.Begin(user)
+	if !ok {
+		return nil
+	}
+	c.Range(start, end)
+	return c.Admit()
+}
+
+// Refusal is the error of a request that exceeds a rate.
+type Refusal struct {
+	shard.RateLimitError
+	// Flooded: the limit has refused many requests within this second, so its callers do not back off.
+	Flooded bool
+}
+
+// Unwrap returns the *shard.RateLimitError.
+func (r *Refusal) Unwrap() error { return &r.RateLimitError }
+
+// refuseLocked returns the refusal of an empty bucket, and whether the log should have it.
+func refuseLocked(b *bucket, now time.Duration) (r *Refusal, logDue bool) {
+	if logDue = b.total.refused == 0 || now >= b.nextLog; logDue {
+		b.nextLog = now + logInterval
+	}
+	cause := shard.RateLimitError{Prefix: b.target.Prefix, User: b.target.User, Rate: b.rate, RetryAfter: b.wait()}
+	return &Refusal{RateLimitError: cause, Flooded: b.refuse(now)}, logDue
+}
+
+// Use is what one limit has seen on this node.
+type Use struct {
+	limits.Target
+	Rate uint64
+	// Charged counts tokens, and Refused requests, since the node has had the limit. Of several limits that lack a token, the one with
+	// the longest wait counts the refusal.
+	Charged, Refused uint64
+	// The same as averages over the last Window.
+	ChargedPerSecond, RefusedPerSecond float64
+}
+
+// Uses returns the use of every limit with a rate, in the order of limits.Set.All.
+func (l *Limiter) Uses() []Use {
+	if l == nil {
+		return nil
+	}
+	t := l.table.Load()
+	if t == nil {
+		return nil
+	}
+	uses := make([]Use, len(t.buckets))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now := l.now()
+	for i, b := range t.buckets {
+		uses[i] = b.use(now)
+	}
+	return uses
+}

@@ -1,0 +1,213 @@
+package etcdapi
+
+// A call is charged to the rates of its user and its keys (package internal/ratelimit) after it is authorized, and before its handler
+// runs. What the handler asks of the cluster is free, however many requests that takes.
+//
+// etcd's clients do not back off, and a program that calls in a loop asks again as soon as it is refused. A refusal costs gRPC about
+// what a get does, so such a loop would take the CPU that the limit is to protect. So the refusals of a flooded limit are delayed. The
+// connection is still read: its other calls may be another tenant's.
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// A refusal is delayed by delayPerRefusal for each one that is being delayed, within these bounds. So up to a thousand callers get
+	// a thousand refusals a second together.
+	delayMin, delayMax = 100 * time.Millisecond, time.Second
+	delayPerRefusal    = time.Millisecond
+	// delayedMax bounds the refusals that are being delayed, each with a goroutine. Further ones are sent at once.
+	delayedMax = 2048
+)
+
+// chargeRequest admits a request or returns its refusal. Guests charge their own requests. What keeps leases and watches alive is free,
+// and so are the calls that manage the cluster.
+func (c *call) chargeRequest(request proto.Message) error {
+	charge, ok := c.rates.Begin(c.caller.User())
+	if !ok || c.method.guest || c.method.lasting {
+		return nil
+	}
+	addRequest(&charge, request)
+	c.limited = charge.Limited()
+	return charge.Admit()
+}
+
+func addRequest(charge *ratelimit.Charge, request proto.Message) {
+	switch q := request.(type) {
+	case *pb.RangeRequest:
+		addKeys(charge, q.GetKey(), q.GetRangeEnd(), 0)
+	case *pb.PutRequest:
+		charge.Key(q.GetKey(), len(q.GetValue()))
+	case *pb.DeleteRangeRequest:
+		addKeys(charge, q.GetKey(), q.GetRangeEnd(), 0)
+	case *pb.TxnRequest:
+		charge.List = ratelimit.Compares
+		addCompares(charge, q.GetCompare())
+		charge.List = ratelimit.Then
+		addOperations(charge, q.GetSuccess())
+		charge.List = ratelimit.Else
+		addOperations(charge, q.GetFailure())
+
+	case *concurrencypb.LockRequest:
+		addQueue(charge, q.Name)
+	case *concurrencypb.CampaignRequest:
+		addQueue(charge, q.Name)
+		charge.Bytes(queuePrefix(q.Name), len(q.Value))
+	case *concurrencypb.LeaderRequest:
+		addQueue(charge, q.Name)
+	case *concurrencypb.UnlockRequest:
+		charge.Key(q.Key, 0)
+	case *concurrencypb.ProclaimRequest:
+		charge.Key(q.Leader.GetKey(), len(q.Value))
+	case *concurrencypb.ResignRequest:
+		charge.Key(q.Leader.GetKey(), 0)
+
+	case *pb.LeaseGrantRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
+		charge.Keyless()
+	}
+}
+
+func addCompares(charge *ratelimit.Charge, compares []*pb.Compare) {
+	for _, c := range compares {
+		addKeys(charge, c.GetKey(), c.GetRangeEnd(), len(c.GetValue()))
+	}
+}
+
+// addOperations adds all of an inner transaction to the list that has it.
+func addOperations(charge *ratelimit.Charge, operations []*pb.RequestOp) {
+	for _, op := range operations {
+		switch op := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestRange:
+			addRequest(charge, op.RequestRange)
+		case *pb.RequestOp_RequestPut:
+			addRequest(charge, op.RequestPut)
+		case *pb.RequestOp_RequestDeleteRange:
+			addRequest(charge, op.RequestDeleteRange)
+		case *pb.RequestOp_RequestTxn:
+			addCompares(charge, op.RequestTxn.GetCompare())
+			addOperations(charge, op.RequestTxn.GetSuccess())
+			addOperations(charge, op.RequestTxn.GetFailure())
+		}
+	}
+}
+
+// addKeys takes etcd's key and range_end, and reads them as permitsRange does. So a caller pays only where it has rights.
+func addKeys(charge *ratelimit.Charge, key, rangeEnd []byte, valueBytes int) {
+	if keys := spanOf(key, rangeEnd); keys.kind == manyKeys {
+		charge.Range(keys.start, keys.end)
+		return
+	}
+	charge.Key(key, valueBytes)
+}
+
+// addQueue takes the name of a lock or an election.
+func addQueue(charge *ratelimit.Charge, name []byte) {
+	prefix := queuePrefix(name)
+	charge.Range(prefix, client.PrefixEnd(prefix))
+}
+
+// chargeResponse charges the keys and values in a response, whose encoding has the given size.
+func (c *call) chargeResponse(response proto.Message, size int) {
+	if size < ratelimit.TokenBytes || !c.limited {
+		return
+	}
+	if charge, ok := c.rates.Begin(c.caller.User()); ok {
+		addResponse(&charge, response)
+		charge.Settle()
+	}
+}
+
+func addResponse(charge *ratelimit.Charge, response proto.Message) {
+	switch r := response.(type) {
+	case *pb.RangeResponse:
+		addReturned(charge, r.GetKvs()...)
+	case *pb.RangeStreamResponse:
+		addReturned(charge, r.GetRangeResponse().GetKvs()...)
+	case *pb.PutResponse:
+		addReturned(charge, r.GetPrevKv())
+	case *pb.DeleteRangeResponse:
+		addReturned(charge, r.GetPrevKvs()...)
+	case *concurrencypb.LeaderResponse:
+		addReturned(charge, r.GetKv())
+	case *pb.TxnResponse:
+		for _, op := range r.GetResponses() { // the getters of all but one return nil
+			addResponse(charge, op.GetResponseRange())
+			addResponse(charge, op.GetResponsePut())
+			addResponse(charge, op.GetResponseDeleteRange())
+			addResponse(charge, op.GetResponseTxn())
+		}
+	}
+}
+
+func addReturned(charge *ratelimit.Charge, rows ...*mvccpb.KeyValue) {
+	for _, kv := range rows {
+		if kv != nil {
+			charge.Bytes(kv.Key, len(kv.Key)+len(kv.Value))
+		}
+	}
+}
+
+// finishRefusal returns the error of a handler, or what its caller gets if that is the refusal of a rate.
+func (s *Server) finishRefusal(c *call, err error) error {
+	refusal, ok := errors.AsType[*ratelimit.Refusal](err)
+	if !ok {
+		return err
+	}
+	if refusal.Flooded {
+		s.delayRefusal(c)
+	}
+	if c.method.guest {
+		return err
+	}
+	return rateStatus(refusal)
+}
+
+// rateStatus returns etcd's "too many requests". Its text must stay as it is, so the limit is in the details.
+func rateStatus(r *ratelimit.Refusal) error {
+	violation := &errdetails.QuotaFailure_Violation{Subject: shard.FormatUserKey([]byte(r.Prefix + r.User)), Description: r.Error()}
+	s, err := status.Convert(rpctypes.ErrGRPCRequestTooManyRequests).WithDetails(&errdetails.QuotaFailure{Violations: []*errdetails.QuotaFailure_Violation{violation}})
+	if err != nil {
+		return rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	return s.Err()
+}
+
+// delayRefusal frees the memory of a call, and waits.
+func (s *Server) delayRefusal(c *call) {
+	delayed := s.delayed.Add(1)
+	defer s.delayed.Add(-1)
+	if delayed > delayedMax {
+		return
+	}
+	c.memory.Close()
+	timer := time.NewTimer(refusalDelay(c, delayed))
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-c.Done():
+	case <-s.cfg.Stopping:
+	}
+}
+
+// refusalDelay leaves the caller half of its time. A call that ended by its deadline would not know that it has written nothing.
+func refusalDelay(ctx context.Context, delayed int64) time.Duration {
+	delay := min(max(time.Duration(delayed)*delayPerRefusal, delayMin), delayMax)
+	if deadline, ok := ctx.Deadline(); ok {
+		return min(delay, time.Until(deadline)/2)
+	}
+	return delay
+}

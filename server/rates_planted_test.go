@@ -1,0 +1,14 @@
+//go:build planted
+
+package server
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
+)
+
+func TestPlantedBugsOfRates(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{{Bug: planted.ChargedBeforeCheck, Test: TestRatesOnEveryPath}})
+}
