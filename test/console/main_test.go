@@ -66,6 +66,7 @@ func TestConsole(t *testing.T) {
 	t.Run("Keyboard", s.keyboard)
 	t.Run("HeatMapLeadsToAShard", s.heatMapLeadsToAShard)
 	t.Run("Keys", s.keys)
+	t.Run("KeyBrowser", s.keyBrowser)
 	t.Run("HostilePage", s.hostilePage)
 	t.Run("OtherSites", s.otherSites)
 	t.Run("Faults", s.faults)

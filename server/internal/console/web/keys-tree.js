@@ -78,8 +78,9 @@ class Level {
     } catch (error) {
       if (signal.aborted) return;
       if (!(error instanceof APIError)) throw error;
+      const missing = this.element.ariaBusy ? 'the keys' : 'the sizes';
       this.element.ariaBusy = null;
-      this.#foot.append(h('p.problem', { role: 'status' }, sentence(errorText(error)), ' ', button('Try again', () => this.refresh())));
+      this.#foot.append(h('p.problem', { role: 'status' }, sentence(`${missing} could not be read: ${errorText(error)}`), ' ', button('Try again', () => this.refresh())));
     }
   }
 
