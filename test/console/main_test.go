@@ -69,6 +69,8 @@ func TestConsole(t *testing.T) {
 	t.Run("KeyBrowser", s.keyBrowser)
 	t.Run("HostilePage", s.hostilePage)
 	t.Run("OtherSites", s.otherSites)
+	t.Run("Modules", s.modules)
+	t.Run("PreparedAnswers", s.preparedAnswers)
 	t.Run("Faults", s.faults)
 	t.Run("Users", s.users) // last: it turns authentication on
 }
