@@ -1,6 +1,9 @@
 package input
 
-import "testing"
+import (
+	"strconv"
+	"testing"
+)
 
 func TestParseCountAndRequestRate(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, " 1,000,000 ": 1e6, "1_000": 1000, "1e6": 1e6, "50k": 50_000, "1.1 M": 1_100_000, "2G": 2e9, "010": 10,
@@ -17,4 +20,15 @@ func TestParseCountAndRequestRate(t *testing.T) {
 			t.Errorf("%q is read as %d", text, got)
 		}
 	}
+}
+
+func FuzzParseCount(f *testing.F) {
+	f.Add("1.5k")
+	f.Add("1_000e2/s")
+	f.Fuzz(func(t *testing.T, text string) {
+		n, err := ParseRequestRate(text)
+		if again, _ := ParseCount(strconv.FormatInt(n, 10)); err == nil && (n < 0 || again != n) {
+			t.Errorf("%q is read as %d, and that as %d", text, n, again)
+		}
+	})
 }
