@@ -21,6 +21,6 @@
 //
 // # Precision
 //
-// Rates are exact. A percentile is off by at most an eighth. The heat map is exact up to 1,024 reads and as many writes per second and
+// Rates are exact. A percentile is off by at most an eighth. The heat map has every request up to 1,024 reads and as many writes per second and
 // node, if their keys pack well. Beyond that a row with less than about a thousandth of a node's load shows in some steps and not in others.
 package history
