@@ -17,7 +17,7 @@ import (
 
 // quietTest has a cluster of the newest version, with both kinds of clients.
 type quietTest struct {
-	*history
+	*programRun
 	ctx   context.Context
 	etcd  *clientv3.Client
 	admin pb.AdminClient

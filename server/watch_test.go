@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 )
 
-func (h *history) watch(o client.WatchOptions) *client.Watcher {
+func (h *programRun) watch(o client.WatchOptions) *client.Watcher {
 	h.t.Helper()
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
 	h.t.Cleanup(cancel)
@@ -24,7 +24,7 @@ func (h *history) watch(o client.WatchOptions) *client.Watcher {
 }
 
 // eventsUntilNow returns a watcher's events up to the newest revision.
-func (h *history) eventsUntilNow(w *client.Watcher) (events []client.Event) {
+func (h *programRun) eventsUntilNow(w *client.Watcher) (events []client.Event) {
 	h.t.Helper()
 	newest, err := w.RequestProgress(h.t.Context())
 	for res := (client.WatchResponse{}); err == nil && res.Revision < newest; {
@@ -40,7 +40,7 @@ func (h *history) eventsUntilNow(w *client.Watcher) (events []client.Event) {
 	return events
 }
 
-func (h *history) commit(ops ...client.BatchOp) {
+func (h *programRun) commit(ops ...client.BatchOp) {
 	h.t.Helper()
 	if _, err := h.Batch(h.t.Context(), client.BatchRequest{Then: ops}); err != nil {
 		h.t.Fatal(err)
