@@ -1,0 +1,72 @@
+package server_test
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"testing"
+
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clustertest"
+)
+
+// Puts of both APIs must count once each, and a split that three replicas apply must show once.
+func TestHistoryOfACluster(t *testing.T) {
+	c := clustertest.Start(t, clustertest.Config{Nodes: 3})
+	ctx, conn, native := t.Context(), c.Conn(), c.Client()
+	cluster := pb.NewClusterClient(conn)
+	var r *pb.HistoryResponse
+	history := func() (err error) {
+		r, err = cluster.History(ctx, &pb.HistoryRequest{Seconds: 300, ByNode: true})
+		return err
+	}
+	// A node's first step is an average of the part that it has recorded, so the puts must come after it.
+	clustertest.Eventually(t, "all nodes have figures", func() error {
+		if err := history(); err != nil {
+			return err
+		}
+		for _, n := range r.Timeline.Nodes {
+			if math.IsNaN(float64(n.Series.Leaders[r.Timeline.Steps-1])) {
+				return fmt.Errorf("node %d has none", n.Id)
+			}
+		}
+		return nil
+	})
+	if _, err := pb.NewAdminClient(conn).SplitShard(ctx, &pb.SplitShardRequest{Keys: [][]byte{[]byte("f")}}); err != nil {
+		t.Fatal(err)
+	}
+	for range 10 {
+		if _, err := native.Put(ctx, []byte("native/key"), nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := etcdpb.NewKVClient(conn).Put(ctx, &etcdpb.PutRequest{Key: []byte("etcd/key")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	clustertest.Eventually(t, "the map has the puts and the split", func() error {
+		m, err := cluster.HeatMap(ctx, &pb.HeatMapRequest{Seconds: 300})
+		if err != nil {
+			return err
+		}
+		puts := map[string]float64{}
+		for _, row := range m.Rows {
+			for _, rate := range row.WritesPerSecond {
+				puts[string(row.HotKey)] += float64(rate) * float64(m.Timeline.StepSeconds)
+			}
+		}
+		splits := slices.DeleteFunc(m.Events, func(e *pb.HeatEvent) bool { return e.Event.Kind != "split" })
+		if math.Round(puts["etcd/key"]) != 10 || math.Round(puts["native/key"]) != 10 || len(splits) != 1 || splits[0].Count != 1 || string(m.Rows[splits[0].FirstRow].Start) != "f" {
+			return fmt.Errorf("puts %v, splits %v", puts, splits)
+		}
+		if slices.Max(m.Timeline.MissingNodes) > 0 {
+			return fmt.Errorf("nodes that are new count as missing: %v", m.Timeline.Nodes)
+		}
+		return nil
+	})
+	c.StopNode(2)
+	if err := history(); err != nil || r.Timeline.MissingNodes[0] != 1 {
+		t.Errorf("with a stopped node: %v, %v", r.GetTimeline(), err)
+	}
+}
