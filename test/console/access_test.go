@@ -72,7 +72,7 @@ func (s *suite) users(t *testing.T) {
 		s.call(t, "auth/user/grant", message{"user": user, "role": user})
 	}
 	s.call(t, "auth/role/grant", message{"name": reader, "perm": message{"permType": "READ", "key": []byte("users/"), "range_end": []byte("users0")}})
-	s.call(t, "auth/enable", nil)
+	s.call(t, "auth/enable", message{})
 	b.await(`document.querySelector('input[name=password]')`)
 	b.expectNames("login")
 	b.inspect("login")

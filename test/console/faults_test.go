@@ -1,6 +1,9 @@
 package console
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 const (
 	saysItIsOld = `document.body.hasAttribute('data-stale') && document.querySelector('[role=alert]').innerText.includes(%s)`
@@ -20,12 +23,15 @@ func (s *suite) faults(t *testing.T) {
 		}
 		for i, route := range routes {
 			b.visit(route)
-			b.inspect(fault + "-" + string(rune('a'+i)))
+			b.inspect(fmt.Sprintf("%s-%d", fault, i+1))
 		}
 	}
 
 	s.nodes[2].process.Kill()
-	b.awaitText("not answering at " + s.nodes[2].address)
+	b.awaitText("Degraded", "2 of 3 nodes live")
+	if !testing.Short() {
+		b.awaitText("Not answering at " + s.nodes[2].address) // the doctor's finding
+	}
 	b.await(isCurrent)
 	b.inspect("node-killed")
 	visitAll("node-killed")

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// keys follows a key through its versions, with its lease, and in the live tail.
+// keys shows a key with its versions and its lease.
 func (s *suite) keys(t *testing.T) {
 	const key = "config/flags"
 	lease := s.call(t, "lease/grant", message{"TTL": 3600})["ID"]
@@ -13,7 +13,7 @@ func (s *suite) keys(t *testing.T) {
 	s.call(t, "kv/put", message{"key": []byte(key), "value": []byte("colour: blue\nsize: 1\n"), "lease": lease})
 	b := s.openTab(t, desktop)
 	b.open(s.console() + "#/" + keysRoute("key", key))
-	b.awaitText("colour: blue", "Lease")
+	b.awaitText("colour: blue", "colour: red", "Lease")
 	b.inspect("versions")
 }
 
