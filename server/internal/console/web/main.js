@@ -43,8 +43,8 @@ async function heartbeat() {
   if (!before || identity(before) !== identity(session)) showSession();
 }
 
-function identity({ admitted, user, root, readable }) {
-  return JSON.stringify([admitted, user, root, readable]);
+function identity({ auth_enabled, admitted, user, root, readable }) {
+  return JSON.stringify([auth_enabled, admitted, user, root, readable]);
 }
 
 // setCondition shows a condition. Its cause is an APIError or the node's answer.
