@@ -112,7 +112,7 @@ func nativeRatedCalls() []ratedCall {
 			_, _, err := c.native.ScanPage(ctx, client.ScanOptions{Start: []byte("a/"), End: []byte("a/m")})
 			return err
 		}},
-		{"delete-range", 1, func(ctx context.Context, c tenant) error {
+		{"delete-range, which is a scan and a batch", 2, func(ctx context.Context, c tenant) error {
 			return errorOf(c.native.DeleteRange(ctx, key, []byte("a/l")))
 		}},
 		{"batch over two shards", 2, batch(client.BatchRequest{Then: []client.BatchOp{client.PutOp(key, nil), client.PutOp([]byte("a/z"), nil)}})},
@@ -351,6 +351,10 @@ func TestEventFloodSparesLeases(t *testing.T) {
 	// In each second 100 refusals are prompt. Any further one takes its caller 100 ms.
 	if got := float64(refused.Load()); got > 100*(seconds+2)+flooders*10*seconds {
 		t.Errorf("%v events were refused in %.1f s", got, seconds)
+	}
+	listed := succeed(pb.NewClusterClient(n.admin).ListLimits(ctx, &pb.ListLimitsRequest{})).Limits
+	if outer, inner := listed[0].Rate, listed[1].Rate; outer.GetBusiestNodePerSecond() == 0 || outer.GetRefusedPerSecond() > 0 || inner.GetRefusedPerSecond() == 0 {
+		t.Errorf("the list of limits has %v", listed)
 	}
 	got := [...]int{n.counter("charged", events, ""), n.counter("refused", events, ""), n.counter("charged", "/registry/", ""), n.counter("refused", "/registry/", "")}
 	if want := [...]int{int(admitted.Load()), int(refused.Load()), int(admitted.Load()) + renewals, 0}; got != want {
