@@ -145,12 +145,13 @@ func restoreAndBackupAreShown(b *tab) {
 func findingsAreShown(b *tab) {
 	status := healthyStatus(&pb.ClusterVersions{})
 	b.prepare("Status", status)
-	b.prepare("Doctor", message{"problems": 1, "omitted": 7, "findings": []message{
-		{"severity": "warning", "about": "shard 7", "what": "keys <b>are</b> blocked", "since_seconds": 130, "todo": "run `kiloraft ops cancel 4`"},
+	b.prepare("Doctor", message{"problems": 1, "omitted": 7, "age_seconds": 3600, "findings": []message{
+		{"severity": "warning", "about": "shard 7", "what": "keys <b>are</b> blocked at `kiloraft status`", "since_seconds": 130, "todo": "run `kiloraft ops cancel 4`"},
 		{"severity": "note", "about": "node 1", "what": "it has restarted", "since_seconds": 5, "event": true},
 	}})
 	b.visit("overview")
-	b.awaitText("Needs attention", "Keys <b>are</b> blocked.", "for 2m 10s", "7 more findings")
+	b.awaitText("Needs attention", "Keys <b>are</b> blocked at `kiloraft status`.", "for 2m 10s", "7 more findings")
+	b.await(`Math.round((Date.now() - Date.parse(document.querySelector('.examination time')?.dateTime)) / 600e3) === 6`)
 	b.await(`document.querySelector('main a[href="#/shards/7"]') && document.querySelector('[aria-label="Copy: kiloraft ops cancel 4"]')`)
 	b.click("1 note")
 	b.awaitText("5s ago")

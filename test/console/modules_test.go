@@ -189,6 +189,8 @@ func pollMarksOldFigures(b *tab) {
 		await step('hidden', () => (setHidden(true), poll.refresh()));
 		await step('shown', () => (setHidden(false), calls[5].resolve('four')));
 		await step('left', () => (poll.refresh(), ended.abort(), calls[6].resolve('late'), poll.refresh()), 150);
+		await step('opened hidden', () => (setHidden(true), m.poll({ signal: new AbortController().signal, every: 1, load, render() {} }),
+			calls[7].reject(new m.APIError(14, 'no leader'))), 150);
 		return steps;`)
 	want := []string{
 		"at first: 1 busy",
@@ -200,6 +202,7 @@ func pollMarksOldFigures(b *tab) {
 		"hidden: 5 three",
 		"shown: 6 four",
 		"left: 7 four",
+		"opened hidden: 8 four",
 	}
 	if !slices.Equal(got, want) {
 		b.t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))

@@ -2,7 +2,7 @@
 
 import { advice, prose } from './advice.js';
 import { h } from './dom.js';
-import { compact, count, elapsed, number, plural, size } from './format.js';
+import { clock, compact, count, elapsed, number, plural, sentence, size } from './format.js';
 import { href } from './router.js';
 import { badge, facts } from './widgets.js';
 
@@ -52,7 +52,7 @@ function backupFigure(status, examination) {
 
 /**
  * findings returns what the doctor has found. An examination takes seconds and is shared, so it may not know yet what the status
- * does. Until it does, the status's own list of problems stands in.
+ * does. Until it does, the status's own list of problems stands in. It may also know problems that have ended, so they come with its time.
  */
 export function findings(status, examination) {
   const all = examination?.findings ?? [];
@@ -60,6 +60,7 @@ export function findings(status, examination) {
   const early = problems.length === 0 && status && !status.healthy ? (status.problems ?? []) : [];
   return [
     h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', prose(problem)))), problems.map(finding)),
+    problems.length > 0 && h('p.muted.small', 'The doctor found this at ', h('time', { datetime: examination.at.toISOString() }, clock(examination.at)), '.'),
     examination?.omitted > 0 && h('p.muted', prose(`${plural(examination.omitted, 'more finding')}: see \`kiloraft doctor\``)),
     notes.length > 0 && h('details.notes',
       h('summary', problems.length + early.length === 0 ? `The doctor finds no problem, and has ${plural(notes.length, 'note')}` : plural(notes.length, 'note')),
@@ -74,6 +75,6 @@ function finding(f) {
   return h('li',
     h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
       shard ? h('a', { href: href(`shards/${shard}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
-    h('p', prose(f.what)),
+    h('p', sentence(f.what)), // it may quote keys, and no key may pass for a command
     (f.doing || f.todo) && facts(f.doing && ['What happens', prose(f.doing)], f.todo && ['What to do', advice(f.todo)]));
 }

@@ -49,7 +49,7 @@ export function show(page) {
     patience: 20_000,
     load: (signal) => call('Doctor', {}, { signal, timeout: 30_000 }),
     render(answer) {
-      examination = answer;
+      examination = { ...answer, at: new Date(Date.now() - number(answer.age_seconds) * 1000) };
       showHealth();
     },
   });

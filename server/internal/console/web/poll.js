@@ -49,7 +49,7 @@ export function poll({ signal, region, followers = [], every = 5000, patience = 
 
   async function refresh() {
     rest();
-    if (signal.aborted || (document.hidden && loadedAt)) return;
+    if (signal.aborted || (document.hidden && attempt)) return;
     const current = (attempt = new AbortController());
     if (loadedAt && !note.isConnected) {
       const overdue = Date.now() - loadedAt > interval() + patience; // the tab was hidden, or the computer asleep
