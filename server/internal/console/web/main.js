@@ -104,7 +104,7 @@ async function findOtherNodes() {
 
 function logOut() {
   setToken('');
-  session = { ...session, admitted: false };
+  session = { ...session, admitted: false, user: '', root: false, readable: [] }; // as the node will answer, so the form stays
   showSession();
   heartbeat();
 }
