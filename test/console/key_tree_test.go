@@ -2,17 +2,31 @@ package console
 
 import (
 	"fmt"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os/exec"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 )
 
 // keyBrowser tests what the page of keys promises beyond showing a key.
 func (s *suite) keyBrowser(t *testing.T) {
 	t.Run("Tree", s.treeListsEachEntryOnce)
+	t.Run("Search", s.searchMovesTheTree)
+	t.Run("Arrows", s.arrowKeysWalkTheTree)
 	t.Run("Versions", s.versionsSpanDeletes)
 	t.Run("Changes", s.changesMissNothingSilently)
+	t.Run("Break", s.changesOutlastABreak)
+	t.Run("Compaction", s.compactionIsSaid)
 	t.Run("Commands", s.commandsNameTheKey)
 }
 
@@ -62,6 +76,55 @@ func (s *suite) treeListsEachEntryOnce(t *testing.T) {
 	b.expectTexts(rows, "k68", "k69", `\xff/`)
 }
 
+// search types into the search box.
+func (b *tab) search(text string) {
+	b.t.Helper()
+	evaluate[bool](b, `(field => (field.value = %s, field.focus(), true))(document.querySelector('.keys-search input'))`, text)
+	run(b, chromedp.KeyEvent(kb.Enter))
+}
+
+func (s *suite) searchMovesTheTree(t *testing.T) {
+	var keys []string
+	for i := range 120 {
+		keys = append(keys, fmt.Sprintf("search/k%03d", i))
+	}
+	s.putAll(t, keys)
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("prefix", "search/"))
+	for _, name := range []string{"k045", "k110", "k007"} { // far down this page, on a later one, on an earlier one
+		b.search("search/" + name)
+		b.await(`(row => row?.textContent === %s && row.getBoundingClientRect().bottom < innerHeight)(document.querySelector('.keys-name[aria-current=true]'))`, name)
+	}
+	for _, c := range []struct{ typed, firstRow, says string }{
+		{"search/k11", "k110", "Mean per key"},
+		{"search/k117x", "k118", "This key does not exist"},
+	} {
+		b.search(c.typed)
+		b.await(`document.querySelector('.keys-name')?.textContent === %s`, c.firstRow)
+		b.awaitText(c.says)
+	}
+	b.search(`search/\xz`)
+	b.await(`document.querySelector('.keys-search input').ariaInvalid === 'true' && document.querySelector('.keys-search p').textContent`)
+}
+
+func (s *suite) arrowKeysWalkTheTree(t *testing.T) {
+	s.putAll(t, []string{"arrows/a/1", "arrows/a/2", "arrows/b"})
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("prefix", "arrows/"))
+	b.tabTo(".keys-name")
+	for _, step := range []struct {
+		key, focused string
+		rows         int
+	}{
+		{kb.ArrowRight, "a/", 4}, {kb.ArrowDown, "1", 4}, {kb.ArrowDown, "2", 4}, {kb.ArrowDown, "b", 4}, {kb.ArrowUp, "2", 4},
+		{kb.ArrowLeft, "a/", 4}, {kb.ArrowLeft, "a/", 2}, {kb.ArrowDown, "b", 2}, {kb.Enter, "b", 2},
+	} {
+		run(b, chromedp.KeyEvent(step.key))
+		b.await(`document.activeElement.querySelector('.key')?.textContent === %s && document.querySelectorAll('.keys-name').length === %s`, step.focused, step.rows)
+	}
+	b.expectTexts("h2.keys-title[tabindex]", "arrows/b")
+}
+
 func (s *suite) versionsSpanDeletes(t *testing.T) {
 	const key = "versions/key"
 	s.put(t, key, "first life")
@@ -82,18 +145,25 @@ func (s *suite) versionsSpanDeletes(t *testing.T) {
 	b.awaitText("These are the first 64.0 KiB")
 }
 
+// changedKeys selects the keys in the list of changes.
+const changedKeys = ".keys-tail td .key"
+
+func (b *tab) awaitWatch(state string) {
+	b.t.Helper()
+	b.await(`document.querySelector('.keys-status').dataset.state === %s`, state)
+}
+
 func (s *suite) changesMissNothingSilently(t *testing.T) {
-	const rows = ".keys-tail td .key"
 	b := s.openTab(t, desktop)
 	b.open(s.console() + "#/" + keysRoute("prefix", "changes/"))
 	b.click("Watch")
-	b.await(`document.querySelector('.keys-status').dataset.state === 'live'`)
+	b.awaitWatch("live")
 	s.put(t, "changes/a", "1")
-	b.expectTexts(rows, "a")
+	b.expectTexts(changedKeys, "a")
 	b.click("Pause")
 	s.put(t, "changes/b", "1")
 	b.click("Resume")
-	b.expectTexts(rows, "b", "a")
+	b.expectTexts(changedKeys, "b", "a")
 
 	var flood []string
 	for i := range 900 {
@@ -102,10 +172,68 @@ func (s *suite) changesMissNothingSilently(t *testing.T) {
 	s.putAll(t, flood)
 	b.awaitText("are left out")
 	s.put(t, "changes/c", "1")
-	b.await(`document.querySelector(%s).textContent === 'c'`, rows)
+	b.await(`document.querySelector(%s).textContent === 'c'`, changedKeys)
 	if count := len(b.texts(".keys-tail tbody tr")); count != 200 {
 		t.Errorf("the list has %d rows, want 200", count)
 	}
+}
+
+// changesOutlastABreak reaches the node through a proxy, which cuts the watch and refuses it for a while.
+func (s *suite) changesOutlastABreak(t *testing.T) {
+	var broken atomic.Bool
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.nodes[0].address})
+	forward.ErrorLog = log.New(io.Discard, "", 0)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it
+		if broken.Load() && r.URL.Path == "/v3/watch" {
+			panic(http.ErrAbortHandler)
+		}
+		forward.ServeHTTP(w, r)
+	}))
+	t.Cleanup(proxy.Close) // after the tab, whose watch it would wait for
+	b := s.openTab(t, desktop, proxy.Listener.Addr().String())
+	b.tolerate(unanswered)
+	b.open(proxy.URL + "/console/#/" + keysRoute("prefix", "break/"))
+	b.click("Watch")
+	b.awaitWatch("live")
+	s.put(t, "break/a", "1")
+	b.expectTexts(changedKeys, "a")
+
+	broken.Store(true)
+	proxy.CloseClientConnections()
+	b.awaitWatch("interrupted")
+	s.put(t, "break/b", "1")
+	broken.Store(false)
+	b.awaitWatch("live")
+	s.put(t, "break/c", "1")
+	b.expectTexts(changedKeys, "c", "b", "a")
+}
+
+func (s *suite) compactionIsSaid(t *testing.T) {
+	const key = "compaction/key"
+	b := s.openTab(t, desktop)
+	b.tolerate(`status of 400.*/v3/kv/range`) // a read of a compacted revision
+	b.open(s.console() + "#/" + keysRoute("prefix", "compaction/"))
+	b.click("Watch")
+	b.awaitWatch("live")
+	b.click("Pause")
+	s.put(t, key, "one")
+	s.put(t, key, "two")
+	s.put(t, key, "three")
+	header := s.call(t, "kv/put", message{"key": []byte("compaction/other")})["header"].(map[string]any)
+	s.call(t, "kv/compaction", message{"revision": header["revision"], "physical": true})
+	b.click("Resume")
+	b.awaitText("they were compacted before the watch resumed")
+	s.put(t, key, "four")
+	b.expectTexts(changedKeys, "key")
+
+	b.visit(keysRoute("key", key))
+	b.awaitText("Older versions are gone")
+	b.expectTexts(".keys-versions summary > .muted", "version 4", "version 3")
+	b.expectTexts(".keys-diff > *", "three", "four")
+	b.click("version 3")
+	b.awaitText("The version before is compacted")
+	b.inspect("compacted")
 }
 
 // commandsNameTheKey gives the page's command for a key with every byte to a shell.

@@ -45,11 +45,11 @@ function usageView(place, usage) {
   }
   const about = usage.exact ? '' : '~';
   const figure = (value, name) => h('div', h('dt', name), h('dd', value));
-  const mean = number(usage.keys) > 0 && figure(about + size(number(usage.bytes) / number(usage.keys)), 'A key with its value');
+  const mean = number(usage.keys) > 0 && figure(about + size(number(usage.bytes) / number(usage.keys)), 'Mean per key');
   return [
-    h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(about + size(usage.bytes), 'Keys and values'), mean),
+    h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(about + size(usage.bytes), 'Size'), mean),
     usage.children?.length > 0 && largestTable(place, usage, about),
-    !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes leave out old versions and replicas.'),
+    !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes are those of keys and values, without old versions and replicas.'),
   ];
 }
 

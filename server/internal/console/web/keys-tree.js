@@ -5,7 +5,7 @@ import { APIError, call, errorText, etcd } from './api.js';
 import { compareBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
 import { fill, h, svg } from './dom.js';
 import { clock, compact, count, number, plural, sentence, size } from './format.js';
-import { childOf, clip, covers, equalBytes, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
+import { childOf, clip, covers, equalBytes, keySpan, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
 import { keyText, meter } from './widgets.js';
 
 const pageRows = 50;
@@ -42,6 +42,8 @@ class Level {
   #list = h('ul');
   #foot = h('.keys-foot');
   #starts; // of this page, which is last, and of those that led to it
+  #next; // the start of the next page
+  #sought; // a key to reveal once the page is listed
   #loading;
   #usage; // a promise
 
@@ -70,9 +72,11 @@ class Level {
     this.element.ariaBusy = true;
     try {
       const { rows, next } = await this.#listPage(signal);
-      if (this.#seekChosenKey(next)) return this.#showPage();
+      this.#next = next;
       this.element.ariaBusy = null;
       fill(this.#foot, this.#pager(next));
+      this.reveal(this.#sought);
+      if (signal.aborted) return; // the key is on another page
       if (hadFocus) this.#list.querySelector('a, button')?.focus();
       await this.#showSizes(rows, signal);
     } catch (error) {
@@ -91,6 +95,7 @@ class Level {
     const hidden = this.prefix.at(-1) === place.separator ? this.prefix.length : place.parentOf(this.prefix).length;
     const rows = [];
     for await (const { prefix, key } of entries(place, this.prefix, this.#starts.at(-1), signal)) {
+      signal.throwIfAborted();
       if (this.#list.childElementCount === pageRows) return { rows, next: prefix ?? key };
       if (prefix) rows.push(new PrefixRow(this.shared, prefix, hidden, signal));
       this.#list.append(prefix ? rows.at(-1).element : keyRow(this.shared, key, hidden));
@@ -98,12 +103,16 @@ class Level {
     return { rows };
   }
 
-  // seekChosenKey begins the root's list at the key of a link, if the first page ends before it.
-  #seekChosenKey(next) {
-    const key = this.shared.sought;
-    this.shared.sought = null;
-    if (!key || !next || compareBytes(key, next) < 0 || !covers([prefixSpan(this.prefix)], { start: key, end: nextKey(key) })) return false;
-    return this.#starts.push(key) > 0;
+  /** reveal scrolls to the chosen key's row. If this page ends before the key or begins after it, the list begins at the key. */
+  reveal(key) {
+    this.#sought = this.element.ariaBusy ? key : null;
+    if (this.#sought || !key || !covers([prefixSpan(this.prefix)], keySpan(key))) return;
+    const row = this.element.querySelector('[aria-current=true]');
+    if (row) return scrollToRow(row);
+    const entry = childOf(this.prefix, key, this.shared.place.separator) ?? key;
+    if (compareBytes(entry, this.#starts.at(-1)) >= 0 && (!this.#next || compareBytes(entry, this.#next) < 0)) return;
+    this.#starts = equalBytes(entry, this.prefix) ? [this.prefix] : [this.prefix, entry];
+    this.#showPage();
   }
 
   async #showSizes(rows, signal) {
@@ -130,8 +139,9 @@ class Level {
       this.#showPage();
     };
     const first = this.#starts.length === 1;
+    const whole = covers(this.shared.place.readable, prefixSpan(this.prefix));
     return [
-      this.#list.childElementCount === 0 && h('p.muted', first ? 'No keys.' : 'No keys follow.'),
+      this.#list.childElementCount === 0 && h('p.muted', !first ? 'No keys follow.' : whole ? 'No keys.' : 'No keys that you may read.'),
       !first && button(this.#starts.length === 2 ? '‹ First' : '‹ Previous', turn(() => this.#starts.pop())),
       next && button('Next ›', turn(() => this.#starts.push(next))),
     ];
@@ -159,7 +169,7 @@ class PrefixRow {
     this.#figures.title = `${about}${plural(usage.keys, 'key')}, ${about}${count(usage.bytes)} bytes`;
     fill(this.#figures,
       h('span', `${about}${compact(usage.keys)} ${number(usage.keys) === 1 ? 'key' : 'keys'}`), h('span', about + size(usage.bytes)),
-      meter(this.parentBytes && number(usage.bytes) / this.parentBytes));
+      this.parentBytes > 0 && meter(number(usage.bytes) / this.parentBytes));
   }
 
   #toggle() {
@@ -177,6 +187,14 @@ function keyRow({ place, chosen }, key, hidden) {
   const name = keyText(key.length > hidden ? key.subarray(hidden) : key, 120); // a key may equal its prefix
   return h('li', h('.keys-row',
     h('a.keys-name', { href: place.href({ key }), 'data-key': toBase64(key), 'aria-current': Boolean(chosen && equalBytes(chosen, key)) }, icon('M8 7.9v.2'), name)));
+}
+
+// scrollToRow moves only the tree. scrollIntoView would move the window, too.
+function scrollToRow(row) {
+  const box = row.closest('.keys-tree');
+  const [inner, outer] = [row.getBoundingClientRect(), box.getBoundingClientRect()];
+  const bottom = outer.bottom - box.firstChild.lastChild.offsetHeight; // the pager covers the rest
+  if (inner.bottom < outer.top || inner.top > bottom) box.scrollTop += inner.top - outer.top - outer.height / 3;
 }
 
 function icon(path) {
@@ -206,7 +224,7 @@ function onkeydown(event) {
 
 /** tree returns {element, mark(key)}. It passes a promise of the root's usage to showUsage whenever it reads that. */
 export function tree(place, showUsage, signal) {
-  const shared = { place, showUsage, chosen: place.key, sought: place.key };
+  const shared = { place, showUsage, chosen: place.key };
   const root = new Level(shared, place.prefix, null, place.from, signal);
   const readAt = h('span', `As of ${clock(Date.now())}`);
   const refresh = () => {
@@ -219,6 +237,7 @@ export function tree(place, showUsage, signal) {
       shared.chosen = key;
       const chosen = key && toBase64(key);
       for (const link of root.element.querySelectorAll('[data-key]')) link.ariaCurrent = link.dataset.key === chosen;
+      root.reveal(key);
     },
   };
 }
