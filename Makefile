@@ -124,7 +124,7 @@ bench: build ## puts and gets on a three-node cluster with 48 shards
 	bin/kiloraft demo --nodes 3 --shards 1 --exec 'kiloraft bench put --shards 48 --keep --clients 256 --duration $(BENCHTIME)'
 	bin/kiloraft demo --nodes 3 --shards 1 --exec 'kiloraft bench get --load --shards 48 --keep --clients 256 --duration $(BENCHTIME)'
 
-bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spread,join,death,leases,scale), DURATION (60s) of the churn, SIZE (2) GiB to join
+bench-elastic: build ## what splits, moves and a new node cost: PART (churn,spread,join,death,leases,quota,scale), DURATION (60s) of the churn, SIZE (2) GiB to join
 	$(GO) build -o bin/elastic ./test/elastic
 	@bin/elastic $(if $(PART),-part $(PART)) $(if $(DURATION),-duration $(DURATION)) $(if $(SIZE),-size $(SIZE)) $(ARGS)
 

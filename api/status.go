@@ -73,7 +73,7 @@ func codeOf(err error) (code codes.Code, closed bool) {
 		return codes.Unavailable, true
 	case errors.As(err, &wrongShard), errors.Is(err, shard.ErrDropped), errors.Is(err, shard.ErrConflict):
 		return codes.Aborted, true // route or begin again, then repeat
-	case errors.Is(err, shard.ErrBusy), errors.As(err, &diskFull):
+	case errors.Is(err, shard.ErrBusy), errors.As(err, &diskFull), errors.As(err, new(*shard.QuotaError)):
 		return codes.ResourceExhausted, true
 	case errors.Is(err, shard.ErrStopped):
 		return codes.DataLoss, true

@@ -74,6 +74,8 @@ var counterHelp = map[string]string{
 	"blocked_writes_total":          "Times that a write waited for the end of a transaction's part.",
 	"count_keys_walked_total":       "Keys that counts have read because the index could not count them.",
 	"count_keys_indexed_total":      "Keys read to build the index of counts.",
+	"quota_refusals_total":          "Writes that leaders on this node have refused, because a prefix has reached its quota.",
+	"quota_keys_counted_total":      "Keys read to count the use of quotas.",
 	"watch_events_total":            "Events sent to watches.",
 	"watch_disk_reads_total":        "Pages of events read from the disk, for watches that were behind the rings.",
 	"leases_granted_total":          "Leases on keys granted by this node as the leader of the meta shard.",

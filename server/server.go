@@ -216,7 +216,7 @@ func (s *server) serve(ctx context.Context) error {
 	all.Go(func() error { return s.record(ctx) })
 	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
-	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)
+	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd, quotaCollector{s.node})
 	s.metrics.MustRegister(rateCollector{s.node.Rates()})
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)

@@ -242,6 +242,7 @@ const (
 	codeLeaseExists    errorCode = 26
 	codeTooManyLeases  errorCode = 27
 	codeRestoring      errorCode = 28
+	codeQuota          errorCode = 29
 	codeRateLimit      errorCode = 30
 )
 
@@ -259,6 +260,9 @@ var codesOfErrors = []struct {
 
 // ErrorFor returns the error that a client gets in place of err, if its newest cluster version is the given one.
 func ErrorFor(client clusterversion.Version, err error) error {
+	if full, ok := errors.AsType[*QuotaError](err); ok && client < clusterversion.V7 {
+		return full.asInvalid()
+	}
 	if client < clusterversion.V6 && errors.Is(err, ErrRestoring) {
 		return ErrBusy
 	}
@@ -286,6 +290,7 @@ func AppendError(b []byte, err error) []byte {
 	var notReady *NotReadyError
 	var noCluster *NoClusterError
 	var diskFull *DiskFullError
+	var quota *QuotaError
 	var carriedOut *CarriedOutError
 	var compacted *CompactedError
 	switch {
@@ -295,6 +300,8 @@ func AppendError(b []byte, err error) []byte {
 		return codec.AppendUvarints(append(b, byte(codeCarriedOut)), uint64(carriedOut.Revision))
 	case errors.As(err, &diskFull):
 		return codec.AppendUvarints(append(b, byte(codeDiskFull)), uint64(diskFull.Node))
+	case errors.As(err, &quota):
+		return codec.AppendUvarints(codec.AppendBytes(append(b, byte(codeQuota)), quota.Prefix), quota.Keys, quota.Bytes)
 	case errors.As(err, &denied):
 		return codec.AppendBytes(append(b, byte(codeDenied)), denied.Reason)
 	case errors.As(err, &noCluster):
@@ -398,6 +405,8 @@ func (r *reader) error() error {
 		return &CarriedOutError{Revision: r.revision()}
 	case codeDiskFull:
 		return &DiskFullError{Node: NodeID(r.Uvarint())}
+	case codeQuota:
+		return &QuotaError{Prefix: string(r.Bytes()), Keys: r.Uvarint(), Bytes: r.Uvarint()}
 	case codeRateLimit:
 		return r.rateLimit()
 	case codeOutcomeLost:

@@ -76,8 +76,9 @@ func (t Target) Repeat(ctx context.Context, attempt func(context.Context) error)
 func isFinal(err error) bool {
 	_, invalid := errors.AsType[*shard.InvalidError](err)
 	_, diskFull := errors.AsType[*shard.DiskFullError](err)
+	_, prefixFull := errors.AsType[*shard.QuotaError](err)
 	code := status.Code(err)
-	return invalid || diskFull || errors.Is(err, shard.ErrDenied) || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrTooManyLeases) ||
+	return invalid || diskFull || prefixFull || errors.Is(err, shard.ErrDenied) || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrTooManyLeases) ||
 		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated
 }
 

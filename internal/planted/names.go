@@ -144,6 +144,7 @@ const (
 	ElseUnchecked               Bug = "nested-txn: a batch's second list is not checked"
 	LeaseEndsInRestore          Bug = "lease-ends-in-restore: a new leader lets imported leases age"
 	HoldUnbounded               Bug = "hold-unbounded: a dead backup stops garbage collection"
+	FullByEstimate              Bug = "full-by-estimate: overwrites fill a quota"
 	ChildNotRestoring           Bug = "child-not-restoring: a split's child serves"
 	RestoreAfterEnd             Bug = "restore-after-end: late rows are written"
 	ThresholdAtRestored         Bug = "threshold-at-R: old revisions can be read"
@@ -240,6 +241,7 @@ func Bugs() []Bug {
 		RoleByHeader, WatchSurvives, TokenOutlivesPassword, CacheBeforeBucket,
 		SplitKeepsCutSegment, LatePartNotCounted, SnapshotKeepsCounts, BuildForgetsChanges,
 		ChildNotRestoring, RestoreAfterEnd, ThresholdAtRestored,
+		FullByEstimate,
 		CommitAfterAbort, FrozenWrites, FrozenReads, MoveWhileOpen, MoveWhileFrozen, MajorityReady, ReadyUnsynced, ReadyAnyFreeze, ReadyWithoutLeft, ReadyDuringSnapshot,
 		ThawByTimeout, ThawAnyMerge, ThawNoFence, VersionNotMax, LastNotMax, AbsorbedBySpan, SecondShareDropped, SpansOverlap, QuietWatchCompacted, RecentKept,
 		LeaseEndsInRestore, HoldUnbounded,

@@ -29,6 +29,7 @@ var rules = []rule{
 	eachLiveNode(checkDiskSpace),
 	wholeCluster(checkShortRetention),
 	checkBackup,
+	checkLimits,
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),
 	eachLiveNode(checkEtcdCertificate),
@@ -59,7 +60,7 @@ type rule func(*clusterState) []Finding
 // Finding is a problem of the cluster, or a hint.
 type Finding struct {
 	Severity     Severity
-	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "cluster"
+	About        string // "node 3", "shard 7", "operation 4", "backup", "restore", "cluster", or a prefix or user with a limit
 	What         string
 	SinceSeconds uint64 // 0: unknown
 	Doing        string // what happens automatically

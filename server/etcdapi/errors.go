@@ -48,6 +48,9 @@ func statusOf(err error) error {
 	if _, ok := errors.AsType[*client.DiskFullError](err); ok {
 		return rpctypes.ErrGRPCNoSpace
 	}
+	if full, ok := errors.AsType[*client.QuotaError](err); ok {
+		return quotaStatus(full)
+	}
 	if shard.RefusedInput(err) == shard.InputValue {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}

@@ -51,6 +51,7 @@ func (n *Node) startMaintenance() {
 		n.queue.Submit(func() { n.findNodes(address) })
 	}
 	n.queue.Submit(n.supervisePlacement)
+	n.queue.Submit(n.quotas.start)
 	n.queue.Submit(n.probeNodes)
 	n.queue.Submit(n.maintenance.settings.refresh)
 	n.queue.Submit(n.disks.check)

@@ -60,6 +60,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 	all = append(all, n.replicaGauges()...)
 	all = append(all, n.watchGauges()...)
 	all = append(all, n.policyGauges()...)
+	all = append(all, n.quotaGauges()...)
 	all = append(all, n.backupGauges()...)
 	if n.cfg.Gauges != nil {
 		all = append(all, n.cfg.Gauges()...)

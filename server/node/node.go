@@ -143,6 +143,7 @@ type Node struct {
 	limits           *LimitsCopy
 	rates            *ratelimit.Limiter
 	disks            disks
+	quotas           quotas
 	processors       processors
 	backup           atomic.Pointer[catalog.BackupState] // as last read; nil before
 	stopping         atomic.Bool                         // HandOver was called
@@ -194,6 +195,7 @@ func New(cfg Config) (*Node, error) {
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, Logger: cfg.Logger,
 	})
 	n.disks = newDisks(n)
+	n.quotas.init(n)
 	settings := &settingsReader{version: n.metaVersion, list: n.listSettings}
 	n.maintenance.settings = newSettings(tunables{n.store, &n.disks, cfg.Transport, n.driver, n.policy}, settings.changed, n.periodically, cfg.Logger)
 	host, err := raftgroup.NewHost(raftgroup.Config{

@@ -42,6 +42,7 @@ func (n *Node) supervisePlacement() {
 	} else {
 		n.driver.Stop(math.MaxUint64) // the replica was removed, perhaps while it led
 	}
+	n.quotas.tick() // it follows the same leadership, and so needs no timer of its own
 	n.periodically(supervisionInterval, n.supervisePlacement)
 }
 

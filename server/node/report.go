@@ -28,6 +28,8 @@ type ReportQuery struct {
 	// ExplainShard or ExplainNode, with Placement, selects what Explain adds.
 	ExplainShard shard.ID
 	ExplainNode  shard.NodeID
+	// Quotas asks for the node's ID and its tallies, in place of all else.
+	Quotas *pb.QuotaPoll
 }
 
 // countedReplicasMax bounds the replicas whose keys are counted for one report. The keys of others are
@@ -79,6 +81,9 @@ func (n *Node) considered(q *ReportQuery) (some []*replica.Replica) {
 
 // Report returns what this node knows of itself and, if the query says so, of its replicas.
 func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
+	if q.Quotas != nil {
+		return n.quotas.answer(q.Quotas)
+	}
 	if q.Stopping != 0 {
 		n.driver.NodeStops(q.Stopping)
 	}
@@ -118,6 +123,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	}
 	if q.Placement {
 		report.Node.LargeKeys = n.largeKeys()
+		report.Quotas = n.QuotaUses()
 		report.Rates = n.describeRates()
 		if summary := n.driver.Summary(); summary != nil {
 			report.Placement = describePlacement(summary)
@@ -225,6 +231,9 @@ func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
 
 		"count_keys_walked_total":  float64(replicas.KeysWalked),
 		"count_keys_indexed_total": float64(replicas.KeysIndexed),
+
+		"quota_refusals_total":     float64(replicas.QuotaRefusals),
+		"quota_keys_counted_total": float64(replicas.QuotaKeys),
 
 		"watch_events_total":     float64(watches.Events),
 		"watch_disk_reads_total": float64(watches.DiskReads),

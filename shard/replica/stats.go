@@ -18,6 +18,7 @@ type Stats struct {
 	ReadRetries                 uint64 // because a descriptor changed or a snapshot was installed
 	KeysWalked, KeysIndexed     uint64 // read by counts, and by builds of the indexes that spare counts that
 	KeysSwept                   uint64 // deleted by the steps of large deletes that this node has proposed
+	QuotaRefusals, QuotaKeys    uint64 // writes that met a full prefix; keys read by the counts for quotas
 	GCThresholdsProposed        uint64
 	GCRuns                      uint64 // that went through a whole replica
 	VersionsCollected           uint64 // versions of keys that GC has removed
@@ -45,7 +46,7 @@ type ErrorStats struct {
 
 type counters struct {
 	puts, deletes, systemWrites, gets, scans, reallocations, readRetries atomic.Uint64
-	keysWalked, keysIndexed, keysSwept                                   atomic.Uint64
+	keysWalked, keysIndexed, keysSwept, quotaRefusals                    atomic.Uint64
 	batches, rangeDeletes                                                atomic.Uint64
 	transactions, transactionConflicts, partsRecovered                   atomic.Uint64
 	blockedReads, blockedWrites                                          atomic.Uint64
@@ -97,7 +98,7 @@ func (c *counters) failed(err error) { c.errors[errorKind(err)].Add(1) }
 
 func errorKind(err error) int {
 	switch err.(type) {
-	case *shard.InvalidError:
+	case *shard.InvalidError, *shard.QuotaError:
 		return errorInvalid
 	case *shard.NotLeaderError:
 		return errorNotLeader
@@ -136,6 +137,7 @@ func (s *Store) Stats() Stats {
 		Transactions: c.transactions.Load(), TransactionConflicts: c.transactionConflicts.Load(), PartsRecovered: c.partsRecovered.Load(),
 		BlockedReads: c.blockedReads.Load(), BlockedWrites: c.blockedWrites.Load(), TransactionsRunning: c.transactionsRunning.Load(),
 		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), KeysSwept: c.keysSwept.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
+		QuotaRefusals: c.quotaRefusals.Load(), QuotaKeys: s.maintenance.QuotaKeysCounted(),
 		Digests: m.Digests, ChecksSame: m.ChecksSame, ChecksDiffer: m.ChecksDiffer,
 		Errors: ErrorStats{
 			Invalid: failed(errorInvalid), NotLeader: failed(errorNotLeader), WrongShard: failed(errorWrongShard),

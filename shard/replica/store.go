@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
+	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/shard/traffic"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -35,6 +36,7 @@ type Store struct {
 	feeds         *feed.Hub
 
 	fullNodes     atomic.Pointer[[]shard.NodeID] // nil if no disk is full
+	quotaGuard    atomic.Pointer[quota.Guard]    // nil if no prefix is full
 	readBudget    budget
 	writeBudget   budget
 	restoreBudget budget // of rows, in place of writeBudget

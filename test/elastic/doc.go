@@ -2,7 +2,7 @@
 //
 //	make bench-elastic PART=churn DURATION=60s
 //
-// There are six parts:
+// These are the parts:
 //
 //   - churn: a steady load at half the peak, first alone, then while shards are split and replicas
 //     are moved at even intervals. No operation may fail, and p99 may at most double. Placement is
@@ -12,6 +12,7 @@
 //   - join: a node joins three others that have data, until it has its share of bytes and leaders.
 //   - death: a node is killed that leads a third of 10,000 idle shards, until all answer again.
 //   - leases: one client keeps 100,000 leases alive, each every 5 s, with at most 10 % of a core.
+//   - quota: 64 clients put new keys to a prefix until it is full, for three sizes of its quota. Then a delete frees it.
 //   - scale: the most writes that 3, 6 and 9 nodes take, each limited to the same CPU by a control group.
 //     Nine must take 2.2 times the writes of three. docs/operating/scaling.md explains the figures.
 //

@@ -26,6 +26,7 @@ var parts = []part{
 	{name: "join", nodes: 3, shards: 16, measure: join},
 	{name: "death", nodes: 3, shards: 10_000, measure: death},
 	{name: "leases", nodes: 3, shards: 48, measure: leases},
+	{name: "quota", nodes: 3, shards: 1, measure: quota},
 	{name: "scale", measure: scaleOut, run: runScaleOut},
 }
 

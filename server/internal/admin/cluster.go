@@ -23,6 +23,7 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 		s.addRevisions(ctx, r)
 		s.addBackup(ctx, v, r)
 	}
+	s.addLimits(v, r)
 	if q.Shards {
 		r.ShardInfos = v.shards()
 	}

@@ -31,7 +31,12 @@ func (s *Service) ListLimits(ctx context.Context, q *pb.ListLimitsRequest) (*pb.
 	if q.WithoutUse || len(r.Limits) == 0 {
 		return r, nil
 	}
-	return r, s.addRateUses(ctx, set, r.Limits)
+	v, err := s.viewOfUses(ctx, set)
+	if err != nil {
+		return nil, err
+	}
+	r.Limits = v.limitsWithUse(set)
+	return r, nil
 }
 
 // SetLimit creates or changes a limit. A prefix gets its borders first, so that it has shards of its own when the limit applies.

@@ -1,26 +1,10 @@
 package admin
 
 import (
-	"context"
-
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/server/node"
 )
-
-// addRateUses asks all nodes for the use of the rates. infos has the limits of set.
-func (s *Service) addRateUses(ctx context.Context, set *limits.Set, infos []*pb.LimitInfo) error {
-	v, err := s.view(ctx, node.ReportQuery{Placement: true})
-	if err != nil {
-		return err
-	}
-	uses := rateUses(v, set)
-	for _, info := range infos {
-		info.Rate = uses[api.ToLimit(info.Limit).Target]
-	}
-	return nil
-}
 
 // rateUses returns the use of every limit with a rate, summed over the nodes that have answered. The view's query must have Placement.
 func rateUses(v *clusterView, set *limits.Set) map[limits.Target]*pb.RateUse {

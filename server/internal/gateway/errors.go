@@ -9,8 +9,10 @@ import (
 	"strings"
 
 	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
 )
 
 // messageBytesMax bounds the text of an error, which may quote the request.
@@ -27,9 +29,10 @@ var (
 )
 
 type unaryError struct {
-	Error   string     `json:"error"`
-	Code    codes.Code `json:"code"`
-	Message string     `json:"message"`
+	Error   string            `json:"error"`
+	Code    codes.Code        `json:"code"`
+	Message string            `json:"message"`
+	Details []json.RawMessage `json:"details,omitempty"`
 }
 
 type streamError struct {
@@ -46,8 +49,21 @@ func Refuse(w http.ResponseWriter, err error) {
 	if s.Code() == codes.Unauthenticated {
 		w.Header().Set("WWW-Authenticate", messageOf(s))
 	}
-	body, _ := json.Marshal(unaryError{messageOf(s), s.Code(), messageOf(s)}) // these types always encode
-	_ = writeWhole(w, runtime.HTTPStatusFromCode(s.Code()), body)             // if it fails, the caller has left
+	body, _ := json.Marshal(unaryError{messageOf(s), s.Code(), messageOf(s), quotaDetails(s)}) // these types always encode
+	_ = writeWhole(w, runtime.HTTPStatusFromCode(s.Code()), body)                              // if it fails, the caller has left
+}
+
+// quotaDetails returns the details that name a full prefix, as grpc-gateway writes them. Other details are for Kiloraft's own clients.
+func quotaDetails(s *status.Status) (details []json.RawMessage) {
+	for _, d := range s.Proto().GetDetails() {
+		if !d.MessageIs((*errdetails.QuotaFailure)(nil)) {
+			continue
+		}
+		if text, err := protojson.Marshal(d); err == nil {
+			details = append(details, text)
+		}
+	}
+	return details
 }
 
 // errorLine returns the last line of a stream that fails, and the HTTP status if it is also the first.

@@ -30,6 +30,10 @@
 //
 // A suggested key is for one span, and is forgotten with the next split.
 //
+// # Quotas
+//
+// Leaders count the keys and bytes of prefixes that have a quota, when a poll asks for that (quota_count.go).
+//
 // # Consistency checks
 //
 // Two commands in a shard's log make all its replicas compute a digest of the same content, and

@@ -30,6 +30,7 @@ type Manager struct {
 	cfg      Config
 	openView func() view
 	checker  consistencyChecker
+	quotas   quotaCounter
 	stats    struct{ gcThresholdsProposed, gcRuns, versionsCollected, digests, checksSame, checksDiffer atomic.Uint64 }
 
 	retention atomic.Int64 // nanoseconds
@@ -73,7 +74,7 @@ func NewManager(cfg Config) *Manager {
 	m.gcRate.Store(max(cfg.GCRate, 0))
 	m.SetCheckInterval(cfg.CheckInterval)
 	m.collector.m, m.measurer.m, m.loadMonitor.m = m, m, m
-	m.compaction.m, m.leaseSweeper.m, m.checker.m = m, m, m
+	m.compaction.m, m.leaseSweeper.m, m.checker.m, m.quotas.m = m, m, m, m
 	m.reclaimer.init(m)
 	m.cfg.Queue.Submit(m.arm)
 	return m
@@ -91,6 +92,7 @@ func (m *Manager) Close() {
 		}
 	})
 	m.checker.close()
+	m.quotas.close()
 }
 
 // Stats counts the work since the start; see the fields of the same names in replica.Stats.

@@ -171,6 +171,11 @@ const (
 	measureBytesPerSecond = 64 << 20
 )
 
+// measureTime returns the time that the pace requires for reading so many keys and bytes.
+func measureTime(keys, bytes int) time.Duration {
+	return time.Duration(max(float64(bytes)/measureBytesPerSecond, float64(keys)/measureKeysPerSecond) * float64(time.Second))
+}
+
 // measurement is a measurement that is under way. While a part is read it belongs to that step.
 type measurement struct {
 	t       *Tracker
@@ -263,8 +268,7 @@ func (run *measurement) readPart(v view, end []byte) (err error) {
 func (z *sizeMeasurer) partEnded() {
 	run := z.run
 	if !run.failed && !run.complete {
-		seconds := max(float64(run.part.Bytes)/measureBytesPerSecond, float64(run.part.Visited)/measureKeysPerSecond)
-		z.timer = z.m.cfg.Env.AfterFunc(time.Duration(seconds*float64(time.Second))-run.took, z.m.cfg.Queue, z.submit)
+		z.timer = z.m.cfg.Env.AfterFunc(measureTime(run.part.Visited, run.part.Bytes)-run.took, z.m.cfg.Queue, z.submit)
 		return
 	}
 	z.run, z.after = nil, run.t.shardID

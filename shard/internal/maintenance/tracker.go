@@ -68,6 +68,7 @@ type Tracker struct {
 	check    checkState
 	load     loadCounters
 	measured atomic.Pointer[measuredSize] // nil until the first measurement
+	pieces   []*piece                     // in order of key; guarded by quotaCounter.mu
 }
 
 // NewTracker returns the tracker of a new replica. Work on it begins once Store.Trackers has it.

@@ -43,6 +43,7 @@ type statusRecord struct {
 	Backup             *backupRecord          `json:"backup"`  // null if the meta shard does not answer, or the node is too old to tell
 	Restore            *restoreRecord         `json:"restore"` // null if none runs
 	PrefixRestores     []prefixRestoreRecord  `json:"prefix_restores"`
+	Limits             []limitUseRecord       `json:"limits"` // those that are reached, then those that are near
 }
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
@@ -51,6 +52,7 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 		AuthEnabled: s.GetAuthEnabled(), Joining: append([]string{}, s.GetJoining()...), Problems: append([]string{}, s.GetProblems()...), NodeDetails: output.ConvertAll(s.GetNodeInfos(), newNodeRecord)}
 	r.Backup, r.Restore = newBackupRecord(s.GetBackup()), newRestoreRecord(s.GetBackup().GetRestore())
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
+	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {

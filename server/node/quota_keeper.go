@@ -1,0 +1,223 @@
+package node
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/limitstatus"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quota"
+)
+
+// quotaKeeper works on the node that leads the meta shard. It polls all nodes for their tallies, and records which prefixes are full.
+// Two keepers at once do no harm: each write names the record that it replaces, and the next poll corrects it.
+//
+// Every write gets its revision from this node. So the keeper knows without asking that the cluster is idle, and then polls only
+// every quotaIdleInterval. That finds what is written long after its revision, like the part of a transaction whose coordinator died.
+//
+// The node's queue owns the fields, except the atomic one.
+type quotaKeeper struct {
+	quotas *quotas
+	term   uint64 // in which this node leads; 0: it does not, or there is nothing to keep
+	ledger quota.Ledger
+	book   atomic.Pointer[quotaBook] // nil while term is 0
+
+	poll      *quotaPoll    // nil unless one is in flight
+	again     bool          // the next poll follows it at once
+	resting   bool          // the pause before the next poll is longer than quotaBusyInterval
+	timers    uint64        // only the last one that was armed polls
+	revisions uint64        // that were allocated when the last poll began
+	writtenAt time.Duration // when that number last grew
+	polled    uint64        // revisions of the last poll that was answered
+}
+
+// quotaBook is what reports and metrics say of the quotas. It is immutable.
+type quotaBook struct {
+	balances  []quota.Balance
+	full      []quota.Full
+	revisions uint64 // allocated before the tallies were asked for
+}
+
+type quotaPoll struct {
+	askedAt time.Duration
+	waiting int // nodes
+	tallies []quota.Tally
+}
+
+const (
+	// The pauses between polls: while the cluster is written or a verdict waits for a count, while other counts are due or a shard has no
+	// leader, and while nothing changes.
+	quotaBusyInterval = 250 * time.Millisecond
+	quotaCalmInterval = time.Second
+	quotaIdleInterval = 30 * time.Second
+	// quotaPausePerTally lengthens the pause where thousands of shards have a quota.
+	quotaPausePerTally = 100 * time.Microsecond
+	// quotaSettleTime is how long after the last revision its write is still expected.
+	quotaSettleTime = 5 * time.Second
+)
+
+func (k *quotaKeeper) tick() {
+	q := k.quotas
+	var term uint64
+	if meta, here := q.node.store.Replica(shard.MetaID); here && (q.any || len(q.record.Prefixes) > 0) {
+		if l := meta.Leadership(); l.Leading {
+			term = l.Term
+		}
+	}
+	switch {
+	case term != k.term:
+		k.term, k.ledger, k.poll = term, quota.Ledger{}, nil
+		k.book.Store(nil)
+		k.limitsChanged()
+	case term != 0 && k.poll == nil && k.resting && k.allocated() != k.revisions:
+		k.startPoll()
+	}
+}
+
+func (k *quotaKeeper) allocated() uint64 {
+	revisions, _ := k.quotas.node.oracle.Allocated()
+	return revisions
+}
+
+func (k *quotaKeeper) limitsChanged() {
+	if k.term != 0 {
+		k.ledger.SetLimits(k.quotas.set)
+		k.publish()
+		k.pollNow()
+	}
+}
+
+// recordChanged tells the other nodes, by a poll.
+func (k *quotaKeeper) recordChanged() {
+	if k.term != 0 {
+		k.publish()
+		k.pollNow()
+	}
+}
+
+func (k *quotaKeeper) pollNow() {
+	if k.again = k.poll != nil; !k.again {
+		k.startPoll()
+	}
+}
+
+func (k *quotaKeeper) startPoll() {
+	n := k.quotas.node
+	known := n.addresses.All()
+	delete(known, n.cfg.Identity.Node)
+	p := &quotaPoll{askedAt: n.cfg.Env.Now(), waiting: 1 + len(known)}
+	k.poll, k.again = p, false
+	k.timers++
+	if revisions := k.allocated(); revisions != k.revisions {
+		k.revisions, k.writtenAt = revisions, p.askedAt
+	}
+	query := ReportQuery{Quotas: &pb.QuotaPoll{Segments: fromSegments(k.ledger.Segments()), FullSequence: k.quotas.record.Sequence}}
+	for _, id := range sortedNodes(known) {
+		timeout := reportTimeout
+		if !n.host.SupportedBy(id) { // it is probably down, and must not slow down the polls of the others
+			timeout = quotaBusyInterval
+		}
+		n.cfg.Peers.Report(known[id].Address, query, timeout, func(r *pb.NodeReportResponse, err error) {
+			if err != nil || !n.isReportOf(id, r) {
+				r = nil
+			}
+			n.queue.Submit(func() { k.answered(p, r) })
+		})
+	}
+	own := n.Report(query)
+	n.queue.Submit(func() { k.answered(p, own) })
+}
+
+// answered takes one node's answer, which is nil if there was none.
+func (k *quotaKeeper) answered(p *quotaPoll, r *pb.NodeReportResponse) {
+	if p != k.poll {
+		return
+	}
+	for _, t := range r.GetQuotaTallies() {
+		p.tallies = append(p.tallies, toTally(t))
+	}
+	if p.waiting--; p.waiting > 0 {
+		return
+	}
+	q := k.quotas
+	k.poll, k.polled = nil, k.revisions
+	need := k.ledger.Update(p.askedAt, p.tallies)
+	k.publish()
+	if full, changed := k.ledger.Decide(q.record.Prefixes); changed {
+		need = max(need, quota.NeedSoon) // until a poll finds them recorded
+		if !q.busy {
+			q.replace(full)
+		}
+	}
+	if k.again || need == quota.NeedNow {
+		k.startPoll()
+		return
+	}
+	k.schedule(p, need)
+}
+
+// schedule arms the timer of the poll that follows p.
+func (k *quotaKeeper) schedule(p *quotaPoll, need quota.Need) {
+	n := k.quotas.node
+	pause := quotaIdleInterval
+	switch {
+	case need == quota.NeedSoon || k.writtenAt == p.askedAt:
+		pause = quotaBusyInterval
+	case need == quota.NeedLater || p.askedAt < k.writtenAt+quotaSettleTime:
+		pause = quotaCalmInterval
+	}
+	k.resting = pause > quotaBusyInterval
+	timer := k.timers
+	n.after(max(pause, time.Duration(len(p.tallies))*quotaPausePerTally), func() {
+		if timer == k.timers && k.term != 0 {
+			k.startPoll()
+		}
+	})
+}
+
+func (k *quotaKeeper) publish() {
+	k.book.Store(&quotaBook{balances: k.ledger.Balances(), full: k.quotas.record.Prefixes, revisions: k.polled})
+}
+
+// QuotaUses returns the limits that have a quota, in order of prefix, each with its use if that is known. It returns nil unless this
+// node leads the meta shard.
+func (n *Node) QuotaUses() (uses []*pb.LimitInfo) {
+	k := &n.quotas.keeper
+	book := k.book.Load()
+	if book == nil {
+		return nil
+	}
+	now, unwritten := n.cfg.Env.Now(), k.allocated() == book.revisions
+	for _, b := range book.balances {
+		info := &pb.LimitInfo{Limit: api.FromLimit(b.Limit)}
+		switch recorded, full := quota.FindFull(book.full, b.Limit); {
+		case b.Known:
+			info.Quota = &pb.QuotaUse{Keys: b.Use.Keys, Bytes: b.Use.Bytes, Full: full, Exact: b.Exact && unwritten}
+			if !info.Quota.Exact {
+				info.Quota.AgeSeconds = (now - b.AsOf).Seconds()
+			}
+		case full: // by the counts of an earlier keeper
+			info.Quota = &pb.QuotaUse{Keys: recorded.Use.Keys, Bytes: recorded.Use.Bytes, Full: true}
+		}
+		uses = append(uses, info)
+	}
+	return uses
+}
+
+func (n *Node) quotaGauges() []Gauge {
+	var near, full float64
+	for _, info := range n.QuotaUses() {
+		switch limitstatus.Of(info) {
+		case limitstatus.Full:
+			full++
+		case limitstatus.Near:
+			near++
+		}
+	}
+	return []Gauge{
+		{"quotas_near", "Prefixes that use at least 80 % of a quota, and are not full. Only the leader of the meta shard counts them.", near},
+		{"quotas_full", "Prefixes that have reached a quota, and refuse puts. Only the leader of the meta shard counts them.", full},
+	}
+}

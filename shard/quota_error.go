@@ -1,0 +1,31 @@
+package shard
+
+import "github.com/kiloraft/kiloraft/internal/words"
+
+// QuotaError: a write is refused, because it has a put to a prefix that has reached a quota. This attempt did nothing. Delete keys
+// of the prefix or raise its limit, and write again. Reads and deletes are served in the meantime. Clients before cluster version 7
+// get an InvalidError with the same text (ErrorFor).
+type QuotaError struct {
+	Prefix      string // of user keys
+	Keys, Bytes uint64 // the quota that is reached; the other one is 0
+}
+
+// quotaErrorHead has the words of etcd's error, for which people search.
+const quotaErrorHead = "database space exceeded:"
+
+func (e *QuotaError) Error() string { return quotaErrorHead + " " + e.reason() }
+
+func (e *QuotaError) reason() string {
+	const charactersMax = 128
+	quota := words.Size(e.Bytes)
+	if e.Keys > 0 {
+		quota = words.Plural(e.Keys, "key")
+	}
+	return `prefix "` + AbbreviateUserKey([]byte(e.Prefix), charactersMax) + `" has reached its quota of ` + quota +
+		"; reads and deletes still work; delete keys there, or raise the quota with `kiloraft limit set`"
+}
+
+// asInvalid returns the error for older clients. They would retry ErrBusy for ever, and blame a disk after a DiskFullError.
+func (e *QuotaError) asInvalid() *InvalidError {
+	return &InvalidError{Field: quotaErrorHead, Reason: e.reason()}
+}

@@ -1,0 +1,205 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// In these scenarios only the script writes, so it knows the keys of the prefix at every moment.
+var quotaScenarios = addScripts(map[string]scripted{
+	"QuotaAcrossSplit":    {script: quotaAcrossSplit, adjust: noLoad},
+	"QuotaAcrossFailures": {script: quotaAcrossFailures, adjust: noLoad},
+	"IdleQuota":           {script: idleQuota, adjust: noLoad},
+})
+
+func TestQuotaScenarios(t *testing.T) { runScripts(t, quotaScenarios) }
+
+func noLoad(cfg *Config) { cfg.Workload.Concurrent, cfg.Workload.RawClientInterval = 0, 1000*time.Hour }
+
+const (
+	tenantPrefix = "t/"
+	tenantQuota  = 20
+	// tenantPause is the time between two puts of new keys.
+	tenantPause = 50 * time.Millisecond
+	// quotaDelayMax bounds the time from a write to its effect on the verdict.
+	quotaDelayMax = 2 * time.Second
+)
+
+// tenant writes the keys 0 to keys-1 of a prefix with a quota.
+type tenant struct {
+	upgrade
+	keys, values int
+}
+
+// newTenant sets the quota. The prefix gets no borders: it shares its first and last shard with other keys.
+func newTenant(s *Script) *tenant {
+	x := &tenant{upgrade: upgrade{s, s.run.cluster, &s.run.checker.versions}}
+	x.setPaused("true")
+	x.setQuota(tenantQuota)
+	return x
+}
+
+func (x *tenant) setQuota(keys uint64) {
+	written := false
+	x.nodes[0].node.Limits().Change(func(set *limits.Set) (*limits.Set, error) {
+		return set.With(limits.Limit{Target: limits.Target{Prefix: tenantPrefix}, Keys: keys})
+	}, func(_ *catalog.LimitsRecord, err error) { written = err == nil })
+	x.Until("the limit is written", func() bool { return written })
+	x.Sleep(quotaDelayMax)
+}
+
+func tenantKey(i int) []byte { return shard.UserKey(fmt.Appendf(nil, "%s%03d", tenantPrefix, i)) }
+
+func (x *tenant) do(c shard.Command) (err error) {
+	if c.Kind == shard.KindBatch {
+		x.run.checker.writes.transactions.register(&c)
+	}
+	ended := false
+	x.run.workload.clients[0].core.Do(c, patientTimeout, func(_ shard.Result, e error) { ended, err = true, e })
+	x.Until("a "+c.Kind.Name()+" returns", func() bool { return ended })
+	return err
+}
+
+func (x *tenant) value() []byte {
+	x.values++
+	return fmt.Append(nil, "tenant ", x.values)
+}
+
+// put reports whether a put was accepted, and not refused for the quota.
+func (x *tenant) put(key []byte) bool {
+	err := x.do(shard.Command{Kind: shard.KindPut, Key: key, Value: x.value()})
+	x.Require(err == nil || errors.As(err, new(*shard.QuotaError)), "a put fails: %v", err)
+	return err == nil
+}
+
+func (x *tenant) grow(keys int) {
+	for ; x.keys < keys; x.keys++ {
+		x.Require(x.put(tenantKey(x.keys)), "a prefix is full with %d of %d keys", x.keys, tenantQuota)
+	}
+}
+
+// overwrite writes many times the quota, and adds no key.
+func (x *tenant) overwrite() {
+	for i := range int(quotaDelayMax / (tenantPause / 2)) {
+		x.Require(x.put(tenantKey(i%x.keys)), "a prefix is full with %d of %d keys", x.keys, tenantQuota)
+		x.Sleep(tenantPause / 2)
+	}
+}
+
+// fill adds keys until a put is refused.
+func (x *tenant) fill() {
+	x.grow(tenantQuota)
+	for began := x.run.loop.now; x.put(tenantKey(x.keys)); x.keys++ {
+		x.Require(x.run.loop.now-began < quotaDelayMax, "a prefix is not full with %d of %d keys", x.keys, tenantQuota)
+		x.Sleep(tenantPause)
+	}
+	x.Sleep(tenantPause) // until all nodes know
+}
+
+// staysFull tries both ends of the prefix, from now on and for long enough to see a wrong verdict.
+func (x *tenant) staysFull(after string) {
+	for range 8 {
+		x.Require(!x.put(tenantKey(0)) && !x.put(tenantKey(999)), "a full prefix accepts a put after %s", after)
+		x.Sleep(quotaDelayMax / 8)
+	}
+	x.Require(x.put(shard.UserKey([]byte("t"))) && x.put(shard.UserKey([]byte("t0"))), "the neighbours of a full prefix are refused after %s", after)
+}
+
+// shrink deletes keys until the prefix is one below its quota. Then it must be free soon.
+func (x *tenant) shrink() {
+	for ; x.keys >= tenantQuota; x.keys-- {
+		err := x.do(shard.Command{Kind: shard.KindDelete, Key: tenantKey(x.keys - 1)})
+		x.Require(err == nil, "a delete fails: %v", err)
+	}
+	x.Sleep(quotaDelayMax)
+	x.overwrite()
+}
+
+func (x *tenant) moveLeader(id shard.ID) {
+	x.awaitLeaders()
+	target := x.otherNode(x.Leader(id))
+	for x.Leader(id) != target {
+		x.TransferLeader(id, target)
+		x.Sleep(200 * time.Millisecond)
+	}
+}
+
+// quotaAcrossSplit: splits, merges and overwrites neither fill a prefix nor free it.
+func quotaAcrossSplit(s *Script) {
+	x := newTenant(s)
+	x.grow(tenantQuota - 1)
+	x.overwrite()
+	x.Split(tenantKey(10))
+	x.moveLeader(x.descriptorOf(tenantKey(10)).ID)
+	x.overwrite()
+	x.Merge(tenantKey(10))
+	x.overwrite()
+
+	x.Split(tenantKey(15)) // neither shard reaches the quota alone
+	x.fill()
+	x.Split(tenantKey(5))
+	x.staysFull("a split")
+	across := shard.Command{Kind: shard.KindBatch, Then: []shard.BatchOp{{Kind: shard.KindPut, Key: shard.UserKey([]byte("a")), Value: x.value()}, {Kind: shard.KindPut, Key: tenantKey(999), Value: x.value()}}}
+	err := x.do(across)
+	x.Require(errors.As(err, new(*shard.QuotaError)), "a transaction with a put to a full prefix gets %v", err)
+	x.Merge(tenantKey(15))
+	x.staysFull("a merge")
+	x.shrink()
+}
+
+// quotaAcrossFailures: a prefix stays full when those who have counted it, or have found it full, are gone.
+func quotaAcrossFailures(s *Script) {
+	x := newTenant(s)
+	x.Split(tenantKey(10))
+	x.fill()
+	x.moveLeader(x.descriptorOf(tenantKey(0)).ID)
+	x.staysFull("a change of its leader")
+
+	for _, n := range x.nodes {
+		n.Crash(false, 0)
+	}
+	for _, n := range x.nodes {
+		n.Start()
+	}
+	x.staysFull("a restart of all nodes")
+
+	x.awaitLeaders()
+	keeper := x.Leader(shard.MetaID)
+	keeper.Crash(false, 0)
+	x.staysFull("the loss of the meta shard's leader")
+	x.shrink()
+	x.fill()
+	keeper.Start()
+	x.Until("the node serves", keeper.Serving)
+	x.moveLeader(x.descriptorOf(tenantKey(0)).ID)
+	x.staysFull("the return of a node")
+
+	x.setQuota(1000)
+	x.overwrite()
+}
+
+// idleQuota: without writes nothing is counted, no group wakes, and polls are rare. The next write is noticed all the same.
+func idleQuota(s *Script) {
+	x := newTenant(s)
+	x.grow(tenantQuota - 1)
+	x.Sleep(15 * time.Second)
+	type work struct{ keysCounted, idleSince uint64 }
+	done := func() (all [3]work) {
+		for i, n := range x.nodes {
+			all[i] = work{n.node.Store().Stats().QuotaKeys, n.node.Host().IdleSince()}
+			x.Require(all[i].idleSince != 0, "node %d has a group that does not sleep", i)
+		}
+		return all
+	}
+	before, polls := done(), x.quotaPolls
+	x.Sleep(time.Minute)
+	x.Require(done() == before, "an idle cluster works: %v, then %v", before, done())
+	x.Require(x.quotaPolls-polls <= 2*2, "an idle cluster sends %d polls for quotas in a minute", x.quotaPolls-polls)
+	x.fill()
+}
