@@ -23,7 +23,7 @@ type Request struct {
 	// key is the full key that routes the request. For a range, it is the bound at which the
 	// request begins.
 	key []byte
-	// rangeCommand is a scan or delete-range with the caller's bounds; nil for other kinds.
+	// rangeCommand is a scan, usage or delete-range with the caller's bounds; nil for other kinds.
 	rangeCommand *shard.Command
 	system       bool         // in the system keyspace, which the meta shard holds
 	oneShard     bool         // see Options.OneShard

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"log/slog"
@@ -308,9 +309,10 @@ func (r *Router) prepare(q *Request, cmd *shard.Command, options *Options) {
 		own := *cmd
 		own.Start = append(append(make([]byte, 0, len(cmd.Start)+len(cmd.End)), cmd.Start...), cmd.End...)
 		own.Start, own.End = own.Start[:len(cmd.Start):len(cmd.Start)], own.Start[len(cmd.Start):]
+		own.Value = bytes.Clone(cmd.Value)
 		q.rangeCommand, q.key = &own, own.RoutingKey()
 		q.part = shard.Span{Start: own.Start, End: own.End}
-		q.size = requestBytes + len(own.Start) + len(own.End)
+		q.size = requestBytes + len(own.Start) + len(own.End) + len(own.Value)
 		if cmd.Retry {
 			q.command = shard.AppendCommand(q.command[:0], &own)
 		}

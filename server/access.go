@@ -55,6 +55,7 @@ var accessTable = map[string]access{
 	pb.Cluster_ListSettings_FullMethodName: clients,
 	pb.Cluster_ListLimits_FullMethodName:   clients,
 	pb.Cluster_InspectKey_FullMethodName:   clients,
+	pb.Cluster_Usage_FullMethodName:        clients,
 
 	pb.Cluster_History_FullMethodName: clients,
 	pb.Cluster_HeatMap_FullMethodName: clients,

@@ -59,6 +59,7 @@ var userTable = map[string]userAccess{
 	pb.Cluster_ListSettings_FullMethodName:     rootUser | unlessInsecure,
 	pb.Cluster_ListLimits_FullMethodName:       rootUser | unlessInsecure,
 	pb.Cluster_InspectKey_FullMethodName:       rootUser, // it shows other keys of transactions, and the IDs of operations
+	pb.Cluster_Usage_FullMethodName:            anyUser,  // it shows parts of keys
 	pb.Cluster_ListOperations_FullMethodName:   rootUser | unlessInsecure,
 	pb.Cluster_ExplainPlacement_FullMethodName: rootUser | unlessInsecure,
 

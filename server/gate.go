@@ -15,11 +15,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
 // gate checks callers against accessTable and userTable. On the insecure port, which is on loopback, every
@@ -47,6 +49,9 @@ func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) etcdapi.Cont
 			return owner.Role == certs.Node || owner.Role == certs.Admin
 		},
 		RequestBytesMax: func(method string) int {
+			if method == pb.Cluster_Usage_FullMethodName {
+				return clientRequestBytesMax + usage.ContinuationBytesMax
+			}
 			if accessTable[method] == clients {
 				return clientRequestBytesMax
 			}

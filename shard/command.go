@@ -33,6 +33,9 @@ const (
 	// KindGetChanged is a get of the system keyspace by which a node follows a large record. If the value of Key begins with Expect,
 	// the result has only that much of it. It is never refused as busy.
 	KindGetChanged Kind = 42
+	// KindUsage reads the sizes of a page of [Start, End) at Revision, which is not 0; user keyspace only. Value and the result's
+	// Value are encoded by package usage.
+	KindUsage Kind = 59
 
 	// Kinds of a shard's upkeep.
 
@@ -245,6 +248,10 @@ func AppendCommand(b []byte, c *Command) []byte {
 		b = codec.AppendUvarints(b, c.Limit, c.Bytes, uint64(c.Revision))
 		b = codec.AppendBytes(b, c.Start)
 		b = append(b, c.End...)
+	case KindUsage:
+		b = codec.AppendUvarints(b, uint64(c.Revision))
+		b = codec.AppendBytes(codec.AppendBytes(b, c.Start), c.End)
+		b = append(b, c.Value...)
 	case KindWatch, KindWatchControl:
 		b = codec.AppendUvarints(append(b, byte(c.Watch)), c.Bytes, uint64(c.Revision))
 		b = codec.AppendBytes(b, c.Start)
@@ -326,6 +333,11 @@ func DecodeCommand(b []byte, c *Command) error {
 		c.Revision = r.revision()
 		c.Start = r.Bytes()
 		c.End = r.Rest()
+	case KindUsage:
+		c.Revision = r.revision()
+		c.Start = r.Bytes()
+		c.End = r.Bytes()
+		c.Value = r.Rest()
 	case KindWatch, KindWatchControl:
 		c.Watch = WatchFlags(r.Byte())
 		c.Bytes = r.Uvarint()

@@ -19,7 +19,7 @@ func (c *Command) Check() error {
 		if err := c.checkKey(); err != nil {
 			return err
 		}
-	case KindScan, KindDeleteRange:
+	case KindScan, KindDeleteRange, KindUsage:
 		if err := c.checkSpan(); err != nil {
 			return err
 		}
@@ -99,9 +99,12 @@ func (c *Command) checkSpan() error {
 		return &InvalidError{Field: "range", Reason: "has a bound that is longer than any key"}
 	case c.CountOnly && c.Reverse:
 		return &InvalidError{Field: "range", Reason: "is counted in reverse; count it from its start"}
-	case c.Kind != KindDeleteRange:
+	case c.Kind == KindScan:
 	case c.Start[0] != UserKeyspace:
 		return &InvalidError{Field: "range", Reason: "is outside the user keyspace, which this command is for"}
+	case c.Kind == KindUsage && (c.Reverse || c.Revision == 0):
+		return &InvalidError{Field: "range", Reason: "is measured in reverse, or at no revision"}
+	case c.Kind == KindUsage:
 	case c.Reverse || c.KeysOnly || c.AnyReplica:
 		return &InvalidError{Field: "range", Reason: "is deleted with options that only scans have"}
 	case c.Limit == 0 || c.Limit > DeleteRangeMax:
@@ -121,7 +124,7 @@ func (c *Command) System() bool {
 // the meta shard. Commands that only a leader proposes have none.
 func (c *Command) RoutingKey() []byte {
 	switch c.Kind {
-	case KindScan, KindDeleteRange, KindWatch:
+	case KindScan, KindDeleteRange, KindWatch, KindUsage:
 		if c.Reverse {
 			return c.End
 		}
@@ -148,7 +151,7 @@ func (c *Command) Within(s Span) bool {
 		return true
 	case KindRestore:
 		return RestoreRows(c.Value).within(s)
-	case KindScan, KindDeleteRange, KindWatch:
+	case KindScan, KindDeleteRange, KindWatch, KindUsage:
 		return bytes.Compare(c.Start, c.End) < 0 && s.Covers(Span{Start: c.Start, End: c.End})
 	case KindBatch, KindEvaluate, KindPrepare, KindDecide:
 		for i := range c.Compares {

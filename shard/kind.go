@@ -40,6 +40,7 @@ var kinds = [256]struct {
 	KindGet:           {"get", SenderClient, clusterversion.V1, 0},
 	KindGetChanged:    {"get-changed", SenderNode, clusterversion.V5, 0},
 	KindScan:          {"scan", SenderClient, clusterversion.V1, ranged},
+	KindUsage:         {"usage", SenderNode, clusterversion.V7, ranged},
 	KindBatch:         {"batch", SenderClient, clusterversion.V1, logged},
 	KindDeleteRange:   {"delete-range", SenderClient, clusterversion.V1, logged | ranged},
 	KindDeleteLeased:  {"delete-leased", SenderNode, clusterversion.V1, 0}, // only within a batch

@@ -75,7 +75,7 @@ func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
 		return is(KeyRange{Start: c.Key}, false)
 	case KindFindLeased:
 		return is(KeyRange{c.Start, c.End}, false)
-	case KindDeleteRange, KindScan:
+	case KindDeleteRange, KindScan, KindUsage:
 		if c.Kind == KindScan && planted.On(planted.ScanWaitsForPageOnly) {
 			return is(KeyRange{Start: c.Start}, false) // a page of one row
 		}

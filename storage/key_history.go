@@ -11,6 +11,7 @@ import (
 type KeyHistory struct {
 	Key   []byte
 	Live  bool // the key has a value now
+	Bytes int  // of the user key and that value, as SizesAt without exact has them; 0 if it has none
 	Floor shard.Revision
 	// Flips are the revisions above Floor at which the key was created or deleted, newest first. The two alternate.
 	Flips []shard.Revision
@@ -61,6 +62,9 @@ type keyHistoryScan struct {
 	// The version at the iterator. key aliases it, and is nil at the end of the span.
 	key []byte
 	rev shard.Revision
+	// Of the version that readState has read:
+	valueBytes    int
+	valueRevision shard.Revision
 }
 
 // moved is called with the result of each move of the iterator.
@@ -81,7 +85,9 @@ func (s *keyHistoryScan) readKey(floor shard.Revision) error {
 	h, it := &s.history, s.view.it
 	h.Key, h.Floor, h.Flips = append(h.Key[:0], s.key...), floor, h.Flips[:0]
 	live, since, err := s.readState()
-	h.Live = live
+	if h.Live, h.Bytes = live, 0; live {
+		err = s.readBytes()
+	}
 	for versions := 1; err == nil; versions++ {
 		if versions == keyVersionsMax {
 			h.Floor = max(h.Floor, since)
@@ -106,6 +112,21 @@ func (s *keyHistoryScan) readKey(floor shard.Revision) error {
 	return err
 }
 
+// readBytes sets the size of the current key by the version that readState has read, which has a value. It leaves the iterator there.
+func (s *keyHistoryScan) readBytes() error {
+	h, v := &s.history, s.view
+	if h.Bytes = len(h.Key) - 1 + s.valueBytes; s.valueRevision == 0 {
+		return nil
+	}
+	marked, err := v.seekMarked(h.Key, s.valueRevision)
+	if err != nil {
+		return fmt.Errorf("key %x at revision %d: %w", h.Key, s.rev, err)
+	}
+	h.Bytes += marked.valueBytes
+	v.key = appendVersionKey(v.key[:0], h.Key, s.rev)
+	return s.moved(v.it.SeekGE(v.key))
+}
+
 // moveBelow moves to the current key's newest version below a revision, or to the next key.
 func (s *keyHistoryScan) moveBelow(rev shard.Revision) error {
 	v := s.view
@@ -124,13 +145,15 @@ func (s *keyHistoryScan) readState() (live bool, since shard.Revision, err error
 	s.visits--
 	record := s.view.it.LazyValue()
 	if record.Fetcher != nil && record.Len() > versionHeaderBytesMax { // see versionOutline
+		s.valueBytes, s.valueRevision = record.Len()-versionHeaderBytesMin, 0
 		return true, s.rev, nil
 	}
 	s.visits -= record.Len() / bytesPerVisit
-	h, _, err := s.view.read(true)
+	h, value, err := s.view.read(true)
 	if err != nil {
 		return false, 0, fmt.Errorf("key %x at revision %d: %w", s.key, s.rev, err)
 	}
+	s.valueBytes, s.valueRevision = len(value), h.ValueRevision
 	if h.CreateRevision != 0 {
 		return true, min(h.CreateRevision, s.rev), nil
 	}

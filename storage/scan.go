@@ -122,6 +122,7 @@ type scan struct {
 	options   ScanOptions
 	versioned bool
 	countOnly bool
+	eachSize  func(key []byte, bytes int) // of SizesAt, instead of rows
 
 	count      uint64 // with countOnly, instead of rows
 	rows       []shard.Row
@@ -286,6 +287,9 @@ func (s *scan) seekKey() []byte {
 func (s *scan) take(key []byte, rev shard.Revision) (left []byte, err error) {
 	if s.countOnly {
 		return nil, s.countKey(key, rev)
+	}
+	if s.eachSize != nil {
+		return nil, s.sizeKey(key, rev)
 	}
 	h, value, err := s.read(key, rev)
 	if err != nil {

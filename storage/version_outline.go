@@ -24,6 +24,7 @@ type versionOutline struct {
 	// valueBytes is the length of the value. If the record was not fetched, it is too large by what the header has above
 	// versionHeaderBytesMin.
 	valueBytes int
+	fetched    bool
 }
 
 // outline returns the outline of the version at the iterator's position. key and rev are for the error.
@@ -35,7 +36,7 @@ func (v *View) outline(key []byte, rev shard.Revision) (versionOutline, error) {
 	if err != nil {
 		return versionOutline{}, fmt.Errorf("key %x at revision %d: %w", key, rev, err)
 	}
-	return versionOutline{tombstone: h.Tombstone, marker: h.Marker, valueRevision: h.ValueRevision, valueBytes: len(value)}, nil
+	return versionOutline{tombstone: h.Tombstone, marker: h.Marker, valueRevision: h.ValueRevision, valueBytes: len(value), fetched: true}, nil
 }
 
 // readRow is read for a row of key, whose record at the iterator's position has revision rev. With keyOnly it fetches no record with

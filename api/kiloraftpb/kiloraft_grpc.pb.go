@@ -32,6 +32,7 @@ const (
 	Cluster_ListSettings_FullMethodName     = "/kiloraft.v1.Cluster/ListSettings"
 	Cluster_ListLimits_FullMethodName       = "/kiloraft.v1.Cluster/ListLimits"
 	Cluster_InspectKey_FullMethodName       = "/kiloraft.v1.Cluster/InspectKey"
+	Cluster_Usage_FullMethodName            = "/kiloraft.v1.Cluster/Usage"
 	Cluster_ListOperations_FullMethodName   = "/kiloraft.v1.Cluster/ListOperations"
 	Cluster_ExplainPlacement_FullMethodName = "/kiloraft.v1.Cluster/ExplainPlacement"
 )
@@ -58,6 +59,9 @@ type ClusterClient interface {
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
 	InspectKey(ctx context.Context, in *InspectKeyRequest, opts ...grpc.CallOption) (*InspectKeyResponse, error)
+	// Usage returns the keys and bytes of a prefix, and of the largest prefixes below it. The caller needs the right to read all keys
+	// of the prefix. If the response has a continuation, its figures are of the keys so far: repeat the request with it.
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
 	// ListOperations returns the operations that run, and the last one of each shard and node.
 	ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error)
 	// ExplainPlacement returns, as text, why the replicas of a shard or node are where they are,
@@ -163,6 +167,16 @@ func (c *clusterClient) InspectKey(ctx context.Context, in *InspectKeyRequest, o
 	return out, nil
 }
 
+func (c *clusterClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UsageResponse)
+	err := c.cc.Invoke(ctx, Cluster_Usage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *clusterClient) ListOperations(ctx context.Context, in *ListOperationsRequest, opts ...grpc.CallOption) (*ListOperationsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListOperationsResponse)
@@ -205,6 +219,9 @@ type ClusterServer interface {
 	// InspectKey returns all versions of a key that the replica on the called node has, whether or
 	// not the replica is up to date.
 	InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error)
+	// Usage returns the keys and bytes of a prefix, and of the largest prefixes below it. The caller needs the right to read all keys
+	// of the prefix. If the response has a continuation, its figures are of the keys so far: repeat the request with it.
+	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
 	// ListOperations returns the operations that run, and the last one of each shard and node.
 	ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error)
 	// ExplainPlacement returns, as text, why the replicas of a shard or node are where they are,
@@ -246,6 +263,9 @@ func (UnimplementedClusterServer) ListLimits(context.Context, *ListLimitsRequest
 }
 func (UnimplementedClusterServer) InspectKey(context.Context, *InspectKeyRequest) (*InspectKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method InspectKey not implemented")
+}
+func (UnimplementedClusterServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
 }
 func (UnimplementedClusterServer) ListOperations(context.Context, *ListOperationsRequest) (*ListOperationsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListOperations not implemented")
@@ -436,6 +456,24 @@ func _Cluster_InspectKey_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Cluster_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ClusterServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Cluster_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ClusterServer).Usage(ctx, req.(*UsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Cluster_ListOperations_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListOperationsRequest)
 	if err := dec(in); err != nil {
@@ -514,6 +552,10 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "InspectKey",
 			Handler:    _Cluster_InspectKey_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _Cluster_Usage_Handler,
 		},
 		{
 			MethodName: "ListOperations",

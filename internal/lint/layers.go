@@ -14,7 +14,7 @@ var layers = [][]string{
 	{"shard", "internal/env", "internal/auth"},
 	{"internal/limits"},
 	{"internal/ratelimit"},
-	{"storage", "placement", "api", "shard/quota"},
+	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade", "internal/backupstatus", "internal/limitstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
 	{"shard/internal/maintenance", "shard/traffic"},

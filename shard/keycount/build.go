@@ -27,6 +27,7 @@ type Build struct {
 
 	// Guarded by Index.mu:
 	pending      []pendingChange
+	pendingSizes []pendingSize
 	pendingBytes int
 }
 
@@ -34,6 +35,12 @@ type Build struct {
 type pendingChange struct {
 	key    []byte
 	change change
+}
+
+// pendingSize is a write that the view of a build lacks.
+type pendingSize struct {
+	key   []byte
+	entry entry
 }
 
 // NeedsBuild reports whether BeginBuild would find work, once the build that may be under way has ended.
@@ -73,20 +80,22 @@ func (x *Index) BeginBuild(wanted []byte, gcThreshold shard.Revision) *Build {
 		i, start = k, bytes.Clone(wanted)
 	}
 	x.build = &Build{Span: shard.Span{Start: start, End: x.endOf(i)}, Floor: gcThreshold, segmentKeys: x.segmentKeys,
-		segments: []segment{{start: start, built: true, floor: gcThreshold}}}
+		segments: []segment{{start: start, built: true, floor: gcThreshold, sizes: newSample()}}}
+	x.updateHashMax()
 	return x.build
 }
 
 // Add adds the next key of the span. It does not keep h.
 func (b *Build) Add(h *storage.KeyHistory) {
 	if b.added == b.segmentKeys {
-		b.segments, b.added = append(b.segments, segment{start: bytes.Clone(h.Key), built: true}), 0
+		b.segments, b.added = append(b.segments, segment{start: bytes.Clone(h.Key), built: true, sizes: newSample()}), 0
 	}
 	b.added++
 	s := &b.segments[len(b.segments)-1]
 	s.floor = max(s.floor, h.Floor)
 	if h.Live {
 		s.keys++
+		s.sizes.add(newEntry(h.Key, h.Bytes), nil)
 	}
 	for i, rev := range h.Flips {
 		s.changes = append(s.changes, newChange(rev, h.Live == (i%2 == 0)))
@@ -97,6 +106,15 @@ func (b *Build) Add(h *storage.KeyHistory) {
 func (b *Build) remember(key []byte, c change) bool {
 	if b.Span.Contains(key) && !planted.On(planted.BuildForgetsChanges) {
 		b.pending = append(b.pending, pendingChange{bytes.Clone(key), c})
+		b.pendingBytes += pendingChangeBytes + len(key)
+	}
+	return b.pendingBytes <= pendingBytesMax
+}
+
+// rememberSize is remember for the size of a key.
+func (b *Build) rememberSize(key []byte, e entry) bool {
+	if b.Span.Contains(key) {
+		b.pendingSizes = append(b.pendingSizes, pendingSize{bytes.Clone(key), e})
 		b.pendingBytes += pendingChangeBytes + len(key)
 	}
 	return b.pendingBytes <= pendingBytesMax
@@ -139,6 +157,12 @@ func (x *Index) EndBuild(b *Build, resume []byte) {
 			s.record(p.change, x.budget)
 		}
 	}
+	for _, p := range b.pendingSizes {
+		if s := &x.segments[x.find(p.key)]; s.built {
+			s.sizes.set(p.entry, x.budget)
+		}
+	}
+	x.updateHashMax()
 }
 
 // replace replaces segment i by others, if the budget has room for them.
@@ -150,8 +174,12 @@ func (x *Index) replace(i int, segments []segment) bool {
 	if !x.budget.takeForSegments(more) {
 		return false
 	}
+	x.budget.releaseSample(x.segments[i].sizes)
 	for k := range segments {
 		segments[k].adoptChanges(x.budget)
+		if segments[k].built {
+			segments[k].sizes.adopt(x.budget)
+		}
 	}
 	x.segments = slices.Replace(x.segments, i, i+1, segments...)
 	return true

@@ -4,6 +4,7 @@
 //	x := keycount.New(span, segmentKeys, budget)
 //
 //	x.Record(key, revision, created)   // for each create and delete, before a read can see it
+//	x.RecordSize(key, bytes)           // for each put and delete
 //
 //	b := x.BeginBuild(nil, gcThreshold) // and open a view at the same moment
 //	resume, err := view.KeyHistories(storage.KeyHistoryOptions{Span: b.Span, Floor: b.Floor, …}, b.Add)
@@ -30,9 +31,14 @@
 // keys, and added when the build ends. A segment that has doubled is built again, and so is one that a split cuts. Small neighbours
 // are merged.
 //
+// # Sizes
+//
+// A segment also has a sample of the sizes of its keys, which follows every write (sample.go). [Index.Outline] returns the keys and
+// the estimated bytes of each segment, for package usage.
+//
 // # Duties of the caller
 //
-//  1. Record every create and delete in the span exactly once, before a count may depend on it.
+//  1. Record every create and delete in the span exactly once, before a count may depend on it. Record the size of every write.
 //  2. Open the view of a build when BeginBuild is called: it has all changes that were recorded before, and none of the later ones.
 //  3. Count only at a revision up to which the range will get no further change.
 //  4. Close the index before data changes in another way, as by a snapshot. Garbage collection is no change: it leaves every
@@ -48,4 +54,6 @@
 // All indexes of a node share a [Budget]. A segment takes about 100 bytes and its first key, a change 8 bytes. What does not fit
 // makes counts slower, never wrong. Beyond the budget an index may have one segment that is not built, and a build holds 8 bytes
 // for each version that it reads and up to 4 MiB of changes.
+//
+// A sample takes 0.5 to 2 KiB, from a budget of the same size. When that is used up samples get thinner, down to about 100 bytes.
 package keycount

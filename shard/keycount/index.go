@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
@@ -14,6 +15,7 @@ import (
 type Index struct {
 	segmentKeys int
 	budget      *Budget
+	hashMax     atomic.Uint32 // no sample has a key with a higher hash; stored under mu
 
 	mu       sync.Mutex
 	segments []segment // in order; nil once the index is closed
@@ -43,6 +45,7 @@ func (x *Index) Close() {
 func (x *Index) truncate(n int) {
 	for i := n; i < len(x.segments); i++ {
 		x.budget.release(x.segments[i].bytes())
+		x.budget.releaseSample(x.segments[i].sizes)
 	}
 	x.segments = slices.Clone(x.segments[:n])
 }
@@ -141,6 +144,7 @@ func (x *Index) Narrow(end []byte) {
 	x.truncate(i + 1)
 	if cut := &x.segments[i]; !planted.On(planted.SplitKeepsCutSegment) {
 		x.budget.release(cut.bytes() - cut.fixedBytes())
+		x.budget.releaseSample(cut.sizes)
 		*cut = segment{start: cut.start}
 	}
 }
@@ -161,6 +165,7 @@ func (x *Index) Trim(gcThreshold shard.Revision, shed bool) {
 	if x.build == nil && len(x.segments) > 1 {
 		x.mergeSmallSegments()
 	}
+	x.updateHashMax()
 }
 
 // mergeSmallSegments keeps a queue, whose keys move through the key space, from leaving empty segments behind.

@@ -37,6 +37,7 @@ type segment struct {
 	keys    int // that have a value after all changes
 	floor   shard.Revision
 	changes []change // in order; all that are above floor
+	sizes   *sample  // of the latest state
 }
 
 func (s *segment) fixedBytes() int { return segmentBytes + len(s.start) }
@@ -113,4 +114,5 @@ func (s *segment) absorb(next *segment, budget *Budget) {
 	s.changes = append(append(make([]change, 0, len(s.changes)+len(next.changes)), s.changes...), next.changes...)
 	slices.Sort(s.changes)
 	budget.release(before - s.bytes())
+	s.sizes.absorb(next.sizes, budget)
 }

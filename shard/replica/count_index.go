@@ -84,7 +84,7 @@ func (r *Replica) narrowCountIndex() {
 	}
 }
 
-// recordCounts passes the creates and deletes of a turn to the index. It reads them from the batch, so it sees every version whichever
+// recordCounts passes the creates, deletes and sizes of a turn to the index. It reads them from the batch, so it sees every version whichever
 // command has written it, and none of an entry that was rolled back.
 func (m stateMachine) recordCounts() {
 	x := m.counts.index.Load()
@@ -92,13 +92,20 @@ func (m stateMachine) recordCounts() {
 		return
 	}
 	needsBuild := false
-	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, _ []byte) {
+	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
 		if planted.On(planted.LatePartNotCounted) && rev <= shard.Revision(m.lastRevision.Load()) {
 			return
 		}
 		// Version 1 is a key's first value, or a tombstone that deletes a value. Markers have 0.
 		if h.Version == 1 && x.Record(key, rev, !h.Tombstone) {
 			needsBuild = true
+		}
+		switch {
+		case !h.Changes():
+		case h.Tombstone:
+			x.RecordSize(key, 0)
+		default:
+			x.RecordSize(key, len(key)-1+len(value))
 		}
 	})
 	if needsBuild {

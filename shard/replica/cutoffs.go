@@ -22,7 +22,7 @@ type Cutoffs struct {
 
 // checkCutoff refuses a read or a watch at a revision from before an import or a restore.
 func (s *Store) checkCutoff(r *Replica, c *shard.Command) error {
-	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan) {
+	if c.Kind != shard.KindWatch && (c.Revision == 0 || c.Kind != shard.KindGet && c.Kind != shard.KindScan && c.Kind != shard.KindUsage) {
 		return nil
 	}
 	first := c.Revision

@@ -186,7 +186,7 @@ func (rd *read) serve(v view) {
 		r.store.countBuilder.await(rd)
 		return
 	}
-	if err == nil && rd.command.Kind != shard.KindFindLeased {
+	if err == nil && rd.command.Kind != shard.KindFindLeased && rd.command.Kind != shard.KindUsage {
 		r.tracker.CountRead(&rd.command, res.Resume)
 	}
 	rd.finish(shard.Response{Err: err, Result: res})
@@ -278,6 +278,8 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 			rd.memory = rd.r.store.pagePool.Get().(*storage.PageMemory)
 		}
 		return rd.scanPage(v, d.Span, at)
+	case shard.KindUsage:
+		return rd.usagePage(v, d.Span, at)
 	case shard.KindGetChanged:
 		res, err := rd.get(v, at)
 		if bytes.HasPrefix(res.Value, c.Expect) {

@@ -73,7 +73,7 @@ func (q *readQueue) push(rd *read, now time.Duration, steps *newSteps) {
 	switch rd.command.Kind {
 	case shard.KindGet, shard.KindGetChanged, shard.KindFindLeased:
 		q.gets.push(rd)
-	case shard.KindScan:
+	case shard.KindScan, shard.KindUsage:
 		q.scans.push(rd)
 		steps.scans++
 	default:

@@ -61,6 +61,7 @@ type Store interface {
 // Router sends commands with the role of a node, as the node's *router.Router does.
 type Router interface {
 	Do(cmd shard.Command, timeout time.Duration, done func(shard.Result, error)) (cancel func())
+	Locate(keys []shard.KeyRange, timeout time.Duration, done func(spans []shard.Span, err error))
 	BeginRestore(restore shard.Restore, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
 	CancelRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
 	EndRestore(id shard.RestoreID, span shard.Span, timeout time.Duration, done func(error)) (cancel func())
@@ -81,10 +82,14 @@ type Service struct {
 	pb.UnimplementedAdminServer
 	cfg      Config
 	settling atomic.Int32 // goroutines that do the work of a restore's phase
+
+	usageCalls chan struct{} // has an element for each call of Usage that reads
 }
 
 // New returns the service of a node that has a cluster.
-func New(cfg Config) *Service { return &Service{cfg: cfg} }
+func New(cfg Config) *Service {
+	return &Service{cfg: cfg, usageCalls: make(chan struct{}, usageCallsMax)}
+}
 
 // Info says who the node is.
 func (s *Service) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {

@@ -38,6 +38,7 @@ type Cluster struct {
 	OnSetLimit     func(*kiloraftpb.SetLimitRequest) (*kiloraftpb.SetLimitResponse, error)
 	OnRemoveLimit  func(*kiloraftpb.RemoveLimitRequest) (*kiloraftpb.RemoveLimitResponse, error)
 	OnInspectKey   func(*kiloraftpb.InspectKeyRequest) (*kiloraftpb.InspectKeyResponse, error)
+	OnUsage        func(*kiloraftpb.UsageRequest) (*kiloraftpb.UsageResponse, error)
 	OnChange       func(*kiloraftpb.ChangeReplicasRequest) (*kiloraftpb.OperationResponse, error)
 	OnScatter      func(*kiloraftpb.ScatterShardsRequest) (*kiloraftpb.ScatterShardsResponse, error)
 	OnMerge        func(*kiloraftpb.MergeShardsRequest) (*kiloraftpb.MergeShardsResponse, error)
@@ -95,6 +96,8 @@ func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.Un
 		return f.OnRemoveLimit(q)
 	case *kiloraftpb.InspectKeyRequest:
 		return f.OnInspectKey(q)
+	case *kiloraftpb.UsageRequest:
+		return f.OnUsage(q)
 	case *kiloraftpb.ChangeReplicasRequest:
 		return f.OnChange(q)
 	case *kiloraftpb.ScatterShardsRequest:

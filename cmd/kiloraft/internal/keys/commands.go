@@ -6,7 +6,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 )
 
-// Commands returns `kv`, `txn`, `watch` and `lease`.
+// Commands returns `kv`, `txn`, `watch`, `lease` and `usage`.
 func Commands(cc *cli.Context) []*cobra.Command {
 	return []*cobra.Command{
 		cli.Group("kv", "Read and write keys",
@@ -15,6 +15,7 @@ func Commands(cc *cli.Context) []*cobra.Command {
 		watchCommand(cc),
 		cli.Group("lease", "Grant, keep alive and revoke leases on keys",
 			leaseGrantCommand(cc), leaseRevokeCommand(cc), leaseKeepAliveCommand(cc), leaseListCommand(cc), leaseShowCommand(cc)),
+		usageCommand(cc),
 	}
 }
 
