@@ -99,7 +99,7 @@ func (c *Command) checkSpan() error {
 		return &InvalidError{Field: "range", Reason: "has a bound that is longer than any key"}
 	case c.CountOnly && c.Reverse:
 		return &InvalidError{Field: "range", Reason: "is counted in reverse; count it from its start"}
-	case c.Kind == KindScan:
+	case c.Kind != KindDeleteRange && c.Kind != KindUsage:
 	case c.Start[0] != UserKeyspace:
 		return &InvalidError{Field: "range", Reason: "is outside the user keyspace, which this command is for"}
 	case c.Kind == KindUsage && (c.Reverse || c.Revision == 0):
