@@ -12,7 +12,7 @@ func (c *Cluster) runDigestChecks() {
 	c.loop.After(c.loop.between(digestCheckInterval/10, 2*digestCheckInterval), "check", func() {
 		d := c.randomShard()
 		for n := range c.servingNodes {
-			if r, here := n.store().Replica(d.ID); here && r.Leadership().Leading {
+			if r, here := n.store().Replica(d.ID); here && r.Leadership().Leading && !c.digestsPaused {
 				n.store().CheckConsistency(d.ID, func(uint64, error) {})
 			}
 		}

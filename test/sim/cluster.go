@@ -41,6 +41,7 @@ type Cluster struct {
 	descriptors        []shard.Descriptor     // initial ones, in order of ID and of span
 	initialShards      int                    // see Config
 	firstVersion       clusterversion.Version // of a cluster that is not bootstrapped
+	digestsPaused      bool                   // no consistency checks wake the groups
 	quotaPolls         int                    // that have reached another node
 	onDiskFailure      func(*Node)            // called when a node has ended because its disk failed
 }

@@ -188,6 +188,7 @@ func quotaAcrossFailures(s *Script) {
 func idleQuota(s *Script) {
 	x := newTenant(s)
 	x.grow(tenantQuota - 1)
+	x.digestsPaused = true
 	x.Sleep(15 * time.Second)
 	type work struct{ keysCounted, idleSince uint64 }
 	done := func() (all [3]work) {
@@ -202,4 +203,5 @@ func idleQuota(s *Script) {
 	x.Require(done() == before, "an idle cluster works: %v, then %v", before, done())
 	x.Require(x.quotaPolls-polls <= 2*2, "an idle cluster sends %d polls for quotas in a minute", x.quotaPolls-polls)
 	x.fill()
+	x.digestsPaused = false
 }

@@ -225,7 +225,7 @@ func (run *pieceCount) readPart() (part storage.Sizes, err error) {
 	options := storage.SizesOptions{Span: shard.Span{Start: run.next, End: run.span.End}, KeysMax: measurePartKeys, BytesMax: measurePartBytes}
 	part, err = run.view.Sizes(options, func(_ []byte, bytes int) {
 		run.result.use.Keys++
-		run.result.use.Bytes += uint64(bytes)
+		run.result.use.Bytes += uint64(bytes - 1) // without the byte of the keyspace
 	})
 	run.next = part.Resume
 	return part, err

@@ -55,14 +55,14 @@ func TestTallies(t *testing.T) {
 		}
 	}
 	expect("at first", "b-c false {0 0}+{0 0}", "k-m false {0 0}+{0 0}")
-	expect("counted", "b-c true {2 16}+{0 0}", "k-m true {1 7}+{0 0}")
+	expect("counted", "b-c true {2 14}+{0 0}", "k-m true {1 6}+{0 0}")
 	read := h.QuotaKeysCounted()
-	if expect("unchanged", "b-c true {2 16}+{0 0}", "k-m true {1 7}+{0 0}"); h.QuotaKeysCounted() != read {
+	if expect("unchanged", "b-c true {2 14}+{0 0}", "k-m true {1 6}+{0 0}"); h.QuotaKeysCounted() != read {
 		t.Error("a shard that has not changed is counted again")
 	}
 	r.put("\x02b1", "v")
-	expect("overwritten", "b-c true {2 16}+{1 4}", "k-m true {1 7}+{1 4}")
-	expect("counted again", "b-c true {2 12}+{0 0}", "k-m true {1 7}+{0 0}")
+	expect("overwritten", "b-c true {2 14}+{1 4}", "k-m true {1 6}+{1 4}")
+	expect("counted again", "b-c true {2 10}+{0 0}", "k-m true {1 6}+{0 0}")
 
 	r.state.Descriptor.Epoch.Version++
 	r.status.Stable = false

@@ -13,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
+	"github.com/kiloraft/kiloraft/internal/limitstatus"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -66,23 +67,8 @@ func newLimitUseRecord(info *kiloraftpb.LimitInfo) limitUseRecord {
 	if u := info.GetRate(); u != nil {
 		r.RateUse = &rateUseRecord{Admitted: u.GetAdmittedPerSecond(), Refused: u.GetRefusedPerSecond(), BusiestNode: u.GetBusiestNodePerSecond()}
 	}
-	r.State = r.state()
+	r.State = string(limitstatus.Of(info))
 	return r
-}
-
-func (r *limitUseRecord) state() string {
-	near := func(used float64, bound uint64) bool { return bound != 0 && used >= 0.8*float64(bound) }
-	switch q, u := r.QuotaUse, r.RateUse; {
-	case q != nil && q.Full:
-		return "full"
-	case u != nil && u.Refused > 0:
-		return "throttled"
-	case q != nil && (near(float64(q.Keys), r.Keys) || near(float64(q.Bytes), r.Bytes)), u != nil && near(u.BusiestNode, r.Rate):
-		return "near"
-	case q == nil && (r.Keys != 0 || r.Bytes != 0), u == nil && r.Rate != 0:
-		return "unknown"
-	}
-	return "ok"
 }
 
 func writeLimitTable(w io.Writer, records []limitUseRecord) error {
