@@ -16,7 +16,7 @@ func keyHistories(v *View, o KeyHistoryOptions) (all []KeyHistory) {
 	for o.Span.Start != nil {
 		var err error
 		o.Span.Start, err = v.KeyHistories(o, func(h *KeyHistory) {
-			all = append(all, KeyHistory{Key: bytes.Clone(h.Key), Live: h.Live, Floor: h.Floor, Flips: slices.Clone(h.Flips)})
+			all = append(all, KeyHistory{Key: bytes.Clone(h.Key), Live: h.Live, Bytes: h.Bytes, Floor: h.Floor, Flips: slices.Clone(h.Flips)})
 		})
 		must(err)
 	}
@@ -62,6 +62,7 @@ func TestKeyHistoriesAgreeWithGets(t *testing.T) {
 			t.Fatalf("%d histories of %d keys", len(all), len(written))
 		}
 		for _, h := range all {
+			checkSizes(t, v, h, max(floor, 1))
 			live, flips := h.Live, h.Flips
 			for at := last; at >= max(floor, 1); at-- {
 				if len(flips) > 0 && flips[0] > at {
@@ -92,5 +93,24 @@ func TestKeyHistoryReadsFewOfManyVersions(t *testing.T) {
 	}
 	if updated := all[1]; !updated.Live || updated.Floor != 0 || !slices.Equal(updated.Flips, []shard.Revision{2}) {
 		t.Errorf("a key that is updated: %+v", updated)
+	}
+}
+
+// checkSizes compares a key's size in its history, and that of SizesAt at a revision, with gets.
+func checkSizes(t *rapid.T, v *View, h KeyHistory, at shard.Revision) {
+	sizeAt := func(at shard.Revision) int {
+		value, _, found, err := v.Get(h.Key, at)
+		if must(err); !found {
+			return 0
+		}
+		return len(h.Key) - 1 + len(value)
+	}
+	if want := sizeAt(shard.MaxRevision); h.Bytes < want || h.Bytes > want+versionHeaderBytesMax-versionHeaderBytesMin {
+		t.Fatalf("the history of %q has %d bytes, want %d", h.Key, h.Bytes, want)
+	}
+	got := 0
+	_, err := v.SizesAt(shard.Span{Start: h.Key, End: keyAfter(h.Key)}, at, true, func(_ []byte, bytes int) { got += bytes })
+	if want := sizeAt(at); err != nil || got != want {
+		t.Fatalf("%q has %d bytes at revision %d, want %d; %v", h.Key, got, at, want, err)
 	}
 }
