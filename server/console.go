@@ -9,6 +9,9 @@ import (
 	"net/url"
 	"strings"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -45,11 +48,25 @@ func (g *gate) admitViewer(ctx context.Context, route, method string) (authn.Cal
 	return g.admitBy(ctx, route, r)
 }
 
+// identifyViewer is console.Config.Identify. A login form that is left open asks every few seconds, and would fill the audit log.
+func (g *gate) identifyViewer(ctx context.Context, route string) (authn.Caller, error) {
+	caller := g.authenticator.ByCertificate(ctx)
+	if !callerHasRole(caller, clients) {
+		owner, shown := caller.Certificate()
+		return authn.Caller{}, roleError(owner, shown, route, clients)
+	}
+	caller, err := caller.Identify(ctx)
+	if status.Code(err) == codes.Unauthenticated {
+		err = refuseUser(ctx, caller, route, err)
+	}
+	return caller, err
+}
+
 // addConsoleRoutes adds the console to the routes of a port that advertises hosts.
 func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 	mux.Handle(console.Path, console.New(console.Config{
 		Hosts: hosts, Started: s.health.started, Calls: s.console.calls, Admit: s.security.gate().admitViewer, Doctor: s.console.doctor,
-		Node: s.describeNode,
+		Identify: s.security.gate().identifyViewer, Node: s.describeNode,
 	}))
 	mux.Handle("/{$}", redirectingGets(func(*http.Request) string { return console.Path }, http.NotFoundHandler()))
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -134,6 +135,10 @@ func TestConsoleHasTheRightsOfItsCaller(t *testing.T) {
 		expect("/console/api/Doctor", "", caller.root)
 	}
 	app.expect("/console/api/Doctor", "", 403, "permission denied") // also now that a report is at hand
+	n.stop()
+	if log := string(succeed(os.ReadFile(n.config.AuditLog))); strings.Count(log, "WhoAmI") != 1 {
+		t.Errorf("of those who ask who they are, the audit log must have the forged token alone:\n%s", log)
+	}
 }
 
 func TestHTTPPortLeadsToAPortThatServesTheCaller(t *testing.T) {

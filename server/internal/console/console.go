@@ -40,6 +40,8 @@ type Config struct {
 	Calls http.Handler
 	// Admit returns the caller if it has the rights for a method of the service Cluster. A refusal names route.
 	Admit func(ctx context.Context, route, method string) (authn.Caller, error)
+	// Identify returns the caller if it is any user. Unlike Admit, it records no refusal of a caller without a token.
+	Identify func(ctx context.Context, route string) (authn.Caller, error)
 	// Node returns what every caller may know of the node. It takes at most half a second.
 	Node   func(context.Context) Node
 	Doctor *Doctor

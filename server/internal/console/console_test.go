@@ -26,7 +26,8 @@ import (
 func testConfig() Config {
 	return Config{
 		Started: func() error { return nil }, Calls: http.NotFoundHandler(), Node: func(context.Context) Node { return Node{ID: 2} },
-		Admit: func(context.Context, string, string) (authn.Caller, error) { return authn.Trusted, nil },
+		Identify: func(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil },
+		Admit:    func(context.Context, string, string) (authn.Caller, error) { return authn.Trusted, nil },
 	}
 }
 
@@ -141,7 +142,7 @@ func TestWhoAmISaysWhyTheNodeCannotTell(t *testing.T) {
 	starting, cutOff, stale := testConfig(), testConfig(), testConfig()
 	starting.Started = func() error { return errors.New("it starts") }
 	cutOff.Node = func(context.Context) Node { return Node{ID: 2, CutOff: errors.New("no majority")} }
-	stale.Admit = func(ctx context.Context, _, _ string) (authn.Caller, error) {
+	stale.Identify = func(ctx context.Context, _ string) (authn.Caller, error) {
 		<-ctx.Done()
 		return authn.Caller{}, status.FromContextError(ctx.Err()).Err()
 	}

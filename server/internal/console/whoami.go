@@ -9,7 +9,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -60,7 +59,7 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
-	caller, err := c.Admit(ctx, route, pb.Cluster_Info_FullMethodName)
+	caller, err := c.Identify(ctx, route)
 	switch outcome := status.Convert(api.Status(err)); outcome.Code() {
 	case codes.OK:
 		who.admit(caller)
