@@ -19,7 +19,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	service := admin.New(admin.Config{
 		Identity: s.identity, Advertise: s.advertise, Join: s.cfg.Join,
 		Node: s.node, Store: s.node.Store(), Router: s.node.Router(), Catalog: s.node.Catalog(), Peers: s.peers, Logger: s.log, Stopping: s.signals.ending,
-		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow,
+		Info: s.info, SupportedBy: s.node.Host().SupportedBy, UnixNow: unixNow, Rates: s.node.Rates(),
 		History: s.newHistory(),
 	})
 	s.admin.Store(service)

@@ -183,6 +183,7 @@ func ownRatedCalls() (calls []ratedCall) {
 		}
 	}
 	large := []byte("a/large")
+	add("Cluster/Usage", 1, &pb.UsageRequest{Prefix: []byte("a/")})
 	add("KV/Get", 3, &pb.GetRequest{Key: large})
 	add("KV/MultiGet", 6, &pb.MultiGetRequest{Keys: [][]byte{large, large}})
 	add("KV/Scan", 3, &pb.ScanRequest{Start: large, End: []byte("a/m")})

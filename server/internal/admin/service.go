@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/internal/history"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -18,6 +19,7 @@ import (
 
 // Config is what the service needs from its node. Its functions are called concurrently.
 type Config struct {
+	Rates     *ratelimit.Limiter // that Usage draws from; nil: none
 	Identity  storage.Identity
 	Advertise string   // the node's address
 	Join      []string // the addresses at which the node was told to find its cluster

@@ -46,7 +46,7 @@ func toUsageQuery(q *pb.UsageRequest) (usage.Query, error) {
 	return query, query.Check()
 }
 
-// admitUsage returns an error unless the caller may read all keys of the query. The node's router may read everything.
+// admitUsage returns an error unless the caller may read all keys of the query, and is within its rates. The node's router may read everything.
 func (s *Service) admitUsage(ctx context.Context, query usage.Query) error {
 	caller, span := authn.FromContext(ctx), query.Span()
 	start, end := span.Start[1:], span.End[1:]
@@ -57,7 +57,7 @@ func (s *Service) admitUsage(ctx context.Context, query usage.Query) error {
 		caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: pb.Cluster_Usage_FullMethodName, Err: err})
 		return err
 	}
-	return nil
+	return s.cfg.Rates.AdmitRange(caller.User(), start, end)
 }
 
 // answer estimates, begins a walk, or goes on with one.
