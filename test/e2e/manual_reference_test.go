@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 
@@ -47,7 +48,8 @@ func settingsTable() string {
 	return table
 }
 
-// scrapeAllMetrics returns /metrics of a node that has certificates and a port for etcd's clients, and has served etcd's API. Other nodes lack some metrics.
+// scrapeAllMetrics returns /metrics of a node that has certificates and a port for etcd's clients, has served etcd's API, and has a
+// limit whose prefix is counted. Other nodes lack some metrics.
 func scrapeAllMetrics(t *testing.T) string {
 	c := startSecureClusterWith(t, 1, 1, func(dir string) []string {
 		return []string{"--listen-client-urls", "https://127.0.0.1:0", "--cert-file", filepath.Join(dir, "node.crt"), "--key-file", filepath.Join(dir, "node.key")}
@@ -61,7 +63,19 @@ func scrapeAllMetrics(t *testing.T) string {
 		t.Fatal(err)
 	}
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
-	response, err := web.Get("https://" + c.nodes[0].http + "/metrics")
+	if o := c.as("ops", "limit", "set", "tenant/", "--keys", "1000", "--bytes", "1GiB", "--rate", "1000", "--timeout", "60s"); o.Code != 0 {
+		t.Fatal(o.Stderr)
+	}
+	var text string
+	c.waitFor(time.Minute, "the metrics of a quota", func() bool {
+		text = scrapeMetricsAt(t, &web, "https://"+c.nodes[0].http+"/metrics")
+		return strings.Contains(text, "\nkiloraft_quota_used{")
+	})
+	return text
+}
+
+func scrapeMetricsAt(t *testing.T, web *http.Client, url string) string {
+	response, err := web.Get(url)
 	if err != nil {
 		t.Fatal(err)
 	}
