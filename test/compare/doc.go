@@ -39,6 +39,9 @@
 //	churn   the p99 at half load, without and with twenty splits and twenty merges in a minute
 //	shrink  how 1,000 shards whose borders are not kept merge after a delete of all keys, and the disk space
 //
+// The part `usage`, not a default one, fills one shard with values of skewed sizes. It times `kiloraft usage` and compares it with
+// --exact: at once, after overwrites and deletes, and right after a restart.
+//
 // The part `overload` asks each store for ten times what it can serve, and the part `idle` measures
 // clusters without any load, once each.
 //

@@ -60,6 +60,7 @@ type config struct {
 	memoryMiB       int
 	kubernetes      bool
 	kubernetesNodes int
+	usageKeys       int           // zero without the part
 	large           largeConfig   // zero without the part
 	restore         largeConfig   // zero without the part
 	survive         surviveConfig // zero without the part
@@ -122,7 +123,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, delete and merge")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, usage, delete and merge")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -137,7 +138,7 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
 	eventRate := f.Int("event-rate", 1000, "the part rates limits events to `N` puts per second")
 	var large largeConfig
-	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the parts large and restore fill `N` keys")
+	f.Uint64Var(&large.keys, "large-keys", 2_600_000, "the parts large, restore and usage fill `N` keys")
 	f.IntVar(&large.valueBytes, "large-bytes", 4096, "with values of `N` bytes; etcd gets "+strconv.Itoa(smallValueBytes))
 	var survive surviveConfig
 	f.IntVar(&survive.objects, "survive-objects", 10_000_000, "the part survive loads `N` objects")
@@ -192,6 +193,8 @@ func readFlags(args []string) (*config, error) {
 			c.survive = survive
 		case name == deletePart:
 			c.deletes = deletes
+		case name == usagePart:
+			c.usageKeys = int(large.keys)
 		case name == mergePart:
 			c.merges = merges
 		case w == load.Guarded:
@@ -204,7 +207,7 @@ func readFlags(args []string) (*config, error) {
 			c.workloads = append(c.workloads, w)
 		default:
 			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s", name,
-				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, deletePart, mergePart}, ","))
+				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, usagePart, deletePart, mergePart}, ","))
 		}
 	}
 	c.stores = strings.Split(*stores, ",")

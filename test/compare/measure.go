@@ -87,6 +87,9 @@ func (c *config) expectedTime() time.Duration {
 	if c.deletes.keys > 0 {
 		total += time.Duration(c.rounds) * stores * (startAndStop + c.duration + time.Duration((c.deletes.keys+c.deletes.leasedKeys)/fillKeysPerSecond)*time.Second)
 	}
+	if c.usageKeys > 0 {
+		total += 2*startAndStop + time.Duration(c.usageKeys/fillKeysPerSecond)*time.Second
+	}
 	total += time.Duration(len(c.merges.steps)) * (startAndStop + 2*c.merges.duration)
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
 	if c.overload {
@@ -162,6 +165,11 @@ func (c *config) measureLongParts(ctx context.Context, r *report) error {
 	if c.deletes.keys > 0 {
 		if err := c.inTurns(c.pair(), func(s system, _ int) error { return c.measureDeletes(ctx, r, s) }); err != nil {
 			return fmt.Errorf("delete, %w", err)
+		}
+	}
+	if c.usageKeys > 0 {
+		if err := c.measureUsage(ctx, r); err != nil {
+			return fmt.Errorf("usage, %w", err)
 		}
 	}
 	if err := c.measureMerges(ctx, r); err != nil {

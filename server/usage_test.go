@@ -1,0 +1,81 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+func TestUsageOverGRPC(t *testing.T) {
+	t.Parallel()
+	var address string
+	conn := startServerWith(t, 3, func(c *Config) { address = c.Listen })
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	kv, cluster := etcdpb.NewKVClient(conn), pb.NewClusterClient(conn)
+	put := func(format string, keys, valueBytes int) {
+		var ops []*etcdpb.RequestOp
+		for i := range keys {
+			key := fmt.Sprintf(format, i)
+			ops = append(ops, &etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: []byte(key), Value: make([]byte, valueBytes)}}})
+		}
+		for chunk := range slices.Chunk(ops, 100) {
+			succeed(kv.Txn(ctx, &etcdpb.TxnRequest{Success: chunk}))
+		}
+	}
+	put("app/a/%05d", 6000, 10)
+	put("app/a/%05d", 100, 2000)
+	put("app/b/%05d", 500, 10)
+	put("app/c/%05d", 10, 10)
+	put("app/flat%d", 5, 1)
+	put("\xf0/%d", 3, 1)
+	succeed(kv.DeleteRange(ctx, &etcdpb.DeleteRangeRequest{Key: []byte("app/b/00100"), RangeEnd: []byte("app/b0")}))
+	want := &pb.PrefixUsage{Prefix: []byte("app/"), Keys: 6115, Bytes: 327_360, DirectKeys: 5, DirectBytes: 50, OtherKeys: 10, OtherBytes: 210,
+		Children: []*pb.PrefixUsage{
+			{Prefix: []byte("app/a/"), Keys: 6000, Bytes: 325_000, DirectKeys: 6000, DirectBytes: 325_000},
+			{Prefix: []byte("app/b/"), Keys: 100, Bytes: 2100, DirectKeys: 100, DirectBytes: 2100}}}
+	var admin nativeAdmin
+	for i, exact := range []bool{false, false, true} {
+		if i == 1 { // the first answer comes from scans
+			admin = newNativeAdmin(t, loginConn(t, address, "root"))
+		}
+		q := &pb.UsageRequest{Prefix: []byte("app/"), Top: 2, Exact: exact}
+		r := succeed(cluster.Usage(ctx, q))
+		for len(r.Continuation) > 0 {
+			q.Continuation = r.Continuation
+			r = succeed(cluster.Usage(ctx, q))
+		}
+		if !r.Exact || !proto.Equal(r.Usage, want) {
+			t.Errorf("exact %v: %v", exact, r)
+		}
+	}
+	if r := succeed(cluster.Usage(ctx, &pb.UsageRequest{})); r.Usage.Keys != 6118 || len(r.Usage.Children) != 2 {
+		t.Errorf("all keys: %v", r)
+	}
+	for _, q := range []*pb.UsageRequest{{Depth: 17}, {Top: 1001}, {Separator: make([]byte, 17)}, {Prefix: make([]byte, 9000)}, {Continuation: make([]byte, 100<<10)}} {
+		if _, err := cluster.Usage(ctx, q); status.Code(err) != codes.InvalidArgument {
+			t.Errorf("%.80s: %v", q.String(), err)
+		}
+	}
+
+	admin.addUser("app")
+	admin.grant("app", authpb.Permission_READ, "app/", "app0")
+	admin.enable()
+	user := pb.NewClusterClient(loginConn(t, address, "app"))
+	succeed(user.Usage(ctx, &pb.UsageRequest{Prefix: []byte("app/")}))
+	for prefix, caller := range map[string]pb.ClusterClient{"app": user, "": user, "app/": cluster} {
+		if _, err := caller.Usage(ctx, &pb.UsageRequest{Prefix: []byte(prefix)}); status.Code(err) != codes.PermissionDenied {
+			t.Errorf("prefix %q: %v", prefix, err)
+		}
+	}
+}
