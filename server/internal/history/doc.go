@@ -16,8 +16,9 @@
 //
 // Nodes never compare clocks. They exchange ages, which are off by the time that a request is under way.
 //
-// Memory and CPU time depend neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most
-// 34 KiB, which are 12 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB.
+// Memory depends neither on the number of shards nor on the rate of requests. A node has at most 360 slots of at most 34 KiB, which
+// are 12 MiB, besides 3 MiB for the samplers and the events. A slot of an idle node has 2 KiB. The recorder's CPU time is bounded
+// likewise, except that the gauges visit every replica each 10 s.
 //
 // # Precision
 //
