@@ -280,6 +280,8 @@ func (n *ratedNode) expectExemptions(app, guest tenant, lease client.LeaseID) {
 		t.Errorf("a native grant: %v", err)
 	}
 
+	succeed(pb.NewClusterClient(n.logIn("root").conn).Usage(ctx, &pb.UsageRequest{Prefix: []byte("a/")}))
+
 	// A backup is exempt only for an admin.
 	asBackup := n.openNative(certs.Client, append(login.New("app", "app").DialOptions(), api.ForBackup())...)
 	_ = untilRefused(t, asBackup, func(ctx context.Context) error { return errorOf(asBackup.Get(ctx, []byte("own"))) })

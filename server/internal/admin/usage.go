@@ -57,6 +57,9 @@ func (s *Service) admitUsage(ctx context.Context, query usage.Query) error {
 		caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: pb.Cluster_Usage_FullMethodName, Err: err})
 		return err
 	}
+	if caller.Rights().IsRoot() { // an operator looks for the source of a flood while its prefix is at its rate
+		return nil
+	}
 	return s.cfg.Rates.AdmitRange(caller.User(), start, end)
 }
 

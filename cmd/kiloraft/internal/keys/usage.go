@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -108,6 +109,9 @@ func (f *usageFlags) request(args []string) (q *pb.UsageRequest, err error) {
 	return q, nil
 }
 
+// usageBusyPause is the wait before a refused page of a walk is asked for again.
+const usageBusyPause = time.Second
+
 // askUsage returns a complete answer. It begins with an estimate in any case: that is exact for a small prefix, and otherwise has the
 // total for the progress.
 func askUsage(ctx context.Context, cc *cli.Context, c *connection.Conn, q *pb.UsageRequest, exact bool) (*pb.UsageResponse, error) {
@@ -119,6 +123,12 @@ func askUsage(ctx context.Context, cc *cli.Context, c *connection.Conn, q *pb.Us
 	for {
 		r, err := connection.CallCluster(ctx, c, pb.ClusterClient.Usage, q)
 		switch {
+		case errors.Is(err, shard.ErrBusy) && (q.Exact || len(q.Continuation) > 0): // the earlier calls may have used up a rate
+			select {
+			case <-time.After(usageBusyPause):
+			case <-ctx.Done():
+				return nil, err
+			}
 		case err != nil:
 			return nil, err
 		case len(r.Continuation) > 0:
