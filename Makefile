@@ -96,6 +96,7 @@ console-test: build ## drive Chromium through every page of the console, with fa
 	$(GO) test -C test/console -count=1 -timeout 20m . $(ARGS)
 
 screenshot: build ## make docs/images/console.png from a demo under load (2 minutes; needs Chromium)
+	mkdir -p docs/images
 	$(GO) test -C test/console -c -o $(CURDIR)/bin/console.test .
 	bin/kiloraft demo --nodes 4 --shards 1 --exec 'bin/console.test -test.run TestScreenshot -test.v -kiloraft bin/kiloraft -screenshots bin/console-screenshots -picture docs/images/console.png'
 
