@@ -64,6 +64,7 @@ func closedSet() []struct {
 		{&shard.NoClusterError{WaitsFor: "`kiloraft init`"}, codes.Unavailable},
 		{shard.ErrRestoring, codes.Unavailable},
 		{&shard.DiskFullError{Node: 3}, codes.ResourceExhausted},
+		{&shard.QuotaError{Prefix: "a/", Keys: 10}, codes.ResourceExhausted},
 		{&shard.InternalError{Reason: "boom"}, codes.Internal},
 		{&shard.DeniedError{Reason: "an admin is needed"}, codes.PermissionDenied},
 	}
