@@ -189,6 +189,20 @@ func TestTwoProcesses(t *testing.T) {
 	}
 }
 
+func TestAnotherProcessSplitsFirst(t *testing.T) {
+	t.Parallel()
+	cluster := clustertest.Start(t, clustertest.Config{})
+	target := targetOf(cluster, func(method string, invoke func() error) error {
+		if method == "SplitShard" {
+			if err := invoke(); err != nil { // as the other process
+				return err
+			}
+		}
+		return invoke()
+	})
+	checkSample(t, cluster, must(Load(t.Context(), target, sample(nil), Options{})))
+}
+
 // TestLateProcessChangesNothing holds a process up while another finishes the load, and clients change the cluster.
 func TestLateProcessChangesNothing(t *testing.T) {
 	t.Parallel()

@@ -79,6 +79,25 @@ func splitRequests(keys, borders [][]byte) (requests []*pb.SplitShardRequest) {
 
 // splitAt leaves out the keys of the request at which a shard begins already.
 func (l *loader) splitAt(ctx context.Context, q *pb.SplitShardRequest) error {
+	if err := l.dropBorders(ctx, q); err != nil || len(q.Keys) == 0 {
+		return err
+	}
+	_, refusal := l.target.Admin.SplitShard(ctx, q)
+	if shard.RefusedInput(refusal) == shard.NoInput {
+		return refusal
+	}
+	asked := len(q.Keys)
+	if err := l.dropBorders(ctx, q); err != nil {
+		return err
+	}
+	if len(q.Keys) < asked { // somebody else has split at one of them since the listing
+		return &shard.NotReadyError{Reason: refusal.Error()}
+	}
+	return refusal
+}
+
+// dropBorders removes the keys at which a shard begins from a request.
+func (l *loader) dropBorders(ctx context.Context, q *pb.SplitShardRequest) error {
 	listed, err := l.target.Cluster.ListShards(ctx, &pb.ListShardsRequest{})
 	if err != nil {
 		return err
@@ -88,14 +107,7 @@ func (l *loader) splitAt(ctx context.Context, q *pb.SplitShardRequest) error {
 		starts[string(s.Descriptor_.GetStart())] = true
 	}
 	q.Keys = slices.DeleteFunc(slices.Clone(q.Keys), func(key []byte) bool { return starts[string(shard.UserKey(key))] })
-	if len(q.Keys) == 0 {
-		return nil
-	}
-	_, err = l.target.Admin.SplitShard(ctx, q)
-	if shard.RefusedInput(err) == shard.InputSplitKeys { // somebody else has split at one of them since the listing
-		return &shard.NotReadyError{Reason: err.Error()}
-	}
-	return err
+	return nil
 }
 
 // awaitReplicas waits until a cluster that was founded a moment ago has its nodes, shards and replicas. Children inherit the
