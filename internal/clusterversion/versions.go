@@ -13,7 +13,7 @@ const (
 	V7 Version = 7
 
 	// Newest is the newest version that this binary supports.
-	Newest = V6
+	Newest = V7
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -90,6 +90,16 @@ var All = []Entry{
 			"merges: their commands, descriptors of format 2 in replicated states, a flag of splits, and a flag of replica tombstones",
 			"an operation may be a merge; the settings merge.after and merge.size",
 			"format 1 of the repository of backups, which needs no finalization",
+		},
+	},
+	{
+		Version: V7, Release: "0.7.0", PebbleFormat: 24,
+		Changes: []string{
+			"the meta shard has a record with limits and one with the full prefixes, and each store a copy of the limits",
+			"the errors of a full prefix and of a rate, for clients of this version",
+			"a command that reads the usage of a span",
+			"a backup's state may have a section with limits",
+			"nodes report their history, rates and counts for quotas, which needs no finalization",
 		},
 	},
 }

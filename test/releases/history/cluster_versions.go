@@ -17,4 +17,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V3, "525e59b"},
 	{clusterversion.V4, "4e1633e"},
 	{clusterversion.V5, "a7140b4"},
+	{clusterversion.V6, "bba7206"},
 }
