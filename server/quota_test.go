@@ -171,6 +171,7 @@ func (x *quotaTest) nativePutsAreRefused(t *testing.T) {
 	if _, err := c.Get(x.ctx, []byte("a")); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("the other key of a refused batch: %v", err)
 	}
+	//lint:ignore SA1019 Quotas hold for the deprecated service, too.
 	err = failure(pb.NewKVClient(x.etcd.ActiveConnection()).Put(x.ctx, &pb.PutRequest{Key: key}))
 	if status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), `database space exceeded: prefix "full/"`) {
 		t.Errorf("the deprecated service: %v", err)

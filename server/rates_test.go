@@ -1,5 +1,7 @@
 package server
 
+//lint:file-ignore SA1019 Rates hold for the deprecated service, too.
+
 import (
 	"context"
 	"encoding/base64"
@@ -224,6 +226,9 @@ func TestRatesOnEveryPath(t *testing.T) {
 			}
 			before = after
 		}
+	}
+	if t.Failed() {
+		return // what follows would wait a minute for a bucket that is charged too much
 	}
 
 	// A put of 1 MiB closes a bucket of one token a second for a minute.
