@@ -94,8 +94,10 @@ func (v *clusterView) merge() []*pb.ShardInfo {
 	}
 	out := slices.Collect(maps.Values(byID))
 	slices.SortFunc(out, func(a, b *pb.ShardInfo) int {
-		return cmp.Or(slices.Compare(a.Descriptor_.Start, b.Descriptor_.Start),
-			cmp.Compare(b.Descriptor_.Epoch.GetVersion(), a.Descriptor_.Epoch.GetVersion()), cmp.Compare(a.Descriptor_.Id, b.Descriptor_.Id))
+		if order := bytes.Compare(a.Descriptor_.Start, b.Descriptor_.Start); order != 0 {
+			return order // cmp.Or would read the epochs for each comparison, which misses the CPU's cache
+		}
+		return cmp.Or(cmp.Compare(b.Descriptor_.Epoch.GetVersion(), a.Descriptor_.Epoch.GetVersion()), cmp.Compare(a.Descriptor_.Id, b.Descriptor_.Id))
 	})
 	return withoutAbsorbed(out)
 }
