@@ -28,6 +28,9 @@ func (s *suite) measureFirstView(t *testing.T) (shown time.Duration, bytes int) 
 	if bytes = b.receivedBytes(); bytes > firstViewBytesMax || bytes == 0 {
 		t.Errorf("the first view has %d bytes, and may have %d", bytes, firstViewBytesMax)
 	}
+	if n := evaluate[int](b, `performance.getEntriesByName(%s).filter((call) => call.startTime < shownAt).length`, s.console()+"api/Status"); n != 1 {
+		t.Errorf("the first view has asked for the status %d times, want once", n)
+	}
 	return time.Duration(evaluate[float64](b, `window.shownAt`)) * time.Millisecond, bytes
 }
 

@@ -1,6 +1,7 @@
 // Calls the node that serves the page. The token of a login lives in this module alone: no cookie, no storage.
 
 const timeoutMilliseconds = 10_000;
+const prefetchMilliseconds = 2000;
 
 /** Code has the status codes of gRPC that pages tell apart. */
 export const Code = Object.freeze({
@@ -20,9 +21,11 @@ export class APIError extends Error {
 export const events = new EventTarget();
 
 let token = '';
+const prefetched = new Map(); // {answer, askedAt} by method
 
 export function setToken(text) {
   token = text;
+  prefetched.clear();
 }
 
 export function hasToken() {
@@ -31,7 +34,20 @@ export function hasToken() {
 
 /** call calls a method of the service Cluster: await call('ListShards', {id: '7'}, {signal}). */
 export function call(method, request = {}, options = {}) {
-  return postJSON(`api/${method}`, request, options);
+  const early = prefetched.get(method);
+  prefetched.delete(method);
+  const usable = early && Object.keys(request).length === 0 && Date.now() - early.askedAt < prefetchMilliseconds;
+  return usable ? early.answer : postJSON(`api/${method}`, request, options);
+}
+
+/**
+ * prefetch calls a method with an empty request, in place of the next such call if that comes soon. It resolves to the answer, or to
+ * undefined: an error is left to that call.
+ */
+export function prefetch(method) {
+  const answer = postJSON(`api/${method}`, {}, {});
+  prefetched.set(method, { answer, askedAt: Date.now() });
+  return answer.catch(() => undefined);
 }
 
 /** etcd calls etcd's API: await etcd('kv/range', {key: toBase64(key)}, {signal}). */
