@@ -169,6 +169,31 @@ func TestHeatMapOfTenThousandShards(t *testing.T) {
 	}
 }
 
+func TestRestartDrawsNoEventAgain(t *testing.T) {
+	c := newCluster(2)
+	split := func(node string, right shard.ID) {
+		cfg := c.nodes[node].cfg
+		cfg.Meter.Events.BorderChanged(cfg.Now(), traffic.Split, 2, &shard.Descriptor{ID: right, Span: shard.Span{Start: shard.UserKey([]byte{byte(right)})}})
+	}
+	c.start(2, true)
+	split("2", 3) // from its log; no other node remembers it
+	c.run(10*time.Second, steady)
+	split("1", 4) // a new one
+	split("2", 4)
+	c.run(catchUp, steady)
+	split("2", 5)
+	c.run(10*time.Second, steady)
+
+	r, err := c.HeatMap(t.Context(), &pb.HeatMapRequest{Seconds: 60})
+	var drawn []uint64
+	for _, e := range r.GetEvents() {
+		drawn = append(drawn, e.Event.RightShard)
+	}
+	if want := []uint64{4, 5}; err != nil || !slices.Equal(drawn, want) {
+		t.Errorf("the splits of the shards %v are drawn, want %v: %v", drawn, want, err)
+	}
+}
+
 func TestInvalidRequests(t *testing.T) {
 	c := newCluster(1)
 	var invalid *shard.InvalidError

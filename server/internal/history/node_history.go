@@ -240,7 +240,8 @@ func drawKeys(keys keySample, span shard.Span, draws int, offset float64, drawn 
 func (r *Recorder) events(now, start time.Duration, span shard.Span) (events []*pb.ShardEvent, omitted bool) {
 	all, dropped := r.cfg.Meter.Events.All()
 	for _, e := range all {
-		if touches(span, e.Start, e.End) && e.At > now-2*kept {
+		catchingUp := r.cfg.Restarted && e.At < r.started+catchUp
+		if touches(span, e.Start, e.End) && e.At > now-2*kept && !catchingUp {
 			events = append(events, describeEvent(&e, now))
 		}
 	}

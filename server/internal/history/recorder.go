@@ -21,6 +21,9 @@ const (
 	slotsMerged = 10
 	// gaugesInterval is the time between two readings of the gauges, which visit every replica.
 	gaugesInterval = 10 * time.Second
+	// catchUp is how long after a restart a node's events may be old ones: its replicas apply the end of their logs again, and what they
+	// have missed. The node reports none of these. Other replicas have the true times.
+	catchUp = 30 * time.Second
 )
 
 // RecorderConfig is what a Recorder needs of its node.
@@ -42,7 +45,8 @@ type Gauges struct{ DiskBytes, Leaders float64 }
 
 // Recorder has the history of one node. It is safe for concurrent use, but only one goroutine calls Record.
 type Recorder struct {
-	cfg RecorderConfig
+	cfg     RecorderConfig
+	started time.Duration
 
 	// Owned by the caller of Record:
 	random        *rand.Rand
@@ -84,7 +88,7 @@ type source struct {
 
 // NewRecorder begins the first slot, and makes the meter sample keys.
 func NewRecorder(cfg RecorderConfig, seed uint64) *Recorder {
-	r := &Recorder{cfg: cfg, random: rand.New(rand.NewPCG(seed, 0)), recordedAt: cfg.Now(), cpuSeconds: cfg.CPUSeconds()}
+	r := &Recorder{cfg: cfg, started: cfg.Now(), random: rand.New(rand.NewPCG(seed, 0)), recordedAt: cfg.Now(), cpuSeconds: cfg.CPUSeconds()}
 	r.reads.requests, r.writes.requests = &cfg.Meter.Reads, &cfg.Meter.Writes
 	for _, s := range [...]*source{&r.reads, &r.writes} {
 		s.requests.StartSampling(r.random.Uint64())
