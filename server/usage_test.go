@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -76,6 +77,69 @@ func TestUsageOverGRPC(t *testing.T) {
 	for prefix, caller := range map[string]pb.ClusterClient{"app": user, "": user, "app/": cluster} {
 		if _, err := caller.Usage(ctx, &pb.UsageRequest{Prefix: []byte(prefix)}); status.Code(err) != codes.PermissionDenied {
 			t.Errorf("prefix %q: %v", prefix, err)
+		}
+	}
+}
+
+// An answer has the keys of its revision, while transactions move them between shards and these split and merge.
+func TestUsageWhileShardsSplitAndMerge(t *testing.T) {
+	t.Parallel()
+	const keys, rounds = 3000, 4
+	x := newRestoreTarget(t, 1)
+	kv, cluster := etcdpb.NewKVClient(x.conn), pb.NewClusterClient(x.conn)
+	move := func(first int, source, target string) {
+		var ops []*etcdpb.RequestOp
+		for i := first; i < first+50; i++ {
+			ops = append(ops,
+				&etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestDeleteRange{RequestDeleteRange: &etcdpb.DeleteRangeRequest{Key: fmt.Appendf(nil, "%s/%04d", source, i)}}},
+				&etcdpb.RequestOp{Request: &etcdpb.RequestOp_RequestPut{RequestPut: &etcdpb.PutRequest{Key: fmt.Appendf(nil, "%s/%04d", target, i), Value: []byte("four")}}})
+		}
+		succeed(kv.Txn(x.ctx, &etcdpb.TxnRequest{Success: ops}))
+	}
+	for first := 0; first < keys; first += 50 {
+		move(first, "b", "a")
+	}
+
+	changing, stop := context.WithCancel(x.ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	running.Go(func() {
+		for source, target := "a", "b"; ; source, target = target, source {
+			for first := 0; first < keys; first += 50 {
+				if changing.Err() != nil {
+					return
+				}
+				move(first, source, target)
+			}
+		}
+	})
+	for _, exact := range []bool{false, true} {
+		running.Go(func() {
+			for changing.Err() == nil {
+				q := &pb.UsageRequest{Exact: exact}
+				r := succeed(cluster.Usage(x.ctx, q))
+				for len(r.Continuation) > 0 {
+					q.Continuation = r.Continuation
+					r = succeed(cluster.Usage(x.ctx, q))
+				}
+				a := slices.IndexFunc(r.Usage.Children, func(c *pb.PrefixUsage) bool { return string(c.Prefix) == "a/" })
+				inA := succeed(kv.Range(x.ctx, &etcdpb.RangeRequest{Key: []byte("a/"), RangeEnd: []byte("a0"), Revision: int64(r.Revision), CountOnly: true})).Count
+				if r.Usage.Keys != keys || r.Exact && (r.Usage.Bytes != 10*keys || (a >= 0) != (inA > 0) || a >= 0 && r.Usage.Children[a].Keys != uint64(inA)) {
+					t.Errorf("a/ has %d of %d keys, and the usage is %v", inA, keys, r)
+					return
+				}
+			}
+		})
+	}
+	borders := [][]byte{[]byte("a/1510"), []byte("b"), []byte("b/1510")}
+	for range rounds {
+		succeed(x.admin.SplitShard(x.ctx, &pb.SplitShardRequest{Keys: borders}))
+		for _, key := range borders {
+			id := succeed(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: key})).Operation.Id
+			x.until("the merge is done", func() bool {
+				return succeed(cluster.ListOperations(x.ctx, &pb.ListOperationsRequest{Id: id})).Operations[0].State == "done"
+			})
 		}
 	}
 }

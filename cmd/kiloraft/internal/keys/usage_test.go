@@ -1,14 +1,17 @@
 package keys
 
 import (
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 func TestUsage(t *testing.T) {
@@ -38,4 +41,18 @@ estimated, except for the total of keys; --exact reads every key
 	for _, flag := range []string{"--depth=17", "--top=0", "--separator="} {
 		run(flag).Fails(t, cli.ExitUsage, flag[:5], "must")
 	}
+}
+
+func TestAWalkGoesOnAfterARefusal(t *testing.T) {
+	var refused atomic.Bool
+	address := clitest.Serve(t, &clitest.Cluster{OnUsage: func(q *pb.UsageRequest) (*pb.UsageResponse, error) {
+		switch {
+		case q.Continuation == nil:
+			return &pb.UsageResponse{Usage: &pb.PrefixUsage{Keys: 1}, Exact: true, Continuation: []byte("more")}, nil
+		case !refused.Swap(true):
+			return nil, api.Status(shard.ErrBusy)
+		}
+		return &pb.UsageResponse{Usage: &pb.PrefixUsage{Keys: 2}, Exact: true}, nil
+	}})
+	clitest.Command{}.Run(t, "usage", "--endpoints", address, "--exact", "-o", "json").HasJSON(t, `{"exact":true,"keys":2}`)
 }
