@@ -1,4 +1,7 @@
-// Shows the server's messages, which have commands in backquotes: "start it again, or run `kiloraft node decommission 3`".
+// Shows the server's advice, which has commands in backquotes: "start it again, or run `kiloraft node decommission 3`".
+//
+// Advice names keys only as the arguments of commands. Other messages quote keys as they are, and a key may look like a command. So
+// these do not come here: they stay plain text, with their backquotes.
 
 import { command } from './command.js';
 import { h } from './dom.js';

@@ -4,10 +4,7 @@ const timeoutMilliseconds = 10_000;
 const prefetchMilliseconds = 2000;
 
 /** Code has the status codes of gRPC that pages tell apart. */
-export const Code = Object.freeze({
-  unknown: 2, invalidArgument: 3, deadlineExceeded: 4, notFound: 5, permissionDenied: 7, resourceExhausted: 8, failedPrecondition: 9,
-  outOfRange: 11, unimplemented: 12, unavailable: 14, unauthenticated: 16,
-});
+export const Code = Object.freeze({ unknown: 2, deadlineExceeded: 4, permissionDenied: 7, outOfRange: 11, unavailable: 14, unauthenticated: 16 });
 
 /** APIError is a call that failed. unreachable is true if the node has not answered at all. */
 export class APIError extends Error {

@@ -28,6 +28,14 @@ export function compareBytes(a, b) {
   return a.length - b.length;
 }
 
+export function equalBytes(a, b) {
+  return a.length === b.length && compareBytes(a, b) === 0;
+}
+
+export function hasPrefix(key, prefix) {
+  return equalBytes(key.subarray(0, prefix.length), prefix);
+}
+
 /** isVisible reports whether a reader can see a character, and copy it. It agrees with isVisible of package shard. */
 export function isVisible(character) {
   return /^[\p{L}\p{M}\p{N}\p{P}\p{S} ]$/u.test(character) && !/[\p{Default_Ignorable_Code_Point}\u2800]/u.test(character);

@@ -17,7 +17,8 @@ export function commandLine(...words) {
 
 /** command returns a line with a button that copies it: command(commandLine('kv', 'get', key), 'Read the value'). */
 export function command(line, purpose) {
-  return h('.command', purpose && h('.command-purpose', purpose), h('.command-line', h('code', line), copyButton(line)));
+  const parts = line.split(/(?<= )(--[a-z-]{1,20})(?= |$)/).map((text, i) => (i % 2 === 1 ? h('span.nowrap', text) : text)); // a flag stays on one line
+  return h('.command', purpose && h('.command-purpose', purpose), h('.command-line', h('code', parts), copyButton(line)));
 }
 
 /** copyButton returns a button that copies a text. */

@@ -6,8 +6,8 @@ import { clock, compact, count, elapsed, number, plural, sentence, size } from '
 import { href } from './router.js';
 import { badge, facts } from './widgets.js';
 
-/** verdict returns the health in the words of `kiloraft status`. The doctor's examination may be missing; it can only add doubt. */
-export function verdict(status, examination) {
+// verdict returns the health in the words of `kiloraft status`. The doctor's examination may be missing; it can only add doubt.
+function verdict(status, examination) {
   const nodes = `${count(status.nodes_live)} of ${plural(status.nodes, 'node')} live${status.joining ? `, ${status.joining.length} still joining` : ''}`;
   const shards = plural(status.shards, 'shard');
   if (status.leaderless) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(status.leaderless)} of ${shards} cannot serve.` };
@@ -59,7 +59,7 @@ export function findings(status, examination) {
   const [problems, notes] = [all.filter((f) => f.severity !== 'note'), all.filter((f) => f.severity === 'note')];
   const early = problems.length === 0 && status && !status.healthy ? (status.problems ?? []) : [];
   return [
-    h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', prose(problem)))), problems.map(finding)),
+    h('ul.findings', early.slice(0, 10).map((problem) => h('li', h('p', sentence(problem)))), problems.map(finding)),
     problems.length > 0 && h('p.muted.small', 'The doctor found this at ', h('time', { datetime: examination.at.toISOString() }, clock(examination.at)), '.'),
     examination?.omitted > 0 && h('p.muted', prose(`${plural(examination.omitted, 'more finding')}: see \`kiloraft doctor\``)),
     notes.length > 0 && h('details.notes',
@@ -75,6 +75,6 @@ function finding(f) {
   return h('li',
     h('h3', badge(f.severity, f.severity === 'note' ? 'info' : f.severity), ' ',
       shard ? h('a', { href: href(`shards/${shard}`) }, f.about) : f.about, since && h('span.muted', ` · ${since}`)),
-    h('p', sentence(f.what)), // it may quote keys, and no key may pass for a command
-    (f.doing || f.todo) && facts(f.doing && ['What happens', prose(f.doing)], f.todo && ['What to do', advice(f.todo)]));
+    h('p', sentence(f.what)),
+    (f.doing || f.todo) && facts(f.doing && ['What happens', sentence(f.doing)], f.todo && ['What to do', advice(f.todo)]));
 }

@@ -5,6 +5,7 @@ import { announce, fill, h, svg, update } from './dom.js';
 import { clock, compact, plural, rate } from './format.js';
 import { colorScale, eventText, hasBorders, keyLabels, labelHeight, prefixBands, rowOf, rowTops, runs, timeTicks } from './heatmap-model.js';
 import { markOf, paint, shapes } from './heatmap-paint.js';
+import { hotKeyAddress, hotKeyText, sampledBytes } from './hot-keys.js';
 import { href } from './router.js';
 import { isDark, onThemeChange } from './theme.js';
 import { keyText } from './widgets.js';
@@ -18,7 +19,7 @@ export function shardAddress(row) {
   return row.shard ? href(`shards/${row.shard}`) : href('shards', { q: formatKey(row.start) });
 }
 
-export class Chart {
+export class HeatChart {
   #legend = h('.heat-legend');
   #keys = h('.heat-keys');
   #shards = h('.heat-shards');
@@ -166,7 +167,7 @@ function tooltip(map, { row: index, step }, events, touched) {
       fact('Time', `${clock(start)} to ${clock(start + map.stepSeconds * 1000)}`),
       fact('From', row.start.length > 0 ? keyText(row.start) : 'the first key'),
       fact('Up to', row.end ? keyText(row.end) : 'the end'),
-      row.hotKey && fact('Hot key', keyText(row.hotKey)),
+      row.hotKey && fact('Hot key', hotKeyText(row.hotKey, sampledBytes.heatMap)),
       row.shard && fact('Shard', row.shards > 1 ? `${row.shard}, the busiest of ${row.shards}` : row.shard)),
     map.missing[step] > 0 && h('p.heat-missing', `Without the figures of ${plural(map.missing[step], 'node')}.`),
     events.slice(0, 3).map((event) => h('p.heat-event', mark(event.kind), `${eventText(event)} at ${clock(event.unix * 1000)}.`)),
@@ -193,13 +194,14 @@ function legend({ map, kind, scale }) {
   ];
 }
 
-function keyAxis({ map, tops, prefix }, characters, zoomAddress) {
+function keyAxis(view, characters, zoomAddress) {
+  const { map, tops, prefix } = view;
   return [
-    keyLabels(map, tops, prefix, characters).map(({ kind, key, text, y }) => {
+    keyLabels(view, characters).map(({ kind, key, text, y }) => {
       const [whole, style] = [formatKey(key), { top: px(y - labelHeight / 2) }];
       const label = h('bdi', { dir: 'ltr' }, text);
       if (kind === 'prefix') return h('a.heat-label.prefix', { style, href: zoomAddress(key), title: `Show only ${whole}` }, label);
-      if (kind === 'hot') return h('a.heat-label.hot', { style, href: href('keys', { key: whole }), title: `Hot key ${whole}` }, label);
+      if (kind === 'hot') return h('a.heat-label.hot', { style, href: hotKeyAddress(key, sampledBytes.heatMap), title: `Hot key ${whole}` }, label);
       return h('span.heat-label', { style, title: whole }, label);
     }),
     prefixBands(map, prefix).map(({ first, end }) => h('span.heat-bracket', { style: { top: px(tops[first] + 1), height: px(Math.max(1, tops[end] - tops[first] - 2)) } })),

@@ -1,7 +1,8 @@
 // What the heat map shows, apart from how it is drawn: the answer to HeatMap as numbers, the colours, and where rows and labels go.
 
-import { compareBytes, formatKey, fromBase64 } from './bytes.js';
+import { compareBytes, equalBytes, formatKey, fromBase64, hasPrefix } from './bytes.js';
 import { plural } from './format.js';
+import { sampledBytes } from './hot-keys.js';
 
 /** readMap returns the answer to HeatMap with keys as bytes and without omitted fields. */
 export function readMap({ timeline, rows = [], events = [], events_omitted = false }) {
@@ -79,7 +80,7 @@ export function hasBorders(map) {
   return map.rows.every((row) => row.shards === 1);
 }
 
-const samePrefix = (a, b) => compareBytes(a.prefix, b.prefix) === 0;
+const samePrefix = (a, b) => equalBytes(a.prefix, b.prefix);
 
 export const labelHeight = 16;
 
@@ -103,37 +104,85 @@ export function prefixBands(map, shown) {
   return runs(map.rows, samePrefix).map((band) => ({ ...band, prefix: map.rows[band.first].prefix })).filter((band) => band.prefix.length > shown.length);
 }
 
-/** keyLabels returns labels {kind, key, text, y} that do not overlap: prefixes first, then hot keys, then the first keys of rows. */
-export function keyLabels(map, tops, shown, characters) {
+// load returns the sum of a row's rates over time.
+function load(row, kind) {
+  return row[kind].reduce((sum, rate) => sum + rate, 0);
+}
+
+// isLeaf reports whether no row has a longer prefix that begins with this one.
+function isLeaf(map, prefix) {
+  return !map.rows.some((row) => row.prefix.length > prefix.length && hasPrefix(row.prefix, prefix));
+}
+
+/**
+ * busiest returns the parts of the map that have requests, the busiest first. Each row is in one part. A part is {kind, key, rows, load}:
+ * the row of a 'hot' key, the rows of a 'prefix', the 'rest' of a prefix that has other parts in it, or a row with its 'start'.
+ */
+export function busiest(map, kind, shown) {
+  const parts = new Map();
+  for (const row of map.rows.filter((candidate) => load(candidate, kind) > 0)) {
+    const part = row.hotKey ? { kind: 'hot', key: row.hotKey }
+      : row.prefix.length <= shown.length ? { kind: 'start', key: row.start }
+        : { kind: isLeaf(map, row.prefix) && !map.rows.some((other) => other.hotKey && samePrefix(other, row)) ? 'prefix' : 'rest', key: row.prefix };
+    const name = `${part.kind} ${part.key}`;
+    if (!parts.has(name)) parts.set(name, { ...part, rows: [], load: 0 });
+    parts.get(name).rows.push(row);
+    parts.get(name).load += load(row, kind);
+  }
+  return [...parts.values()].sort((a, b) => b.load - a.load);
+}
+
+const hottestLabels = 3;
+
+/** keyLabels returns labels {kind, key, text, y} that do not overlap: the hottest keys first, then prefixes, hot keys, and the starts of rows. */
+export function keyLabels({ map, kind: requests, tops, prefix: shown }, characters) {
   const labels = [];
-  function place(kind, key, y, distance, skip = 0) {
+  const common = commonPrefix(map, shown);
+  function place(kind, key, y, distance, known) {
     y = Math.min(Math.max(y, labelHeight / 2), tops.at(-1) - labelHeight / 2);
     if (key.length === 0 || labels.some((label) => Math.abs(label.y - y) < distance)) return false;
-    const whole = formatKey(key);
-    const text = skip > 0 && skip < key.length && whole.length > characters ? `…${formatKey(key.subarray(skip))}` : whole;
-    return labels.push({ kind, key, y, text: shorten(text, characters) });
+    return labels.push({ kind, key, y, text: labelText(key, [common, known], characters, kind === 'hot' && key.length >= sampledBytes.heatMap) });
   }
   const middle = (first, end) => (tops[first] + tops[end]) / 2;
-  const bySize = prefixBands(map, shown).sort((a, b) => tops[b.end] - tops[b.first] - (tops[a.end] - tops[a.first]));
-  for (const { first, end, prefix } of bySize) {
-    const y = Math.min(tops[first] + labelHeight / 2, middle(first, end));
-    if (end - first === 1 && map.rows[first].hotKey) place('hot', map.rows[first].hotKey, y, labelHeight - 3);
-    else place('prefix', prefix, y, labelHeight - 3);
+  const close = labelHeight - 3;
+  const hot = map.rows.filter((row) => row.hotKey).sort((a, b) => load(b, requests) - load(a, requests));
+  const placeHot = (row) => place('hot', row.hotKey, middle(map.rows.indexOf(row), map.rows.indexOf(row) + 1), close, row.prefix);
+
+  hot.slice(0, hottestLabels).forEach(placeHot);
+  for (const { first, end, prefix } of prefixBands(map, shown).sort((a, b) => tops[b.end] - tops[b.first] - (tops[a.end] - tops[a.first]))) {
+    if (end - first === 1 && (map.rows[first].hotKey || !isLeaf(map, prefix))) continue; // its hot key or its start says more
+    let y = Math.min(tops[first] + labelHeight / 2, middle(first, end));
+    while (y < tops[end] && !place('prefix', prefix, y, close, common)) y += 2;
   }
-  map.rows.forEach((row, i) => row.hotKey && place('hot', row.hotKey, middle(i, i + 1), labelHeight - 3, row.prefix.length));
+  hot.slice(hottestLabels).forEach(placeHot);
   map.rows.forEach((row, i) => {
-    const tall = tops[i + 1] - tops[i] >= labelHeight - 2;
-    place('start', row.start, tall ? middle(i, i + 1) : tops[i], tall ? labelHeight - 2 : 2 * labelHeight, row.prefix.length);
+    const tall = tops[i + 1] - tops[i] >= labelHeight - 6;
+    place('start', row.start, tall ? middle(i, i + 1) : tops[i], tall ? close : 2 * labelHeight, row.prefix);
   });
   return labels.sort((a, b) => a.y - b.y);
 }
 
-// shorten keeps the end of a text and some of its start.
-function shorten(text, characters) {
-  const all = [...text];
-  if (all.length <= characters) return text;
-  const head = text.startsWith('…') ? 0 : Math.floor(characters / 4);
-  return `${all.slice(0, head).join('')}…${all.slice(head + 1 - characters).join('')}`;
+// commonPrefix returns the longest prefix that nearly all rows have, like /registry/. It tells no label from another.
+function commonPrefix(map, shown) {
+  const { prefix } = map.rows[map.rows.length >> 1];
+  for (let length = prefix.length; length > shown.length; length--) {
+    const candidate = prefix.subarray(0, length);
+    const endsAName = '/:'.includes(String.fromCharCode(prefix[length - 1]));
+    if (endsAName && map.rows.filter((row) => hasPrefix(row.start, candidate)).length >= 0.9 * map.rows.length) return candidate;
+  }
+  return shown;
+}
+
+// labelText fits a key into so many characters. It leaves out what the reader knows, one prefix after the other, and then the middle.
+function labelText(key, knownPrefixes, characters, cut) {
+  const mark = cut ? '…' : '';
+  let text = [...formatKey(key), ...mark];
+  for (const known of knownPrefixes) {
+    if (text.length > characters && known.length > 1 && known.length < key.length && hasPrefix(key, known)) text = ['…', ...formatKey(key.subarray(known.length)), ...mark];
+  }
+  if (text.length <= characters) return text.join('');
+  const head = Math.floor(characters / 2) - 1;
+  return [...text.slice(0, head), '…', ...text.slice(head + 1 - characters)].join('');
 }
 
 /** timeTicks returns round times {unix, fraction} at least 90 pixels apart, and whether they need seconds. */

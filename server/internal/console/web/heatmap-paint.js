@@ -100,13 +100,16 @@ function paintEvents(context, view) {
   if (map.events.length <= namedEventsMax && width > 480) paintNames(context, view);
 }
 
-// paintNames leaves a name out that would cover another mark.
+// paintNames leaves a name out that would cover another mark or name.
 function paintNames(context, view) {
   const marks = view.map.events.map((event) => ({ ...markOf(event, view), name: event.kind }));
+  const named = [];
   for (const mark of marks) {
     const width = context.measureText(mark.name).width + 12;
     const left = mark.x + 11 + width < view.width ? mark.x + 11 : mark.x - 11 - width;
     if (marks.some((other) => other !== mark && Math.abs(other.y - mark.y) < 17 && other.x > left - 8 && other.x < left + width + 8)) continue;
+    if (named.some((other) => Math.abs(other.y - mark.y) < 17 && other.left < left + width && left < other.left + other.width)) continue;
+    named.push({ y: mark.y, left, width });
     context.beginPath();
     context.roundRect(left, mark.y - 8, width, 16, 8);
     context.fillStyle = markEdge;

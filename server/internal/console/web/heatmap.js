@@ -4,21 +4,21 @@ import { call } from './api.js';
 import { formatKey, parseKey, toBase64 } from './bytes.js';
 import { fill, h, update } from './dom.js';
 import { clock, elapsed, percent, plural, rate } from './format.js';
-import { Chart, mark, shardAddress } from './heatmap-chart.js';
-import { eventText, readMap } from './heatmap-model.js';
+import { HeatChart, mark, shardAddress } from './heatmap-chart.js';
+import { busiest, eventText, readMap } from './heatmap-model.js';
+import { hotKeyLink, sampledBytes } from './hot-keys.js';
 import { href } from './router.js';
 import { card, choice, heading, keyText, notice, table } from './widgets.js';
 
 export const stylesheet = 'heatmap.css';
 
 const kinds = [['all', 'All'], ['reads', 'Reads'], ['writes', 'Writes']];
-const windows = [['0', 'Fit'], ['60', '1 min'], ['300', '5 min'], ['900', '15 min'], ['3600', '1 h']];
-const prefixBytesMax = 127; // nodes remember no more of a key
+const windows = [['60', '1 min'], ['300', '5 min'], ['900', '15 min'], ['0', 'Last hour']]; // 0: as much as the nodes remember
 const listedMax = 8;
 
 export function show(page) {
-  const chosen = (name, options) => (options.find(([value]) => value === page.query.get(name)) ?? options[0])[0];
-  let [kind, seconds] = [chosen('show', kinds), chosen('seconds', windows)];
+  const chosen = (name, options) => options.find(([value]) => value === page.query.get(name))?.[0];
+  let [kind, seconds] = [chosen('show', kinds) ?? 'all', chosen('seconds', windows) ?? '0'];
   const prefixText = page.query.get('prefix') ?? '';
   const parameters = (prefix) => ({ show: kind === 'all' ? '' : kind, seconds: seconds === '0' ? '' : seconds, prefix });
   const zoomAddress = (prefix) => href('heatmap', parameters(formatKey(prefix)));
@@ -37,7 +37,7 @@ export function show(page) {
     return;
   }
 
-  const chart = new Chart(page.signal, zoomAddress);
+  const chart = new HeatChart(page.signal, zoomAddress);
   const [above, below, tables] = [h('.stack'), h('p.muted.small.heat-caption'), h('.columns')];
   const content = h('.stack', { hidden: true }, above, card('', chart.element, below), tables);
   const region = h('.stack', content);
@@ -55,7 +55,7 @@ export function show(page) {
     update(above, notices(map, kind, prefix, zoomAddress));
     chart.show(map, kind, prefix);
     fill(below, caption(map));
-    update(tables, card('Busiest keys', busiestTable(map, kind)), card('Splits, merges and moves', eventTable(map)));
+    update(tables, card('Busiest keys', busiestTable(map, kind, prefix, zoomAddress)), card('Splits, merges and moves', eventTable(map)));
   }
 
   polling = page.poll({
@@ -71,7 +71,7 @@ export function show(page) {
 
 function parsePrefix(text) {
   const prefix = parseKey(text);
-  if (prefix.length > prefixBytesMax) throw new Error(`Nodes remember the first ${prefixBytesMax} bytes of a key: use a shorter one.`);
+  if (prefix.length > sampledBytes.heatMap) throw new Error(`Nodes remember the first ${sampledBytes.heatMap} bytes of a key: use a shorter one.`);
   return prefix;
 }
 
@@ -90,7 +90,8 @@ function notices(map, kind, prefix, zoomAddress) {
   const gaps = map.nodes.filter((node) => node.gap);
   const quiet = map.rows.every((row) => !row[kind].some(Boolean));
   return [
-    prefix.length > 0 && h('p', 'Keys that begin with ', keyText(prefix), '. ', h('a', { href: zoomAddress(new Uint8Array()) }, 'Show all keys')),
+    prefix.length > 0 && h('p', 'Keys that begin with ', keyText(prefix), '. ', h('a', { href: zoomAddress(new Uint8Array()) }, 'Show all keys'),
+      ', or ', h('a', { href: href('keys', { prefix: formatKey(prefix) }) }, 'browse these'), '.'),
     gaps.length > 0 && notice('warning', gaps.slice(0, 5).map(gapText), gaps.length > 5 && `And ${plural(gaps.length - 5, 'other node')}. `,
       'Where the map is hatched, it lacks what ', gaps.length === 1 ? 'that node has' : 'these nodes have', ' served.'),
     quiet && notice('info', `No ${kind === 'all' ? 'reads or writes' : kind} in this time. They show here a few seconds after they happen.`),
@@ -112,19 +113,27 @@ function caption(map) {
     'Rows follow the keys in use, so their height is not their size. Rates are estimated from samples.';
 }
 
-function busiestTable(map, kind) {
-  const sum = (rates) => rates.reduce((a, b) => a + b, 0);
-  const total = sum(map.rows.map((row) => sum(row[kind])));
-  const items = map.rows.filter((row) => sum(row[kind]) > 0).sort((a, b) => sum(b[kind]) - sum(a[kind])).slice(0, listedMax);
-  const keys = (row) => (row.hotKey ? [h('span.muted', 'around '), keyText(row.hotKey, 48)]
-    : [h('span.muted', 'from '), row.start.length > 0 ? keyText(row.start, 48) : 'the first key']);
+function busiestTable(map, kind, prefix, zoomAddress) {
+  const parts = busiest(map, kind, prefix);
+  const total = parts.reduce((sum, part) => sum + part.load, 0);
+  const zoom = (key) => h('a', { href: zoomAddress(key) }, keyText(key));
+  const names = {
+    hot: (key) => ['around', hotKeyLink(key, sampledBytes.heatMap)],
+    prefix: (key) => ['under', zoom(key)],
+    rest: (key) => ['others under', zoom(key)],
+    start: (key) => ['from', key.length > 0 ? keyText(key) : 'the first key'],
+  };
+  const name = ([word, key]) => [h('span.muted', word, ' '), key];
+  const peak = (rows) => Math.max(...rows[0][kind].map((_, step) => rows.reduce((sum, row) => sum + row[kind][step], 0)));
+  const shards = ({ key, rows }) => (rows.every((row) => row.shard === rows[0].shard)
+    ? h('a', { href: shardAddress(rows[0]) }, rows[0].shard ?? 'find') : h('a', { href: href('shards', { q: formatKey(key) }) }, 'several'));
   return table({
-    label: 'Busiest keys', items, empty: 'No requests in this time.',
+    label: 'Busiest keys', items: parts.slice(0, listedMax), empty: 'No requests in this time.',
     columns: [
-      { title: 'Row', cell: keys },
-      { title: 'Share', numeric: true, cell: (row) => percent(sum(row[kind]) / total) },
-      { title: 'Peak', numeric: true, wide: true, cell: (row) => rate(Math.max(...row[kind])) },
-      { title: 'Shard', numeric: true, cell: (row) => h('a', { href: shardAddress(row) }, row.shard ?? 'find') },
+      { title: 'Keys', cell: (part) => name(names[part.kind](part.key)) },
+      { title: 'Of all', numeric: true, cell: (part) => percent(part.load / total) },
+      { title: 'Peak', numeric: true, wide: true, cell: (part) => rate(peak(part.rows)) },
+      { title: 'Shard', numeric: true, cell: shards },
     ],
   });
 }
@@ -138,7 +147,7 @@ function eventTable(map) {
       columns: [
         { title: 'Time', cell: (event) => clock(event.unix * 1000) },
         { title: 'Change', cell: (event) => [mark(event.kind), h('a', { href: href(`shards/${event.shard}`) }, eventText(event))] },
-        { title: 'At key', wide: true, cell: (event) => (event.key.length > 0 ? keyText(event.key, 28) : h('span.muted', 'the first')) },
+        { title: 'At key', wide: true, cell: (event) => (event.key.length > 0 ? keyText(event.key, 60) : h('span.muted', 'the first')) },
       ],
     }),
     (earlier > 0 || map.eventsOmitted) && h('p.muted.small', map.eventsOmitted ? 'There were more than the map shows.' : `The map has ${plural(earlier, 'earlier one')}.`),

@@ -6,7 +6,8 @@ import { compact, count, number, percent, rate, size } from './format.js';
 import { href } from './router.js';
 import { badge, keyText, meter, table } from './widgets.js';
 
-const nearFraction = 0.8;
+/** nearFraction of a bound is near it, as for package limitstatus. */
+export const nearFraction = 0.8;
 
 /** fractions returns how much of each bound is used. A bound that is not set, or whose use is not known, is undefined. */
 export function fractions({ limit, quota, rate: use }) {
@@ -44,7 +45,7 @@ export function limitTable(limits, empty) {
     columns: [
       { title: 'Prefix or user', cell: ({ limit }) => target(limit) },
       { title: 'State', cell: (info) => badge(stateOf(info).word, stateOf(info).tone) },
-      { title: 'Keys', cell: (info) => quotaCell(info, 'keys', (n) => `${count(n)}`, ' keys') },
+      { title: 'Keys', cell: (info) => quotaCell(info, 'keys', count, ' keys') },
       { title: 'Bytes', cell: (info) => quotaCell(info, 'bytes', size, '') },
       { title: 'Rate on the busiest node', cell: rateCell },
     ],
@@ -58,7 +59,7 @@ export function target({ prefix, user }) {
 
 function quotaCell(info, resource, format, unit) {
   if (!info.limit[resource]) return h('span.muted.unbounded', '–');
-  const used = info.quota && (info.quota.exact ? '' : '≈ ') + format(info.quota[resource]);
+  const used = info.quota && (info.quota.exact ? '' : '~') + format(info.quota[resource]);
   return useCell(fractions(info)[resource], used, format(info.limit[resource]) + unit, info.quota?.full);
 }
 

@@ -5,7 +5,7 @@ import { formatKey, formatName, fromBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { h, update } from './dom.js';
 import { count, plural } from './format.js';
-import { fractions, limitTable, mostUsedFirst, stateOf, target } from './limit-table.js';
+import { fractions, limitTable, mostUsedFirst, nearFraction, stateOf, target } from './limit-table.js';
 import { card, heading } from './widgets.js';
 
 const rowsMax = 100;
@@ -46,11 +46,11 @@ function listing(limits, text) {
   ];
 }
 
-/** doubling returns the command that doubles the bounds that are nearly used, or reached. */
-export function doubling(info) {
+// doubling returns the command that doubles the bounds that are nearly used, or reached.
+function doubling(info) {
   const { limit } = info;
   const used = fractions(info);
-  const isTight = (bound) => used[bound] >= 0.8 || (bound === 'rate' && info.rate?.refused_per_second > 0);
+  const isTight = (bound) => used[bound] >= nearFraction || (bound === 'rate' && info.rate?.refused_per_second > 0);
   const bounds = ['keys', 'bytes', 'rate'].filter((bound) => limit[bound]);
   const flags = (bounds.some(isTight) ? bounds.filter(isTight) : bounds).flatMap((bound) => [`--${bound}`, BigInt(limit[bound]) * 2n]);
   return commandLine('limit', 'set', ...(limit.user ? ['--for-user', formatName(limit.user)] : [fromBase64(limit.prefix)]), ...flags);

@@ -1,11 +1,10 @@
 // The page of operations: what operators have asked for, and what placement does by itself.
 
-import { prose } from './advice.js';
 import { call } from './api.js';
 import { fromBase64 } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { h, update } from './dom.js';
-import { count, dateTime, elapsed, number, plural, size } from './format.js';
+import { count, dateTime, elapsed, number, plural, sentence, size } from './format.js';
 import { href } from './router.js';
 import { badge, card, heading, keyText, meter, table } from './widgets.js';
 
@@ -52,15 +51,15 @@ function running(operations) {
 }
 
 function ended(operations) {
-  return operations.length > 0 && card('The last one of each shard and node', table({
+  return operations.length > 0 && card('Ended', h('p.muted.lead', 'Each shard and each node keeps its last one.'), table({
     label: 'Operations that have ended',
     items: operations.slice(0, rowsMax),
     columns: [
       { title: 'ID', cell: (op) => op.id },
-      { title: 'Operation', cell: (op) => [describe(op), op.reason && h('.muted.small', prose(op.reason))] },
+      { title: 'Operation', cell: (op) => [describe(op), op.reason && h('.muted.small', sentence(op.reason))] },
       { title: 'State', cell: (op) => badge(op.state, { done: 'good', failed: 'critical' }[op.state]) },
       { title: 'Began', wide: true, cell: (op) => time(op.began_unix) },
-      { title: 'Took', numeric: true, cell: (op) => (op.ended_unix && op.began_unix ? elapsed(op.ended_unix - op.began_unix) : '–') },
+      { title: 'Took', numeric: true, cell: (op) => (op.ended_unix && op.began_unix ? elapsed(op.ended_unix - op.began_unix).replace(/^0s$/, '<1s') : '–') },
     ],
   }), more(operations, 'kiloraft ops list'));
 }
@@ -100,7 +99,7 @@ function progress(op) {
   const [done, total] = [number(op.bytes_done), number(op.bytes_total)];
   const left = [op.replicas_left && plural(op.replicas_left, 'replica'), op.leaders_left && plural(op.leaders_left, 'leader')].filter(Boolean);
   return [
-    op.progress ? prose(op.progress) : 'Waiting.',
+    op.progress ? sentence(op.progress) : 'Waiting.',
     total > 0 && h('.gauge', meter(done / total), h('span.muted.small', `${size(done)} of about ${size(Math.max(done, total))}`)),
     left.length > 0 && h('.muted.small', `${left.join(' and ')} left`),
   ];
@@ -108,5 +107,5 @@ function progress(op) {
 
 function placementLine(line) {
   const [, id, text] = line.match(/^shard (\d+): (.*)$/s) ?? [];
-  return id ? [shardLink(id, `Shard ${id}`), ': ', prose(text)] : prose(line);
+  return id ? [shardLink(id, `Shard ${id}`), ': ', sentence(text)] : sentence(line);
 }

@@ -1,11 +1,12 @@
 // The page of one shard: its span and load, its hot keys, its replicas, and why placement keeps them where they are.
 
-import { prose } from './advice.js';
 import { call } from './api.js';
 import { formatKey } from './bytes.js';
 import { command, commandLine } from './command.js';
 import { h, update } from './dom.js';
-import { count, elapsed, number, percent, plural, rate, size } from './format.js';
+import { count, elapsed, number, percent, plural, rate, sentence, size } from './format.js';
+import { hotKeyLink, sampledBytes } from './hot-keys.js';
+import { ancestorsOf, covers, nextKey, prefixSpan } from './keys-spans.js';
 import { href } from './router.js';
 import { bound, isMeta, leaderOf, members, roleOf, troubles, userKey } from './shard-info.js';
 import { badge, card, facts, heading, keyText, meter, notice, table } from './widgets.js';
@@ -51,7 +52,7 @@ function summary(shard) {
     meta && ['Holds', 'The records of the cluster: nodes, shards, settings, users and leases.'],
     !meta && ['Start', [bound(shard, 'start', 256), hasBorder && !mergeable && [' ', h('span', { title: 'Placement never merges across this border.' }, badge('kept'))]]],
     !meta && ['End', bound(shard, 'end', 256)],
-    ['Size', meta ? size(shard.bytes) : `about ${size(shard.bytes)} in ${plural(shard.keys, 'key')}`],
+    ['Size', meta ? size(shard.bytes) : [`about ${size(shard.bytes)} in `, h('a', { href: keysOf(shard) }, plural(shard.keys, 'key'))]],
     leader && ['Reads', rate(leader.reads_per_second)],
     leader && ['Writes', [rate(leader.writes_per_second), h('span.muted', ` with ${size(leader.bytes_written_per_second)}/s`)]],
     ['Revision', count(shard.revision)],
@@ -59,6 +60,14 @@ function summary(shard) {
     leader?.split_reason && ['Split', splitText(leader)],
     leader?.old_parts && ['Blocked', blockedText(leader.old_parts)],
     leader?.sweeps && ['Deleting', `${plural(leader.sweeps.length, 'large delete')} still to sweep`]);
+}
+
+// keysOf returns the address of the tree at the shard's start, within the longest prefix that has all its keys.
+function keysOf({ descriptor }) {
+  const [start, end] = [userKey(descriptor.start), userKey(descriptor.end)];
+  const span = { start, end: end.length > 0 ? end : null };
+  const prefix = ancestorsOf(nextKey(start), '/'.charCodeAt(0)).findLast((ancestor) => ancestor.length === 0 || covers([prefixSpan(ancestor)], span));
+  return href('keys', { prefix: formatKey(prefix), from: start.length > prefix.length ? formatKey(start) : '' });
 }
 
 function splitText({ split_reason: reason, split_key: key, split_refusal: refusal }) {
@@ -73,7 +82,7 @@ function hotKeys(shard) {
   const leader = leaderOf(shard);
   const all = number(leader?.reads_per_second) + number(leader?.writes_per_second);
   const fraction = (hot) => Math.min(1, number(hot.per_second) / all || 0);
-  const link = (key) => (isMeta(shard) ? keyText(key) : h('a', { href: href('keys', { key: formatKey(key) }) }, keyText(key)));
+  const link = (key) => (isMeta(shard) ? keyText(key) : hotKeyLink(key, sampledBytes.shard));
   return table({
     label: 'Hot keys',
     items: leader?.hot_keys ?? [],
@@ -81,7 +90,7 @@ function hotKeys(shard) {
     columns: [
       { title: 'Key', cell: (hot) => link(userKey(hot.key)) },
       { title: 'Requests', numeric: true, cell: (hot) => rate(hot.per_second) },
-      { title: 'Of all', cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
+      { title: 'Of all', wide: true, cell: (hot) => h('.gauge', meter(fraction(hot)), percent(fraction(hot))) },
     ],
   });
 }
@@ -128,7 +137,10 @@ function replicaState({ report, progress }, leader) {
 
 function placement({ lines = [] }) {
   const reasons = lines.filter((line) => !/^replica \d+ on node \d+: \w+(, leads)?$/.test(line)); // the table has these
-  return h('ul.lines', reasons.map((line) => h('li', prose(line))));
+  return h('ul.lines', reasons.map((line) => {
+    const [, rule, text] = sentence(line).match(/^([\w ]{1,40}: )?(.*)$/s);
+    return h('li', rule && h('span.muted', rule), text);
+  }));
 }
 
 function commands(shard) {

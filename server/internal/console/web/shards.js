@@ -22,12 +22,17 @@ export function show(page) {
   const problem = h('p.problem', { role: 'status', id: 'search-problem' });
   const content = h('div');
   const region = card(null, content);
-  let total = 0;
+  let allShards; // their number, whatever the view selects
 
   function change(changes) {
     Object.assign(view, { offset: 0 }, changes);
     page.setQuery({ ...view, offset: view.offset || '' });
     list.refresh();
+  }
+
+  async function countAll() {
+    allShards = 0;
+    allShards = await call('ListShards', { limit: 1 }, { signal: page.signal }).then(({ total }) => number(total), () => undefined); // or the next answer asks again
   }
 
   let typing;
@@ -48,16 +53,17 @@ export function show(page) {
 
   const list = page.poll({
     region,
-    every: () => 4000 + total,
+    every: () => 4000 + (allShards ?? 0), // all leaders report for each list, however few shards it selects
     load: (signal) => find(view, signal),
     render(found) {
-      total = Math.max(total, found.total);
+      if (!view.q && !view.node && !view.show) allShards = found.total;
+      else if (allShards === undefined) countAll();
       update(problem, found.problem);
       search.ariaInvalid = found.problem ? 'true' : null;
       if (found.total > 0 && view.offset >= found.total) return change({ offset: Math.floor((found.total - 1) / pageSize) * pageSize });
       update(content,
-        found.byID && h('.by-id', h('h2', 'With this ID'), shardTable([found.byID], 'The shard with this ID'), h('h2', 'With keys that begin like this')),
-        shardTable(found.shards, 'Shards', view.show && !view.q ? 'No shard is under-replicated.' : 'No shard matches.'),
+        found.byID && h('.by-id', h('h2', 'With this ID'), shardTable([found.byID], view.order, 'The shard with this ID'), h('h2', 'With keys that begin like this')),
+        shardTable(found.shards, view.order, 'Shards', view.show && !view.q ? 'No shard is under-replicated.' : 'No shard matches.'),
         found.total > 0 && pager(view.offset, found.total, (offset) => change({ offset })));
     },
   });
@@ -89,22 +95,23 @@ async function find(view, signal) {
   return { shards: byKey.shards ?? [], total: number(byKey.total), byID: byID.shards?.[0] };
 }
 
-function shardTable(shards, label, empty) {
+// On a phone the table has one figure: the one that it is sorted by.
+function shardTable(shards, order, label, empty) {
   const load = (field) => (shard) => (leaderOf(shard) ? quiet(compact(leaderOf(shard)[field])) : '–');
   return table({
     label,
     items: shards,
     empty,
     columns: [
-      { title: 'Shard', cell: ({ descriptor: { id } }) => h('a.shard-id', { href: href(`shards/${id}`), 'aria-label': `Shard ${id}` }, id) },
-      { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 40), h('.narrow', troubles(shard))] },
-      { title: 'End', wide: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 40) },
+      { title: 'ID', cell: ({ descriptor: { id } }) => h('a.shard-id', { href: href(`shards/${id}`), 'aria-label': `Shard ${id}` }, id) },
+      { title: 'Start', cell: (shard) => [isMeta(shard) ? h('span.muted', '(meta shard)') : bound(shard, 'start', 80), h('.narrow', troubles(shard))] },
+      { title: 'End', wide: true, cell: (shard) => !isMeta(shard) && bound(shard, 'end', 80) },
       { title: 'State', wide: true, cell: state },
       { title: 'Nodes', cell: (shard) => h('span.nowrap', members(shard).map((member) => nodeChip(member.node, roleOf(shard, member)))) },
       { title: 'Keys', numeric: true, wide: true, cell: (shard) => (isMeta(shard) ? '–' : quiet(count(shard.keys))) },
-      { title: 'Data', numeric: true, cell: (shard) => quiet(size(shard.bytes)) },
-      { title: 'Reads/s', numeric: true, wide: true, cell: load('reads_per_second') },
-      { title: 'Writes/s', numeric: true, wide: true, cell: load('writes_per_second') },
+      { title: 'Size', numeric: true, wide: order === 'reads' || order === 'writes', cell: (shard) => quiet(size(shard.bytes)) },
+      { title: 'Reads/s', numeric: true, wide: order !== 'reads', cell: load('reads_per_second') },
+      { title: 'Writes/s', numeric: true, wide: order !== 'writes', cell: load('writes_per_second') },
     ],
   });
 }

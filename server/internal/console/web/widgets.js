@@ -46,10 +46,11 @@ export function meter(fraction, tone) {
   return h('span.meter', { class: tone, 'aria-hidden': true }, h('span', { style: { width: `${Math.min(1, fraction || 0) * 100}%` } }));
 }
 
-/** keyText returns a key as text, cut after charactersMax. Its direction does not affect the text around it. */
+/** keyText returns a key as text, cut after charactersMax. It wraps after separators, and its direction does not affect the text around it. */
 export function keyText(key, charactersMax = 80) {
   const text = formatKey(key, charactersMax);
-  return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, text);
+  const names = text.split(/(?<=[^/:][/:])/).map((name, i) => [i > 0 && h('wbr'), name]);
+  return h('bdi.key', { dir: 'ltr', title: text.endsWith('…') ? formatKey(key, 1024) : null }, names);
 }
 
 /** choice returns a group of radio buttons that looks like one control. options are [value, text]. */
