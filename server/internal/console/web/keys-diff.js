@@ -23,7 +23,7 @@ export function diffView(before, after) {
   const format = one === 'hex' || other === 'hex' ? 'hex' : one === other && offset === 0 ? one : 'text';
   const linesIn = (chosen) => [before, after].map((value) => (value.length > 0 ? toText(value, chosen, { offset, hexColumns: hexColumns() }).split('\n') : []));
   let lines = linesIn(format);
-  if (format === 'json' && lines[0].join('\n') === lines[1].join('\n')) lines = linesIn('text'); // only white space differs
+  if (lines[0].join('\n') === lines[1].join('\n')) lines = linesIn('text'); // the format leaves out what differs, like JSON's white space
 
   const rows = diffRows(...lines);
   return [

@@ -12,7 +12,7 @@ import { versionList } from './keys-versions.js';
 import { href } from './router.js';
 import { card, choice, facts, keyText, notice } from './widgets.js';
 
-const formatNames = { json: 'JSON', text: 'Text', hex: 'Hex' };
+const formatNames = { json: 'JSON', kubernetes: 'Object', text: 'Text', hex: 'Hex' };
 
 export function keyPanel(place, page, signal) {
   const { key } = place;

@@ -7,6 +7,7 @@ import { fill, h } from './dom.js';
 import { count, number, percent, plural, size } from './format.js';
 import { clip, covers, equalSpans, keySpan, prefixSpan } from './keys-spans.js';
 import { tail } from './keys-tail.js';
+import { about, refine } from './keys-usage.js';
 import { card, keyText, meter, table } from './widgets.js';
 
 const largestRows = 6;
@@ -24,7 +25,7 @@ export function prefixPanel(place, signal) {
     latest = promise;
     if (!whole) return;
     summary.ariaBusy = !summary.hasChildNodes();
-    const content = await promise.then((usage) => usageView(place, usage), (error) => h('p.problem', `The size is not known: ${errorText(error)}.`));
+    const content = await promise.then((usage) => usageView(place, usage, signal)).catch((error) => h('p.problem', `The size is not known: ${errorText(error)}.`));
     if (promise !== latest) return;
     summary.ariaBusy = null;
     fill(summary, content);
@@ -38,29 +39,31 @@ export function prefixPanel(place, signal) {
   return { element, showUsage };
 }
 
-function usageView(place, usage) {
+async function usageView(place, usage, signal) {
   if (usage.partial) {
     return h('p.muted', `More than ${plural(usage.keys, 'key')}. Sizes of large prefixes appear here once the upgrade is finalized. `,
       'Until then ', h('code', 'kiloraft usage'), ' counts them key by key.');
   }
-  const about = usage.exact ? '' : '~';
+  const mark = about(usage.exact);
+  const largest = await Promise.all(usage.children.slice(0, largestRows).map((child) => refine(place, child, signal)));
   const figure = (value, name) => h('div', h('dt', name), h('dd', value));
-  const mean = number(usage.keys) > 0 && figure(about + size(number(usage.bytes) / number(usage.keys)), 'Mean per key');
+  const mean = number(usage.keys) > 0 && figure(mark + size(number(usage.bytes) / number(usage.keys)), 'Mean per key');
   return [
-    h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(about + size(usage.bytes), 'Size'), mean),
-    usage.children?.length > 0 && largestTable(place, usage, about),
+    h('dl.keys-totals', figure(count(usage.keys), 'Keys'), figure(mark + size(usage.bytes), 'Size'), mean),
+    largest.length > 0 && largestTable(place, usage, largest),
     !usage.exact && h('p.muted.small', '~ marks an estimate. Sizes are those of keys and values, without old versions and replicas.'),
   ];
 }
 
-function largestTable(place, usage, about) {
+function largestTable(place, usage, largest) {
   const rest = usage.children.slice(largestRows);
   const sum = (field) => rest.reduce((total, child) => total + number(child[field]), number(usage[`other_${field}`]));
   const link = (prefix) => h('a', { href: place.href({ prefix }) }, keyText(prefix, 60));
+  const precision = { exact: usage.exact, keysExact: usage.exact };
   const items = [
-    ...usage.children.slice(0, largestRows).map((child) => ({ ...child, name: link(fromBase64(child.prefix)) })),
-    { name: h('span.muted', 'other prefixes'), keys: sum('keys'), bytes: sum('bytes') },
-    { name: h('span.muted', 'keys directly here'), keys: usage.direct_keys, bytes: usage.direct_bytes },
+    ...largest.map((child) => ({ ...child, name: link(fromBase64(child.prefix)) })),
+    { name: h('span.muted', 'other prefixes'), keys: sum('keys'), bytes: sum('bytes'), ...precision },
+    { name: h('span.muted', 'keys directly here'), keys: usage.direct_keys, bytes: usage.direct_bytes, ...precision },
   ].filter((item) => number(item.keys) > 0);
   const fraction = (item) => number(item.bytes) / number(usage.bytes);
   return table({
@@ -68,8 +71,8 @@ function largestTable(place, usage, about) {
     items,
     columns: [
       { title: 'Largest prefixes', cell: (item) => item.name },
-      { title: 'Keys', numeric: true, cell: (item) => about + count(item.keys) },
-      { title: 'Size', numeric: true, cell: (item) => about + size(item.bytes) },
+      { title: 'Keys', numeric: true, cell: (item) => about(item.keysExact) + count(item.keys) },
+      { title: 'Size', numeric: true, cell: (item) => about(item.exact) + size(item.bytes) },
       { title: 'Of all bytes', wide: true, cell: (item) => h('.keys-fraction', meter(fraction(item)), percent(fraction(item))) },
     ],
   });

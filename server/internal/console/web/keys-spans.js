@@ -1,12 +1,8 @@
 // Prefixes, and the spans of keys that a user may read. A span is {start, end}; an end of null is no bound.
 
-import { compareBytes, fromBase64, toBase64 } from './bytes.js';
+import { compareBytes, equalBytes, fromBase64, toBase64 } from './bytes.js';
 
 const zero = Uint8Array.of(0);
-
-export function equalBytes(a, b) {
-  return a.length === b.length && compareBytes(a, b) === 0;
-}
 
 /** nextKey returns the first key after a key. */
 export function nextKey(key) {

@@ -49,6 +49,7 @@ class Follower {
     const start = this.#skipped ? 0n : this.#next;
     const request = { create_request: { ...rangeOf(this.span), start_revision: String(start), progress_notify: true, fragment: true } };
     let timer = setTimeout(onSilence, silenceMillisecondsMax);
+    let calmTimer;
     let second = { began: 0 };
     try {
       for await (const response of etcdStream('watch', request, { signal })) {
@@ -56,12 +57,15 @@ class Follower {
         clearTimeout(timer);
         timer = setTimeout(onSilence, silenceMillisecondsMax);
         if (performance.now() > second.began + 1000 || !second.began) second = { began: performance.now(), events: 0, bytes: 0 };
+        // In a flood new rows push out the one that names a gap. So the state says it, until a watch has kept up for a while.
+        if (response.created && !response.canceled) calmTimer = setTimeout(this.onState, this.#skipped ? restMilliseconds : 0, 'live');
         const reason = this.#receive(response, start, second);
-        if (reason) return void (this.#skipped = reason);
+        if (reason) return this.onState('skipping', (this.#skipped = reason));
       }
       throw new APIError(Code.unavailable, 'the node has ended the watch');
     } finally {
       clearTimeout(timer);
+      clearTimeout(calmTimer);
     }
   }
 
@@ -89,7 +93,6 @@ class Follower {
     if (this.#skipped) this.onGap(`Changes from revision ${count(this.#next)} to ${count(revision)} are left out: ${this.#skipped}.`);
     if (start === 0n) this.#next = revision + 1n;
     this.#skipped = '';
-    this.onState('live');
   }
 }
 
@@ -100,23 +103,24 @@ export function tail(place, span, signal) {
   const clear = h('button', { type: 'button', hidden: true, onclick: clearRows }, 'Clear');
   const rows = h('tbody');
   const list = h('.keys-tail', { hidden: true, tabindex: 0, role: 'group', 'aria-label': 'Changes, the newest first' },
-    h('table', h('thead', h('tr', h('th.wide', 'Seen'), h('th.numeric.wide', 'Revision'), h('th', 'Change'), h('th', 'Key'), h('th', 'Value'))), rows));
+    h('table', h('thead', h('tr', h('th.wide', 'Seen'), h('th.numeric.wide', 'Revision'), h('th', 'Change'), h('th', 'Key and value'))), rows));
   const note = h('p.muted', 'Puts and deletes appear here as they happen.');
   let [wanted, running, waiting, drawTimer] = [false, null, [], 0];
 
   const follower = new Follower(span, {
     onEvent: (event) => add(changeRow.bind(null, place, summarize(event))),
-    onGap: (text) => add(() => h('tr.keys-gap', h('td', { colspan: 5 }, text))),
+    onGap: (text) => add(() => h('tr.keys-gap', h('td', { colspan: 4 }, text))),
     onState,
   });
 
   function onState(state, reason) {
-    if (status.dataset.state === state && state !== 'interrupted') return;
+    if (status.dataset.state === state && !reason) return;
     status.dataset.state = state;
-    fill(status, badge(state, { live: 'good', interrupted: 'critical' }[state]));
+    fill(status, badge(state, { live: 'good', skipping: 'warning', interrupted: 'critical' }[state]));
     note.textContent = {
       connecting: 'The watch begins.',
       live: `The last ${rowsMax} changes are kept, the newest first.`,
+      skipping: `Changes are left out: ${reason}. The watch goes on at the newest revision.`,
       paused: 'The watch resumes where it has paused.',
       interrupted: `Changes do not arrive: ${reason}. The watch resumes where it was interrupted.`,
     }[state];
@@ -168,6 +172,6 @@ function changeRow(place, { change, seen, revision, key, value }) {
   return h('tr',
     h('td.muted.wide', clock(seen)), h('td.numeric.wide', count(revision)),
     h('td', badge(change, { deleted: 'critical', created: 'good', updated: 'info' }[change])),
-    h('td', h('a', { href: place.href({ key }) }, keyText(key.length > place.prefix.length ? key.subarray(place.prefix.length) : key))),
-    h('td.mono.muted', h('bdi', { dir: 'ltr' }, preview(value))));
+    h('td', h('a', { href: place.href({ key }) }, keyText(key.length > place.prefix.length ? key.subarray(place.prefix.length) : key, 160)),
+      h('.keys-preview.mono.muted', h('bdi', { dir: 'ltr' }, preview(value)))));
 }

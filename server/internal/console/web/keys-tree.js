@@ -1,11 +1,12 @@
 // The tree of prefixes and keys. Names come from Range, in order and a page at a time. Sizes come from Usage, which may estimate, so
 // it never decides what is listed. The work for a level depends on the size of a page, not on the number of keys.
 
-import { APIError, call, errorText, etcd } from './api.js';
-import { compareBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
+import { APIError, errorText, etcd } from './api.js';
+import { compareBytes, equalBytes, formatKey, fromBase64, toBase64 } from './bytes.js';
 import { fill, h, svg } from './dom.js';
 import { clock, compact, count, number, plural, sentence, size } from './format.js';
-import { childOf, clip, covers, equalBytes, keySpan, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
+import { childOf, clip, covers, keySpan, nextKey, prefixSpan, rangeOf } from './keys-spans.js';
+import { about, readUsage, refine } from './keys-usage.js';
 import { keyText, meter } from './widgets.js';
 
 const pageRows = 50;
@@ -25,15 +26,6 @@ async function* entries(place, parent, from, signal) {
       if (!more) break;
     }
   }
-}
-
-/** readUsage returns the answer to Usage, or null if the user may not read the whole prefix. */
-async function readUsage(place, prefix, top, signal) {
-  if (!covers(place.readable, prefixSpan(prefix))) return null;
-  const request = { prefix: toBase64(prefix), separator: btoa(place.separatorText), top };
-  // Before cluster version 7 the answer takes a walk over all keys. The page does not go on with it: it has the keys so far.
-  const { usage = {}, exact, continuation } = await call('Usage', request, { signal });
-  return { ...usage, exact, partial: Boolean(continuation) };
 }
 
 /** Level is the list of one prefix. */
@@ -77,6 +69,7 @@ class Level {
       fill(this.#foot, this.#pager(next));
       this.reveal(this.#sought);
       if (signal.aborted) return; // the key is on another page
+      if (this.prefix.length === 0 && rows.length === 1 && !next) rows[0].toggle.click(); // all of Kubernetes' keys are under /registry/
       if (hadFocus) this.#list.querySelector('a, button')?.focus();
       await this.#showSizes(rows, signal);
     } catch (error) {
@@ -122,15 +115,14 @@ class Level {
       this.#foot.append(h('span.muted', `${usage.exact ? '' : 'about '}${plural(usage.direct_keys, 'key')} directly here`));
     }
     if (usage?.partial) return; // each child would take a walk, too
-    const listed = new Map(usage?.children?.map((child) => [child.prefix, child]));
-    const unlisted = [];
-    for (const row of rows) {
-      const child = listed.get(toBase64(row.prefix));
+    const { place } = this.shared;
+    const listed = new Map(usage?.children.map((child) => [child.prefix, child]));
+    const children = rows.map((row) => [row, listed.get(toBase64(row.prefix))]);
+    for (const [row, child] of children) {
       row.parentBytes = number(usage?.bytes);
-      if (child) row.showSize({ ...child, exact: usage.exact });
-      else unlisted.push(row);
+      row.showSize(child);
     }
-    for (const row of unlisted) row.showSize(await readUsage(this.shared.place, row.prefix, 1, signal));
+    for (const [row, child] of children) row.showSize(await (child ? refine(place, child, signal) : readUsage(place, row.prefix, 1, signal)));
   }
 
   #pager(next) {
@@ -157,7 +149,7 @@ class PrefixRow {
   constructor(shared, prefix, hidden, signal) {
     Object.assign(this, { shared, prefix, signal });
     this.toggle = h('button.keys-name', { type: 'button', 'aria-expanded': false, onclick: () => this.#toggle() },
-      icon('M6 4l4 4-4 4'), keyText(prefix.subarray(hidden), 120), this.#figures);
+      icon('M6 4l4 4-4 4'), nameText(prefix.subarray(hidden)), this.#figures);
     const link = h('a.keys-open', { href: shared.place.href({ prefix }), title: 'Go to this prefix', 'aria-label': `Go to ${formatKey(prefix, 120)}` },
       icon('M3 8h10M9 4l4 4-4 4'));
     this.element = h('li', h('.keys-row', this.toggle, link));
@@ -165,10 +157,10 @@ class PrefixRow {
 
   showSize(usage) {
     if (!usage || usage.partial) return;
-    const about = usage.exact ? '' : '~';
-    this.#figures.title = `${about}${plural(usage.keys, 'key')}, ${about}${count(usage.bytes)} bytes`;
+    const [keysMark, bytesMark] = [about(usage.keysExact), about(usage.exact)];
+    this.#figures.title = `${keysMark}${plural(usage.keys, 'key')}, ${bytesMark}${count(usage.bytes)} bytes`;
     fill(this.#figures,
-      h('span', `${about}${compact(usage.keys)} ${number(usage.keys) === 1 ? 'key' : 'keys'}`), h('span', about + size(usage.bytes)),
+      h('span', `${keysMark}${compact(usage.keys)} ${number(usage.keys) === 1 ? 'key' : 'keys'}`), h('span', bytesMark + size(usage.bytes)),
       this.parentBytes > 0 && meter(number(usage.bytes) / this.parentBytes));
   }
 
@@ -184,9 +176,14 @@ class PrefixRow {
 }
 
 function keyRow({ place, chosen }, key, hidden) {
-  const name = keyText(key.length > hidden ? key.subarray(hidden) : key, 120); // a key may equal its prefix
+  const name = nameText(key.length > hidden ? key.subarray(hidden) : key); // a key may equal its prefix
   return h('li', h('.keys-row',
     h('a.keys-name', { href: place.href({ key }), 'data-key': toBase64(key), 'aria-current': Boolean(chosen && equalBytes(chosen, key)) }, icon('M8 7.9v.2'), name)));
+}
+
+// nameText has a title, because a row is one line and may clip it.
+function nameText(name) {
+  return Object.assign(keyText(name, 120), { title: formatKey(name, 1024) });
 }
 
 // scrollToRow moves only the tree. scrollIntoView would move the window, too.

@@ -1,4 +1,4 @@
-// Shows values as text, as indented JSON or in hex. At most shownBytesMax of a value reach the page.
+// Shows values as text, as indented JSON, as an object of Kubernetes, or in hex. At most shownBytesMax of a value reach the page.
 //
 // In the strings of this module, a byte that cannot be seen is the lone surrogate U+DC00 plus the byte, as in Python's surrogateescape.
 // No valid UTF-8 has these, so a value that spells \x00 is told apart from one that has the byte.
@@ -6,15 +6,18 @@
 import { decodeCharacter, isVisible, toHex } from './bytes.js';
 import { h } from './dom.js';
 import { size } from './format.js';
+import { isKubernetes, kubernetesText } from './keys-kubernetes.js';
 
 export const shownBytesMax = 64 << 10;
 const indentDepthMax = 24; // or the text would grow with the square of the depth
 
 const escapedBytes = /([\udc00-\udcff]+)/u;
 const jsonToken = /"(?:[^"\\]|\\.)*"?|[{[][ \t\n\udc0d]*[\]}]|[{}[\],:]|[^ \t\n\udc0d{}[\],:"]+/gu;
+const fieldNames = { json: /(?<=^ *)("(?:[^"\\\n]|\\.)*")(?=: )/mu, kubernetes: /(?<=^ *)(\w+)(?=: | \{)/mu };
 
 /** formatsOf returns the formats that suit a value, the best one first. */
 export function formatsOf(value) {
+  if (value.length <= shownBytesMax && isKubernetes(value)) return ['kubernetes', 'text', 'hex'];
   let text;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(value);
@@ -30,10 +33,11 @@ export function formatsOf(value) {
   return ['text', 'hex'];
 }
 
-/** toText returns the part of a value from an offset on, in a format. JSON needs the offset 0. */
+/** toText returns the part of a value from an offset on, in a format. JSON and objects need the offset 0. */
 export function toText(value, format, { offset = 0, bytesMax = shownBytesMax, hexColumns = 16 } = {}) {
   const end = Math.min(value.length, offset + bytesMax);
   if (format === 'hex') return hexDump(value, offset, end, hexColumns);
+  if (format === 'kubernetes') return kubernetesText(value, (bytes) => toText(bytes, 'text').replaceAll('\n', '\udc0a'));
   let text = '';
   while (offset < end) {
     const [character, length] = decodeCharacter(value, offset);
@@ -85,8 +89,7 @@ export function visible(text) {
 export function valueView(value, format) {
   if (value.length === 0) return h('p.muted', 'The value is empty.');
   const text = toText(value, format, { hexColumns: hexColumns() });
-  const names = /(?<=^ *)("(?:[^"\\\n]|\\.)*")(?=: )/mu;
-  const content = format !== 'json' ? visible(text) : text.split(names).map((piece, i) => (i % 2 === 1 ? h('span.keys-field', visible(piece)) : visible(piece)));
+  const content = !fieldNames[format] ? visible(text) : text.split(fieldNames[format]).map((piece, i) => (i % 2 === 1 ? h('span.keys-field', visible(piece)) : visible(piece)));
   const box = h('pre.keys-value', { class: format, dir: 'ltr', tabindex: 0, role: 'group', 'aria-label': 'Value' });
   for (const node of content.flat()) if (node !== '') box.append(node); // they may be too many for the arguments of one call
   return [box, value.length > shownBytesMax && h('p.muted.small', `These are the first ${size(shownBytesMax)} of ${size(value.length)}.`)];

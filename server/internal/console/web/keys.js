@@ -3,12 +3,12 @@
 // All that a link can restore is in the address: #/keys?prefix=P&from=K&key=K&separator=C, with keys as the command line writes them.
 
 import { errorText, etcd } from './api.js';
-import { formatKey, fromBase64, parseKey } from './bytes.js';
+import { equalBytes, formatKey, fromBase64, parseKey } from './bytes.js';
 import { fill, h } from './dom.js';
 import { sentence } from './format.js';
 import { keyPanel } from './keys-key.js';
 import { prefixPanel } from './keys-prefix.js';
-import { ancestorsOf, clip, equalBytes, equalSpans, prefixSpan, rangeOf, readableSpans } from './keys-spans.js';
+import { ancestorsOf, clip, equalSpans, prefixSpan, rangeOf, readableSpans } from './keys-spans.js';
 import { tree } from './keys-tree.js';
 import { href } from './router.js';
 import { heading, keyText, notice } from './widgets.js';
@@ -85,12 +85,12 @@ class Pane {
 
 export function show(page) {
   const [treePane, prefixPane, keyPane] = ['.keys-list', '.stack', '.stack'].map((selector) => new Pane(h(selector), page.signal));
-  const problem = h('div');
+  const problem = h('.stack');
   const path = h('nav.keys-path', { 'aria-label': 'Prefix' });
-  const separator = h('select', { 'aria-label': 'Separator', title: 'The character that divides keys into prefixes', onchange: changeSeparator },
+  const separator = h('select', { title: 'The character that divides keys into prefixes', onchange: changeSeparator },
     separators.map((text) => h('option', text)));
   const layout = h('.keys-layout', { hidden: true },
-    h('section.card.keys-browser', { 'aria-label': 'Tree of keys' }, h('.keys-head', path, separator), treePane.element),
+    h('section.card.keys-browser', { 'aria-label': 'Tree of keys' }, h('.keys-head', path, h('label.keys-separator.muted.small', 'Separator', separator)), treePane.element),
     h('.keys-detail', keyPane.element, prefixPane.element));
   let place = new Place({ query: new URLSearchParams(), session: page.session });
   let shownTree, shownPrefix;
