@@ -34,7 +34,7 @@ type identity struct {
 	Refusal     string     `json:"refusal"` // why the caller is not admitted
 	User        string     `json:"user"`    // "": an admin, a node, or authentication is off
 	Root        bool       `json:"root"`
-	Certificate string     `json:"certificate"` // its common name
+	Certificate string     `json:"certificate"` // its common name, also if it is refused
 	Readable    []keyRange `json:"readable"`
 }
 
@@ -60,11 +60,13 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
 	caller, err := c.Identify(ctx, route)
+	owner, _ := caller.Certificate()
 	switch outcome := status.Convert(api.Status(err)); outcome.Code() {
 	case codes.OK:
+		who.Certificate = owner.Name
 		who.admit(caller)
 	case codes.InvalidArgument, codes.Unauthenticated, codes.PermissionDenied:
-		who.Refusal = outcome.Message()
+		who.Certificate, who.Refusal = owner.Name, outcome.Message()
 	default:
 		who.Undecided, who.NotReady = true, cmp.Or(who.NotReady, "this node cannot check users, because the meta shard does not answer")
 	}
@@ -72,8 +74,7 @@ func (c *console) whoAmI(ctx context.Context, route string) (identity, error) {
 }
 
 func (who *identity) admit(caller authn.Caller) {
-	owner, _ := caller.Certificate()
-	who.Admitted, who.User, who.Root, who.Certificate = true, caller.User(), caller.Rights().IsRoot(), owner.Name
+	who.Admitted, who.User, who.Root = true, caller.User(), caller.Rights().IsRoot()
 	for start, end := range caller.Rights().Readable() {
 		if end == nil {
 			end = []byte{0}

@@ -1,11 +1,38 @@
-// The form that trades a name and a password for a token.
+// Who the user is, and the form that trades a name and a password for a token.
+//
+// A browser shows its certificate with every request, and the page can neither withhold nor change it. A token overrides it.
 
-import { errorText, etcd, setToken } from './api.js';
+import { errorText, etcd, hasToken, setToken } from './api.js';
+import { formatName } from './bytes.js';
 import { h } from './dom.js';
 import { sentence } from './format.js';
 
-/** loginForm returns the form. It shows `reason` at first, and calls onLogin once the token is set. */
-export function loginForm({ reason, onLogin }) {
+/** userControls returns the caller's name and a button for the header. It calls onLogin once a token is set. */
+export function userControls(session, { onLogin, onLogout }) {
+  const button = (text, onclick) => h('button.quiet', { type: 'button', onclick }, text);
+  const name = session.user || session.certificate;
+  return [
+    name && h('bdi.user-name', { title: hasToken() ? 'Your user' : "The name in your browser's certificate" }, formatName(name, 24)),
+    hasToken() ? button('Log out', onLogout) : session.auth_enabled && !session.root && button('Log in', () => showDialog(session, onLogin)),
+  ];
+}
+
+function showDialog(session, onLogin) {
+  const dialog = h('dialog.login-dialog', { 'aria-label': 'Log in', onclose: () => dialog.remove() },
+    loginForm({ session, onLogin: () => (dialog.close(), onLogin()), onCancel: () => dialog.close() }));
+  document.body.append(dialog);
+  dialog.showModal();
+}
+
+function introduction({ admitted, refusal, certificate }) {
+  const name = h('bdi.key', formatName(certificate ?? '', 64));
+  if (admitted) return ["Your browser's certificate makes you the user ", name, '. A password overrides that until you log out or reload the page.'];
+  if (certificate && /permission denied/.test(refusal)) return ["Your browser's certificate is for ", name, ', and the cluster has no user of that name. Log in with a password, or have root add that user.'];
+  return 'Authentication is on in this cluster. The console shows what your user may read.';
+}
+
+/** loginForm returns the form. It shows `reason` at first, and calls onLogin once the token is set. onCancel is optional. */
+export function loginForm({ session, reason, onLogin, onCancel }) {
   const name = h('input', { id: 'login-name', name: 'user', autocomplete: 'username', autocapitalize: 'none', spellcheck: 'false', required: true });
   const password = h('input', { id: 'login-password', name: 'password', type: 'password', autocomplete: 'current-password', required: true });
   const problem = h('p.problem', { id: 'login-problem', role: 'alert' }, reason);
@@ -28,9 +55,9 @@ export function loginForm({ reason, onLogin }) {
 
   return h('form.card.login', { method: 'post', onsubmit },
     h('h1', 'Log in'),
-    h('p.muted', 'Authentication is on in this cluster. The console shows what your user may read.'),
+    h('p.muted', introduction(session)),
     h('label', { for: name.id }, 'User'), name,
     h('label', { for: password.id }, 'Password'), password,
-    problem, button,
+    problem, button, onCancel && h('button', { type: 'button', onclick: onCancel }, 'Cancel'),
     h('p.muted.small', 'The browser stores nothing of the login: reloading the page ends it.'));
 }

@@ -1,10 +1,9 @@
 // The frame around all pages: who the user is, and whether the node answers and has a majority.
 
 import { APIError, call, errorText, events, hasToken, setToken } from './api.js';
-import { formatName } from './bytes.js';
 import { fill, h, update } from './dom.js';
 import { clock, sentence } from './format.js';
-import { loginForm } from './login.js';
+import { loginForm, userControls } from './login.js';
 import { refreshAll } from './poll.js';
 import { href, leave, pages, route } from './router.js';
 import { isDark, onThemeChange, toggleTheme } from './theme.js';
@@ -81,17 +80,14 @@ function showSession() {
   leave();
   const visible = !session.admitted ? [] : pages.filter((page) => page.anyUser || session.root);
   fill(document.getElementById('navigation'), visible.map((page) => h('a', { href: href(page.name) }, page.title)));
-  fill(document.getElementById('user'), session.admitted && [
-    session.user && h('bdi.user-name', { title: 'Your user' }, formatName(session.user, 24)),
-    hasToken() && h('button.quiet', { type: 'button', onclick: logOut }, 'Log out'),
-  ]);
+  fill(document.getElementById('user'), session.admitted && userControls(session, { onLogin: logIn, onLogout: logOut }));
   fill(main);
   if (session.admitted) return Promise.all([route(main, session), findOtherNodes()]);
   if (!session.auth_enabled) return fill(main, h('.page', heading('No access'), notice('warning', sentence(session.refusal))));
   const reason = hasToken() ? 'Your login has expired, or the password has changed. Log in again.' : '';
   setToken('');
   document.title = 'Log in · Kiloraft';
-  fill(main, loginForm({ reason, onLogin: heartbeat }));
+  fill(main, loginForm({ session, reason, onLogin: heartbeat }));
   main.querySelector('input').focus();
 }
 
@@ -100,6 +96,12 @@ async function findOtherNodes() {
   const { node_id: self, nodes = [] } = await call('Info').catch(() => ({})); // the banner does without
   const onClusterPort = nodes.some((node) => node.node_id === self && node.address === location.host);
   otherNodes = onClusterPort ? nodes.filter((node) => node.node_id !== self && node.address).slice(0, otherNodesMax) : [];
+}
+
+// logIn replaces the user of a certificate with that of a token, who may be the same.
+function logIn() {
+  session = { ...session, admitted: false };
+  return heartbeat();
 }
 
 function logOut() {
