@@ -51,10 +51,55 @@ func (s *suite) otherSites(t *testing.T) {
 // logIn fills in the form.
 func (b *tab) logIn(user, password string) {
 	b.t.Helper()
-	b.await(`document.querySelector('form button:enabled')`)
+	b.await(`document.querySelector('.login button.primary:enabled')`)
 	evaluate[string](b, `document.querySelector('input[name=user]').value = %s`, user)
 	evaluate[bool](b, `(field => (field.value = '', field.focus(), true))(document.querySelector('input[name=password]'))`)
 	run(b, chromedp.KeyEvent(password+kb.Enter))
+}
+
+// browseOnePrefix uses the tree, the versions and the changes in the tab of a user whose role may read users/. Root makes the calls.
+func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
+	const key = "users/-new"
+	b.awaitText("1,000") // the tree begins at the prefix, with its size
+	b.click("Watch")
+	b.awaitWatch("live")
+	c.put(t, key, "one")
+	c.call(t, "kv/deleterange", message{"key": []byte(key)})
+	c.put(t, "users0", "beyond the prefix")
+	c.put(t, key, "two")
+	c.put(t, key, "three")
+	b.expectTexts(changedKeys, "-new", "-new", "-new", "-new")
+	b.click("-new")
+	b.expectTexts(".keys-versions .badge", "updated", "created", "deleted", "created")
+	b.expectTexts(".keys-diff > *", "two", "three")
+
+	b.click("All keys")
+	b.awaitText("You may read some of these keys")
+	b.expectTexts(".keys-tree > * > ul > li > .keys-row .key", "users/")
+	b.inspectBoth("user-all-keys")
+
+	// Rights come and go while the page is open.
+	b.tolerate(`status of 403|` + unanswered)
+	grant := func(start, end string) {
+		c.call(t, "auth/role/grant", message{"name": role, "perm": message{"permType": "READ", "key": []byte(start), "range_end": []byte(end)}})
+	}
+	revoke := func(start, end string) {
+		c.call(t, "auth/role/revoke", message{"role": role, "key": []byte(start), "range_end": []byte(end)})
+	}
+	grant("carts/00010", "carts/00012")
+	b.awaitText("the keys from carts/00010 to before carts/00012")
+	b.click("carts/")
+	b.expectTexts(".keys-tree a.keys-name", "00010", "00011")
+	b.visit(keysRoute("prefix", "users/"))
+	b.click("Watch")
+	b.awaitWatch("live")
+	revoke("carts/00010", "carts/00012")
+	revoke("users/", "users0")
+	c.put(t, key, "after the revocation")
+	b.awaitText("You may read no keys")
+	b.expectNoText("after the revocation")
+	grant("users/", "users0")
+	b.awaitText("00007")
 }
 
 // users logs in on the port for etcd's clients.
@@ -83,7 +128,8 @@ func (s *suite) users(t *testing.T) {
 	b.logIn(reader, "secret")
 	b.awaitText("users/", "<img")
 	b.await(isLoaded)
-	b.inspect("user")
+	b.inspectBoth("user")
+	s.as(t, "root", "secret").browseOnePrefix(t, b, reader)
 	b.visit(keysRoute("key", "users/00007"))
 	b.awaitText(`"id": "users/00007"`)
 	for _, route := range []string{"overview", "heatmap", "shards/2", "limits", "operations"} {

@@ -33,27 +33,35 @@ func (s *suite) preparedAnswers(t *testing.T) {
 		"Findings":          findingsAreShown,
 		"GapsInHistory":     gapsInHistoryAreShown,
 		"ManyShards":        manyShardsArePaged,
+		"FilteredShards":    filteredShardsArePolledLikeAll,
+		"KeysLikeCommands":  keysPassForNoCommands,
+		"SmallPrefixes":     smallPrefixesAreExact,
 		"ShardInTrouble":    shardInTroubleIsShown,
 		"RunningOperations": runningOperationsAreShown,
 		"Limits":            limitsAreShown,
 	} {
-		t.Run(name, func(t *testing.T) {
-			b := s.openTab(t, desktop)
-			b.open(s.console() + "#/none")
-			evaluate[bool](b, `{
-				const fetchFromNode = fetch;
-				[window.answers, window.requests] = [{}, {}];
-				window.fetch = async (url, options) => {
-					const method = url.replace('api/', '');
-					requests[method] = JSON.parse(options.body);
-					return method in answers ? Response.json(answers[method]) : fetchFromNode(url, options);
-				};
-				true;
-			}`)
-			b.prepare("Doctor", message{"findings": []message{}})
-			test(b)
-		})
+		t.Run(name, func(t *testing.T) { test(s.openPrepared(t)) })
 	}
+}
+
+// openPrepared opens a tab for prepared answers. Its variable requests has the last request of each method. An answer may be a function
+// of the request.
+func (s *suite) openPrepared(t *testing.T) *tab {
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/none")
+	evaluate[bool](b, `{
+		const fetchFromNode = fetch;
+		[window.answers, window.requests] = [{}, {}];
+		window.fetch = async (url, options) => {
+			const method = url.replace('api/', '');
+			requests[method] = JSON.parse(options.body.split('\n')[0]);
+			const answer = typeof answers[method] === 'function' ? answers[method](requests[method]) : answers[method];
+			return answer ? Response.json(answer) : fetchFromNode(url, options);
+		};
+		true;
+	}`)
+	b.prepare("Doctor", message{"findings": []message{}})
+	return b
 }
 
 // prepare sets the answer to a method.
@@ -209,6 +217,8 @@ func manyShardsArePaged(b *tab) {
 	b.await(`requests.ListShards.offset === 50 && requests.ListShards.limit === 50 && location.hash === '#/shards?offset=50'`)
 	b.click("Writes")
 	b.await(`requests.ListShards.offset === 0 && requests.ListShards.order === 'writes'`)
+	b.setLook(phone)
+	b.awaitText("Writes/s")
 
 	b.visit("shards?offset=20000") // shards have been merged since
 	b.awaitText("9,951 to 10,000")
@@ -216,6 +226,57 @@ func manyShardsArePaged(b *tab) {
 	b.awaitText("With this ID")
 	b.visit(`shards?q=a\b`)
 	b.awaitText(`A backslash is written \\`)
+}
+
+// filteredShardsArePolledLikeAll notes the page's timers. A list costs the nodes the same, however few shards it selects.
+func filteredShardsArePolledLikeAll(b *tab) {
+	evaluate[bool](b, `{
+		const set = setTimeout;
+		window.delays = [];
+		window.setTimeout = (f, delay, ...rest) => (delays.push(delay), set(f, delay, ...rest));
+		answers.ListShards = (request) => ({ total: request.under_replicated ? '0' : '10000' });
+		true;
+	}`)
+	b.visit("shards?show=under-replicated")
+	b.await(`delays.includes(14000)`)
+}
+
+// keysPassForNoCommands has a key in every kind of message that may quote one.
+func keysPassForNoCommands(b *tab) {
+	const key = "a`kiloraft node decommission 1`b"
+	text := "split at " + key
+	status := healthyStatus(&pb.ClusterVersions{})
+	b.prepare("ListShards", &pb.ListShardsResponse{Shards: []*pb.ShardInfo{userShard(7, "a", "b")}})
+	b.prepare("ExplainPlacement", &pb.ExplainPlacementResponse{Lines: []string{"shard 7: " + text}})
+	b.prepare("ListOperations", &pb.ListOperationsResponse{Operations: []*pb.Operation{
+		{Id: 1, Kind: "move", Shard: 7, SourceNode: 1, TargetNode: 2, State: "failed", Reason: text},
+		{Id: 2, Kind: "move", Shard: 8, SourceNode: 1, TargetNode: 2, State: "running", Progress: text}}})
+	expect := func(route string, times int) {
+		b.t.Helper()
+		b.visit(route)
+		b.await(`document.body.innerText.split('decommission 1').length - 1 === %s`, times)
+		if got := strings.Count(b.text(), key); got != times {
+			b.t.Errorf("%s shows the key %d times, want %d:\n%s", route, got, times, b.text())
+		}
+	}
+	expect("shards/7", 1)
+	expect("operations", 3)
+
+	status.Healthy, status.Problems = false, []string{text}
+	b.prepare("Status", status)
+	expect("overview", 1)
+	b.prepare("Doctor", message{"problems": 1, "findings": []message{{"severity": "warning", "about": "shard 7", "what": text, "doing": text}}})
+	expect("overview", 2)
+}
+
+// smallPrefixesAreExact lets the node count all but the estimate of all keys.
+func smallPrefixesAreExact(b *tab) {
+	b.prepare("Usage", &pb.UsageResponse{Usage: &pb.PrefixUsage{Keys: 2_000_001, Bytes: 1 << 30, Children: []*pb.PrefixUsage{
+		{Prefix: []byte("users/"), Keys: 2_000_000, Bytes: 1 << 30}, {Prefix: []byte("leases/"), Keys: 1, Bytes: 500}}}})
+	evaluate[bool](b, `(all => Boolean(answers.Usage = (request) => !request.prefix && all))(answers.Usage)`)
+	b.visit("keys")
+	b.await(`['leases/100 keys', 'users/~2M keys'].every((text) => document.querySelector('.keys-tree').textContent.includes(text))`)
+	b.expectTexts("[aria-label='The largest prefixes'] td:nth-child(2)", "~2,000,000", "100")
 }
 
 func shardInTroubleIsShown(b *tab) {

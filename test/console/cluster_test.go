@@ -8,8 +8,10 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -21,6 +23,8 @@ import (
 type cluster struct {
 	nodes []*node
 	web   *http.Client
+	token string   // for etcd's API
+	flags []string // for every command
 }
 
 type node struct {
@@ -85,7 +89,7 @@ func (c *cluster) console() string { return "http://" + c.nodes[0].address + "/c
 // run runs a command, and returns what it has printed.
 func (c *cluster) run(t *testing.T, args ...string) string {
 	t.Helper()
-	output := subprocess.Run(subprocess.Command(context.Background(), *binary, append([]string{"--endpoints", c.nodes[0].address, "--timeout", "1m"}, args...)...))
+	output := subprocess.Run(subprocess.Command(context.Background(), *binary, slices.Concat([]string{"--endpoints", c.nodes[0].address, "--timeout", "1m"}, c.flags, args)...))
 	if output.Code != 0 {
 		t.Fatalf("kiloraft %.200q: exit code %d: %s%s", args, output.Code, output.Stdout, output.Stderr)
 	}
@@ -104,6 +108,9 @@ func (c *cluster) post(ctx context.Context, path string, request message) (respo
 	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.nodes[0].address+"/v3/"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
+	}
+	if c.token != "" {
+		q.Header.Set("Authorization", c.token)
 	}
 	r, err := c.web.Do(q)
 	if err != nil {
@@ -124,6 +131,27 @@ func (c *cluster) call(t *testing.T, path string, request message) message {
 		t.Fatal(err)
 	}
 	return response
+}
+
+// as returns the cluster for the calls of a user.
+func (c *cluster) as(t *testing.T, user, password string) *cluster {
+	return &cluster{nodes: c.nodes, web: c.web, token: c.call(t, "auth/authenticate", message{"name": user, "password": password})["token"].(string)}
+}
+
+// repeat makes a request again and again, with a pause, until the test ends or the result is called.
+func (c *cluster) repeat(t *testing.T, pause time.Duration, path string, request message) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var client sync.WaitGroup
+	client.Go(func() {
+		for ; ctx.Err() == nil; time.Sleep(pause) {
+			if _, err := c.post(context.WithoutCancel(ctx), path, request); err != nil {
+				t.Error(err)
+				return
+			}
+		}
+	})
+	t.Cleanup(client.Wait)
+	return func() { cancel(); client.Wait() }
 }
 
 func (c *cluster) put(t *testing.T, key, value string) {

@@ -56,7 +56,7 @@ func (s *suite) loginOutlastsALostMajority(t *testing.T, b *tab) {
 	s.nodes[1].process.Kill()
 	s.nodes[2].process.Kill()
 	b.await(saysItIsOld, "no majority")
-	b.inspect("majority-lost-with-users")
+	b.inspectBoth("majority-lost-with-users")
 	s.revive(t)
 	b.await(isCurrent)
 	b.awaitText("Log out", s.nodes[2].address)

@@ -11,11 +11,16 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/kiloraft/kiloraft/internal/words"
 )
 
 // keyBrowser tests what the page of keys promises beyond showing a key.
@@ -24,18 +29,24 @@ func (s *suite) keyBrowser(t *testing.T) {
 	t.Run("Search", s.searchMovesTheTree)
 	t.Run("Arrows", s.arrowKeysWalkTheTree)
 	t.Run("Versions", s.versionsSpanDeletes)
+	t.Run("ManyVersions", s.thousandsOfVersions)
+	t.Run("Kubernetes", s.kubernetesObjectsAreDecoded)
 	t.Run("Changes", s.changesMissNothingSilently)
+	t.Run("Flood", s.floodIsSaid)
 	t.Run("Break", s.changesOutlastABreak)
 	t.Run("Compaction", s.compactionIsSaid)
 	t.Run("Commands", s.commandsNameTheKey)
 }
 
-func (s *suite) putAll(t *testing.T, keys []string) {
+func (s *suite) putAll(t *testing.T, keys []string) { s.call(t, "kv/txn", putsOf(keys)) }
+
+// putsOf returns a transaction.
+func putsOf(keys []string) message {
 	var puts []message
 	for _, key := range keys {
 		puts = append(puts, message{"request_put": message{"key": []byte(key), "value": []byte("v")}})
 	}
-	s.call(t, "kv/txn", message{"success": puts})
+	return message{"success": puts}
 }
 
 // texts returns the texts of the elements that a selector finds.
@@ -145,12 +156,82 @@ func (s *suite) versionsSpanDeletes(t *testing.T) {
 	b.awaitText("These are the first 64.0 KiB")
 }
 
+func (s *suite) thousandsOfVersions(t *testing.T) {
+	const key, writers, versions = "many/versions", 30, 3000
+	var writing sync.WaitGroup
+	for range writers {
+		writing.Go(func() {
+			for i := range versions / writers {
+				if _, err := s.post(t.Context(), "kv/put", message{"key": []byte(key), "value": fmt.Append(nil, i)}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	writing.Wait()
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("key", key))
+	var want []string
+	for v := versions; v > versions-200; v-- {
+		if want = append(want, "version "+words.Count(uint64(v))); len(want)%10 == 0 && len(want) < 200 {
+			b.click("Older versions")
+		}
+	}
+	b.expectTexts(".keys-versions summary > .muted", want...)
+	b.awaitText("The list ends after 200 versions")
+	line := strings.Fields(b.texts(".keys-versions + .keys-foot code")[0])
+	before := s.call(t, "kv/range", message{"key": []byte(key), "revision": line[len(line)-1]})["kvs"].([]any)[0].(message)
+	if before["version"] != "2800" {
+		t.Errorf("%q reads version %v", line, before["version"])
+	}
+}
+
+// pod returns an object as Kubernetes' API server stores it.
+func pod(phase string) string {
+	field := func(number protowire.Number, parts ...string) string {
+		return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), strings.Join(parts, "")))
+	}
+	integer := func(number protowire.Number, n int64) string {
+		return string(protowire.AppendVarint(protowire.AppendTag(nil, number, protowire.VarintType), uint64(n)))
+	}
+	label := field(11, field(1, strings.Repeat("k", 40)), field(2, strings.Repeat("v", 40))) // all its bytes are text, too
+	metadata := field(1, field(1, "web-0"), field(3, "default"), integer(7, 1<<53+1), label)
+	return "k8s\x00" + field(1, field(1, "v1"), field(2, "Pod")) +
+		field(2, metadata, field(2, integer(4, -1), field(5, markup, "\n\xff")), field(3, field(1, phase))) + field(3) + field(4)
+}
+
+func (s *suite) kubernetesObjectsAreDecoded(t *testing.T) {
+	const key = "/registry/pods/default/web-0"
+	s.put(t, key, pod("Pending"))
+	s.put(t, key, pod("Succeeded"))
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("key", key))
+	b.awaitText(`kind: "Pod"`, `name: "web-0"`, "generation: 9007199254740993", `value: "vvvv`, "4: -1", `5: "`+markup+`\x0a\xff"`)
+	b.expectTexts(".keys-diff mark", "Pending", "Succeeded")
+	b.inspectBoth("kubernetes")
+
+	// What is cut short is no object, and nothing that is nested deeply stops the page.
+	deep := "x"
+	for range 5000 {
+		deep = string(protowire.AppendString([]byte{0x12}, deep))
+	}
+	for value, format := range map[string]string{pod("Pending")[:50]: "hex", "k8s\x00" + deep: "kubernetes"} {
+		s.put(t, key, value)
+		b.await(`document.querySelector('.keys-body .keys-value').classList.contains(%s)`, format)
+	}
+}
+
 // changedKeys selects the keys in the list of changes.
 const changedKeys = ".keys-tail td .key"
 
 func (b *tab) awaitWatch(state string) {
 	b.t.Helper()
 	b.await(`document.querySelector('.keys-status').dataset.state === %s`, state)
+}
+
+func (b *tab) awaitGap(reason string) {
+	b.t.Helper()
+	b.await(`document.querySelector('.keys-gap')?.textContent.includes(%s)`, reason)
 }
 
 func (s *suite) changesMissNothingSilently(t *testing.T) {
@@ -170,12 +251,32 @@ func (s *suite) changesMissNothingSilently(t *testing.T) {
 		flood = append(flood, fmt.Sprint("changes/flood/", i))
 	}
 	s.putAll(t, flood)
-	b.awaitText("are left out")
+	b.awaitGap("faster than this page reads them")
 	s.put(t, "changes/c", "1")
 	b.await(`document.querySelector(%s).textContent === 'c'`, changedKeys)
 	if count := len(b.texts(".keys-tail tbody tr")); count != 200 {
 		t.Errorf("the list has %d rows, want 200", count)
 	}
+}
+
+// floodIsSaid writes more than the page reads. New rows then push out the row that names a gap, so the state has to say it.
+func (s *suite) floodIsSaid(t *testing.T) {
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("prefix", "flood/"))
+	b.click("Watch")
+	b.awaitWatch("live")
+	var keys []string
+	for i := range 700 {
+		keys = append(keys, fmt.Sprint("flood/", i))
+	}
+	stop := s.repeat(t, 100*time.Millisecond, "kv/txn", putsOf(keys))
+	b.awaitWatch("skipping")
+	b.inspect("flood")
+	stop()
+	s.repeat(t, 500*time.Millisecond, "kv/put", message{"key": []byte("flood/after")})
+	b.await(`document.querySelector(%s).textContent === 'after'`, changedKeys)
+	b.awaitGap("faster than this page reads them")
+	b.awaitWatch("live")
 }
 
 // changesOutlastABreak reaches the node through a proxy, which cuts the watch and refuses it for a while.
@@ -223,7 +324,7 @@ func (s *suite) compactionIsSaid(t *testing.T) {
 	header := s.call(t, "kv/put", message{"key": []byte("compaction/other")})["header"].(map[string]any)
 	s.call(t, "kv/compaction", message{"revision": header["revision"], "physical": true})
 	b.click("Resume")
-	b.awaitText("they were compacted before the watch resumed")
+	b.awaitGap("they were compacted before the watch resumed")
 	s.put(t, key, "four")
 	b.expectTexts(changedKeys, "key")
 

@@ -3,6 +3,7 @@ package console
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 // keys shows a key with its versions and its lease.
@@ -63,4 +64,43 @@ func (s *suite) hostilePage(t *testing.T) {
 		b.inspect("hostile-" + name)
 	}
 	s.run(t, "limit", "remove", escaped(prefix+markup+"/"))
+}
+
+// hostileTraffic makes a hostile key hot, which is longer than the nodes' samples. It then fills a prefix, which the doctor finds.
+func (s *suite) hostileTraffic(t *testing.T) {
+	const prefix = "hot" + markup + "\x00\x1b\u202e\xff`kiloraft status`/"
+	key := prefix + strings.Repeat("k", 4000)
+	b := s.openTab(t, desktop)
+	s.run(t, "limit", "set", escaped(prefix), "--keys", "2")
+	defer s.run(t, "limit", "remove", escaped(prefix))
+	b.open(s.console() + "#/" + keysRoute("prefix", prefix))
+	b.click("Watch")
+	b.awaitWatch("live")
+	s.put(t, key, strings.Repeat(markup+"\x00\u202e", 4<<20/len(markup))[:4<<20])
+	b.await(`document.querySelector('.keys-preview')?.textContent.includes('<img')`)
+	b.inspectBoth("hostile-changes")
+
+	s.put(t, key, "small")
+	stop := s.repeat(t, 10*time.Millisecond, "kv/range", message{"key": []byte(key)})
+	for name, c := range map[string]struct{ route, link, says string }{
+		"heatmap": {"heatmap?seconds=60", ".heat-label.hot[title*=injected]", "(its first 127 bytes)"},
+		"shard":   {"shards/" + s.shardOf(t, escaped(prefix)), "[aria-label='Hot keys'] a", "(its first 511 bytes)"},
+	} {
+		b.visit(c.route)
+		b.awaitText(c.says)
+		b.inspectBoth("hostile-hot-" + name)
+		b.await(`document.querySelector(%s)?.click() === undefined && location.hash.startsWith('#/keys')`, c.link)
+		b.await(`document.querySelector('a.keys-name')?.click() === undefined && document.querySelector('.keys-value')?.textContent === 'small'`)
+	}
+	stop()
+
+	s.putAll(t, []string{prefix + "a", prefix + "b"})
+	b.visit("overview")
+	b.awaitText("Full at")
+	b.inspectBoth("hostile-finding")
+	for _, line := range b.texts(".findings .command code") {
+		if line == "kiloraft status" {
+			t.Errorf("the page offers a part of a key as a command:\n%s", b.text())
+		}
+	}
 }

@@ -36,11 +36,11 @@ func findBrowser(t *testing.T) string {
 }
 
 // startBrowser returns the context of a browser with a new profile. chromedp turns its sandbox off only for root, who cannot use it.
-func startBrowser(t *testing.T) context.Context {
+func startBrowser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
 	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(findBrowser(t)), chromedp.DisableGPU, chromedp.StartTimeout(patience),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("no-proxy-server", true),
 		chromedp.Flag("host-resolver-rules", "MAP "+otherName+" 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))
-	allocator, stop := chromedp.NewExecAllocator(context.Background(), options...)
+	allocator, stop := chromedp.NewExecAllocator(context.Background(), append(options, more...)...)
 	t.Cleanup(stop)
 	browser, closeBrowser := chromedp.NewContext(allocator)
 	t.Cleanup(closeBrowser)
@@ -64,10 +64,11 @@ func TestConsole(t *testing.T) {
 	t.Run("FirstView", s.firstView)
 	t.Run("Pages", s.pages)
 	t.Run("Keyboard", s.keyboard)
-	t.Run("HeatMapLeadsToAShard", s.heatMapLeadsToAShard)
+	t.Run("HeatMap", s.heatMap)
 	t.Run("Keys", s.keys)
 	t.Run("KeyBrowser", s.keyBrowser)
 	t.Run("HostilePage", s.hostilePage)
+	t.Run("HostileTraffic", s.hostileTraffic)
 	t.Run("OtherSites", s.otherSites)
 	t.Run("Modules", s.modules)
 	t.Run("PreparedAnswers", s.preparedAnswers)

@@ -134,13 +134,3 @@ func (s *suite) keyboard(t *testing.T) {
 	run(b, chromedp.KeyEvent(kb.Enter))
 	b.await(`document.querySelector('main h1')?.textContent.includes(%s)`, "Shard "+s.shardOf(t, "events/"))
 }
-
-func (s *suite) heatMapLeadsToAShard(t *testing.T) {
-	b := s.openTab(t, desktop)
-	b.open(s.console() + "#/heatmap")
-	b.await(`document.querySelector('.heat-plot canvas')?.checkVisibility()`)
-	point := evaluate[[]float64](b, `(box => [box.left + box.width * 0.8, box.top + box.height / 2])(document.querySelector('.heat-plot canvas').getBoundingClientRect())`)
-	run(b, chromedp.MouseClickXY(point[0], point[1]))
-	b.await(`location.hash.startsWith('#/shards/') && /^Shard \d+/.test(document.querySelector('main h1')?.textContent)`)
-	b.awaitText("Hot keys")
-}

@@ -48,9 +48,14 @@ type tab struct {
 
 // openTab opens a tab that may reach only the nodes' ports, and further hosts.
 func (s *suite) openTab(t *testing.T, l look, further ...string) *tab {
-	ctx, closeTab := chromedp.NewContext(s.browser, chromedp.WithNewBrowserContext())
+	return s.observeTab(t, l, s.browser, further, chromedp.WithNewBrowserContext())
+}
+
+// observeTab is openTab for any browser. Without options the tab has the browser's profile.
+func (c *cluster) observeTab(t *testing.T, l look, browser context.Context, further []string, options ...chromedp.ContextOption) *tab {
+	ctx, closeTab := chromedp.NewContext(browser, options...)
 	b := &tab{t: t, ctx: ctx, hosts: further}
-	for _, n := range s.nodes {
+	for _, n := range c.nodes {
 		b.hosts = append(b.hosts, n.address, n.http, n.etcd)
 	}
 	if err := chromedp.Listen(ctx, b.observe); err != nil {

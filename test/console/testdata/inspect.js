@@ -5,7 +5,12 @@
 
   const root = document.documentElement;
   if (root.scrollWidth > root.clientWidth) faults.add(`the page is ${root.scrollWidth} px wide on a screen of ${root.clientWidth}`);
-  if (document.querySelectorAll('h1').length !== 1) faults.add('the page needs exactly one <h1>');
+  for (const element of document.querySelectorAll('#navigation, #navigation a, #condition, #user button, .heat-label')) {
+    if (element.scrollWidth > element.clientWidth + 1) faults.add(`${describe(element)} is clipped`);
+  }
+  const frame = [...document.querySelectorAll('.brand, #condition, #user > *, #theme')].map((element) => element.getBoundingClientRect()).filter((box) => box.width > 0);
+  if (frame.some((box, i) => i > 0 && box.top < frame[i - 1].bottom && box.left < frame[i - 1].right - 1)) faults.add('parts of the header overlap');
+  if (document.querySelectorAll('h1:not(dialog *)').length !== 1) faults.add('the page needs exactly one <h1>');
   if (document.querySelector('#injected, [onerror], [onload], a[href^="javascript" i]')) faults.add('a text has become markup');
 
   const text = `${document.title}\n${document.body.innerText}`;
