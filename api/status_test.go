@@ -65,6 +65,7 @@ func closedSet() []struct {
 		{shard.ErrRestoring, codes.Unavailable},
 		{&shard.DiskFullError{Node: 3}, codes.ResourceExhausted},
 		{&shard.QuotaError{Prefix: "a/", Keys: 10}, codes.ResourceExhausted},
+		{&shard.RateLimitError{Prefix: "a/", Rate: 10}, codes.ResourceExhausted},
 		{&shard.InternalError{Reason: "boom"}, codes.Internal},
 		{&shard.DeniedError{Reason: "an admin is needed"}, codes.PermissionDenied},
 	}
@@ -102,7 +103,7 @@ func TestStatusEveryError(t *testing.T) {
 // Each code of package shard's encoding has a case in closedSet. The test fails when package
 // shard gets a new error.
 func TestStatusCoversClosedSet(t *testing.T) {
-	covered := map[byte]bool{shard.AppendError(nil, &shard.RateLimitError{})[0]: true} // by TestStatusOfARateLimit
+	covered := map[byte]bool{}
 	for _, c := range closedSet() {
 		covered[shard.AppendError(nil, c.err)[0]] = true
 	}
@@ -116,12 +117,24 @@ func TestStatusCoversClosedSet(t *testing.T) {
 	}
 }
 
-// A status does not know its caller's version, so it has an error that every release decodes.
-func TestStatusOfARateLimit(t *testing.T) {
-	limited := &shard.RateLimitError{Prefix: "a/", Rate: 10}
-	wire := Status(limited)
-	if back := Error(wire); status.Code(wire) != codes.ResourceExhausted || errors.Unwrap(back) != shard.ErrBusy || back.Error() != limited.Error() {
-		t.Errorf("%v came back as %#v", wire, back)
+// A caller before cluster version 7 cannot decode the first detail of a limit's error, and passes over it.
+func TestStatusOfALimitForOlderCallers(t *testing.T) {
+	older := func(err error) error {
+		st := status.Convert(Status(err)).Proto()
+		st.Details = st.Details[1:]
+		return Error(status.ErrorProto(st))
+	}
+	limited, full := &shard.RateLimitError{Prefix: "a/", Rate: 10}, &shard.QuotaError{Prefix: "a/", Keys: 10}
+	if back := older(limited); errors.Unwrap(back) != shard.ErrBusy || back.Error() != limited.Error() {
+		t.Errorf("%v came back as %#v", limited, back)
+	}
+	if back := older(full); !errors.As(back, new(*shard.InvalidError)) || back.Error() != full.Error() {
+		t.Errorf("%v came back as %#v", full, back)
+	}
+	for _, err := range []error{shard.ErrBusy, fmt.Errorf("%w: %w", shard.ErrUndetermined, full)} {
+		if details := status.Convert(Status(err)).Details(); len(details) != 1 {
+			t.Errorf("%v has the details %v", err, details)
+		}
 	}
 }
 
