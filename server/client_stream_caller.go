@@ -12,7 +12,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/api"
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -37,8 +36,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 
 // mayBackUp reports whether a caller is an admin or root. A client's certificate has all keys while authentication is off, and is neither.
 func mayBackUp(caller authn.Caller) bool {
-	owner, _ := caller.Certificate()
-	return caller.Rights().IsRoot() && (caller.User() != "" || owner.Role == certs.Admin || caller.PortKind() == authn.InsecurePort)
+	return caller.IsOperator() || caller.Rights().IsRoot() && caller.PortKind() == authn.InsecurePort
 }
 
 // serveNobody serves the stream of a caller that is no user although authentication is on. The stream is accepted, and its requests

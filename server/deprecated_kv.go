@@ -41,7 +41,8 @@ func (s *server) registerDeprecatedKV(rpc grpc.ServiceRegistrar) {
 }
 
 func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	paid, err := s.admit(ctx, q)
+	if err != nil {
 		return nil, err
 	}
 	var options []client.CallOption
@@ -55,7 +56,7 @@ func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetRespon
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
 		return nil, err
 	}
-	s.chargeRows(ctx, kv)
+	chargeRows(paid, kv)
 	return toGetResponse(kv), s.host.Reserve(ctx, 0, kv)
 }
 
@@ -65,7 +66,7 @@ func toGetResponse(kv client.KeyValue) *pb.GetResponse {
 }
 
 func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	revision, err := s.client.Put(ctx, q.Key, q.Value)
@@ -73,7 +74,7 @@ func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutRespon
 }
 
 func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.DeleteResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	revision, err := s.client.Delete(ctx, q.Key)
@@ -81,7 +82,7 @@ func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.Del
 }
 
 func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	slotDone, err := s.host.ReserveScanSlot(ctx)
@@ -102,7 +103,8 @@ func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest
 }
 
 func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	paid, err := s.admit(ctx, q)
+	if err != nil {
 		return nil, err
 	}
 	switch {
@@ -119,7 +121,7 @@ func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanRes
 	if err != nil {
 		return nil, err
 	}
-	s.chargeRows(ctx, rows...)
+	chargeRows(paid, rows...)
 	r := &pb.ScanResponse{More: resume != nil, Resume: resume, Revision: uint64(at)}
 	for _, row := range rows {
 		r.Rows = append(r.Rows, &pb.KeyValue{Key: row.Key, Value: row.Value, Revision: uint64(row.Revision)})
@@ -175,14 +177,15 @@ func checkMulti(keys int) error {
 // MultiGet reads one key first. The larger the values have been, the fewer keys it reads at a time, because a value counts against
 // the budget only when it has arrived.
 func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb.MultiGetResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	paid, err := s.admit(ctx, q)
+	if err != nil {
 		return nil, err
 	}
 	if err := checkMulti(len(q.Keys)); err != nil {
 		return nil, err
 	}
 	r := &pb.MultiGetResponse{}
-	defer func() { s.chargeResults(ctx, r.Results, func(i int) []byte { return q.Keys[i] }) }()
+	defer func() { chargeResults(paid, r.Results, func(i int) []byte { return q.Keys[i] }) }()
 	bytes, largest := 0, 1
 	for keys, count := q.Keys, 1; len(keys) > 0; count = min(1+unreservedBytes/largest, multiGetKeysMax, len(keys)) {
 		found, err := s.client.MultiGet(ctx, keys[:count])
@@ -205,7 +208,7 @@ func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb
 }
 
 func (s *deprecatedKV) MultiPut(ctx context.Context, q *pb.MultiPutRequest) (*pb.MultiPutResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
 	if err := checkMulti(len(q.Pairs)); err != nil {

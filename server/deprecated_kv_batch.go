@@ -12,7 +12,8 @@ import (
 )
 
 func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	paid, err := s.admit(ctx, q)
+	if err != nil {
 		return nil, err
 	}
 	condition, err := casCondition(q)
@@ -24,7 +25,7 @@ func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasRespon
 		return nil, err
 	}
 	if !swap.Swapped {
-		s.chargeRows(ctx, client.KeyValue{Key: q.Key, Value: swap.Current.Value})
+		chargeRows(paid, client.KeyValue{Key: q.Key, Value: swap.Current.Value})
 		return &pb.CasResponse{Current: toGetResponse(swap.Current)}, s.host.Reserve(ctx, 0, swap.Current)
 	}
 	return &pb.CasResponse{Held: true, Revision: uint64(swap.Revision)}, nil
@@ -47,7 +48,8 @@ func casCondition(q *pb.CasRequest) (none client.Condition, err error) {
 
 // Batch has a revision only if it has written. The client also gives one to a batch that can only read.
 func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, error) {
-	if err := s.admit(ctx, q); err != nil {
+	paid, err := s.admit(ctx, q)
+	if err != nil {
 		return nil, err
 	}
 	b, err := toBatchRequest(q)
@@ -72,7 +74,7 @@ func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.Batch
 		r.Revision = uint64(done.Revision)
 		r.Results = append(r.Results, &pb.GetResponse{Revision: r.Revision})
 	}
-	s.chargeResults(ctx, r.Results, func(i int) []byte { return executed[i].Key })
+	chargeResults(paid, r.Results, func(i int) []byte { return executed[i].Key })
 	if r.Revision == 0 {
 		return r, s.host.Reserve(ctx, bytes)
 	}

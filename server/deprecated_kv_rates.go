@@ -11,17 +11,22 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// admit authorizes a request of kiloraft.v1.KV, and then charges it to the rates of its user and its keys.
-func (s *deprecatedKV) admit(ctx context.Context, request any) error {
+// admit authorizes a request of kiloraft.v1.KV, and then charges it to the rates of its user and its keys. paid is nil if none applies.
+func (s *deprecatedKV) admit(ctx context.Context, request any) (paid *ratelimit.Charge, err error) {
 	if err := authorizeKV(ctx, request); err != nil {
-		return err
+		return nil, err
 	}
-	charge, ok := s.rates.Begin(authn.FromContext(ctx).User())
+	caller := authn.FromContext(ctx)
+	charge, ok := s.rates.Begin(caller.User())
 	if !ok {
-		return nil
+		return nil, nil
 	}
-	addKVRequest(&charge, request)
-	return charge.Admit()
+	charge.Operator = caller.IsOperator()
+	if addKVRequest(&charge, request); !charge.Limited() {
+		return nil, nil
+	}
+	err = charge.Admit()
+	return new(charge), err
 }
 
 // addKVRequest adds the cost of the native commands that a request becomes.
@@ -72,23 +77,24 @@ func addKVOperations(charge *ratelimit.Charge, operations []*pb.BatchOperation) 
 	}
 }
 
-// chargeRows charges the rows of a response.
-func (s *deprecatedKV) chargeRows(ctx context.Context, rows ...client.KeyValue) {
-	s.chargeResponse(ctx, len(rows), func(i int) ([]byte, int) { return rows[i].Key, len(rows[i].Key) + len(rows[i].Value) })
-}
-
-// chargeResults charges the values of a response that has no keys.
-func (s *deprecatedKV) chargeResults(ctx context.Context, results []*pb.GetResponse, keyOf func(i int) []byte) {
-	s.chargeResponse(ctx, len(results), func(i int) ([]byte, int) { return keyOf(i), len(results[i].Value) })
-}
-
-func (s *deprecatedKV) chargeResponse(ctx context.Context, rows int, row func(i int) (key []byte, bytes int)) {
-	charge, ok := s.rates.Begin(authn.FromContext(ctx).User())
-	if !ok {
+// chargeRows charges the rows of a response. paid is the result of admit.
+func chargeRows(paid *ratelimit.Charge, rows ...client.KeyValue) {
+	if paid == nil {
 		return
 	}
 	for i := range rows {
-		charge.Bytes(row(i))
+		paid.Returned(rows[i].Key, len(rows[i].Key)+len(rows[i].Value))
 	}
-	charge.Settle()
+	paid.Settle()
+}
+
+// chargeResults is chargeRows for a response that has values and no keys.
+func chargeResults(paid *ratelimit.Charge, results []*pb.GetResponse, keyOf func(i int) []byte) {
+	if paid == nil {
+		return
+	}
+	for i, result := range results {
+		paid.Returned(keyOf(i), len(result.Value))
+	}
+	paid.Settle()
 }

@@ -1,6 +1,9 @@
 package ratelimit
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // TokenBytes of keys and values cost one token, like an operation.
 const TokenBytes = 16 << 10
@@ -27,62 +30,105 @@ func (c *cost) tokens() uint64 {
 	return uint64(max(c.operations[Then], c.operations[Else], c.operations[Compares])) + c.bytes/TokenBytes
 }
 
-// tally has the costs of one Charge.
-type tally struct {
-	costs   []cost // by the index of the bucket
-	touched []int  // the indexes in use
+// bucketID names a bucket of a table.
+type bucketID struct {
+	meter int
+	lane  lane
 }
 
-// Charge adds up the cost of one request, or of one response. Admit or Settle ends it. It must not be copied after its first use, and
-// keeps no slice.
+// tally has the costs of one request, or of one response.
+type tally struct {
+	costs   [][laneCount]cost // by the index of the meter
+	touched []bucketID        // the costs in use
+}
+
+// Charge adds up the cost of one request until Admit, and then that of each of its responses until Settle. It may be copied only
+// between these, and keeps no slice of its caller.
 type Charge struct {
 	// List is where further operations count.
 	List List
+	// Operator: the caller is an admin or root, and no tenant. No prefix charges it for a range that reaches beyond that prefix.
+	Operator bool
 
+	hasWide bool // a range of the request reaches beyond a prefix that it overlaps
 	limiter *Limiter
 	table   *table
-	user    int    // the index of the caller's bucket, or none
+	user    int    // the index of the caller's meter, or none
 	tally   *tally // nil until a bucket is touched
+	inside  []int  // if hasWide: the meters whose first bucket has admitted the request, in order
 }
 
 // Keyless adds an operation that names no key. Only the user pays for it.
-func (c *Charge) Keyless() { c.add(c.user, 1, 0) }
+func (c *Charge) Keyless() { c.add(c.user, inside, 1, 0) }
 
 // Key adds an operation on one key, with a value of valueBytes.
 func (c *Charge) Key(key []byte, valueBytes int) { c.addKey(key, 1, len(key)+valueBytes) }
 
+// Value adds the bytes of a value that is written to a key, and no operation.
+func (c *Charge) Value(key []byte, bytes int) { c.addKey(key, 0, bytes) }
+
 // Range adds an operation on the keys in [start, end). A nil end is unbounded.
-func (c *Charge) Range(start, end []byte) {
+func (c *Charge) Range(start, end []byte) { c.addRange(start, end, false) }
+
+// Page is Range for a part of a range whose bounds are not known. It counts as reaching beyond every prefix.
+func (c *Charge) Page(start, end []byte) { c.addRange(start, end, true) }
+
+// Returned adds bytes of one key in the response. Each prefix that has the key charges them to a bucket that the request has needed, so
+// their debt holds up the next request of that kind.
+func (c *Charge) Returned(key []byte, bytes int) {
 	t := c.table
-	for i := c.addKey(start, 1, 0); i < len(t.prefixes) && (end == nil || t.prefixes[i] < string(end)); i++ {
-		c.add(i, 1, 0)
+	c.add(c.user, inside, 0, bytes)
+	for i := t.climb(t.search(key)-1, key); i != none; i = t.parents[i] {
+		if _, paid := slices.BinarySearch(c.inside, i); paid || !c.hasWide {
+			c.add(i, inside, 0, bytes)
+		} else {
+			c.addWide(i, 0, bytes)
+		}
 	}
 }
 
-// Bytes adds bytes of one key, and no operation. So the response to a range over several limits charges each for its own keys.
-func (c *Charge) Bytes(key []byte, bytes int) { c.addKey(key, 0, bytes) }
-
-// addKey adds to the user, and to every prefix that has a key. It returns the index of the first prefix above the key.
-func (c *Charge) addKey(key []byte, operations uint32, bytes int) (above int) {
+// addKey adds to the user, and to every prefix that has a key.
+func (c *Charge) addKey(key []byte, operations uint32, bytes int) {
 	t := c.table
-	c.add(c.user, operations, bytes)
-	above = t.search(key)
-	for i := t.climb(above-1, key); i != none; i = t.parents[i] {
-		c.add(i, operations, bytes)
+	c.add(c.user, inside, operations, bytes)
+	for i := t.climb(t.search(key)-1, key); i != none; i = t.parents[i] {
+		c.add(i, inside, operations, bytes)
 	}
-	return above
 }
 
-func (c *Charge) add(i int, operations uint32, bytes int) {
+// addRange adds to the user, to the prefixes that have start, and to those that begin within the range.
+func (c *Charge) addRange(start, end []byte, isPage bool) {
+	t := c.table
+	c.add(c.user, inside, 1, 0)
+	above := t.search(start)
+	for i := t.climb(above-1, start); i != none; i = t.parents[i] {
+		if !isPage && t.endsWithin(i, end) {
+			c.add(i, inside, 1, 0)
+		} else {
+			c.addWide(i, 1, 0)
+		}
+	}
+	for i := above; i < len(t.prefixes) && (end == nil || t.prefixes[i] < string(end)); i++ {
+		c.addWide(i, 1, 0)
+	}
+}
+
+func (c *Charge) addWide(i int, operations uint32, bytes int) {
+	if c.hasWide = true; !c.Operator {
+		c.add(i, wide, operations, bytes)
+	}
+}
+
+func (c *Charge) add(i int, l lane, operations uint32, bytes int) {
 	if i == none {
 		return
 	}
 	if c.tally == nil {
 		c.tally = c.table.tallies.Get().(*tally)
 	}
-	cost := &c.tally.costs[i]
+	cost := &c.tally.costs[i][l]
 	if !cost.touched {
-		cost.touched, c.tally.touched = true, append(c.tally.touched, i)
+		cost.touched, c.tally.touched = true, append(c.tally.touched, bucketID{i, l})
 	}
 	cost.operations[c.List] += operations
 	cost.bytes += uint64(bytes)
@@ -100,18 +146,32 @@ func (c *Charge) Admit() error {
 	l := c.limiter
 	l.mu.Lock()
 	now := l.now()
-	empty := c.emptiestLocked(now)
+	empty, wait := c.emptiestLocked(now)
 	if empty == nil {
 		c.takeLocked(now)
 		l.mu.Unlock()
+		c.rememberInside()
 		return nil
 	}
-	refusal, logDue := refuseLocked(empty, now)
+	refusal, logDue := refuseLocked(empty, wait, now)
 	l.mu.Unlock()
 	if logDue {
 		l.log.Warn("requests are refused because they exceed a rate", "limit", empty.target.String(), "per_second", refusal.Rate)
 	}
 	return refusal
+}
+
+// rememberInside keeps what Returned needs of the tally, which is too large to keep for every request in flight.
+func (c *Charge) rememberInside() {
+	if !c.hasWide {
+		return
+	}
+	for _, id := range c.tally.touched {
+		if id.lane == inside && id.meter != c.user {
+			c.inside = append(c.inside, id.meter)
+		}
+	}
+	slices.Sort(c.inside)
 }
 
 // Settle takes the cost of a response from its buckets, whatever they hold.
@@ -125,30 +185,26 @@ func (c *Charge) Settle() {
 	c.takeLocked(c.limiter.now())
 }
 
-// emptiestLocked returns the bucket that is longest without a token, or nil if all have one.
-func (c *Charge) emptiestLocked(now time.Duration) (emptiest *bucket) {
-	var longest time.Duration
-	for _, i := range c.tally.touched {
-		b := c.table.buckets[i]
-		b.fill(now)
-		if wait := b.wait(); wait > longest {
-			emptiest, longest = b, wait
+// emptiestLocked returns the limit whose bucket is longest without a token, or nil if all have one.
+func (c *Charge) emptiestLocked(now time.Duration) (emptiest *meter, longest time.Duration) {
+	for _, id := range c.tally.touched {
+		m := c.table.meters[id.meter]
+		if wait := m.wait(id.lane, now); wait > longest {
+			emptiest, longest = m, wait
 		}
 	}
-	return emptiest
+	return emptiest, longest
 }
 
 func (c *Charge) takeLocked(now time.Duration) {
-	for _, i := range c.tally.touched {
-		b := c.table.buckets[i]
-		b.fill(now)
-		b.take(c.tally.costs[i].tokens(), now)
+	for _, id := range c.tally.touched {
+		c.table.meters[id.meter].take(id.lane, c.tally.costs[id.meter][id.lane].tokens(), now)
 	}
 }
 
 func (c *Charge) end() {
-	for _, i := range c.tally.touched {
-		c.tally.costs[i] = cost{}
+	for _, id := range c.tally.touched {
+		c.tally.costs[id.meter][id.lane] = cost{}
 	}
 	c.tally.touched = c.tally.touched[:0]
 	c.table.tallies.Put(c.tally)

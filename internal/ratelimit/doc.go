@@ -6,10 +6,8 @@
 //	if c, ok := limiter.Begin(user); ok {      // after the request is authorized
 //		c.Key(key, len(value))                 // for each operation; charge.go
 //		err = c.Admit()                        // nil, or a *Refusal
-//	}
-//	...
-//	if c, ok := limiter.Begin(user); ok {      // after a read of at least TokenBytes
-//		c.Bytes(key, len(key)+len(value))      // for each row
+//		...
+//		c.Returned(key, len(key)+len(value))   // for each row of a response of at least TokenBytes
 //		c.Settle()
 //	}
 //
@@ -21,6 +19,12 @@
 //
 // Keys are those of users, without the prefix of their keyspace. The package does no I/O and has no timer.
 //
+// # Wide ranges
+//
+// A range is wide for a prefix if it has keys both with and without it. If it drew from the tenant's bucket, one tenant's flood would
+// refuse everybody's reads of all keys, and one such read would leave the tenant a debt. If it were free, a tenant would evade its
+// rate by asking for one key more. So each prefix has a second bucket of the same rate, from which only wide ranges draw.
+//
 // # Duties of the caller
 //
 //  1. Authorize first. Otherwise a stranger empties a tenant's bucket.
@@ -30,6 +34,8 @@
 //
 //   - A request that is refused takes nothing from any bucket. So a flood of an inner prefix leaves the outer one its tokens.
 //   - In any time T a bucket admits at most rate * (T + 1 s) requests.
+//   - Requests within a prefix never delay a range that is wide for it, and such a range never delays them.
 //   - A debt is paid within debtMax. What exceeds that is forgiven.
-//   - A request that is admitted allocates nothing. One that touches no limit takes no lock either.
+//   - A request that is admitted allocates nothing, unless it is wide for one prefix and within another. One that touches no limit
+//     takes no lock either.
 package ratelimit

@@ -23,35 +23,35 @@ type Limiter struct {
 // New returns a limiter without limits. now is a monotonic clock.
 func New(now func() time.Duration, log *slog.Logger) *Limiter { return &Limiter{now: now, log: log} }
 
-// Set replaces the limits. A bucket keeps its counts, and its tokens unless its rate has changed. A new one is full.
+// Set replaces the limits. A limit keeps its counts, and its tokens unless its rate has changed. A new one is full.
 func (l *Limiter) Set(set *limits.Set) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	known := map[limits.Target]*bucket{}
+	known := map[limits.Target]*meter{}
 	if t := l.table.Load(); t != nil {
-		for _, b := range t.buckets {
-			known[b.target] = b
+		for _, m := range t.meters {
+			known[m.target] = m
 		}
 	}
-	var buckets []*bucket
+	var meters []*meter
 	for _, limit := range set.All() {
 		if limit.Rate == 0 {
 			continue
 		}
-		b := known[limit.Target]
-		if b == nil {
-			b = &bucket{target: limit.Target}
+		m := known[limit.Target]
+		if m == nil {
+			m = &meter{target: limit.Target}
 		}
-		if b.rate != limit.Rate {
-			b.reset(limit.Rate, l.now())
+		if m.rate != limit.Rate {
+			m.reset(limit.Rate, l.now())
 		}
-		buckets = append(buckets, b)
+		meters = append(meters, m)
 	}
-	if buckets == nil {
+	if meters == nil {
 		l.table.Store(nil)
 		return
 	}
-	l.table.Store(newTable(buckets))
+	l.table.Store(newTable(meters))
 }
 
 // Begin returns an empty charge for a user, which is "" for a caller that is none. It returns false if no limit has a rate.
@@ -90,13 +90,13 @@ type Refusal struct {
 // Unwrap returns the *shard.RateLimitError.
 func (r *Refusal) Unwrap() error { return &r.RateLimitError }
 
-// refuseLocked returns the refusal of an empty bucket, and whether the log should have it.
-func refuseLocked(b *bucket, now time.Duration) (r *Refusal, logDue bool) {
-	if logDue = b.total.refused == 0 || now >= b.nextLog; logDue {
-		b.nextLog = now + logInterval
+// refuseLocked returns the refusal of a limit, and whether the log should have it.
+func refuseLocked(m *meter, wait, now time.Duration) (r *Refusal, logDue bool) {
+	if logDue = m.total.refused == 0 || now >= m.nextLog; logDue {
+		m.nextLog = now + logInterval
 	}
-	cause := shard.RateLimitError{Prefix: b.target.Prefix, User: b.target.User, Rate: b.rate, RetryAfter: b.wait()}
-	return &Refusal{RateLimitError: cause, Flooded: b.refuse(now)}, logDue
+	cause := shard.RateLimitError{Prefix: m.target.Prefix, User: m.target.User, Rate: m.rate, RetryAfter: wait}
+	return &Refusal{RateLimitError: cause, Flooded: m.refuse(now)}, logDue
 }
 
 // Use is what one limit has seen on this node.
@@ -106,7 +106,7 @@ type Use struct {
 	// Charged counts tokens, and Refused requests, since the node has had the limit. Of several limits that lack a token, the one with
 	// the longest wait counts the refusal.
 	Charged, Refused uint64
-	// The same as averages over the last Window.
+	// The same as averages over the last windowSeconds.
 	ChargedPerSecond, RefusedPerSecond float64
 }
 
@@ -119,12 +119,12 @@ func (l *Limiter) Uses() []Use {
 	if t == nil {
 		return nil
 	}
-	uses := make([]Use, len(t.buckets))
+	uses := make([]Use, len(t.meters))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := l.now()
-	for i, b := range t.buckets {
-		uses[i] = b.use(now)
+	for i, m := range t.meters {
+		uses[i] = m.use(now)
 	}
 	return uses
 }

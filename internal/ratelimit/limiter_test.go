@@ -138,10 +138,10 @@ func TestCosts(t *testing.T) {
 		"compare-and-swap":  {func(c *Charge) { key(c, Compares, "a1"); key(c, Then, "a1"); key(c, Else, "a1") }, "a=1 b=0 bob=1"},
 		"unequal lists":     {func(c *Charge) { key(c, Compares, "b1", "b2", "b3"); key(c, Then, "a1"); key(c, Else, "a1", "a2") }, "a=2 b=3 bob=3"},
 		"bytes add up": {func(c *Charge) {
-			c.Bytes([]byte("a1"), TokenBytes/2)
-			c.Bytes([]byte("a2"), TokenBytes/2)
-			c.Bytes([]byte("b1"), TokenBytes/2)
-			c.Bytes([]byte("c1"), TokenBytes/2)
+			c.Returned([]byte("a1"), TokenBytes/2)
+			c.Returned([]byte("a2"), TokenBytes/2)
+			c.Returned([]byte("b1"), TokenBytes/2)
+			c.Returned([]byte("c1"), TokenBytes/2)
 		}, "a=1 b=0 bob=2"},
 	} {
 		f := newFixture(ofPrefix("a", 10), ofPrefix("b", 10), ofUser("bob", 10))
@@ -149,6 +149,58 @@ func TestCosts(t *testing.T) {
 		test.add(&c)
 		c.Settle()
 		expect(t, name, f.charged(), test.want)
+	}
+}
+
+// read admits a range, and charges the rows that it returns, each of ten tokens. An empty end is unbounded.
+func (f *fixture) read(operator bool, start, end string, rows ...string) bool {
+	c, _ := f.Begin("")
+	if c.Operator = operator; end == "" {
+		c.Range([]byte(start), nil)
+	} else {
+		c.Range([]byte(start), []byte(end))
+	}
+	if c.Admit() != nil {
+		return false
+	}
+	for _, key := range rows {
+		c.Returned([]byte(key), 10*TokenBytes)
+	}
+	c.Settle()
+	return true
+}
+
+func TestWideRangesHaveABucketOfTheirOwn(t *testing.T) {
+	start := func() *fixture { return newFixture(ofPrefix("r/", 5), ofPrefix("r/e/", 5)) }
+	f := start()
+	expect(t, "a large put", f.put("", "r/e/1", 1<<30), nil)
+	expect(t, "the prefix itself", f.read(false, "r/e/", "r/e0"), false)
+	expect(t, "the prefix itself for an operator", f.read(true, "r/e/", "r/e0"), false)
+	expect(t, "all keys beside a debt", f.read(false, "", ""), true)
+	expect(t, "a later page of them", f.read(false, "r/e/1", ""), true)
+
+	f = start()
+	passed := 0
+	for range 100 {
+		if f.read(false, "r/e/", "r0\x00") {
+			passed++
+		}
+	}
+	expect(t, "ranges that are one key wider", passed, 5)
+	expect(t, "an operator's beside them", f.read(true, "", "", "r/e/1"), true)
+	expect(t, "charged", f.charged(), "r/=5 r/e/=5")
+
+	f = start()
+	expect(t, "all keys", f.read(false, "", "", "r/e/1"), true)
+	expect(t, "all keys after a large response", f.read(false, "", ""), false)
+	expect(t, "the tenant after it", f.admitted(100, "", "r/e/1"), 5)
+
+	for _, operator := range []bool{false, true} {
+		f = start()
+		expect(t, "within one prefix and wide for the other", f.read(operator, "r/", "r0", "r/e/1"), true)
+		expect(t, "the outer prefix after it", f.admitted(1, "", "r/1"), 0)
+		expect(t, "wide for the outer one alone", f.read(false, "r/f", ""), true)
+		expect(t, "wide for both", f.read(false, "", ""), operator)
 	}
 }
 
@@ -179,7 +231,7 @@ func TestUseAveragesTheLastSeconds(t *testing.T) {
 	if u := f.Uses()[0]; math.Abs(u.ChargedPerSecond-100) > 1 || math.Abs(u.RefusedPerSecond-300) > 1 || u.Charged+u.Refused != 12_000 {
 		t.Errorf("in a flood: %+v", u)
 	}
-	f.clock += Window
+	f.clock += windowSeconds * time.Second
 	if u := f.Uses()[0]; u.ChargedPerSecond != 0 || u.RefusedPerSecond != 0 || u.Refused == 0 {
 		t.Errorf("after it: %+v", u)
 	}
@@ -222,10 +274,17 @@ func TestTableFindsWhatAScanOfAllLimitsDoes(t *testing.T) {
 			c.Range([]byte(start), nil)
 		}
 		c.Settle()
-		for _, u := range f.Uses() {
-			want := strings.HasPrefix(start, u.Prefix) || u.Prefix > start && (shape == "open" || shape == "range" && u.Prefix < end)
-			if u.Charged > 1 || (u.Charged == 1) != want {
-				t.Fatalf("prefix %q is charged %d", u.Prefix, u.Charged)
+		for _, m := range f.table.Load().meters {
+			prefix, want := m.target.Prefix, [laneCount]float64{1, 1}
+			after := m.target.Span().End[1:] // empty if no key is
+			switch leaves := shape == "open" || shape == "range" && end > string(after); {
+			case strings.HasPrefix(start, prefix) && (!leaves || len(after) == 0):
+				want[inside] = 0
+			case strings.HasPrefix(start, prefix), prefix > start && (shape == "open" || shape == "range" && prefix < end):
+				want[wide] = 0
+			}
+			if got := [...]float64{m.buckets[inside].tokens, m.buckets[wide].tokens}; got != want {
+				t.Fatalf("prefix %q has %v tokens left, want %v", prefix, got, want)
 			}
 		}
 	})
@@ -265,7 +324,7 @@ func TestAdmittedRequestAllocatesNothing(t *testing.T) {
 		allocations := testing.AllocsPerRun(100, func() {
 			c, _ := f.Begin("bob")
 			c.Key(key, 100)
-			c.Range(key[:1], key)
+			c.Range(key, key)
 			if err := c.Admit(); err != nil {
 				t.Fatal(err)
 			}

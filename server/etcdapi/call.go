@@ -122,8 +122,8 @@ type call struct {
 	caller          authn.Caller
 	requestBytesMax int
 	needsLeader     bool // the caller has sent hasleader
-	limited         bool // a rate applies to its request
 	rates           *ratelimit.Limiter
+	paid            *ratelimit.Charge // nil unless a rate applies to its request
 	memory          admission.Reservation
 	transport       transportStream
 	prefix          [5]byte // of the request that is being read: compression and size

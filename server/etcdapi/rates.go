@@ -41,9 +41,13 @@ func (c *call) chargeRequest(request proto.Message) error {
 	if !ok || c.method.guest || c.method.lasting {
 		return nil
 	}
-	addRequest(&charge, request)
-	c.limited = charge.Limited()
-	return charge.Admit()
+	charge.Operator = c.caller.IsOperator()
+	if addRequest(&charge, request); !charge.Limited() {
+		return nil
+	}
+	err := charge.Admit()
+	c.paid = new(charge)
+	return err
 }
 
 func addRequest(charge *ratelimit.Charge, request proto.Message) {
@@ -66,7 +70,7 @@ func addRequest(charge *ratelimit.Charge, request proto.Message) {
 		addQueue(charge, q.Name)
 	case *concurrencypb.CampaignRequest:
 		addQueue(charge, q.Name)
-		charge.Bytes(queuePrefix(q.Name), len(q.Value))
+		charge.Value(queuePrefix(q.Name), len(q.Value))
 	case *concurrencypb.LeaderRequest:
 		addQueue(charge, q.Name)
 	case *concurrencypb.UnlockRequest:
@@ -122,12 +126,9 @@ func addQueue(charge *ratelimit.Charge, name []byte) {
 
 // chargeResponse charges the keys and values in a response, whose encoding has the given size.
 func (c *call) chargeResponse(response proto.Message, size int) {
-	if size < ratelimit.TokenBytes || !c.limited {
-		return
-	}
-	if charge, ok := c.rates.Begin(c.caller.User()); ok {
-		addResponse(&charge, response)
-		charge.Settle()
+	if size >= ratelimit.TokenBytes && c.paid != nil {
+		addResponse(c.paid, response)
+		c.paid.Settle()
 	}
 }
 
@@ -156,7 +157,7 @@ func addResponse(charge *ratelimit.Charge, response proto.Message) {
 func addReturned(charge *ratelimit.Charge, rows ...*mvccpb.KeyValue) {
 	for _, kv := range rows {
 		if kv != nil {
-			charge.Bytes(kv.Key, len(kv.Key)+len(kv.Value))
+			charge.Returned(kv.Key, len(kv.Key)+len(kv.Value))
 		}
 	}
 }

@@ -47,7 +47,7 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		err = s.checkDisks(r, &c)
 	}
 	if err == nil {
-		reply, err = s.chargeRates(st, &c, reply)
+		reply, err = s.chargeRates(st, r.descriptor.Load().Span, &c, reply)
 	}
 	if err == nil { // after the charge, so that a rate also bounds a client who repeats a refused put
 		err = s.checkQuotas(&c)

@@ -14,7 +14,7 @@ var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
 // permit refuses a command that the caller of an untrusted stream may not send. st may be nil.
 func (s *Store) permit(st *Stream, c *shard.Command) error {
 	if planted.On(planted.ChargedBeforeCheck) {
-		_, _ = s.chargeRates(st, c, nil)
+		_, _ = s.chargeRates(st, shard.UserSpan(), c, nil)
 	}
 	err := permitClient(c)
 	if err == nil {

@@ -5,6 +5,8 @@ package replica
 // by its coordinator: the commands that nodes send are free. That includes the calls of etcd's API, which package server/etcdapi charges.
 
 import (
+	"bytes"
+
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -12,8 +14,9 @@ import (
 // ExemptFromRates frees the stream's commands from all rates. It is called before the first Execute.
 func (st *Stream) ExemptFromRates() { st.exempt = true }
 
-// chargeRates admits a command or returns its refusal. The reply that it returns also charges the response. st may be nil.
-func (s *Store) chargeRates(st *Stream, c *shard.Command, reply func(shard.Response)) (func(shard.Response), error) {
+// chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the
+// response. st may be nil.
+func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply func(shard.Response)) (func(shard.Response), error) {
 	if st == nil || st.trusted || st.exempt {
 		return reply, nil
 	}
@@ -21,18 +24,19 @@ func (s *Store) chargeRates(st *Stream, c *shard.Command, reply func(shard.Respo
 	if !ok {
 		return reply, nil
 	}
-	reads := addCommand(&charge, c) && charge.Limited()
+	charge.Operator = st.caller != nil && st.caller.IsOperator()
+	reads := addCommand(&charge, span, c) && charge.Limited()
 	if err := charge.Admit(); err != nil || !reads {
 		return reply, err
 	}
-	key, then, otherwise := c.Key, c.Then, c.Else
+	paid, key, then, otherwise := charge, c.Key, c.Then, c.Else
 	return func(p shard.Response) {
 		if p.Result.Bytes() >= ratelimit.TokenBytes {
 			executed := otherwise
 			if p.Result.Found {
 				executed = then
 			}
-			s.chargeResult(st.user, &p.Result, key, executed)
+			chargeResult(paid, &p.Result, key, executed)
 		}
 		reply(p)
 	}, nil
@@ -40,20 +44,41 @@ func (s *Store) chargeRates(st *Stream, c *shard.Command, reply func(shard.Respo
 
 // addCommand adds the cost of a command, and reports whether its result may have keys or values. What keeps leases and watches alive
 // is free, and so is what a router needs to find a shard.
-func addCommand(charge *ratelimit.Charge, c *shard.Command) (reads bool) {
+func addCommand(charge *ratelimit.Charge, span shard.Span, c *shard.Command) (reads bool) {
 	switch c.Kind {
 	case shard.KindPut, shard.KindDelete, shard.KindGet:
 		addKeys(charge, c.Key, nil, len(c.Value))
 		return c.Kind == shard.KindGet
-	case shard.KindScan, shard.KindDeleteRange:
+	case shard.KindScan:
+		addScan(charge, span, c)
+		return true
+	case shard.KindDeleteRange:
 		addKeys(charge, c.Start, c.End, 0)
-		return c.Kind == shard.KindScan
 	case shard.KindBatch:
 		return addBatch(charge, c)
 	case shard.KindGrant, shard.KindTimeToLive, shard.KindLeaseKeys, shard.KindListLeases:
 		charge.Keyless()
 	}
 	return false
+}
+
+// addScan adds one page of a scan. A client cuts a range over several shards at their borders, and reads the parts at one revision
+// (client/scan_pages.go). So a page at a revision that reaches a border may belong to a range of any width.
+func addScan(charge *ratelimit.Charge, span shard.Span, c *shard.Command) {
+	fromStart, toEnd := bytes.Compare(c.Start, span.Start) <= 0, bytes.Compare(c.End, span.End) >= 0
+	if c.Revision == 0 || !fromStart && !toEnd {
+		addKeys(charge, c.Start, c.End, 0)
+		return
+	}
+	if !fromStart {
+		span.Start = c.Start
+	}
+	if !toEnd {
+		span.End = c.End
+	}
+	if isUserKey(span.Start) {
+		charge.Page(span.Start[1:], userEnd(span.End))
+	}
 }
 
 func addBatch(charge *ratelimit.Charge, c *shard.Command) (reads bool) {
@@ -74,22 +99,26 @@ func addBatch(charge *ratelimit.Charge, c *shard.Command) (reads bool) {
 // addKeys adds an operation on the full keys [start, end), or on start alone if end is nil.
 func addKeys(charge *ratelimit.Charge, start, end []byte, valueBytes int) {
 	switch {
-	case len(start) == 0 || start[0] != shard.UserKeyspace:
+	case !isUserKey(start):
 	case end == nil:
 		charge.Key(start[1:], valueBytes)
-	case len(end) == 0 || end[0] != shard.UserKeyspace:
-		charge.Range(start[1:], nil)
 	default:
-		charge.Range(start[1:], end[1:])
+		charge.Range(start[1:], userEnd(end))
 	}
 }
 
-// chargeResult charges what a get of key, a scan, or the executed list of a batch has read.
-func (s *Store) chargeResult(user string, result *shard.Result, key []byte, executed []shard.BatchOp) {
-	charge, ok := s.cfg.Rates.Begin(user)
-	if !ok {
-		return
+func isUserKey(key []byte) bool { return len(key) > 0 && key[0] == shard.UserKeyspace }
+
+// userEnd returns the end of a span as a user key, or nil if that is the end of all user keys.
+func userEnd(end []byte) []byte {
+	if !isUserKey(end) {
+		return nil
 	}
+	return end[1:]
+}
+
+// chargeResult charges what a get of key, a scan, or the executed list of a batch has read.
+func chargeResult(charge ratelimit.Charge, result *shard.Result, key []byte, executed []shard.BatchOp) {
 	addResult(&charge, result, key)
 	for i := range min(len(result.Results), len(executed)) {
 		addResult(&charge, &result.Results[i], executed[i].Key)
@@ -99,10 +128,10 @@ func (s *Store) chargeResult(user string, result *shard.Result, key []byte, exec
 
 func addResult(charge *ratelimit.Charge, result *shard.Result, key []byte) {
 	if len(key) > 0 && len(result.Value) > 0 {
-		charge.Bytes(key[1:], len(result.Value))
+		charge.Returned(key[1:], len(result.Value))
 	}
 	for i := range result.Rows {
 		row := &result.Rows[i]
-		charge.Bytes(row.Key[1:], len(row.Key)-1+len(row.Value))
+		charge.Returned(row.Key[1:], len(row.Key)-1+len(row.Value))
 	}
 }

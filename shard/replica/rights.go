@@ -17,6 +17,8 @@ type Caller interface {
 	Rights() *auth.Rights
 	// Admitted reports whether the stream may go on: its caller has lost no right.
 	Admitted() bool
+	// IsOperator reports whether the caller is an admin, or a user with the role root.
+	IsOperator() bool
 	// Refused is told of each command that is denied.
 	Refused(kind shard.Kind, err *shard.DeniedError)
 	// Compacted is told the outcome of each compaction that the caller may ask for.

@@ -20,6 +20,8 @@ type testCaller struct {
 
 func (c *testCaller) Admitted() bool { return !c.lost }
 
+func (*testCaller) IsOperator() bool { return false }
+
 func (*testCaller) Compacted(shard.Revision, error) {}
 
 func (c *testCaller) Rights() *auth.Rights { return c.rights }

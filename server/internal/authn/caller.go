@@ -91,6 +91,12 @@ func (c Caller) Certificate() (owner certs.Identity, shown bool) {
 // IsNode reports whether the caller acts as a node of the cluster.
 func (c Caller) IsNode() bool { return c.basis == trusted && c.certificate.Role == certs.Node }
 
+// IsOperator reports whether the caller has shown that it is an admin, or a user with the role root. While authentication is off others
+// have all rights, too.
+func (c Caller) IsOperator() bool {
+	return c.Rights().IsRoot() && (c.user != nil || c.certificate.Role == certs.Admin)
+}
+
 // Address returns the address of the caller, or nil.
 func (c Caller) Address() net.Addr { return c.address }
 
