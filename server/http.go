@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -91,7 +92,8 @@ func (s *server) monitoringRoutes(hosts []string) http.Handler {
 func (s *server) commonRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
 	s.health.addRoutes(mux)
-	mux.Handle("GET /metrics", s.security.gate().metrics(promhttp.HandlerFor(s.metrics, promhttp.HandlerOpts{})))
+	all := promhttp.HandlerFor(prometheus.Gatherers{s.metrics, s.limitMetrics}, promhttp.HandlerOpts{})
+	mux.Handle("GET /metrics", s.security.gate().metrics(all, promhttp.HandlerFor(s.metrics, promhttp.HandlerOpts{})))
 	return mux
 }
 
@@ -119,19 +121,26 @@ func (g *gate) http(need access, h http.Handler) http.Handler {
 	})
 }
 
-// metrics passes the requests of users to h, and those of callers with a certificate. A certificate need not name a user, and
-// does not depend on the node's copy of the policy: metrics are needed most when the cluster has no majority.
-func (g *gate) metrics(h http.Handler) http.Handler {
+// metrics serves users, and callers with a certificate. A certificate need not name a user, and needs no valid copy of the
+// policy: metrics are needed most when the cluster has no majority. A user who may not list the limits gets withoutLimits.
+func (g *gate) metrics(all, withoutLimits http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := gateway.IncomingContext(r)
 		caller := g.authenticator.ByCertificate(ctx)
+		rights := caller.CertificateRights()
 		if _, shown := caller.Certificate(); !shown || !callerHasRole(caller, clients) {
-			if _, err := g.admitBy(ctx, r.URL.Path, rule{clients, anyUser}); err != nil {
+			admitted, err := g.admitBy(ctx, r.URL.Path, rule{clients, anyUser})
+			if err != nil {
 				gateway.Refuse(w, metricsRefusal(err))
 				return
 			}
+			rights = admitted.Rights()
 		}
-		h.ServeHTTP(w, r)
+		if rights != nil && !rights.IsRoot() {
+			withoutLimits.ServeHTTP(w, r)
+			return
+		}
+		all.ServeHTTP(w, r)
 	})
 }
 

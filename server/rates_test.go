@@ -252,6 +252,85 @@ func TestRatesOnEveryPath(t *testing.T) {
 	}
 	succeed(app.native.Put(ctx, []byte("own"), nil))
 	n.expectExemptions(app, guest, lease.ID)
+	n.expectNamesOnlyForOperators()
+}
+
+// expectNamesOnlyForOperators reads /metrics on the cluster port, with a certificate that names no user and later one that is not root.
+func (n *ratedNode) expectNamesOnlyForOperators() {
+	named := func(c webClient) bool {
+		return strings.Contains(c.expect("/metrics", "", http.StatusOK, "kiloraft_quotas_full"), `prefix="a/"`)
+	}
+	scraper := newWebClient(n.t, n.address, n.tlsConfig("client.client"))
+	if !named(scraper) {
+		n.t.Error("a scraper gets no limits")
+	}
+	n.users.addUser("client")
+	if named(scraper) {
+		n.t.Error("a user's certificate gets the limits")
+	}
+	n.users.addUser("admin")
+	if !named(n.web) {
+		n.t.Error("an admin whose name is a user's gets no limits")
+	}
+}
+
+func TestMetricsNameLimitsOnlyToRoot(t *testing.T) {
+	t.Parallel()
+	conn := startServer(t)
+	users, web := newNativeAdmin(t, conn), newWebClient(t, addressOf(conn), nil)
+	succeed(pb.NewAdminClient(conn).SetLimit(t.Context(), &pb.SetLimitRequest{User: "tenant-b", Rate: new(uint64(1))}))
+	users.addUser("app")
+	users.enable()
+	web.logIn("root", "root").expect("/metrics", "", http.StatusOK, `user="tenant-b"`)
+	if text := web.logIn("app", "app").expect("/metrics", "", http.StatusOK, "kiloraft_quotas_full"); strings.Contains(text, "tenant-b") {
+		t.Error("a user learns of another's limit")
+	}
+}
+
+// The tenant of "a/" has a debt for a minute. Authentication is off, so everybody may read all keys.
+func TestWideReadsPassATenantsDebt(t *testing.T) {
+	t.Parallel()
+	n, ctx := startRatedNode(t), t.Context()
+	other, operator := n.connect(certs.Client), n.admin
+	native, operatorsNative := n.openNative(certs.Client), n.openNative(certs.Admin)
+	succeed(native.Put(ctx, []byte("a/large"), make([]byte, 1<<20)))
+	var rate uint64
+	closeBucket := func() { // a new rate also fills the bucket of wide ranges
+		rate++
+		n.setRate("a/", "", rate)
+		succeed(native.Put(ctx, []byte("a/larger"), make([]byte, 4<<20)))
+	}
+	etcdRange := func(conn *grpc.ClientConn, start, end string) error {
+		return rpctypes.Error(errorOf(etcdpb.NewKVClient(conn).Range(ctx, &etcdpb.RangeRequest{Key: []byte(start), RangeEnd: []byte(end)}, grpc.MaxCallRecvMsgSize(8<<20))))
+	}
+	countAll := func(ctx context.Context, c *client.Client) error { return errorOf(c.Count(ctx, nil, nil, 0)) }
+
+	closeBucket()
+	if err := countAll(ctx, native); err != nil {
+		t.Errorf("a native count of all keys: %v", err)
+	}
+	for name, read := range map[string]func(*grpc.ClientConn) error{
+		"etcd's range of all keys":     func(conn *grpc.ClientConn) error { return etcdRange(conn, "\x00", "\x00") },
+		"etcd's range of one key more": func(conn *grpc.ClientConn) error { return etcdRange(conn, "a/", "a0\x00") },
+		"the deprecated scan": func(conn *grpc.ClientConn) error {
+			return errorOf(pb.NewKVClient(conn).Scan(ctx, &pb.ScanRequest{}, grpc.MaxCallRecvMsgSize(8<<20)))
+		},
+	} {
+		closeBucket()
+		if err := read(other); err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+		if err := read(other); err == nil || !strings.Contains(err.Error(), "too many requests") {
+			t.Errorf("%s, in debt for its own response: %v", name, err)
+		}
+		if err := errors.Join(read(operator), countAll(ctx, operatorsNative)); err != nil {
+			t.Errorf("%s, for an admin: %v", name, err)
+		}
+	}
+	_ = untilRefused(t, native, func(ctx context.Context) error { return countAll(ctx, native) })
+	if err := etcdRange(operator, "a/", "a0"); err != rpctypes.ErrTooManyRequests {
+		t.Errorf("the prefix itself, for an admin: %v", err)
+	}
 }
 
 // untilRefused cancels a call of a native client when it has been refused, and returns its error.

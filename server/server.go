@@ -41,7 +41,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), signals: newStopSignals()}
+	s := &server{cfg: cfg, log: cfg.Logger, stop: stop, metrics: newMetrics(), limitMetrics: prometheus.NewRegistry(), signals: newStopSignals()}
 	defer s.close()
 	if err := s.openAudit(); err != nil {
 		return err
@@ -90,14 +90,15 @@ type server struct {
 	advertise     string
 	etcdPort      *etcdPort // nil: none
 
-	http    httpServers
-	gateway *gateway.Gateway // has its services once health has the node
-	console consoleServices
-	health  health
-	metrics *prometheus.Registry
-	signals *stopSignals
-	admin   atomic.Pointer[admin.Service] // nil until the node serves
-	calls   openCalls
+	http         httpServers
+	gateway      *gateway.Gateway // has its services once health has the node
+	console      consoleServices
+	health       health
+	metrics      *prometheus.Registry
+	limitMetrics *prometheus.Registry // those that name tenants
+	signals      *stopSignals
+	admin        atomic.Pointer[admin.Service] // nil until the node serves
+	calls        openCalls
 
 	env      *prod.Env
 	engine   *storage.Engine
@@ -216,8 +217,8 @@ func (s *server) serve(ctx context.Context) error {
 	all.Go(func() error { return s.record(ctx) })
 	rpc := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
-	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd, quotaCollector{s.node})
-	s.metrics.MustRegister(rateCollector{s.node.Rates()})
+	s.metrics.MustRegister(&nodeCollector{node: s.node}, etcdCollector{s}, s.etcd)
+	s.limitMetrics.MustRegister(quotaCollector{s.node}, rateCollector{s.node.Rates()})
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)

@@ -78,6 +78,16 @@ func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	return shown.identify(ctx, view)
 }
 
+// CertificateRights returns the rights of the user whom the caller's certificate names, by the node's copy of the policy, however stale.
+// They are nil for admins and nodes, if there is no such user, and while authentication is off.
+func (c Caller) CertificateRights() *auth.Rights {
+	view, _ := c.authenticator.view()
+	if c.hasTrustedRole() || !view.Policy().Enabled {
+		return nil
+	}
+	return view.Rights(c.certificate.Name)
+}
+
 // HasNodeRole reports whether the connection of ctx is a node's. It ignores tokens.
 func HasNodeRole(ctx context.Context) bool { return shownBy(ctx).certificate.Role == certs.Node }
 
