@@ -14,8 +14,9 @@ import (
 // quotaKeeper works on the node that leads the meta shard. It polls all nodes for their tallies, and records which prefixes are full.
 // Two keepers at once do no harm: each write names the record that it replaces, and the next poll corrects it.
 //
-// Every write gets its revision from this node. So the keeper knows without asking that the cluster is idle, and then polls only
-// every quotaIdleInterval. That finds what is written long after its revision, like the part of a transaction whose coordinator died.
+// Every write gets its revision from this node, except the rows of a restore, whose end is written to the meta shard. So the keeper
+// knows without asking that the cluster is idle, and then polls only every quotaIdleInterval. That finds what is written long after its
+// revision, like the part of a transaction whose coordinator died.
 //
 // The node's queue owns the fields, except the atomic one.
 type quotaKeeper struct {
@@ -28,16 +29,22 @@ type quotaKeeper struct {
 	again     bool          // the next poll follows it at once
 	resting   bool          // the pause before the next poll is longer than quotaBusyInterval
 	timers    uint64        // only the last one that was armed polls
-	revisions uint64        // that were allocated when the last poll began
-	writtenAt time.Duration // when that number last grew
-	polled    uint64        // revisions of the last poll that was answered
+	asked     activity      // when the last poll began
+	writtenAt time.Duration // when its revisions last grew
+	polled    activity      // when the last poll began that was answered
+}
+
+// activity changes whenever keys may have been written.
+type activity struct {
+	revisions   uint64 // that were allocated
+	metaApplied uint64 // the index of the meta shard's last entry
 }
 
 // quotaBook is what reports and metrics say of the quotas. It is immutable.
 type quotaBook struct {
-	balances  []quota.Balance
-	full      []quota.Full
-	revisions uint64 // allocated before the tallies were asked for
+	balances []quota.Balance
+	full     []quota.Full
+	activity activity // before the tallies were asked for
 }
 
 type quotaPoll struct {
@@ -71,14 +78,19 @@ func (k *quotaKeeper) tick() {
 		k.term, k.ledger, k.poll = term, quota.Ledger{}, nil
 		k.book.Store(nil)
 		k.limitsChanged()
-	case term != 0 && k.poll == nil && k.resting && k.allocated() != k.revisions:
+	case term != 0 && k.poll == nil && k.resting && k.activity() != k.asked:
 		k.startPoll()
 	}
 }
 
-func (k *quotaKeeper) allocated() uint64 {
-	revisions, _ := k.quotas.node.oracle.Allocated()
-	return revisions
+func (k *quotaKeeper) activity() (a activity) {
+	n := k.quotas.node
+	a.revisions, _ = n.oracle.Allocated()
+	if meta, here := n.store.Replica(shard.MetaID); here {
+		state, _ := meta.State() // Node.metaVersion lags by up to a tick
+		a.metaApplied = state.Applied
+	}
+	return a
 }
 
 func (k *quotaKeeper) limitsChanged() {
@@ -110,8 +122,9 @@ func (k *quotaKeeper) startPoll() {
 	p := &quotaPoll{askedAt: n.cfg.Env.Now(), waiting: 1 + len(known)}
 	k.poll, k.again = p, false
 	k.timers++
-	if revisions := k.allocated(); revisions != k.revisions {
-		k.revisions, k.writtenAt = revisions, p.askedAt
+	before := k.asked
+	if k.asked = k.activity(); k.asked.revisions != before.revisions {
+		k.writtenAt = p.askedAt
 	}
 	query := ReportQuery{Quotas: &pb.QuotaPoll{Segments: fromSegments(k.ledger.Segments()), FullSequence: k.quotas.record.Sequence}}
 	for _, id := range sortedNodes(known) {
@@ -142,7 +155,7 @@ func (k *quotaKeeper) answered(p *quotaPoll, r *pb.NodeReportResponse) {
 		return
 	}
 	q := k.quotas
-	k.poll, k.polled = nil, k.revisions
+	k.poll, k.polled = nil, k.asked
 	need := k.ledger.Update(p.askedAt, p.tallies)
 	k.publish()
 	if full, changed := k.ledger.Decide(q.record.Prefixes); changed {
@@ -178,7 +191,7 @@ func (k *quotaKeeper) schedule(p *quotaPoll, need quota.Need) {
 }
 
 func (k *quotaKeeper) publish() {
-	k.book.Store(&quotaBook{balances: k.ledger.Balances(), full: k.quotas.record.Prefixes, revisions: k.polled})
+	k.book.Store(&quotaBook{balances: k.ledger.Balances(), full: k.quotas.record.Prefixes, activity: k.polled})
 }
 
 // QuotaUses returns the limits that have a quota, in order of prefix, each with its use if that is known. It returns nil unless this
@@ -189,7 +202,7 @@ func (n *Node) QuotaUses() (uses []*pb.LimitInfo) {
 	if book == nil {
 		return nil
 	}
-	now, unwritten := n.cfg.Env.Now(), k.allocated() == book.revisions
+	now, unwritten := n.cfg.Env.Now(), k.activity() == book.activity
 	for _, b := range book.balances {
 		info := &pb.LimitInfo{Limit: api.FromLimit(b.Limit)}
 		switch recorded, full := quota.FindFull(book.full, b.Limit); {
