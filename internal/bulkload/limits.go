@@ -32,9 +32,11 @@ func (l *loader) writeLimits(ctx context.Context) error {
 		return err
 	}
 	if whyNot != "" {
+		l.result.LimitsLeftOut = len(request.Limits)
 		l.options.Warn(fmt.Sprintf("warning: leaving out %s: %s", words.Plural(len(request.Limits), "limit"), whyNot))
 		return nil
 	}
+	l.result.LimitsLeftOut = len(response.LeftOut)
 	for _, m := range response.LeftOut {
 		l.options.Warn(fmt.Sprintf("warning: the limit of %v is left out: it has another one in this cluster", api.ToLimit(m).Target))
 	}

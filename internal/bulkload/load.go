@@ -29,6 +29,7 @@ type Result struct {
 	FirstRevision client.Revision
 	Keys, Bytes   int64 // with those of earlier calls
 	Leases        int   // that this call has granted
+	LimitsLeftOut int   // of the source's, by this call
 }
 
 // loader is one call of Load.

@@ -24,7 +24,7 @@ type Result struct {
 
 	Keys, Bytes          int64
 	Leases, Users, Roles int
-	Limits               int
+	Limits               int // without those that this call has left out
 	AuthEnabled          bool
 }
 
@@ -132,6 +132,7 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 	}})
 	result.TargetChanged = result.TargetChanged || loaded.TargetChanged
 	result.AlreadyDone, result.FirstRevision, result.Keys, result.Bytes = loaded.AlreadyDone, loaded.FirstRevision, loaded.Keys, loaded.Bytes
+	result.Limits -= loaded.LimitsLeftOut
 	return err
 }
 

@@ -42,10 +42,11 @@ func TestLimitsAreRestored(t *testing.T) {
 
 	for name, c := range map[string]struct {
 		version       clusterversion.Version
+		restored      int
 		want, warning string
 	}{
-		"a cluster with limits of its own": {0, `prefix "a/" 5 0; user "ann" 0 9; borders a/ a0`, `the limit of user "ann" is left out`},
-		"a cluster that is not finalized":  {clusterversion.V6, "borders", "leaving out 2 limits: a limit needs cluster version 7"},
+		"a cluster with limits of its own": {0, 1, `prefix "a/" 5 0; user "ann" 0 9; borders a/ a0`, `the limit of user "ann" is left out`},
+		"a cluster that is not finalized":  {clusterversion.V6, 0, "borders", "leaving out 2 limits: a limit needs cluster version 7"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -56,16 +57,41 @@ func TestLimitsAreRestored(t *testing.T) {
 			var warnings []string
 			cfg := target.from(source.files, repository.Goal{})
 			cfg.Warn = func(text string) { warnings = append(warnings, text) }
-			if result := must(Everything(ctx, cfg, EverythingOptions{})); result.Limits != 2 {
+			if result := must(Everything(ctx, cfg, EverythingOptions{})); result.Limits != c.restored {
 				t.Errorf("%+v", result)
 			}
 			target.expectKeys(source.scan("", 0))
-			if got := target.limits(); got != c.want {
+			// A backup whose watch stalls lists the shards again. Then it has the borders also without the limits.
+			if got := target.limits(); got != c.want && got != c.want+" a/ a0" {
 				t.Errorf("got %s\nwant %s", got, c.want)
 			}
 			if !slices.ContainsFunc(warnings, func(text string) bool { return strings.Contains(text, c.warning) }) {
 				t.Errorf("the warnings are %q", warnings)
 			}
 		})
+	}
+}
+
+// The rows of a restore get no revision from the oracle, and this backup changes no limit. Nothing else is written.
+func TestRestoredKeysCountForAQuota(t *testing.T) {
+	t.Parallel()
+	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
+	source.fill("a/", 50)
+	source.backUpOnce()
+	must(target.admin.SetLimit(ctx, &pb.SetLimitRequest{Prefix: []byte("a/"), Keys: new(uint64(5))}))
+	exactKeys := func() (keys uint64) {
+		clustertest.Eventually(t, "the count is exact", func() error {
+			use := must(target.info.ListLimits(ctx, &pb.ListLimitsRequest{})).Limits[0].Quota
+			if keys = use.GetKeys(); !use.GetExact() {
+				return fmt.Errorf("the use is %v", use)
+			}
+			return nil
+		})
+		return keys
+	}
+	exactKeys()
+	must(Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{}))
+	if keys := exactKeys(); keys != 50 {
+		t.Errorf("the prefix has exactly %d keys", keys)
 	}
 }
