@@ -33,7 +33,7 @@ type Target struct {
 	User      *login.Login  // nil: none
 	CertsDir  string        // empty: plaintext
 	Timeout   time.Duration // of a call; 0: until its context ends
-	ForBackup bool          // the client of OpenClient backs up or restores; see api.ForBackup
+	ForBackup bool          // the client of OpenClient backs up, restores or imports; see api.ForBackup
 }
 
 // at returns the target for one address, with the same credentials.

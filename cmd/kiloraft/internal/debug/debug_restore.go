@@ -78,6 +78,7 @@ func restore(ctx context.Context, cc *cli.Context, dir string, dryRun bool) erro
 	if err != nil {
 		return err
 	}
+	t.ForBackup = true
 	c, err := cc.OpenClient(ctx, t)
 	if err != nil {
 		return &cli.OperationError{Operation: "restore", Err: err}

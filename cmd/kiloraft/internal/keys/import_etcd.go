@@ -159,6 +159,7 @@ func (m *etcdImport) run(ctx context.Context) error {
 	}
 	source := m.snapshot + strings.Join(m.etcd.Endpoints, ",")
 	m.PrintMessage("source  etcd      %s\ntarget  Kiloraft  %s", source, strings.Join(t.Endpoints, ","))
+	t.ForBackup = true
 	c, err := m.OpenClient(ctx, t)
 	if err != nil {
 		return fmt.Errorf("the Kiloraft cluster to write (--into): %w", err)
