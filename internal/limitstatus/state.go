@@ -94,7 +94,8 @@ func Describe(info *pb.LimitInfo) Condition {
 	}
 	ofQuota := len(uses) > 0 || q.GetFull()
 	if rate >= nearFraction || r.GetRefusedPerSecond() > 0 {
-		add(rate, words.Count(uint64(math.Round(r.GetBusiestNodePerSecond()))), words.Plural(l.Rate, "request")+" per second on one node", "--rate N")
+		used := math.Round(r.GetBusiestNodePerSecond()) // the percentage is that of the figure beside it
+		add(used/float64(max(l.Rate, 1)), words.Count(uint64(used)), words.Plural(l.Rate, "request")+" per second on one node", "--rate N")
 	}
 	c := Condition{About: l.Target.String(), What: words.Join(uses, "and"), Todo: fmt.Sprintf("raise the limit with `kiloraft limit set %s%s`", l.Argument(), flags)}
 	if ofQuota {

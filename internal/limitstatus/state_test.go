@@ -20,7 +20,7 @@ func TestStatesAndWords(t *testing.T) {
 		{&pb.LimitInfo{Limit: prefix(1000, 1<<20, 10), Quota: &pb.QuotaUse{Keys: 1204, Bytes: 1, Full: true}}, Full,
 			`prefix "a/": full at 1,204 of 1,000 keys (120 %); puts are refused, reads and deletes work; ` + deleteOrRaise + "--keys N`"},
 		{&pb.LimitInfo{Limit: prefix(1000, 0, 0), Quota: &pb.QuotaUse{Full: true}}, Full, ""},
-		{&pb.LimitInfo{Limit: &pb.Limit{User: "o'\x1b", Rate: 100}, Rate: &pb.RateUse{BusiestNodePerSecond: 50, RefusedPerSecond: 0.1}}, Throttled,
+		{&pb.LimitInfo{Limit: &pb.Limit{User: "o'\x1b", Rate: 100}, Rate: &pb.RateUse{BusiestNodePerSecond: 49.6, RefusedPerSecond: 0.1}}, Throttled,
 			`user "o'\x1b": throttled at 50 of 100 requests per second on one node (50 %); 1 request per second refused; ` +
 				"slow its clients down, or raise the limit with `kiloraft limit set --for-user 'o'\\''\\x1b' --rate N`"},
 		{&pb.LimitInfo{Limit: prefix(1000, 1<<20, 0), Quota: &pb.QuotaUse{Keys: 999, Bytes: 900 << 10}}, Near,

@@ -119,7 +119,7 @@ var commandSynonyms = map[string][]string{
 	"delete": deleting, "remove": deleting, "rm": deleting, "set": {"put"}, "write": {"put"}, "read": {"get"},
 	"ls": {"list", "scan"}, "list": {"scan"}, "range": {"scan"}, "describe": {"show"}, "info": {"show"}, "get": {"show"}, "show": {"get"},
 	"health": {"status"}, "serve": {"start"}, "server": {"start"}, "run": {"start", "run"}, "benchmark": {"bench"},
-	"start": {"run"}, "save": {"run"}, "snapshot": {"backup"},
+	"start": {"run"}, "save": {"run"}, "snapshot": {"backup"}, "quota": {"limit"}, "quotas": {"limit"},
 }
 
 var deleting = []string{"del", "delete", "decommission"}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -58,10 +59,24 @@ func limitSetCommand(cc *cli.Context) *cobra.Command {
 			if err != nil {
 				return limitsError(err)
 			}
+			warnIfIneffective(ctx, cc, c, target)
 			return printSetLimit(cc, response, *dryRun)
 		})(cmd, args)
 	}
 	return cmd
+}
+
+// warnIfIneffective warns of a limit that is valid, and probably holds nobody back.
+func warnIfIneffective(ctx context.Context, cc *cli.Context, c *connection.Conn, target limits.Target) {
+	if stem, isPattern := strings.CutSuffix(target.Prefix, "*"); isPattern && stem != "" {
+		cc.PrintMessage("kiloraft: warning: a prefix is no pattern, so only keys that have the * are limited; did you mean %s?", limits.Target{Prefix: stem}.Argument())
+	}
+	if target.User == "" {
+		return
+	}
+	if r, err := connection.ReadAuth(ctx, c, etcdpb.AuthClient.AuthStatus, &etcdpb.AuthStatusRequest{}); err == nil && !r.GetEnabled() {
+		cc.PrintMessage("kiloraft: warning: authentication is off, so no caller is a user; the rate holds after `kiloraft auth enable`")
+	}
 }
 
 func printSetLimit(cc *cli.Context, response *kiloraftpb.SetLimitResponse, dryRun bool) error {
@@ -79,8 +94,9 @@ func printSetLimit(cc *cli.Context, response *kiloraftpb.SetLimitResponse, dryRu
 
 func limitRemoveCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "remove (PREFIX | --for-user NAME)",
-		Short: "Remove the limit of a prefix or a user",
+		Use:        "remove (PREFIX | --for-user NAME)",
+		SuggestFor: []string{"del", "delete", "rm", "unset"},
+		Short:      "Remove the limit of a prefix or a user",
 		Long: "Remove the limit of a prefix or a user. No key is deleted. Placement may then merge across the ends of the prefix, " +
 			"unless another limit needs a border there. The exit code is 3 if there is no such limit.",
 		Example: `  kiloraft limit remove /registry/events/

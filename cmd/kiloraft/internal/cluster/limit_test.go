@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -44,6 +45,9 @@ the cluster would keep the borders at "a/" and "a0"
 	limit("set", `\x1b\xff`, "--bytes", "1k", "-o", "json").HasJSON(t,
 		`{"prefix": "\\x1b\\xff", "user": "", "keys": 0, "bytes": 1024, "rate": 0, "borders": [], "silent_nodes": [], "dry_run": false}`)
 	limit("set", "--for-user", ` \x2dann `, "--rate", "1").Succeeds(t, `user "-ann" is limited to 1 request per second`)
+	if r := limit("set", "a/*", "--keys", "1"); r.Code != 0 || !strings.Contains(r.Stderr, "a prefix is no pattern, so only keys that have the * are limited; did you mean a/?") {
+		t.Errorf("a pattern: %+v", r)
+	}
 	limit("set", "old", "--keys", "1").Fails(t, cli.ExitFailed, "a release without limits")
 
 	limit("set", "a").Fails(t, cli.ExitUsage, "a bound is missing")
