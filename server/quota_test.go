@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,8 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
 
-// quotaTest is a cluster in which "full/" has reached its quota of keys, and "near/" uses 90 % of its bytes.
-type quotaTest struct {
+// limitsTest is a cluster in which "full/" has reached its quota of keys, and "near/" uses 90 % of its bytes.
+type limitsTest struct {
 	*clustertest.Cluster
 	ctx    context.Context
 	native *client.Client
@@ -39,10 +40,10 @@ type quotaTest struct {
 
 const quotaKeys = 5
 
-func TestQuotas(t *testing.T) {
+func TestLimitsOnThreeNodes(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	x := &quotaTest{ctx: ctx}
+	x := &limitsTest{ctx: ctx}
 	x.Cluster = clustertest.Start(t, clustertest.Config{Nodes: 3, Change: func(c *server.Config) {
 		c.HTTP = porttest.Reserve(t)
 		x.http = append(x.http, c.HTTP)
@@ -68,23 +69,29 @@ func TestQuotas(t *testing.T) {
 	t.Run("native puts are refused", x.nativePutsAreRefused)
 	t.Run("etcd's puts are refused", x.etcdPutsAreRefused)
 	t.Run("all else goes on", x.allElseGoesOn)
+	t.Run("splits and merges change no use", x.splitsAndMerges)
 	t.Run("deletes and a higher limit free it", x.freed)
+	t.Run("a request is charged once", x.requestsAreChargedOnce)
+	t.Run("operators see rates", x.operatorsSeeRates)
+	t.Run("a node that was away follows", x.absentNodeFollows)
 }
 
-func (x *quotaTest) setLimit(t *testing.T, q *pb.SetLimitRequest) {
+func (x *limitsTest) setLimit(t *testing.T, q *pb.SetLimitRequest) *pb.SetLimitResponse {
 	t.Helper()
-	if _, err := pb.NewAdminClient(x.Conn()).SetLimit(x.ctx, q); err != nil {
+	r, err := pb.NewAdminClient(x.Conn()).SetLimit(x.ctx, q)
+	if err != nil {
 		t.Fatal(err)
 	}
+	return r
 }
 
-func (x *quotaTest) put(key, value string) error {
+func (x *limitsTest) put(key, value string) error {
 	return failure(x.native.Put(x.ctx, []byte(key), []byte(value)))
 }
 
 func failure[T any](_ T, err error) error { return err }
 
-func (x *quotaTest) awaitFull(t *testing.T) {
+func (x *limitsTest) awaitFull(t *testing.T) {
 	t.Helper()
 	clustertest.Eventually(t, "the prefix is full", func() error {
 		if err := x.put("full/0", "v"); !errors.As(err, new(*client.QuotaError)) {
@@ -94,7 +101,7 @@ func (x *quotaTest) awaitFull(t *testing.T) {
 	})
 }
 
-func (x *quotaTest) request(t *testing.T, method, url, body string) (code int, answer string) {
+func (x *limitsTest) request(t *testing.T, method, url, body string) (code int, answer string) {
 	t.Helper()
 	q, _ := http.NewRequestWithContext(x.ctx, method, url, strings.NewReader(body))
 	q.Close = true
@@ -110,7 +117,9 @@ func (x *quotaTest) request(t *testing.T, method, url, body string) (code int, a
 	return r.StatusCode, string(text)
 }
 
-func (x *quotaTest) operatorsSeeUse(t *testing.T) {
+// awaitCounts waits until the uses of "full/" and "near/" are exact, and as given.
+func (x *limitsTest) awaitCounts(t *testing.T, want ...string) {
+	t.Helper()
 	cluster := pb.NewClusterClient(x.Conn())
 	clustertest.Eventually(t, "the counts are exact", func() error {
 		list, err := cluster.ListLimits(x.ctx, &pb.ListLimitsRequest{})
@@ -118,15 +127,25 @@ func (x *quotaTest) operatorsSeeUse(t *testing.T) {
 		for _, l := range list.GetLimits() {
 			got = append(got, fmt.Sprint(l.Quota.GetKeys(), l.Quota.GetBytes(), l.Quota.GetExact(), l.Quota.GetFull()))
 		}
-		if !slices.Equal(got, []string{"5 35 true true", "1 90 true false"}) {
+		if !slices.Equal(got, want) {
 			return fmt.Errorf("%q, %v", got, err)
 		}
 		return nil
 	})
-	s, err := cluster.Status(x.ctx, &pb.StatusRequest{})
+}
+
+func (x *limitsTest) operatorsSeeUse(t *testing.T) {
+	x.awaitCounts(t, "5 35 true true", "1 90 true false")
+	var s *pb.StatusResponse
+	clustertest.Eventually(t, "the shards of the new borders have caught up, and the cluster is healthy", func() (err error) {
+		if s, err = pb.NewClusterClient(x.Conn()).Status(x.ctx, &pb.StatusRequest{}); err == nil && !s.Healthy {
+			err = fmt.Errorf("%q", s.Problems)
+		}
+		return err
+	})
 	problems := strings.Join(s.GetProblems(), "\n")
-	if !s.GetHealthy() || len(s.GetLimits()) != 2 || !strings.Contains(problems, `prefix "full/": full at 5 of 5 keys`) || !strings.Contains(problems, `prefix "near/": near its limit at 90 B of 100 B`) {
-		t.Errorf("healthy: %v, limits: %v, problems: %s, %v", s.GetHealthy(), s.GetLimits(), problems, err)
+	if len(s.GetLimits()) != 2 || !strings.Contains(problems, `prefix "full/": full at 5 of 5 keys`) || !strings.Contains(problems, `prefix "near/": near its limit at 90 B of 100 B`) {
+		t.Errorf("limits: %v, problems: %s", s.GetLimits(), problems)
 	}
 	var metrics string
 	for _, address := range x.http {
@@ -143,7 +162,7 @@ func (x *quotaTest) operatorsSeeUse(t *testing.T) {
 	}
 }
 
-func (x *quotaTest) nativePutsAreRefused(t *testing.T) {
+func (x *limitsTest) nativePutsAreRefused(t *testing.T) {
 	c, key, value := x.native, []byte("full/new"), []byte("v")
 	session, err := c.NewSession(x.ctx, time.Minute)
 	if err != nil {
@@ -178,7 +197,7 @@ func (x *quotaTest) nativePutsAreRefused(t *testing.T) {
 	}
 }
 
-func (x *quotaTest) etcdPutsAreRefused(t *testing.T) {
+func (x *limitsTest) etcdPutsAreRefused(t *testing.T) {
 	c, put := x.etcd, clientv3.OpPut("full/new", "v")
 	session, err := concurrency.NewSession(c)
 	if err != nil {
@@ -211,7 +230,7 @@ func (x *quotaTest) etcdPutsAreRefused(t *testing.T) {
 	}
 }
 
-func (x *quotaTest) allElseGoesOn(t *testing.T) {
+func (x *limitsTest) allElseGoesOn(t *testing.T) {
 	if err := errors.Join(x.put("full", "v"), x.put("full0", "v"), x.put("near/k", "v"), failure(x.etcd.Delete(x.ctx, "full/absent"))); err != nil {
 		t.Error(err)
 	}
@@ -223,7 +242,35 @@ func (x *quotaTest) allElseGoesOn(t *testing.T) {
 	}
 }
 
-func (x *quotaTest) freed(t *testing.T) {
+func (x *limitsTest) splitsAndMerges(t *testing.T) {
+	admin, border := pb.NewAdminClient(x.Conn()), []byte("full/3")
+	staysFull := func(after string, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for range 2 { // before and after the new shards are counted
+			for _, key := range []string{"full/0", "full/9"} {
+				if err := x.put(key, "v"); !errors.As(err, new(*client.QuotaError)) {
+					t.Errorf("a put of %s after a %s: %v", key, after, err)
+				}
+			}
+			x.awaitCounts(t, "5 35 true true", "1 7 true false")
+		}
+	}
+	staysFull("split", failure(admin.SplitShard(x.ctx, &pb.SplitShardRequest{Keys: [][]byte{border}})))
+	_, err := admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: border})
+	clustertest.Eventually(t, "the shards have merged", func() error {
+		list, listErr := pb.NewClusterClient(x.Conn()).ListShards(x.ctx, &pb.ListShardsRequest{})
+		if err == nil && slices.ContainsFunc(list.GetShards(), func(s *pb.ShardInfo) bool { return bytes.HasSuffix(s.Descriptor_.Start, border) }) {
+			return errors.New("the border is there")
+		}
+		return listErr
+	})
+	staysFull("merge", err)
+}
+
+func (x *limitsTest) freed(t *testing.T) {
 	if _, err := x.etcd.Txn(x.ctx).Then(clientv3.OpDelete("full/4"), clientv3.OpPut("elsewhere", "v")).Commit(); err != nil {
 		t.Fatal(err)
 	}

@@ -3,6 +3,7 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -13,9 +14,10 @@ import (
 
 // In these scenarios only the script writes, so it knows the keys of the prefix at every moment.
 var quotaScenarios = addScripts(map[string]scripted{
-	"QuotaAcrossSplit":    {script: quotaAcrossSplit, adjust: noLoad},
-	"QuotaAcrossFailures": {script: quotaAcrossFailures, adjust: noLoad},
-	"IdleQuota":           {script: idleQuota, adjust: noLoad},
+	"QuotaAcrossSplit":     {script: quotaAcrossSplit, adjust: noLoad},
+	"QuotaAcrossFailures":  {script: quotaAcrossFailures, adjust: noLoad},
+	"QuotaBeforeFirstRead": {script: quotaBeforeFirstRead, adjust: noLoad},
+	"IdleQuota":            {script: idleQuota, adjust: noLoad},
 })
 
 func TestQuotaScenarios(t *testing.T) { runScripts(t, quotaScenarios) }
@@ -56,12 +58,14 @@ func (x *tenant) setQuota(keys uint64) {
 
 func tenantKey(i int) []byte { return shard.UserKey(fmt.Appendf(nil, "%s%03d", tenantPrefix, i)) }
 
-func (x *tenant) do(c shard.Command) (err error) {
+func (x *tenant) do(c shard.Command) error { return x.doWithin(patientTimeout, c) }
+
+func (x *tenant) doWithin(timeout time.Duration, c shard.Command) (err error) {
 	if c.Kind == shard.KindBatch {
 		x.run.checker.writes.transactions.register(&c)
 	}
 	ended := false
-	x.run.workload.clients[0].core.Do(c, patientTimeout, func(_ shard.Result, e error) { ended, err = true, e })
+	x.run.workload.clients[0].core.Do(c, timeout, func(_ shard.Result, e error) { ended, err = true, e })
 	x.Until("a "+c.Kind.Name()+" returns", func() bool { return ended })
 	return err
 }
@@ -182,6 +186,32 @@ func quotaAcrossFailures(s *Script) {
 
 	x.setQuota(1000)
 	x.overwrite()
+}
+
+// quotaBeforeFirstRead: a node that has restarted leads a full prefix, and has not read yet which ones are full.
+func quotaBeforeFirstRead(s *Script) {
+	x := newTenant(s)
+	x.fill()
+	late, id := x.nodes[0], x.descriptorOf(tenantKey(0)).ID
+	for _, n := range x.nodes {
+		n.Crash(false, 0)
+	}
+	late.Start() // alone it cannot read the record
+	x.Until("the node has started", late.Serving)
+	late.env.Slow("node", 1000*time.Hour)
+	x.nodes[1].Start()
+	x.nodes[2].Start()
+	x.awaitLeaders()
+	for x.Leader(id) != late {
+		x.TransferLeader(id, late)
+		x.Sleep(200 * time.Millisecond)
+	}
+	x.Require(x.put(shard.UserKey([]byte("t"))), "the neighbour of a full prefix is refused")
+	err := x.doWithin(quotaDelayMax, shard.Command{Kind: shard.KindPut, Key: tenantKey(999), Value: x.value()})
+	x.Require(strings.Contains(fmt.Sprint(err), shard.ErrBusy.Error()), "a put to a full prefix gets %v from a node that has just started", err)
+	late.Crash(false, 0)
+	late.Start()
+	x.staysFull("the node's next start")
 }
 
 // idleQuota: without writes nothing is counted, no group wakes, and polls are rare. The next write is noticed all the same.

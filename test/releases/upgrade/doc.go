@@ -7,6 +7,7 @@
 //   - founding_test.go, snapshots_test.go: clusters that have old and new nodes from their start;
 //   - replay_test.go: logs of the old binary, applied by its state machine and by today's (command replay);
 //   - merge_test.go: the old client and its watch, while today's shards merge and a large delete happens;
+//   - limits_test.go: limits and usage during an upgrade, and old clients at a limit;
 //   - refusals_test.go, half_done_test.go: what is refused, and what the operator is told.
 //
 // Commit f564b88 is older than cluster version 1, and cannot run beside today's nodes. format1_test.go checks that

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
@@ -71,4 +73,48 @@ func TestResults(t *testing.T) {
 	runOn(t, fresh, "restore --cancel").Fails(t, cli.ExitFailed, "half filled", again)
 	flip()
 	runOn(t, live, again+" -o json").HasJSON(t, `{"revision": 3, "keys": 2, "resumed": true}`)
+}
+
+// The tenant of "a/" has a debt of a minute, and its quota is reached.
+func TestBackupAndRestoreUnderLimits(t *testing.T) {
+	t.Parallel()
+	live, fresh, dir := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{}), t.TempDir()
+	setLimit := func(q *pb.SetLimitRequest) {
+		t.Helper()
+		q.Prefix = []byte("a/")
+		if _, err := pb.NewAdminClient(live.Conn()).SetLimit(t.Context(), q); err != nil {
+			t.Fatal(err)
+		}
+	}
+	limitOf := func(cluster *clustertest.Cluster) (info *pb.LimitInfo) {
+		t.Helper()
+		clustertest.Eventually(t, "the prefix is full", func() error {
+			list, err := pb.NewClusterClient(cluster.Conn()).ListLimits(t.Context(), &pb.ListLimitsRequest{})
+			if len(list.GetLimits()) != 1 || !list.Limits[0].Quota.GetFull() {
+				return fmt.Errorf("%v, %v", list, err)
+			}
+			info = list.Limits[0]
+			return nil
+		})
+		return info
+	}
+	setLimit(&pb.SetLimitRequest{Keys: new(uint64(1)), Rate: new(uint64(1))})
+	if _, err := live.Client().Put(t.Context(), []byte("a/large"), make([]byte, 1<<20)); err != nil {
+		t.Fatal(err)
+	}
+	limitOf(live)
+
+	runOn(t, live, "backup run --once -o json --to "+dir).HasJSON(t, `{"keys": 1}`)
+	copyPrefix := "restore --prefix a/ --as a/copy/ --from " + dir
+	runOn(t, live, copyPrefix).Fails(t, cli.ExitFailed, `prefix "a/" has reached its quota of 1 key`, "to continue, run")
+	setLimit(&pb.SetLimitRequest{Keys: new(uint64(2))})
+	runOn(t, live, copyPrefix).Succeeds(t, "restored 1 of 1 key")
+	if use := limitOf(live).Rate; use.RefusedPerSecond > 0 {
+		t.Errorf("the rate has refused a backup or a restore: %v", use)
+	}
+
+	runOn(t, fresh, "restore -o json --from "+dir).HasJSON(t, `{"keys": 1, "limits": 1}`)
+	if l := limitOf(fresh).Limit; l.Keys != 1 || l.Rate != 1 {
+		t.Errorf("the restored limit is %v", l)
+	}
 }
