@@ -76,6 +76,7 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 	b.click("All keys")
 	b.awaitText("You may read some of these keys")
 	b.expectTexts(".keys-tree > * > ul > li > .keys-row .key", "users/")
+	b.awaitText("00007") // the only prefix opens by itself
 	b.inspectBoth("user-all-keys")
 
 	// Rights come and go while the page is open.

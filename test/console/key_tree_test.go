@@ -202,10 +202,14 @@ func pod(phase string) string {
 
 func (s *suite) kubernetesObjectsAreDecoded(t *testing.T) {
 	const key = "/registry/pods/default/web-0"
+	b := s.openTab(t, desktop)
+	b.open(s.console() + "#/" + keysRoute("prefix", "/registry/"))
+	b.click("Watch")
+	b.awaitWatch("live")
 	s.put(t, key, pod("Pending"))
 	s.put(t, key, pod("Succeeded"))
-	b := s.openTab(t, desktop)
-	b.open(s.console() + "#/" + keysRoute("key", key))
+	b.expectTexts(".keys-preview", "v1 Pod", "v1 Pod")
+	b.click("web-0")
 	b.awaitText(`kind: "Pod"`, `name: "web-0"`, "generation: 9007199254740993", `value: "vvvv`, "4: -1", `5: "`+markup+`\x0a\xff"`)
 	b.expectTexts(".keys-diff mark", "Pending", "Succeeded")
 	b.inspectBoth("kubernetes")

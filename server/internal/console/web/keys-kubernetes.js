@@ -23,6 +23,14 @@ export function isKubernetes(value) {
   return hasPrefix(value, magic) && fieldsOf(value.subarray(magic.length))?.length > 0;
 }
 
+/** kubernetesType returns the bytes of "v1" and "Pod" from the beginning of a value, or undefined if that is no object's. */
+export function kubernetesType(beginning) {
+  if (!hasPrefix(beginning, magic) || beginning[magic.length] !== 0x0a) return undefined;
+  const start = magic.length + 2; // after the tag and the length of typeMeta, which is short
+  const names = fieldsOf(beginning.subarray(start, start + beginning[start - 1]))?.map(([, name]) => name);
+  return names?.length === 2 && names.every((name) => name instanceof Uint8Array) ? names : undefined;
+}
+
 /** kubernetesText returns the lines of an object, without its empty strings. textOf(bytes) writes a string in one line. */
 export function kubernetesText(value, textOf) {
   const lines = [];

@@ -3,10 +3,10 @@
 // In the strings of this module, a byte that cannot be seen is the lone surrogate U+DC00 plus the byte, as in Python's surrogateescape.
 // No valid UTF-8 has these, so a value that spells \x00 is told apart from one that has the byte.
 
-import { decodeCharacter, isVisible, toHex } from './bytes.js';
+import { decodeCharacter, formatKey, isVisible, toHex } from './bytes.js';
 import { h } from './dom.js';
 import { size } from './format.js';
-import { isKubernetes, kubernetesText } from './keys-kubernetes.js';
+import { isKubernetes, kubernetesText, kubernetesType } from './keys-kubernetes.js';
 
 export const shownBytesMax = 64 << 10;
 const indentDepthMax = 24; // or the text would grow with the square of the depth
@@ -99,8 +99,10 @@ export function hexColumns() {
   return matchMedia('(max-width: 640px)').matches ? 8 : 16;
 }
 
-/** preview returns the beginning of a value for a row of a table. */
+/** preview returns the beginning of a value, or the type of an object, for a row of a table. */
 export function preview(value) {
+  const type = kubernetesType(value);
+  if (type) return type.map((name) => formatKey(name)).join(' '); // what follows in protobuf is mostly the key again
   const bytesMax = 120;
   return [visible(toText(value, 'text', { bytesMax }).replace(/\s+/g, ' ')), value.length > bytesMax && '…'];
 }

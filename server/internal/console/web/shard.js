@@ -138,7 +138,7 @@ function replicaState({ report, progress }, leader) {
 function placement({ lines = [] }) {
   const reasons = lines.filter((line) => !/^replica \d+ on node \d+: \w+(, leads)?$/.test(line)); // the table has these
   return h('ul.lines', reasons.map((line) => {
-    const [, rule, text] = sentence(line).match(/^([\w ]{1,40}: )?(.*)$/s);
+    const [, rule, text] = sentence(line).match(/^([\w ]{1,50}: )?(.*)$/s);
     return h('li', rule && h('span.muted', rule), text);
   }));
 }
