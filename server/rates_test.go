@@ -290,7 +290,9 @@ func TestMetricsNameLimitsOnlyToRoot(t *testing.T) {
 // The tenant of "a/" has a debt for a minute. Authentication is off, so everybody may read all keys.
 func TestWideReadsPassATenantsDebt(t *testing.T) {
 	t.Parallel()
-	n, ctx := startRatedNode(t), t.Context()
+	n := startRatedNode(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second) // the native client would wait until the debt is paid
+	defer cancel()
 	other, operator := n.connect(certs.Client), n.admin
 	native, operatorsNative := n.openNative(certs.Client), n.openNative(certs.Admin)
 	succeed(native.Put(ctx, []byte("a/large"), make([]byte, 1<<20)))

@@ -10,6 +10,7 @@ import (
 	"errors"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -49,7 +50,7 @@ func statusOf(err error) error {
 		return rpctypes.ErrGRPCNoSpace
 	}
 	if full, ok := errors.AsType[*client.QuotaError](err); ok {
-		return quotaStatus(full)
+		return limitStatus(rpctypes.ErrGRPCNoSpace, full.Prefix, full) // without an alarm, which would tell all tenants that they cannot write
 	}
 	if shard.RefusedInput(err) == shard.InputValue {
 		return rpctypes.ErrGRPCRequestTooLarge
@@ -59,4 +60,14 @@ func statusOf(err error) error {
 		return status.Error(codes.Unavailable, own.Message())
 	}
 	return own.Err()
+}
+
+// limitStatus returns etcd's error for the refusal of a limit. Its text must stay as it is, so the prefix or user is in the details.
+func limitStatus(etcdErr error, subject string, refusal error) error {
+	violation := &errdetails.QuotaFailure_Violation{Subject: shard.FormatUserKey([]byte(subject)), Description: refusal.Error()}
+	s, err := status.Convert(etcdErr).WithDetails(&errdetails.QuotaFailure{Violations: []*errdetails.QuotaFailure_Violation{violation}})
+	if err != nil {
+		return etcdErr
+	}
+	return s.Err()
 }

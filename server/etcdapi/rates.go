@@ -15,14 +15,11 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -174,17 +171,7 @@ func (s *Server) finishRefusal(c *call, err error) error {
 	if c.method.guest {
 		return err
 	}
-	return rateStatus(refusal)
-}
-
-// rateStatus returns etcd's "too many requests". Its text must stay as it is, so the limit is in the details.
-func rateStatus(r *ratelimit.Refusal) error {
-	violation := &errdetails.QuotaFailure_Violation{Subject: shard.FormatUserKey([]byte(r.Prefix + r.User)), Description: r.Error()}
-	s, err := status.Convert(rpctypes.ErrGRPCRequestTooManyRequests).WithDetails(&errdetails.QuotaFailure{Violations: []*errdetails.QuotaFailure_Violation{violation}})
-	if err != nil {
-		return rpctypes.ErrGRPCRequestTooManyRequests
-	}
-	return s.Err()
+	return limitStatus(rpctypes.ErrGRPCRequestTooManyRequests, refusal.Prefix+refusal.User, refusal)
 }
 
 // delayRefusal frees the memory of a call, and waits.
