@@ -90,6 +90,8 @@ func (s *suite) hostileTraffic(t *testing.T) {
 		b.awaitText(c.says)
 		b.inspectBoth("hostile-hot-" + name)
 		b.await(`document.querySelector(%s)?.click() === undefined && location.hash.startsWith('#/keys')`, c.link)
+		b.await(`document.querySelector('a.keys-name') && ` + isLoaded)
+		b.expectNoText("does not exist")
 		b.await(`document.querySelector('a.keys-name')?.click() === undefined && document.querySelector('.keys-value')?.textContent === 'small'`)
 	}
 	stop()
