@@ -78,7 +78,7 @@ func checkResumable(r *catalog.RestoreRecord, identity string) error {
 
 // usedError refuses a cluster that is not new.
 func usedError(evidence string) error {
-	return invalidf("cluster", "is not empty: %s; restore into a new cluster whose nodes start with empty stores", evidence)
+	return invalidf("cluster", "is not empty: %s; restore into a new cluster whose nodes start with empty stores, and keep clients away until the restore has ended", evidence)
 }
 
 // GetRestore returns the record of the restore that runs or has finished.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -44,12 +45,15 @@ func TestKubernetesDrill(t *testing.T) {
 
 	c.kill(backup.ID())
 	c.destroyNodes()
+	// The manual stops the server, because its next write would make the new cluster unfit for a restore. A pause keeps its cache.
+	check(t, server.process.Signal(syscall.SIGSTOP))
 	c.run("kiloraft backup verify --deep --from backup")
 	c.startNodes(kubeadmNodes(t))
 	t.Log(c.run(onPageNodes + "restore --from backup --time " + moment.Format(time.RFC3339)))
 	restored := time.Now()
+	check(t, server.process.Signal(syscall.SIGCONT))
 
-	// The server has run throughout. Its cache holds the lost past until the store ends the cache's watch.
+	// The server's cache holds the lost past until the store ends the cache's watch.
 	c.await("the restored objects", func() error {
 		if err := c.prints(namespaces, `"name": "shop"`); err != nil {
 			return err

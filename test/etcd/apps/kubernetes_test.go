@@ -10,6 +10,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -68,7 +70,10 @@ func preflight(s shell) {
 }
 
 // apiServer is a kube-apiserver with kubeadm's certificates.
-type apiServer struct{ shell }
+type apiServer struct {
+	shell
+	process *subprocess.Process
+}
 
 // callAPIServer is followed by a path.
 const callAPIServer = "curl -fsS -m 60 --cacert pki/ca.crt --cert pki/apiserver-kubelet-client.crt --key pki/apiserver-kubelet-client.key " +
@@ -77,7 +82,7 @@ const callAPIServer = "curl -fsS -m 60 --cacert pki/ca.crt --cert pki/apiserver-
 // startAPIServer starts a kube-apiserver that presents CERTIFICATE.crt to the nodes.
 func startAPIServer(s shell, certificate string, flags ...string) apiServer {
 	s.Helper()
-	s.start("apiserver.log", fmt.Sprintf(`exec kube-apiserver \
+	process := s.start("apiserver.log", fmt.Sprintf(`exec kube-apiserver \
 		--etcd-servers=https://%s --etcd-cafile=%s.crt --etcd-certfile=%[3]s.crt --etcd-keyfile=%[3]s.key \
 		--advertise-address=192.0.2.1 --service-cluster-ip-range=10.96.0.0/12 \
 		--client-ca-file=pki/ca.crt --tls-cert-file=pki/apiserver.crt --tls-private-key-file=pki/apiserver.key \
@@ -86,7 +91,7 @@ func startAPIServer(s shell, certificate string, flags ...string) apiServer {
 		strings.Join(endpoints, ",https://"), kubeadmCA, certificate, strings.Join(flags, " ")))
 	s.awaitOutput("kube-apiserver", callAPIServer+"/readyz", "ok")
 	s.awaitOutput("the default namespace", callAPIServer+"/api/v1/namespaces/default")
-	return apiServer{s}
+	return apiServer{s, process}
 }
 
 // storeAndWatch creates a config map, which a watch and a list must show.
