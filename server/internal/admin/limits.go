@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"sync"
@@ -62,6 +63,9 @@ func (s *Service) SetLimit(ctx context.Context, q *pb.SetLimitRequest) (*pb.SetL
 		r.Previous = api.FromLimit(previous)
 	}
 	if r.Borders, err = s.keepBorders(ctx, target.Borders(), q.DryRun); err != nil {
+		if late, ok := errors.AsType[*shard.InternalError](err); ok {
+			err = notReadyf("the limit is not set; try again, with a longer --timeout if a node does not answer: %s", late.Reason)
+		}
 		return nil, err
 	}
 	if !q.DryRun {
