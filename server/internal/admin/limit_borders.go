@@ -33,7 +33,7 @@ func (s *Service) keepBorders(ctx context.Context, keys [][]byte, dryRun bool) (
 	}
 	missing := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool { return v.keptBorderAt(key) != nil })
 	if len(missing) > 0 && !dryRun {
-		_, err = s.splitAll(ctx, missing, keptBorder)
+		_, err = s.splitAll(ctx, v, missing, keptBorder)
 	}
 	for _, key := range missing {
 		added = append(added, key[1:])

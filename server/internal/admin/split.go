@@ -35,9 +35,13 @@ func (s *Service) SplitShard(ctx context.Context, q *pb.SplitShardRequest) (*pb.
 	if q.Mergeable {
 		kind = mergeableBorder
 	}
-	splits, err := s.planSplits(ctx, q.Shard, keys, kind)
+	v, err := s.view(ctx, allShards)
+	if err != nil {
+		return nil, err
+	}
+	splits, err := s.planSplits(ctx, v, q.Shard, keys, kind)
 	if err == nil && !q.DryRun {
-		splits, err = s.splitAll(ctx, keys, kind)
+		splits, err = s.splitAll(ctx, v, keys, kind)
 	}
 	if err != nil {
 		return nil, err
@@ -67,11 +71,7 @@ func splitKeys(users [][]byte) (keys [][]byte, err error) {
 
 // planSplits returns the result of splits at the keys, or an error if one is not possible. id 0:
 // each key splits the shard that covers it.
-func (s *Service) planSplits(ctx context.Context, id uint64, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
-	v, err := s.view(ctx, allShards)
-	if err != nil {
-		return nil, err
-	}
+func (s *Service) planSplits(ctx context.Context, v *clusterView, id uint64, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
 	running, err := await.Meta(ctx, s.cfg.Catalog.ListOperations)
 	if err != nil {
 		return nil, err
@@ -135,13 +135,16 @@ func (v *clusterView) shardToSplit(id uint64, key []byte) (*pb.ShardInfo, error)
 	return nil, &shard.NotReadyError{Reason: fmt.Sprintf("no known shard covers \"%s\"; try again", shard.FormatKey(key))}
 }
 
-// splitAll splits shards until one starts at each key. It repeats that until ctx ends. Every round
-// starts with a new view, so it notices which splits of the last one took effect.
-func (s *Service) splitAll(ctx context.Context, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
+// splitAll splits shards until one starts at each key. It repeats that until ctx ends. The first round has the caller's view,
+// because a view takes a second while a node hangs. Each later one has a new view, so it notices which splits took effect.
+func (s *Service) splitAll(ctx context.Context, v *clusterView, keys [][]byte, kind borderKind) ([]*pb.ShardSplit, error) {
 	done := make(map[string]*pb.ShardSplit, len(keys))
 	var last error
-	for {
-		v, err := s.view(ctx, allShards)
+	for ; ; v = nil {
+		var err error
+		if v == nil {
+			v, err = s.view(ctx, allShards)
+		}
 		if err == nil {
 			err = s.splitRound(ctx, v, keys, kind, done)
 		}
