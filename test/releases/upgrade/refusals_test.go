@@ -49,8 +49,11 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 		expectJoinRefused(c, old)
 
 		n.Stop()
-		// The message is that of the old binary, which names formats.
-		expectStoreRefused(n, old.binary, "newer", fmt.Sprint("format ", storeFormatOf(clusterversion.Newest)), fmt.Sprint(storeFormatOf(old.Version)))
+		supported := "supports cluster versions up to " + old.Version.Describe()
+		if old.Version == clusterversion.V1 { // its binary knows only formats
+			supported = fmt.Sprint("reads up to ", storeFormatOf(old.Version))
+		}
+		expectStoreRefused(n, old.binary, "newer", fmt.Sprint("format ", storeFormatOf(clusterversion.Newest)), supported)
 
 		others.MustRun(nil, "kv", "put", "key", "after the image")
 		expectOldBinaryIsolated(others, &image, old)

@@ -36,12 +36,13 @@ func TestOldLogsReplay(t *testing.T) {
 		if len(got) != len(want) {
 			t.Fatalf("today's replay has %d lines, and that of %s has %d", len(got), old.Commit, len(want))
 		}
-		expectCoverage(t, want)
+		expectCoverage(t, want, old.Version)
 	})
 }
 
-// expectCoverage fails unless a replay has every kind of command that a log of cluster version 1 can have.
-func expectCoverage(t *testing.T, lines []string) {
+// expectCoverage fails unless a replay has every kind of command that a log of cluster version 1 can have. From version 6 on
+// a long range is deleted by a sweep instead.
+func expectCoverage(t *testing.T, lines []string, version clusterversion.Version) {
 	counts := map[string]int{}
 	for _, line := range lines {
 		_, line, _ = strings.Cut(line, ": ")
@@ -54,7 +55,10 @@ func expectCoverage(t *testing.T, lines []string) {
 	t.Logf("%d lines are the same: %v", len(lines), counts)
 	wanted := []string{"membership", "retry", "lease", "dead-lease", "deletes-leased", "ranges", "else", "refused"}
 	for kind := range 256 {
-		if c := (shard.Command{Kind: shard.Kind(kind)}); c.Kind.IsWrite() && c.ClusterVersion() == clusterversion.V1 {
+		switch c := (shard.Command{Kind: shard.Kind(kind)}); {
+		case c.Kind == shard.KindDeleteRange && version >= clusterversion.V6:
+			wanted = append(wanted, fmt.Sprintf("kind=%d", shard.KindSweep))
+		case c.Kind.IsWrite() && c.ClusterVersion() == clusterversion.V1:
 			wanted = append(wanted, fmt.Sprintf("kind=%d", kind))
 		}
 	}
