@@ -29,6 +29,7 @@ type subscription struct {
 
 	closed     shard.Revision // its bundle and the watch's frontier may be above it
 	shared     shard.Revision // closed events above it are exclusive (watch_merge.go)
+	inParent   shard.Revision // the subscriptions from which it was split may hold events of its span up to it
 	events     []shard.Event  // that are not merged, in order
 	complete   int            // the first so many are closed
 	closedSize int            // of these, and of the merged ones that were not delivered
@@ -79,7 +80,11 @@ func (s *subscription) resume(end []byte) {
 		s.events, s.openSize = s.events[:s.complete], 0
 	}
 	if bytes.Compare(end, s.span.End) < 0 {
-		w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed).link(s, s.after)
+		child := w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
+		child.link(s, s.after)
+		if child.inParent = s.inParent; s.complete > 0 {
+			child.inParent = max(s.inParent, s.events[s.complete-1].Revision)
+		}
 		w.serveLater()
 		w.idleBytes -= s.idleBytes()
 		s.span.End = end

@@ -11,11 +11,14 @@ import (
 //
 // It does so only when both are live in the merged shard. Before that, one of them may be closed below the GC threshold. The node
 // serves it because its own span has not changed there, which need not hold for the other one's.
+//
+// The replacement begins at the lower closed revision, or at the frontier. So the watch must hold no event of its span above the
+// frontier, or that would arrive again. Such an event may also lie in another subscription: the parent of a split keeps all of its own.
 
 // mayCoalesce reports whether one subscription can replace a and b, which follows it. Either may be nil.
 func mayCoalesce(a, b *subscription) bool {
 	return a != nil && b != nil && a.request.target.Shard == b.request.target.Shard && a.bundle != nil && a.bundle == b.bundle &&
-		a.closedSize+a.openSize+b.closedSize+b.openSize == 0
+		a.closedSize+a.openSize+b.closedSize+b.openSize == 0 && max(a.inParent, b.inParent) <= a.watch.frontier
 }
 
 // coalesce replaces a subscription, and all its neighbours in the same shard that hold no events.
