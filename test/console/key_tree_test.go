@@ -223,6 +223,14 @@ func (s *suite) kubernetesObjectsAreDecoded(t *testing.T) {
 		s.put(t, key, value)
 		b.await(`document.querySelector('.keys-body .keys-value').classList.contains(%s)`, format)
 	}
+
+	// The lines of a long object end early, so its bytes are compared. The difference does not seem to end with the first change.
+	long := func(first, last string) string {
+		return "k8s\x00\x2a\x03" + first + strings.Repeat("\x30\x01", 5000) + "\x2a\x04" + last
+	}
+	s.put(t, key, long("one", "tail"))
+	s.put(t, key, long("two", "TAIL"))
+	b.await(`/^two.+…$/.test(document.querySelector('.keys-diff ins mark')?.textContent)`)
 }
 
 // changedKeys selects the keys in the list of changes.

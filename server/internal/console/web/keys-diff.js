@@ -23,7 +23,8 @@ export function diffView(before, after) {
   const format = one === 'hex' || other === 'hex' ? 'hex' : one === other && offset === 0 ? one : 'text';
   const linesIn = (chosen) => [before, after].map((value) => (value.length > 0 ? toText(value, chosen, { offset, hexColumns: hexColumns() }).split('\n') : []));
   let lines = linesIn(format);
-  if (lines[0].join('\n') === lines[1].join('\n')) lines = linesIn('text'); // the format leaves out what differs, like JSON's white space
+  const incomplete = format === 'kubernetes' && lines.some((side) => side.at(-1) === '…');
+  if (incomplete || lines[0].join('\n') === lines[1].join('\n')) lines = linesIn('text'); // the format leaves out what differs, like JSON's white space
 
   const rows = diffRows(...lines);
   return [

@@ -13,7 +13,8 @@ const indentDepthMax = 24; // or the text would grow with the square of the dept
 
 const escapedBytes = /([\udc00-\udcff]+)/u;
 const jsonToken = /"(?:[^"\\]|\\.)*"?|[{[][ \t\n\udc0d]*[\]}]|[{}[\],:]|[^ \t\n\udc0d{}[\],:"]+/gu;
-const fieldNames = { json: /(?<=^ *)("(?:[^"\\\n]|\\.)*")(?=: )/mu, kubernetes: /(?<=^ *)(\w+)(?=: | \{)/mu };
+// The lookaheads come first, or each blank of a long run would look back over all the others.
+const fieldNames = { json: /(?=")(?<=^ *)("(?:[^"\\\n]|\\.)*")(?=: )/mu, kubernetes: /(?=\w)(?<=^ *)(\w+)(?=: | \{)/mu };
 
 /** formatsOf returns the formats that suit a value, the best one first. */
 export function formatsOf(value) {
