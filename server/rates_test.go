@@ -233,8 +233,13 @@ func TestRatesOnEveryPath(t *testing.T) {
 
 	// A put of 1 MiB closes a bucket of one token a second for a minute.
 	n.setRate("a/", "", 1)
-	succeed(app.native.Put(ctx, []byte("a/large"), make([]byte, 1<<20)))
+	written := succeed(app.native.Put(ctx, []byte("a/large"), make([]byte, 1<<20)))
 	const says = `prefix "a/" is limited to 1 per second`
+	// This page reaches a border, but the user can read nothing beyond it.
+	_ = untilRefused(t, app.native, func(ctx context.Context) error {
+		_, _, err := app.native.ScanPage(ctx, client.ScanOptions{Start: []byte("a/"), End: []byte("a/m"), Revision: written})
+		return err
+	})
 	for _, c := range native {
 		if err := untilRefused(t, app.native, func(ctx context.Context) error { return c.call(ctx, app) }); !strings.Contains(err.Error(), says) {
 			t.Errorf("native %s: %v", c.name, err)

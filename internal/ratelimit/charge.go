@@ -68,10 +68,24 @@ func (c *Charge) Key(key []byte, valueBytes int) { c.addKey(key, 1, len(key)+val
 func (c *Charge) Value(key []byte, bytes int) { c.addKey(key, 0, bytes) }
 
 // Range adds an operation on the keys in [start, end). A nil end is unbounded.
-func (c *Charge) Range(start, end []byte) { c.addRange(start, end, false) }
+func (c *Charge) Range(start, end []byte) { c.Page(start, end, start, end) }
 
-// Page is Range for a part of a range whose bounds are not known. It counts as reaching beyond every prefix.
-func (c *Charge) Page(start, end []byte) { c.addRange(start, end, true) }
+// Page is Range for a page of a range that may reach from widestStart to widestEnd. It is wide for a prefix if that range is.
+func (c *Charge) Page(start, end, widestStart, widestEnd []byte) {
+	t := c.table
+	c.add(c.user, inside, 1, 0)
+	above := t.search(start)
+	for i := t.climb(above-1, start); i != none; i = t.parents[i] {
+		if string(widestStart) >= t.prefixes[i] && t.endsWithin(i, widestEnd) {
+			c.add(i, inside, 1, 0)
+		} else {
+			c.addWide(i, 1, 0)
+		}
+	}
+	for i := above; i < len(t.prefixes) && (end == nil || t.prefixes[i] < string(end)); i++ {
+		c.addWide(i, 1, 0)
+	}
+}
 
 // Returned adds bytes of one key in the response. Each prefix that has the key charges them to a bucket that the request has needed, so
 // their debt holds up the next request of that kind.
@@ -93,23 +107,6 @@ func (c *Charge) addKey(key []byte, operations uint32, bytes int) {
 	c.add(c.user, inside, operations, bytes)
 	for i := t.climb(t.search(key)-1, key); i != none; i = t.parents[i] {
 		c.add(i, inside, operations, bytes)
-	}
-}
-
-// addRange adds to the user, to the prefixes that have start, and to those that begin within the range.
-func (c *Charge) addRange(start, end []byte, isPage bool) {
-	t := c.table
-	c.add(c.user, inside, 1, 0)
-	above := t.search(start)
-	for i := t.climb(above-1, start); i != none; i = t.parents[i] {
-		if !isPage && t.endsWithin(i, end) {
-			c.add(i, inside, 1, 0)
-		} else {
-			c.addWide(i, 1, 0)
-		}
-	}
-	for i := above; i < len(t.prefixes) && (end == nil || t.prefixes[i] < string(end)); i++ {
-		c.addWide(i, 1, 0)
 	}
 }
 

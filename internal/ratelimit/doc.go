@@ -34,7 +34,8 @@
 //
 //   - A request that is refused takes nothing from any bucket. So a flood of an inner prefix leaves the outer one its tokens.
 //   - In any time T a bucket admits at most rate * (T + 1 s) requests.
-//   - Requests within a prefix never delay a range that is wide for it, and such a range never delays them.
+//   - Requests within a prefix never delay a range that is wide for it, and such a range never delays them. The exception is a
+//     request with both, whose response counts as within.
 //   - A debt is paid within debtMax. What exceeds that is forgiven.
 //   - A request that is admitted allocates nothing, unless it is wide for one prefix and within another. One that touches no limit
 //     takes no lock either.

@@ -7,6 +7,7 @@ package replica
 import (
 	"bytes"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -25,7 +26,7 @@ func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply
 		return reply, nil
 	}
 	charge.Operator = st.caller != nil && st.caller.IsOperator()
-	reads := addCommand(&charge, span, c) && charge.Limited()
+	reads := addCommand(&charge, st.rights(), span, c) && charge.Limited()
 	if err := charge.Admit(); err != nil || !reads {
 		return reply, err
 	}
@@ -44,13 +45,13 @@ func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply
 
 // addCommand adds the cost of a command, and reports whether its result may have keys or values. What keeps leases and watches alive
 // is free, and so is what a router needs to find a shard.
-func addCommand(charge *ratelimit.Charge, span shard.Span, c *shard.Command) (reads bool) {
+func addCommand(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *shard.Command) (reads bool) {
 	switch c.Kind {
 	case shard.KindPut, shard.KindDelete, shard.KindGet:
 		addKeys(charge, c.Key, nil, len(c.Value))
 		return c.Kind == shard.KindGet
 	case shard.KindScan:
-		addScan(charge, span, c)
+		addScan(charge, rights, span, c)
 		return true
 	case shard.KindDeleteRange:
 		addKeys(charge, c.Start, c.End, 0)
@@ -63,8 +64,8 @@ func addCommand(charge *ratelimit.Charge, span shard.Span, c *shard.Command) (re
 }
 
 // addScan adds one page of a scan. A client cuts a range over several shards at their borders, and reads the parts at one revision
-// (client/scan_pages.go). So a page at a revision that reaches a border may belong to a range of any width.
-func addScan(charge *ratelimit.Charge, span shard.Span, c *shard.Command) {
+// (client/scan_pages.go). So a page at a revision that reaches a border may belong to a range as wide as the caller may read.
+func addScan(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *shard.Command) {
 	fromStart, toEnd := bytes.Compare(c.Start, span.Start) <= 0, bytes.Compare(c.End, span.End) >= 0
 	if c.Revision == 0 || !fromStart && !toEnd {
 		addKeys(charge, c.Start, c.End, 0)
@@ -76,9 +77,17 @@ func addScan(charge *ratelimit.Charge, span shard.Span, c *shard.Command) {
 	if !toEnd {
 		span.End = c.End
 	}
-	if isUserKey(span.Start) {
-		charge.Page(span.Start[1:], userEnd(span.End))
+	if !isUserKey(span.Start) {
+		return
 	}
+	start := span.Start[1:]
+	var widestStart, widestEnd []byte
+	for widestStart, widestEnd = range rights.Readable() {
+		if widestEnd == nil || bytes.Compare(start, widestEnd) < 0 {
+			break
+		}
+	}
+	charge.Page(start, userEnd(span.End), widestStart, widestEnd)
 }
 
 func addBatch(charge *ratelimit.Charge, c *shard.Command) (reads bool) {

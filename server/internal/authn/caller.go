@@ -94,7 +94,8 @@ func (c Caller) IsNode() bool { return c.basis == trusted && c.certificate.Role 
 // IsOperator reports whether the caller has shown that it is an admin, or a user with the role root. While authentication is off others
 // have all rights, too.
 func (c Caller) IsOperator() bool {
-	return c.Rights().IsRoot() && (c.user != nil || c.certificate.Role == certs.Admin)
+	rights := c.Rights()
+	return rights.IsRoot() && (rights != auth.Unrestricted || c.certificate.Role == certs.Admin)
 }
 
 // Address returns the address of the caller, or nil.

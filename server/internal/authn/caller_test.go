@@ -77,6 +77,16 @@ func TestOpenCallsGainRights(t *testing.T) {
 	}
 }
 
+func TestAUserIsNoOperatorWhenAuthenticationEnds(t *testing.T) {
+	r := newRig(t)
+	ctx := with(r.connect(Port{Kind: InsecurePort}), "token", r.token("app"))
+	caller := r.identify(ctx)
+	r.change(disable)
+	if err := caller.Check(ctx); err != nil || !caller.Rights().IsRoot() || caller.IsOperator() {
+		t.Errorf("all rights: %v, operator: %v, %v", caller.Rights().IsRoot(), caller.IsOperator(), err)
+	}
+}
+
 func TestLossBeforeOnLossIsTold(t *testing.T) {
 	r := newRig(t)
 	caller := r.identify(with(r.connect(Port{}), "token", r.token("app")))
