@@ -12,7 +12,7 @@ import (
 const firstViewBytesMax = 300 << 10
 
 // measureFirstView opens the console with an empty cache. It returns the time until the page has the cluster's health and its nodes,
-// and the bytes until it has everything, the findings of the doctor too.
+// and the bytes until it has everything, the charts and the findings of the doctor too.
 func (s *suite) measureFirstView(t *testing.T) (shown time.Duration, bytes int) {
 	b := s.openTab(t, desktop)
 	watch := script(`new MutationObserver((_, observer) => {
@@ -24,7 +24,7 @@ func (s *suite) measureFirstView(t *testing.T) (shown time.Duration, bytes int) 
 		t.Fatal(err)
 	}
 	b.open(s.console())
-	b.await(`window.shownAt && performance.getEntriesByName(%s).length > 0`, s.console()+"api/Doctor")
+	b.await(`window.shownAt && [%s, %s].every((call) => performance.getEntriesByName(call).length > 0)`, s.console()+"api/Doctor", s.console()+"api/History")
 	if bytes = b.receivedBytes(); bytes > firstViewBytesMax || bytes == 0 {
 		t.Errorf("the first view has %d bytes, and may have %d", bytes, firstViewBytesMax)
 	}
