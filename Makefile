@@ -92,7 +92,7 @@ backup-drill: build ## back up and restore with a real S3 server, a failing disk
 	@cd test/etcd && KILORAFT=$(CURDIR)/bin/kiloraft SUITES_BIN=$(abspath $(or $(SUITES_BIN),bin/suites)) $(CURDIR)/bin/etcd-suites \
 	  -apps '$(abspath $(APPS_CACHE))' -drill -suites '$(DRILLS)' $(ARGS)
 
-console-test: build ## drive Chromium through every page of the console, with faults (5 minutes; ARGS=-short: less); pictures go to bin/console-screenshots
+console-test: build ## drive Chromium through every page of the console, with faults (7 minutes; ARGS=-short: less); pictures go to bin/console-screenshots
 	$(GO) test -C test/console -count=1 -timeout 20m . $(ARGS)
 
 screenshot: build ## make docs/images/console.png from a demo under load (2 minutes; needs Chromium)

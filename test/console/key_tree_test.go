@@ -228,8 +228,9 @@ func (s *suite) kubernetesObjectsAreDecoded(t *testing.T) {
 	long := func(first, last string) string {
 		return "k8s\x00\x2a\x03" + first + strings.Repeat("\x30\x01", 5000) + "\x2a\x04" + last
 	}
-	s.put(t, key, long("one", "tail"))
-	s.put(t, key, long("two", "TAIL"))
+	s.put(t, key+"-long", long("one", "tail"))
+	s.put(t, key+"-long", long("two", "TAIL"))
+	b.visit(keysRoute("key", key+"-long"))
 	b.await(`/^two.+…$/.test(document.querySelector('.keys-diff ins mark')?.textContent)`)
 }
 
