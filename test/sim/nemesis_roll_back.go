@@ -84,7 +84,8 @@ func (n *Nemesis) endOutdated() {
 		return
 	}
 	old.crashIfUp(false, 0)
-	if old.refusal == nil {
+	// An image from before a finalization is not condemned. Its cluster version is refused at every start.
+	if old.refusal == nil || errors.As(old.refusal, new(*clusterversion.OldStoreError)) {
 		return
 	}
 	old.disk.DropUnsynced()
