@@ -3,7 +3,9 @@
 import { formatKey } from './bytes.js';
 import { announce, fill, h, svg, update } from './dom.js';
 import { clock, compact, plural, rate } from './format.js';
-import { colorScale, eventText, hasBorders, keyLabels, labelHeight, prefixBands, rowOf, rowTops, runs, timeTicks } from './heatmap-model.js';
+import { colorScale } from './heatmap-colors.js';
+import { keyLabels, labelHeight, prefixBands, rowTops, timeTicks } from './heatmap-layout.js';
+import { eventText, hasBorders, rowOf, runs } from './heatmap-model.js';
 import { markOf, paint, shapes } from './heatmap-paint.js';
 import { hotKeyAddress, hotKeyText, sampledBytes } from './hot-keys.js';
 import { href } from './router.js';
