@@ -69,7 +69,7 @@ spec:
       containers:
         - name: kiloraft
           # Built with the Dockerfile beside this file. Put your registry in front, or load it onto the machines.
-          image: kiloraft:0.7.0
+          image: kiloraft:0.8.0
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -1,6 +1,8 @@
 package clusterversion_test
 
 import (
+	"flag"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -9,8 +11,20 @@ import (
 	"github.com/kiloraft/kiloraft/internal/goldentest"
 )
 
-// A golden file that -update has rewritten no longer has the hash in its version's manifest.
+var update = flag.Bool("update", false, "write the manifest of the newest version")
+
+// A golden file that -update has rewritten no longer has the hash in its version's manifest. Only the newest version's
+// manifest is ever written anew, and test/releases/frozen refuses that once a release has the version.
 func TestManifestsHaveAllGoldenFiles(t *testing.T) {
+	if *update {
+		manifest, err := goldentest.Manifest(os.DirFS(moduleRoot(t)), clusterversion.Newest)
+		if err == nil {
+			err = os.WriteFile(fmt.Sprintf("testdata/v%d.sum", clusterversion.Newest), []byte(manifest), 0o644)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	var versions []clusterversion.Version
 	for _, entry := range clusterversion.All {
 		versions = append(versions, entry.Version)

@@ -8,7 +8,7 @@ import (
 
 func TestVersionsAscend(t *testing.T) {
 	for i, e := range All {
-		if e.Release == "" || len(e.Changes) == 0 || e.Version >= ForTests {
+		if e.Release == "" || len(e.Changes) == 0 && e.Version != Newest || e.Version >= ForTests {
 			t.Errorf("incomplete entry %+v", e)
 		}
 		if i > 0 && (e.Version <= All[i-1].Version || e.PebbleFormat < All[i-1].PebbleFormat) {

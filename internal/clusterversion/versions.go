@@ -11,9 +11,10 @@ const (
 	V5 Version = 5
 	V6 Version = 6
 	V7 Version = 7
+	V8 Version = 8
 
 	// Newest is the newest version that this binary supports.
-	Newest = V7
+	Newest = V8
 
 	// ForTests is the newest version of some simulated nodes, and of no binary. It changes how a put is
 	// applied, so that the simulation has a version on whose effect replicas could disagree.
@@ -32,8 +33,8 @@ type Entry struct {
 	Changes []string
 }
 
-// All lists all versions in ascending order. An entry never changes once it is on the main branch:
-// somebody runs that commit.
+// All lists all versions in ascending order. An entry never changes once a release has it. Until then
+// the version is open, and takes all new formats.
 var All = []Entry{
 	{
 		Version: V1, Release: "0.1.0", PebbleFormat: 24,
@@ -100,6 +101,12 @@ var All = []Entry{
 			"a command that reads the usage of a span",
 			"a backup's state may have a section with limits",
 			"nodes report their history, rates and counts for quotas, which needs no finalization",
+		},
+	},
+	{
+		Version: V8, Release: "0.8.0", PebbleFormat: 24,
+		Changes: []string{
+			// One line for each change.
 		},
 	},
 }

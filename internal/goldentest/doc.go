@@ -17,5 +17,5 @@
 //
 // The flag -update writes golden files, and that alone must not make a changed format pass. So each
 // cluster version has a manifest with the hashes of its files (CheckManifests), and package
-// test/releases/frozen compares each manifest with the commit that added it.
+// test/releases/frozen compares each manifest with the releases that have it.
 package goldentest

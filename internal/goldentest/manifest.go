@@ -64,6 +64,19 @@ func (f goldenFile) version() clusterversion.Version {
 	return clusterversion.V1
 }
 
+// Manifest returns a manifest with all golden files of a version in a module's tree.
+func Manifest(tree fs.FS, v clusterversion.Version) (string, error) {
+	files, err := findGoldenFiles(tree)
+	slices.SortStableFunc(files, func(a, b goldenFile) int { return strings.Compare(a.name(), b.name()) })
+	var lines strings.Builder
+	for _, f := range files {
+		if f.version() == v {
+			lines.WriteString(f.line() + "\n")
+		}
+	}
+	return lines.String(), err
+}
+
 // CheckManifests compares the golden files in a module's tree with the manifests, which are the files *.sum in
 // the root of manifests. It returns the problems, each with what to do.
 func CheckManifests(tree, manifests fs.FS, versions []clusterversion.Version) ([]string, error) {
@@ -90,7 +103,8 @@ func CheckManifests(tree, manifests fs.FS, versions []clusterversion.Version) ([
 		}
 	}
 	for _, f := range c.unlisted {
-		c.report("%s is in no manifest; its line is\n%s\nA new format needs a new cluster version N, and files named vN_*. "+
+		c.report("%s is in no manifest; its line is\n%s\nA new format belongs to the open cluster version N, "+
+			"in files named vN_*; `go test ./internal/clusterversion -update` lists them. "+
 			`A further sample of an unchanged format needs a supplement. See "How to change a format" in docs/internals/formats.md.`, f.path, f.line())
 	}
 	return c.problems, nil

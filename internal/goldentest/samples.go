@@ -13,7 +13,7 @@ import (
 const folder = "testdata"
 
 // advice ends every failure that a changed format causes.
-const advice = `A format of an existing cluster version never changes: keep it, and put the change under a new version. ` +
+const advice = `A format of a released cluster version never changes: keep it, and put the change under the open version. ` +
 	`See "How to change a format" in docs/internals/formats.md.`
 
 // Samples collects named encodings, and compares them with one golden file.

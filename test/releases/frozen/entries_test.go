@@ -15,24 +15,22 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
-func TestEntriesNeverChange(t *testing.T) {
+func TestReleasedEntriesNeverChange(t *testing.T) {
 	r := openRepository(t)
-	seen := map[clusterversion.Version]bool{}
-	var newest clusterversion.Version
-	for _, file := range r.writes("**/clusterversion/versions.go") {
-		for _, first := range entriesOf(t, file, r.read(file)) {
-			if seen[first.Version] {
-				continue
-			}
-			seen[first.Version], newest = true, max(newest, first.Version)
-			if today, _ := clusterversion.Lookup(first.Version); !reflect.DeepEqual(today, first) {
-				t.Errorf("commit %s has the entry\n%+v\nand clusterversion.All has\n%+v\nRestore it, and put the change under a new cluster version.", file.commit, first, today)
+	released := map[clusterversion.Version]bool{}
+	for _, file := range r.released("**/clusterversion/versions.go") {
+		for _, entry := range entriesOf(t, file, r.read(file)) {
+			released[entry.Version] = true
+			if today, _ := clusterversion.Lookup(entry.Version); !reflect.DeepEqual(today, entry) {
+				t.Errorf("release %s has the entry\n%+v\nand clusterversion.All has\n%+v\n"+
+					"Restore it, and put the change under the open cluster version.", file.commit, entry, today)
 			}
 		}
 	}
 	for _, entry := range clusterversion.All {
-		if !seen[entry.Version] && entry.Version < newest {
-			t.Errorf("cluster version %d is new, and binaries of version %d claim to support it already; take a higher number", entry.Version, newest)
+		if !released[entry.Version] && entry.Version != clusterversion.Newest {
+			t.Errorf("no release has cluster version %d, and it is not the newest; "+
+				"one version takes all new formats until the next release", entry.Version)
 		}
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 const manifests = "**/clusterversion/testdata/*.sum"
 
-func TestManifestsNeverChange(t *testing.T) {
+func TestReleasedManifestsNeverChange(t *testing.T) {
 	r := openRepository(t)
 	today := map[string]string{}
 	for _, file := range strings.Fields(r.git("ls-files", "--cached", "--others", "--exclude-standard", "--", ":(glob)"+manifests)) {
@@ -22,10 +22,11 @@ func TestManifestsNeverChange(t *testing.T) {
 			today[path.Base(file)] = string(text)
 		}
 	}
-	for _, first := range addedManifests(r) {
-		if text, exists := today[path.Base(first.path)]; !exists || text != r.read(first) {
-			t.Errorf("the manifest %s is gone, or differs from the one of commit %s. Restore it (git show %s:%s), and put the change under a new "+
-				`cluster version. See "How to change a format" in docs/internals/formats.md.`, path.Base(first.path), first.commit, first.commit, first.path)
+	for _, file := range r.released(manifests) {
+		if text, exists := today[path.Base(file.path)]; !exists || text != r.read(file) {
+			t.Errorf("the manifest %s is gone, or differs from the one of release %s. Restore it (git show %s:%s), "+
+				`and put the change under the open cluster version. See docs/internals/formats.md.`,
+				path.Base(file.path), file.commit, file.commit, file.path)
 		}
 	}
 }
@@ -39,7 +40,7 @@ func TestSupplementsComeWithoutProductionCode(t *testing.T) {
 		for _, file := range strings.Fields(r.git("diff", "--name-only", "--no-renames", first.commit+"^", first.commit)) {
 			if !strings.HasSuffix(file, "_test.go") && !strings.HasSuffix(file, ".md") && !strings.Contains(file, "/testdata/") {
 				t.Errorf("commit %s adds the supplement %s, and changes %s. A supplement is for formats that its version already had, so its commit "+
-					"has only tests, their data and docs. A new format needs a new cluster version.", first.commit, path.Base(first.path), file)
+					"has only tests, their data and docs. A new format belongs to the open cluster version.", first.commit, path.Base(first.path), file)
 			}
 		}
 	}

@@ -49,6 +49,20 @@ type committedFile struct{ commit, path string }
 
 func (r repository) read(f committedFile) string { return r.git("show", f.commit+":"+f.path) }
 
+// released returns the files that match a glob in each release.
+func (r repository) released(glob string) (files []committedFile) {
+	emptyTree := strings.TrimSpace(r.git("hash-object", "-t", "tree", "--stdin"))
+	for _, release := range history.Releases {
+		for path := range strings.FieldsSeq(r.git("diff", "--name-only", emptyTree, release, "--", ":(glob)"+glob)) {
+			files = append(files, committedFile{release, path})
+		}
+	}
+	if len(files) == 0 {
+		r.t.Fatalf("no release has a file %s", glob)
+	}
+	return files
+}
+
 // writes returns every addition and change of the files that match a glob, the oldest first. A move is an addition.
 // A merge counts as one commit with all changes of its branch.
 func (r repository) writes(glob string) (files []committedFile) {

@@ -18,4 +18,5 @@ var EarlierVersions = []EarlierVersion{
 	{clusterversion.V4, "4e1633e"},
 	{clusterversion.V5, "a7140b4"},
 	{clusterversion.V6, "bba7206"},
+	{clusterversion.V7, Release51d00b4b},
 }
