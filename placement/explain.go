@@ -87,6 +87,9 @@ func (p *Plan) explainRelocation(s *Shard) string {
 // explainNeed returns why the shard does not have the voters that it needs, or "".
 func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 	d := &s.Descriptor
+	if need.none() && p.hasSurplus(need) {
+		return p.explainSurplus(s, need)
+	}
 	if need.none() {
 		return p.explainMissing(d, need)
 	}
@@ -113,7 +116,7 @@ func (p *Plan) explainNeed(s *Shard, need *voterNeed) string {
 		return text + ": no other serving node has enough disk space (setting placement.full_space); free some, or start another node"
 	case need.missing > p.usableLearners(d) && p.allocateTarget(s, true) == nil:
 		return text + ": waiting for learners of other shards to catch up"
-	case need.missing > 0 && blocked:
+	case blocked:
 		return text + ": " + p.blockedText(silent)
 	case p.awaitingNodes:
 		return text + ": waiting a moment for more nodes to join"

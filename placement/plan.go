@@ -12,6 +12,8 @@ import (
 type Limits struct {
 	// ReplicationFactor is the number of voters of a shard, if there are enough nodes. Default 3.
 	ReplicationFactor int
+	// Exact removes voters beyond ReplicationFactor. Without it they stay, because an operator has added them.
+	Exact bool
 	// StepsMax bounds the steps in flight. Default 64.
 	StepsMax int
 	// LearnersMax bounds the learners of a node that have yet to be promoted. At the limit no
@@ -85,6 +87,7 @@ type nodeStats struct {
 	slow     bool
 	indexing bool
 	state    shard.NodeState
+	shrink   bool
 	locality int // index into localityIndex
 
 	replicas    int // once all relocations are done
@@ -93,7 +96,8 @@ type nodeStats struct {
 	leaderCost  int64
 	learners    int // that have yet to be promoted
 	learnerCost int64
-	moves       int // automatic ones that it takes part in
+	demotedCost int64 // the part of replicaCost that has lost its vote, and is about to be removed
+	moves       int   // automatic ones that it takes part in
 
 	weight              float64 // its share of the disk space, 1 on average
 	capacity, available uint64  // bytes of its disk; 0: not known
@@ -122,7 +126,8 @@ func NewPlan(v View, limits Limits) *Plan {
 	p := &Plan{limits: limits.withDefaults(), awaitingNodes: v.AwaitingNodes, awaitingInitialNodes: v.AwaitingInitialNodes, paused: v.Paused, rebalance: v.Rebalance, deadAfter: v.DeadAfter,
 		merging: v.Merging, initialSplitsDue: slices.ContainsFunc(v.Shards, hasInitialKeys)}
 	for _, n := range v.Nodes {
-		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors})
+		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors,
+			shrink: n.Shrink && n.State == shard.Decommissioning})
 		if n.Live && n.State == shard.Serving {
 			p.candidates++
 		}
@@ -145,6 +150,8 @@ func (p *Plan) countShard(s *Shard) {
 		p.addReplicas(r.Node, s.replicaCost(), 1)
 		if r.Role == shard.Learner && (upReplicating || s.Relocation != nil && r.Node == s.Relocation.Target) {
 			p.addLearners(r.Node, s.replicaCost(), 1)
+		} else if !isVoter(r) && s.Relocation == nil {
+			p.addDemoted(r.Node, s.replicaCost())
 		}
 	}
 	p.addLeaders(s.Leader, s.leaderCost(), 1)
@@ -203,6 +210,12 @@ func (p *Plan) addLearners(id shard.NodeID, cost int64, learners int) {
 	if n := p.node(id); n != nil {
 		n.learnerCost += cost
 		n.learners += learners
+	}
+}
+
+func (p *Plan) addDemoted(id shard.NodeID, cost int64) {
+	if n := p.node(id); n != nil {
+		n.demotedCost += cost
 	}
 }
 
@@ -289,10 +302,14 @@ func (p *Plan) countStep(st *Step, sign int) {
 	case RemoveLearner:
 		if !st.countedByRelocation {
 			p.addReplicas(st.Node, -replicaCost, -sign)
+			p.addDemoted(st.Node, -replicaCost)
 		}
 	case JointChange:
 		for _, r := range st.Promoted {
 			p.addLearners(r.Node, -replicaCost, -sign)
+		}
+		for _, r := range st.Demoted {
+			p.addDemoted(r.Node, replicaCost)
 		}
 	case Split:
 		// Parent and children share the data and the load. Only the base cost of a replica and

@@ -13,7 +13,7 @@ type voterNeed struct {
 	missing int
 	// demoted are the voters to remove, because their nodes are dead or being
 	// decommissioned. A voter that cannot be replaced stays, unless the shard has more than
-	// wanted: with fewer voters it would tolerate fewer failures.
+	// wanted or may shrink: with fewer voters it would tolerate fewer failures.
 	demoted []shard.Replica
 	// kept is the number of voters that stay, wanted the replication factor.
 	kept, wanted int
@@ -45,6 +45,7 @@ func (p *Plan) voterNeed(d *shard.Descriptor) voterNeed {
 	if surplus := n.kept + n.missing + len(replaced) - n.wanted; surplus > 0 {
 		n.demoted = p.deadFirst(replaced)[:min(surplus, len(replaced))]
 	}
+	p.addShrinking(replaced, &n)
 	p.keepMetaOdd(d, &n)
 	return n
 }
@@ -143,6 +144,9 @@ func voterCount(d *shard.Descriptor) (n int) {
 // the voters they replace. So a shard goes from one voter to three at once: with two, a
 // single failure would stop it.
 func (p *Plan) upReplicate(s *Shard, need *voterNeed) (Step, bool) {
+	if st, ok := p.demoteSilent(s, need); ok {
+		return st, true
+	}
 	d := &s.Descriptor
 	var ready []shard.Replica
 	for _, r := range d.Replicas {
@@ -206,7 +210,7 @@ func (p *Plan) changeVoters(s *Shard, promoted, demoted []shard.Replica) (Step, 
 // majority of {1, 2, 3} and one of {1, 3, 4}. If 4 is lost in that moment, only 1 is left of {1,
 // 3, 4}: the joint configuration can never be left, although {1, 2, 3} still has a majority. So no
 // replica is promoted that the new majority would need. If all voters that stay respond, waiting
-// would improve nothing.
+// would improve nothing. A change that only demotes waits until a majority of those that stay responds.
 func (p *Plan) blockedBySilentVoter(s *Shard, promoted int, demoted []shard.Replica) (silent shard.Replica, blocked bool) {
 	stay, respond := 0, 0
 	for _, r := range s.Descriptor.Replicas {
@@ -221,7 +225,7 @@ func (p *Plan) blockedBySilentVoter(s *Shard, promoted int, demoted []shard.Repl
 		stay++
 	}
 	majority := (stay+promoted)/2 + 1
-	return silent, promoted > 0 && respond < stay && respond+promoted-1 < majority
+	return silent, respond < stay && respond+max(promoted-1, 0) < majority
 }
 
 // responds reports whether both the shard's leader and placement hear from a member.

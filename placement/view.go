@@ -42,6 +42,8 @@ type Node struct {
 	// shard. A count would wait for that, so the node gets no leaders to balance load. None leaves because of it.
 	Indexing bool
 	State    shard.NodeState
+	// Shrink lets shards lose their voters on a node that is being decommissioned, even if no node replaces them.
+	Shrink bool
 	// Locality is where the node is; "" if that is not known.
 	Locality shard.Locality
 	// Capacity is the size of the node's disk, Available what is free of it, and StoreBytes

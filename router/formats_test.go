@@ -21,6 +21,20 @@ func TestFormatOfNodeRecords(t *testing.T) {
 }
 
 // Clients of every release decode these records.
+func TestFormatOfShrinkingNodes(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_shrinking_nodes", *update)
+	for _, c := range []struct {
+		name     string
+		locality shard.Locality
+	}{{"without a locality", ""}, {"with a locality", "zone=a"}} {
+		n := NodeRecord{ID: 300, Address: "a:1", Locality: c.locality, State: shard.Decommissioning, Operation: 7, Shrink: true}
+		if got, err := DecodeNodeRecord(s.Bytes(c.name, AppendNodeRecord(nil, &n))); got != n || err != nil {
+			t.Errorf("%s: decoded as %+v, %v", c.name, got, err)
+		}
+	}
+	s.Check()
+}
+
 func TestAcceptedRecords(t *testing.T) {
 	l := goldentest.NewList(t, "routing_records", *update)
 	decode := goldentest.ErrorOf(DecodeNodeRecord)

@@ -26,6 +26,9 @@ type NodeRecord struct {
 	// Ended is the end of Operation in Unix seconds. 0: it has not ended, or an old version of
 	// the program ended it, which did not record the time.
 	Ended uint64
+	// Shrink, while the node is being decommissioned, allows shards to lose its voters without a replacement.
+	// It needs cluster version 8.
+	Shrink bool
 }
 
 const (
@@ -35,6 +38,7 @@ const (
 	nodeFormat  = 1
 	nodeLocated = 1 // Locality
 	nodeEnded   = 2 // Ended
+	nodeShrink  = 4 // Shrink, which excludes Ended
 	// nodeStringBytesMax bounds each string of a record.
 	nodeStringBytesMax = 1 << 10
 )
@@ -55,6 +59,9 @@ func AppendNodeRecord(b []byte, n *NodeRecord) []byte {
 	}
 	if n.Ended != 0 {
 		format += nodeEnded
+	}
+	if n.Shrink {
+		format += nodeShrink
 	}
 	b = append(b, format)
 	b = binary.AppendUvarint(b, uint64(n.ID))
@@ -86,7 +93,9 @@ func DecodeNodeRecord(b []byte) (NodeRecord, error) {
 		return string(s)
 	}
 	var n NodeRecord
-	extensions := r.Format(nodeFormat, nodeFormat+nodeLocated, nodeFormat+nodeEnded, nodeFormat+nodeLocated+nodeEnded) - nodeFormat
+	extensions := r.Format(nodeFormat, nodeFormat+nodeLocated, nodeFormat+nodeEnded, nodeFormat+nodeLocated+nodeEnded,
+		nodeFormat+nodeShrink, nodeFormat+nodeLocated+nodeShrink) - nodeFormat
+	n.Shrink = extensions&nodeShrink != 0
 	n.ID = shard.NodeID(r.Uvarint())
 	n.Address = text()
 	n.HTTPAddress = text()

@@ -3,6 +3,7 @@ package catalog
 import (
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -113,4 +114,18 @@ func BootstrapRecords(first router.NodeRecord, descriptors []shard.Descriptor) [
 		Record{Key: counterKey(shardCounter), Value: encodeCounter(uint64(lastShard))},
 		Record{Key: router.NodeKey(first.ID), Value: router.AppendNodeRecord(nil, &first)},
 	)
+}
+
+// ReplicasRecord returns the record that gives a new cluster a value of the setting PlacementReplicas, or an
+// InvalidError that says what is allowed. The cluster must be founded with cluster version 8 or later.
+func ReplicasRecord(replicas int) (Record, error) {
+	s, err := FindSetting(PlacementReplicas)
+	if err != nil {
+		return Record{}, err
+	}
+	v, err := s.Parse(strconv.Itoa(replicas))
+	if err != nil {
+		return Record{}, err
+	}
+	return Record{Key: settingKey(s.Name), Value: s.encode(v)}, nil
 }

@@ -45,6 +45,9 @@ func TestAcceptedSettings(t *testing.T) {
 		if s.Off {
 			l.Add("%s: or 0", s.Name)
 		}
+		if s.odd {
+			l.Add("%s: only odd values", s.Name)
+		}
 	}
 	s := Settings()[0]
 	l.Values("record of format", s.encode(s.Default), 0, goldentest.ErrorOf(s.decode))

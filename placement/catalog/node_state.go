@@ -15,6 +15,17 @@ import (
 // shows that the operation was cancelled. Removed is final, and only a node that is being
 // decommissioned can become it. An impossible change returns an InvalidError and writes nothing.
 func (c *Catalog) SetNodeState(id shard.NodeID, state shard.NodeState, now uint64, done func(router.NodeRecord, error)) {
+	c.setNodeState(id, state, false, now, done)
+}
+
+// Shrink is SetNodeState to Decommissioning, and also sets NodeRecord.Shrink, which lasts as long as that state. A
+// decommission that runs keeps its operation. The caller has checked that cluster version 8 is active.
+func (c *Catalog) Shrink(id shard.NodeID, now uint64, done func(router.NodeRecord, error)) {
+	c.setNodeState(id, shard.Decommissioning, true, now, done)
+}
+
+func (c *Catalog) setNodeState(id shard.NodeID, state shard.NodeState, shrink bool, now uint64,
+	done func(router.NodeRecord, error)) {
 	fail := func(err error) { done(router.NodeRecord{}, err) }
 	c.allocateOperation(func(operation uint64, err error) {
 		if err != nil {
@@ -28,13 +39,14 @@ func (c *Catalog) SetNodeState(id shard.NodeID, state shard.NodeState, now uint6
 				return nil, unknownNode(id)
 			}
 			var err error
-			if n, err = router.DecodeNodeRecord(old); err != nil || n.State == state {
+			if n, err = router.DecodeNodeRecord(old); err != nil || (n.State == state && (n.Shrink || !shrink)) {
 				return nil, err
 			}
 			if err := checkState(&n, state); err != nil {
 				return nil, err
 			}
 			switch {
+			case state == n.State: // only Shrink is new
 			case state == shard.Draining || state == shard.Decommissioning:
 				n.Operation, n.Since, n.Ended = operation, now, 0
 			case n.State == shard.Draining:
@@ -42,7 +54,7 @@ func (c *Catalog) SetNodeState(id shard.NodeID, state shard.NodeState, now uint6
 			default: // decommissioning was completed or cancelled
 				n.Ended = now
 			}
-			n.State = state
+			n.State, n.Shrink = state, shrink
 			return router.AppendNodeRecord(nil, &n), nil
 		}, func([]byte) { done(n, nil) })
 	})

@@ -31,6 +31,7 @@ func (c *Catalog) RegisterNode(n router.NodeRecord, done func(error)) {
 	r := &request{c: c, what: fmt.Sprintf("registering node %d", n.ID), end: done}
 	r.change(router.NodeKey(n.ID), func(old []byte) ([]byte, error) {
 		n.State, n.Operation, n.Since, n.Ended = shard.Serving, 0, 0, 0
+		n.Shrink = false
 		if old == nil {
 			return router.AppendNodeRecord(nil, &n), nil
 		}
@@ -50,6 +51,7 @@ func (c *Catalog) RegisterNode(n router.NodeRecord, done func(error)) {
 				n.ID, recorded.Incarnation, recorded.Address, n.Incarnation, ErrStoreInUse)
 		case recorded.State != shard.Draining:
 			n.State, n.Operation, n.Since, n.Ended = recorded.State, recorded.Operation, recorded.Since, recorded.Ended
+			n.Shrink = recorded.Shrink
 		}
 		return router.AppendNodeRecord(nil, &n), nil
 	}, func([]byte) { done(nil) })

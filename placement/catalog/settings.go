@@ -31,6 +31,7 @@ const (
 	PlacementMovesMax  = "placement.moves_max"
 	PlacementPaused    = "placement.paused"
 	PlacementRebalance = "placement.rebalance"
+	PlacementReplicas  = "placement.replicas"
 	ShardCheckInterval = "shard.check_interval"
 	SnapshotRate       = "snapshot.rate"
 	SplitLoad          = "split.load"
@@ -57,6 +58,8 @@ type Setting struct {
 	Doc               string // what the value is: one line, without a full stop
 	// Since is the cluster version that has introduced the setting; 0: version 1. An older node would ignore it.
 	Since clusterversion.Version
+
+	odd bool // only odd values are allowed
 }
 
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
@@ -87,6 +90,8 @@ var settings = []Setting{
 		Doc: "no automatic splits, merges, replacement of dead nodes, new voters or rebalancing; only requested changes are made"},
 	{Name: PlacementRebalance, Kind: SettingBoolean, Default: 1, Min: 0, Max: 1,
 		Doc: "replicas move by themselves to spread over localities and to balance nodes"},
+	{Name: PlacementReplicas, Kind: SettingInteger, Default: 3, Min: 3, Max: 7, odd: true, Since: clusterversion.V8,
+		Doc: "voters of each shard: 3, 5 or 7, which survive the loss of 1, 2 or 3 nodes"},
 	{Name: ShardCheckInterval, Kind: SettingDuration, Default: int64(time.Hour), Min: 0, Max: int64(30 * day),
 		Doc: "how often the replicas of each shard compare their content; 0s turns it off"},
 	// By default a node that missed 2 GiB is back within a minute, and clients notice little.
@@ -149,7 +154,7 @@ func (s *Setting) Parse(text string) (int64, error) {
 			v = 1
 		}
 	}
-	if off := s.Off && v == 0; err != nil || !off && (v < s.Min || v > s.Max) {
+	if off := s.Off && v == 0; err != nil || !off && (v < s.Min || v > s.Max) || (s.odd && v%2 == 0) {
 		return 0, &shard.InvalidError{Field: s.Name, Reason: fmt.Sprintf("cannot be %q: it is %s", shorten(text), s.Allowed())}
 	}
 	return v, nil
@@ -179,6 +184,9 @@ func (s *Setting) Allowed() string {
 		what = "a duration, like 90s, 10m, 12h or 7d,"
 	case SettingBytes:
 		what = "a number of bytes, like 500KiB, 64MiB or 2GiB,"
+	}
+	if s.odd {
+		what = "an odd number"
 	}
 	if s.Off {
 		what = "0 or " + what

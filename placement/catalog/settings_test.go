@@ -111,12 +111,14 @@ func TestSettingValues(t *testing.T) {
 		{KVDropRate, strings.Repeat("9", 1000), "…"},
 		{SplitLoad, "9", `split.load cannot be "9": it is 0 or a whole number from 10 to 10000000`}, {SplitLoad, "-1", "0 or a whole number"},
 		{SplitSize, "63KiB", `split.size cannot be "63KiB": it is 0 or a number of bytes, like 500KiB, 64MiB or 2GiB, from 64KiB to 1TiB`}, {SplitSize, "-1", "0 or a number"},
+		{PlacementReplicas, "4", `placement.replicas cannot be "4": it is an odd number from 3 to 7`},
+		{PlacementReplicas, "1", "from 3 to 7"}, {PlacementReplicas, "9", "from 3 to 7"},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
-		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, kv.drop_rate"},
+		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, kv.drop_rate"},
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
-		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 345 || h.kv.Commands != 0 {
+		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 365 || h.kv.Commands != 0 {
 			t.Errorf("%s %q: %v after %d commands, want an error that says %q", c.name, c.text, err, h.kv.Commands, c.says)
 		}
 	}

@@ -50,6 +50,11 @@ type Tuning struct {
 	LowSpace, FullSpace, MovesMax int
 	// Merging says which neighbours are merged. The driver sets its field Supported.
 	Merging placement.MergePolicy
+	// Replicas is the argument of placement.Limits.WithReplicas.
+	Replicas int
+	// Unread holds back all decisions until the settings have been read. With the default number of replicas in place
+	// of a higher one, a voter could be removed that has to be replaced.
+	Unread bool
 }
 
 // Driver carries out placement's steps while it is started. Its methods return at once and are
@@ -233,7 +238,7 @@ func (d *Driver) submit(run uint64, step func()) {
 
 // decide makes a new plan from what is known, and begins its steps.
 func (d *Driver) decide() {
-	if !d.recordsRead.once || !d.poll.once {
+	if !d.recordsRead.once || !d.poll.once || d.tuning.Unread {
 		return
 	}
 	now := d.env.Now()
@@ -299,7 +304,7 @@ func (d *Driver) decideFor(ids []shard.ID) {
 
 // effectiveLimits returns the configured limits with those that are settings.
 func (d *Driver) effectiveLimits() placement.Limits {
-	l := d.limits
+	l := d.limits.WithReplicas(d.tuning.Replicas)
 	l.LowSpace, l.FullSpace = d.tuning.LowSpace, d.tuning.FullSpace
 	if d.tuning.MovesMax > 0 {
 		l.MovesMax = d.tuning.MovesMax

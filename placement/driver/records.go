@@ -67,7 +67,7 @@ func (d *Driver) readRecords() {
 func (d *Driver) updateNodes(records []router.NodeRecord) (changed bool) {
 	for i := range records {
 		n := d.nodes.get(records[i].ID)
-		if n.record.State != records[i].State {
+		if n.record.State != records[i].State || n.record.Shrink != records[i].Shrink {
 			changed, n.stateSeq, d.poll.nextFull = true, d.eventSeq, true
 		}
 		n.record = records[i]

@@ -78,7 +78,7 @@ func (d *Driver) publishSummary(now time.Duration) {
 		for _, r := range s.Descriptor.Replicas {
 			if i, ok := index[r.Node]; ok {
 				summary.Nodes[i].Replicas++
-				if unplaceable && r.Role == shard.Voter {
+				if unplaceable && r.Role == shard.Voter && !d.nodes.byID[r.Node].record.Shrink {
 					summary.Nodes[i].Unplaceable++
 				}
 			}

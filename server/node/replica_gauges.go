@@ -12,15 +12,15 @@ import (
 // that it can be scraped while the meta shard has no leader.
 type replicaHealth struct{ stopped, leaderless, underReplicated int }
 
-// add counts an initialized replica.
-func (h *replicaHealth) add(d *shard.Descriptor, s *raftgroup.Status) {
+// add counts an initialized replica of a shard that should have at least wanted voters.
+func (h *replicaHealth) add(d *shard.Descriptor, s *raftgroup.Status, wanted int) {
 	switch {
 	case errors.Is(s.Err, raftgroup.ErrRemoved): // it is about to be erased
 	case s.Err != nil:
 		h.stopped++
 	case s.LeaderNode == 0:
 		h.leaderless++
-	case s.Leading && countAnsweringVoters(d, s) < placement.ReplicationFactor:
+	case s.Leading && countAnsweringVoters(d, s) < wanted:
 		h.underReplicated++
 	}
 }
@@ -39,15 +39,19 @@ func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) (count 
 
 func (n *Node) replicaGauges() []Gauge {
 	var h replicaHealth
+	factor := n.maintenance.settings.replication().ReplicationFactor
+	wanted := max(placement.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
 	for _, r := range n.store.Replicas() {
 		if state, initialized := r.State(); initialized {
 			status := r.Group().Status()
-			h.add(&state.Descriptor, &status)
+			h.add(&state.Descriptor, &status, wanted)
 		}
 	}
 	return []Gauge{
 		{"replicas_stopped", "Replicas on this node that have stopped because of an error.", float64(h.stopped)},
 		{"replicas_leaderless", "Replicas on this node that know no leader of their shard.", float64(h.leaderless)},
-		{"shards_under_replicated", "Shards that this node leads, and of which fewer than 3 voters answer and need no snapshot.", float64(h.underReplicated)},
+		{"shards_under_replicated", "Shards that this node leads, and of which too few voters answer and need no snapshot: " +
+			"fewer than placement.replicas or, if that is less, than the cluster has nodes, and always if fewer than 3.",
+			float64(h.underReplicated)},
 	}
 }

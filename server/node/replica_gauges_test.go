@@ -31,7 +31,7 @@ func TestReplicaHealth(t *testing.T) {
 		"a voter lacks data": {leaderOf(active(2), raftgroup.Progress{Replica: 3, Active: true, Snapshot: true}), replicaHealth{underReplicated: 1}},
 	} {
 		var got replicaHealth
-		if got.add(&d, &c.status); got != c.want {
+		if got.add(&d, &c.status, 3); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}

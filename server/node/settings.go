@@ -2,8 +2,10 @@ package node
 
 import (
 	"log/slog"
+	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -60,11 +62,19 @@ type settings struct {
 	setters map[string]func(int64) // by name of the setting
 	applied map[string]int64
 	invalid map[string]string // errors that were logged, by name of the setting
+
+	placement placementSettings
+	replicas  atomic.Int64 // the value of placement.replicas; 0: it has none, or was not read yet
+}
+
+// replication returns the number of voters that shards should have. It is safe for concurrent use.
+func (s *settings) replication() placement.Limits {
+	return placement.Limits{}.WithReplicas(int(s.replicas.Load()))
 }
 
 // newSettings disables garbage collection until the settings are read, because the retention
-// may be longer than its default and collected versions are lost. Placement declares no node
-// dead until then either.
+// may be longer than its default and collected versions are lost. Placement decides nothing
+// until then either.
 func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)), after func(time.Duration, func()), log *slog.Logger) *settings {
 	replicas, disks, transport, placement := parts.replicas, parts.disks, parts.transport, parts.placement
 	retention, err := catalog.FindSetting(catalog.KVRetention)
@@ -73,8 +83,10 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 	}
 	disks.SetRetention(time.Duration(retention.Max))
 	replicas.SetGCRate(0) // also for versions below the current GC threshold
-	return &settings{
-		list: list, after: after, log: log,
+	placement.Tune(func(t *driver.Tuning) { t.Unread = true })
+	var s *settings
+	s = &settings{
+		list: list, after: after, log: log, placement: placement,
 		setters: map[string]func(int64){
 			catalog.AuthTokenTTL:    func(v int64) { parts.policy.setTokenTTL(time.Duration(v)) },
 			catalog.BackupHold:      func(v int64) { disks.SetBackupHold(time.Duration(v)) },
@@ -87,6 +99,10 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 			},
 			catalog.PlacementPaused:    func(v int64) { placement.Tune(func(t *driver.Tuning) { t.Paused = v != 0 }) },
 			catalog.PlacementRebalance: func(v int64) { placement.Tune(func(t *driver.Tuning) { t.Rebalance = v != 0 }) },
+			catalog.PlacementReplicas: func(v int64) {
+				s.replicas.Store(v)
+				placement.Tune(func(t *driver.Tuning) { t.Replicas = int(v) })
+			},
 			catalog.PlacementLowSpace: func(v int64) {
 				disks.SetLowSpace(v)
 				placement.Tune(func(t *driver.Tuning) { t.LowSpace = int(v) })
@@ -111,6 +127,7 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 		applied: make(map[string]int64),
 		invalid: make(map[string]string),
 	}
+	return s
 }
 
 // listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
@@ -165,8 +182,12 @@ func (s *settings) refresh() {
 		if err != nil {
 			s.log.Debug("settings not read", "err", err)
 		}
+		first := len(values) > 0 && len(s.applied) == 0
 		for i := range values {
 			s.applySetting(&values[i])
+		}
+		if first {
+			s.placement.Tune(func(t *driver.Tuning) { t.Unread = false })
 		}
 		s.after(settingsInterval, s.refresh)
 	})
@@ -181,12 +202,16 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 		return
 	}
 	delete(s.invalid, v.Name)
+	value := v.Value
+	if v.Name == catalog.PlacementReplicas && !v.Set {
+		value = 0 // unlike a 3 that was set, the default lets shards keep further voters
+	}
 	applied, known := s.applied[v.Name]
-	if known && applied == v.Value {
+	if known && applied == value {
 		return
 	}
-	s.setters[v.Name](v.Value)
-	s.applied[v.Name] = v.Value
+	s.setters[v.Name](value)
+	s.applied[v.Name] = value
 	if known || v.Value != v.Default {
 		s.log.Info("setting applied", "name", v.Name, "value", v.Format(v.Value))
 	}

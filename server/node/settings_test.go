@@ -168,7 +168,7 @@ func TestInvalidSettingKeepsTheOldValue(t *testing.T) {
 // as dead, until the settings were read.
 func TestPlacementFollowsItsSettings(t *testing.T) {
 	f := newSettingsTest()
-	if f.placed.Tuning != (driver.Tuning{}) {
+	if f.placed.Tuning != (driver.Tuning{Unread: true}) {
 		t.Errorf("%+v before the settings were read", f.placed.Tuning)
 	}
 	f.refreshOnce(t, nil, storedValue(catalog.PlacementDeadAfter, int64(time.Minute)), storedValue(catalog.PlacementPaused, 1), storedValue(catalog.PlacementRebalance, 1))
@@ -208,4 +208,19 @@ func TestSettingsReader(t *testing.T) {
 	read("after a failure", 3, 3)
 	failure = nil
 	read("when it is over", 2, 1)
+}
+
+func TestReplicasAreExactOnceTheyAreSet(t *testing.T) {
+	f := newSettingsTest()
+	v := storedValue(catalog.PlacementReplicas, 3)
+	for _, c := range []struct {
+		value int64
+		set   bool
+	}{{3, false}, {3, true}, {5, true}} {
+		v.Value, v.Set = c.value, c.set
+		f.refreshOnce(t, nil, v)
+		if l := f.replication(); l.ReplicationFactor != int(c.value) || l.Exact != c.set || (f.placed.Replicas > 0) != c.set {
+			t.Errorf("%+v: the node has %+v, and placement %d", c, l, f.placed.Replicas)
+		}
+	}
 }

@@ -1,0 +1,91 @@
+package placement
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A shard loses voters without a replacement in two cases: the replication factor was lowered, or an operator has
+// decommissioned a node with Node.Shrink.
+//
+// The node may be erased as soon as no shard lists it, so by then the others must not need its vote, even if they all
+// crash. A voter becomes a learner by a joint change, and a later entry removes that learner. A replica syncs with
+// this entry that the end of the joint configuration is committed (raftgroup/ready.go), and a majority of the
+// remaining voters has done so when the entry is applied.
+
+// addShrinking demotes those of the voters that must be replaced whose nodes let shards shrink. The last voter stays.
+func (p *Plan) addShrinking(replaced []shard.Replica, n *voterNeed) {
+	if n.kept+n.missing == 0 {
+		return
+	}
+	for _, r := range replaced {
+		if p.node(r.Node).shrink && !slices.Contains(n.demoted, r) {
+			n.demoted = append(n.demoted, r)
+		}
+	}
+}
+
+// demoteSilent demotes the voters on silent nodes that let shards shrink, without waiting for replacements. Their
+// votes help no majority, and they count towards its size.
+func (p *Plan) demoteSilent(s *Shard, need *voterNeed) (Step, bool) {
+	silent := slices.DeleteFunc(slices.Clone(need.demoted), func(r shard.Replica) bool {
+		return !p.node(r.Node).shrink || p.isLive(r.Node)
+	})
+	if len(silent) == 0 || need.missing == 0 { // without learners to wait for, one change demotes all
+		return Step{}, false
+	}
+	return p.changeVoters(s, nil, silent)
+}
+
+func (p *Plan) hasSurplus(need *voterNeed) bool { return p.limits.Exact && need.kept > need.wanted }
+
+// removeSurplusVoter demotes one voter of a shard that has more than its replication factor.
+func (p *Plan) removeSurplusVoter(s *Shard, need *voterNeed) (Step, bool) {
+	if !p.hasSurplus(need) || p.whySurplusStays(s) != "" {
+		return Step{}, false
+	}
+	all := voters(&s.Descriptor)
+	surplus := slices.MinFunc(all, func(a, b shard.Replica) int {
+		return p.compareUse(s, all, p.node(a.Node), p.node(b.Node))
+	})
+	return p.changeVoters(s, nil, []shard.Replica{surplus})
+}
+
+// whySurplusStays returns why no surplus voter is removed now, or "". While a voter is silent or lags, the shard
+// may need every other one.
+func (p *Plan) whySurplusStays(s *Shard) string {
+	if p.paused {
+		return "placement is paused"
+	}
+	for _, r := range voters(&s.Descriptor) {
+		switch {
+		case !p.isLive(r.Node):
+			return p.blockedText(r)
+		case r.Node != s.Leader && !s.caughtUp(r.ID):
+			return fmt.Sprintf("waiting until the voter on node %d has caught up", r.Node)
+		}
+	}
+	return ""
+}
+
+// compareUse orders the nodes of a shard's voters, the one that it can best spare first: that which adds the least
+// diversity, then one that does not lead, then the fullest.
+func (p *Plan) compareUse(s *Shard, all []shard.Replica, a, b *nodeStats) int {
+	leads := func(n *nodeStats) int {
+		if n.id == s.Leader {
+			return 1
+		}
+		return 0
+	}
+	keeps := func(n *nodeStats) float64 { return float64(n.replicaCost-n.demotedCost) / n.weight }
+	return cmp.Or(cmp.Compare(p.distanceFrom(a, all, a.id), p.distanceFrom(b, all, b.id)),
+		cmp.Compare(leads(a), leads(b)), cmp.Compare(keeps(b), keeps(a)))
+}
+
+func (p *Plan) explainSurplus(s *Shard, need *voterNeed) string {
+	return fmt.Sprintf("has %d voters and needs %d (setting placement.replicas): %s", need.kept, need.wanted,
+		cmp.Or(p.whySurplusStays(s), "removing one at a time"))
+}
