@@ -16,7 +16,7 @@ import (
 // TestTranscripts reads views of a cluster and compares what placement makes of them. A view has
 // one line for its nodes,
 //
-//	nodes 1 2 !3 !!4 5:draining 6:leaving 7:at=LOCALITY:disk=FREE/CAPACITY !8:silent=12s 9:slow 10:indexing
+//	nodes 1 2 !3 !!4 5:draining 6:leaving 11:shrinking 7:at=LOCALITY:disk=FREE/CAPACITY !8:silent=12s 9:slow 10:indexing
 //	  10:cpu=USED/COUNT[:idle=N][:idlest-worker=PART]
 //
 // where ! marks a node that does not answer, !! a dead one, and disks are in GiB. Lines with paused,
@@ -45,6 +45,7 @@ func TestTranscripts(t *testing.T) {
 			d.MaybeScanArgs(t, "learners", &limits.LearnersMax)
 			d.MaybeScanArgs(t, "moves", &limits.MovesMax)
 			d.MaybeScanArgs(t, "low", &limits.LowSpace)
+			limits.Exact = d.HasArg("exact")
 			v := parseView(t, d.Input)
 			switch d.Cmd {
 			case "decide":
@@ -152,6 +153,8 @@ func parseNode(t *testing.T, word string) Node {
 			n.State = shard.Draining
 		case "leaving":
 			n.State = shard.Decommissioning
+		case "shrinking":
+			n.State, n.Shrink = shard.Decommissioning, true
 		case "silent":
 			n.Silence = duration(t, value)
 		case "slow":
