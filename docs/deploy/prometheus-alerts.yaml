@@ -51,7 +51,7 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $value }} shards of {{ $labels.job }} have fewer than 3 voters that answer."
+          summary: "{{ $value }} shards of {{ $labels.job }} have too few voters that answer."
           runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
       - alert: KiloraftElectionsAreFrequent

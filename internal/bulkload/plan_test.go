@@ -105,7 +105,7 @@ func TestSpaceWarning(t *testing.T) {
 		for _, bytes := range c.available {
 			nodes = append(nodes, &pb.NodeInfo{Live: true, CapacityBytes: 1000, AvailableBytes: bytes})
 		}
-		if got := spaceWarning(nodes, 100); (got != "") != c.warns {
+		if got := spaceWarning(nodes, 3, 100); (got != "") != c.warns {
 			t.Errorf("100 bytes on %v: %q", c.available, got)
 		}
 	}

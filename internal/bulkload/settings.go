@@ -55,13 +55,15 @@ func (l *loader) writeSetting(ctx context.Context, name string, has *pb.Setting)
 	return "", err
 }
 
-// writeSplitSize writes split.size ahead of the other settings, and returns its value in the target. With the default, placement
-// might make more shards than the source allows.
-func (l *loader) writeSplitSize(ctx context.Context) (int64, error) {
+// writeLayoutSettings writes two settings ahead of the others, and returns split.size in the target. With its default,
+// placement might make more shards than the source allows. And further replicas are cheap while shards are empty.
+func (l *loader) writeLayoutSettings(ctx context.Context) (int64, error) {
 	has, err := l.targetSettings(ctx)
-	if _, set := l.source.Settings[catalog.SplitSize]; set && err == nil {
-		if _, err = l.writeSetting(ctx, catalog.SplitSize, has[catalog.SplitSize]); err == nil { // writeSettings warns
-			has, err = l.targetSettings(ctx)
+	for _, name := range []string{catalog.PlacementReplicas, catalog.SplitSize} {
+		if _, set := l.source.Settings[name]; set && err == nil {
+			if _, err = l.writeSetting(ctx, name, has[name]); err == nil { // writeSettings warns
+				has, err = l.targetSettings(ctx)
+			}
 		}
 	}
 	if err != nil {

@@ -42,7 +42,7 @@ func splitKeys(borders [][]byte, spans []Span, shardBytes int64) [][]byte {
 
 // split creates the shards while they are empty.
 func (l *loader) split(ctx context.Context) error {
-	splitSize, err := l.writeSplitSize(ctx)
+	splitSize, err := l.writeLayoutSettings(ctx)
 	if err != nil {
 		return err
 	}
@@ -119,10 +119,15 @@ func (l *loader) awaitReplicas(ctx context.Context) error {
 	})
 }
 
+// replicasOf returns the number of replicas that a cluster gives each shard. An older node does not tell.
+func replicasOf(s *pb.StatusResponse) uint64 {
+	return max(s.GetReplicas(), placement.ReplicationFactor)
+}
+
 // scatter spreads the shards while they are empty. Placement takes care of those that do not move now.
 func (l *loader) scatter(ctx context.Context) error {
 	s, err := Call(ctx, l.target, l.target.Cluster.Status, &pb.StatusRequest{})
-	if err != nil || s.NodesLive <= placement.ReplicationFactor {
+	if err != nil || s.NodesLive <= replicasOf(s) {
 		return err
 	}
 	if _, err := Call(ctx, l.target, l.target.Admin.ScatterShards, &pb.ScatterShardsRequest{}); err != nil {

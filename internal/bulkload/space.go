@@ -6,17 +6,16 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/placement"
 )
 
 // SpaceWarning returns a warning if the nodes' disks have less room than all replicas of some bytes of keys and values, or else "".
 // That is no reason to refuse a load, because stores compress.
 func (t Target) SpaceWarning(ctx context.Context, bytes int64) (string, error) {
-	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
-	return spaceWarning(listed.GetNodes(), uint64(bytes)), err
+	s, err := Call(ctx, t, t.Cluster.Status, &pb.StatusRequest{})
+	return spaceWarning(s.GetNodeInfos(), replicasOf(s), uint64(bytes)), err
 }
 
-func spaceWarning(nodes []*pb.NodeInfo, bytes uint64) string {
+func spaceWarning(nodes []*pb.NodeInfo, replicas, bytes uint64) string {
 	var live, room uint64
 	for _, n := range nodes {
 		if n.Live && n.CapacityBytes == 0 { // unknown
@@ -26,7 +25,7 @@ func spaceWarning(nodes []*pb.NodeInfo, bytes uint64) string {
 			live, room = live+1, room+min(n.AvailableBytes, bytes) // a node has at most one replica of a key
 		}
 	}
-	need := bytes * min(live, placement.ReplicationFactor)
+	need := bytes * min(live, replicas)
 	if room >= need {
 		return ""
 	}

@@ -183,6 +183,16 @@ func (s *running) keys(ctx context.Context, at int64, visit func(*mvccpb.KeyValu
 	}
 }
 
+func (s *running) voters(ctx context.Context) (voters int, err error) {
+	r, err := call(ctx, s.timeout, pb.NewClusterClient(s.conn).MemberList, &pb.MemberListRequest{})
+	for _, m := range r.GetMembers() {
+		if !m.IsLearner {
+			voters++
+		}
+	}
+	return voters, err
+}
+
 func (s *running) leaseIDs(ctx context.Context) (ids []int64, err error) {
 	r, err := call(ctx, s.timeout, pb.NewLeaseClient(s.conn).LeaseLeases, &pb.LeaseLeasesRequest{})
 	for _, l := range r.GetLeases() {

@@ -102,6 +102,8 @@ type source interface {
 	leaseTTL(ctx context.Context, id int64) (int64, error)
 	// auth returns the current users and roles. It may fail with errNotRoot.
 	auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error)
+	// voters returns the number of members that vote.
+	voters(ctx context.Context) (int, error)
 }
 
 // importer is one import.
@@ -129,6 +131,7 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	if err := m.readUsers(ctx); err != nil {
 		return m.result, err
 	}
+	m.warnOfLessTolerance(ctx)
 	version, err := cfg.ClusterVersion(ctx)
 	if err != nil {
 		return m.result, err

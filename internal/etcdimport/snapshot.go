@@ -40,3 +40,5 @@ func (s snapshot) leaseIDs(context.Context) ([]int64, error) {
 func (s snapshot) leaseTTL(_ context.Context, id int64) (int64, error) { return s.Leases[id], nil }
 
 func (s snapshot) auth(context.Context, func(Progress)) (etcdsnapshot.Auth, error) { return s.Auth() }
+
+func (s snapshot) voters(context.Context) (int, error) { return s.Voters() }

@@ -8,12 +8,13 @@ import (
 )
 
 const (
-	keyBucket   = "key"
-	leaseBucket = "lease"
-	metaBucket  = "meta"
-	authBucket  = "auth"
-	userBucket  = "authUsers"
-	roleBucket  = "authRoles"
+	keyBucket    = "key"
+	leaseBucket  = "lease"
+	metaBucket   = "meta"
+	authBucket   = "auth"
+	userBucket   = "authUsers"
+	roleBucket   = "authRoles"
+	memberBucket = "members"
 
 	authEnabledKey  = "authEnabled"
 	authEnabled     = "\x01"

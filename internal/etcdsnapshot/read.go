@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -90,7 +91,7 @@ func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
 	if r.db, err = openDatabase(database, size); err != nil {
 		return err
 	}
-	if r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket); err != nil {
+	if r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket, memberBucket); err != nil {
 		return err
 	}
 	if r.buckets[keyBucket] == nil || r.buckets[leaseBucket] == nil || r.buckets[metaBucket] == nil {
@@ -105,6 +106,21 @@ func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
 		r.Leases[id] = ttl
 		return err
 	})
+}
+
+// Voters returns the number of etcd's members that are no learners.
+func (r *Reader) Voters() (voters int, err error) {
+	err = r.db.walk(r.buckets[memberBucket], func(member record) error {
+		var m struct{ IsLearner bool }
+		if err := json.Unmarshal(member.value, &m); err != nil {
+			return damaged("a member's record: %v", err)
+		}
+		if !m.IsLearner {
+			voters++
+		}
+		return nil
+	})
+	return voters, err
 }
 
 func (r *Reader) readRevision() error {

@@ -115,7 +115,7 @@ func (w *Writer) writeBuckets(ctx context.Context, pages *pageWriter) (uint64, e
 		fill func(context.Context, *treeWriter) error
 	}{
 		{"alarm", empty}, {authBucket, w.fillAuth}, {roleBucket, w.fillRoles}, {userBucket, w.fillUsers}, {"cluster", empty},
-		{keyBucket, w.fillKeys}, {leaseBucket, w.fillLeases}, {"members", empty}, {"members_removed", empty}, {metaBucket, w.fillMeta},
+		{keyBucket, w.fillKeys}, {leaseBucket, w.fillLeases}, {memberBucket, empty}, {"members_removed", empty}, {metaBucket, w.fillMeta},
 	}
 	root := &treeWriter{pages: pages, flags: bucketElement}
 	for _, b := range buckets {

@@ -208,9 +208,9 @@ func checkVoters(s *clusterState) (found []Finding) {
 		return nil
 	}
 	for _, g := range s.groupShards(func(sh *pb.ShardInfo, explanation string) bool {
-		return sh.GetLeaderNode() != 0 && explanation != "" && countVoters(sh) < placement.ReplicationFactor
+		return sh.GetLeaderNode() != 0 && explanation != "" && countVoters(sh) < s.replicas()
 	}) {
-		found = append(found, Finding{Severity: Warning, About: shardNames(g.ids), What: fmt.Sprintf("fewer than %d voters", placement.ReplicationFactor), Doing: g.explanation, Todo: s.todoIfPaused()})
+		found = append(found, Finding{Severity: Warning, About: shardNames(g.ids), What: fmt.Sprintf("fewer than %d voters", s.replicas()), Doing: g.explanation, Todo: s.todoIfPaused()})
 	}
 	if lagging := s.now.GetUnderReplicated(); len(found) == 0 && lagging > s.now.GetLeaderless() {
 		found = append(found, Finding{Severity: Warning, About: "cluster",
@@ -218,6 +218,11 @@ func checkVoters(s *clusterState) (found []Finding) {
 			Doing: "their leaders send them what is missing", Todo: s.todoIfPaused()})
 	}
 	return found
+}
+
+// replicas returns the number of voters that a shard should have. An older node does not tell.
+func (s *clusterState) replicas() int {
+	return max(int(s.now.GetReplicas()), placement.ReplicationFactor)
 }
 
 // todoIfPaused returns the advice to resume placement if it is paused, else "".
@@ -253,7 +258,7 @@ func checkJointConfigurations(s *clusterState) (found []Finding) {
 func checkEvenVoters(s *clusterState) []Finding {
 	var ids []uint64
 	for _, sh := range s.now.GetShardInfos() {
-		if n := countVoters(sh); n > placement.ReplicationFactor && n%2 == 0 && !isJoint(sh.GetDescriptor_()) {
+		if n := countVoters(sh); n > s.replicas() && n%2 == 0 && !isJoint(sh.GetDescriptor_()) {
 			ids = append(ids, shardID(sh))
 		}
 	}

@@ -286,6 +286,9 @@ func (n *Node) Store() *replica.Store { return n.store }
 // Host returns the host of the node's raft groups.
 func (n *Node) Host() *raftgroup.Host { return n.host }
 
+// Revisions returns what allocates revisions for the node's leaders.
+func (n *Node) Revisions() replica.RevisionClient { return n.revisions }
+
 // Router returns the node's own router to the cluster.
 func (n *Node) Router() *router.Router { return n.router }
 

@@ -23,6 +23,8 @@ type ReportQuery struct {
 	Stopping shard.NodeID
 	// OperatorActed: the node that asks has just recorded an operation, or changed a border.
 	OperatorActed bool
+	// Revisions asks a node with leaders to try whether it gets a revision. That takes time, so Report does not do it.
+	Revisions bool
 	// Placement adds the state of the placement driver, if it runs on this node.
 	Placement bool
 	// ExplainShard or ExplainNode, with Placement, selects what Explain adds.
@@ -93,6 +95,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
 		Stopping: n.stopping.Load() || stalled, Indexing: n.store.UnindexedKeys() > indexingKeysMin}
+	report.ReplicasSetting = uint32(n.maintenance.settings.replicas.Load())
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
 	}

@@ -11,7 +11,9 @@ import (
 
 func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusResponse, error) {
 	joinAnswers := s.askJoinList()
-	v, err := settledView(ctx, leaderlessWait, func() (*clusterView, error) { return s.view(ctx, allWithKeys) }, (*clusterView).lacksOnlyLeaders)
+	query := allWithKeys
+	query.Revisions = true
+	v, err := settledView(ctx, leaderlessWait, func() (*clusterView, error) { return s.view(ctx, query) }, (*clusterView).lacksOnlyLeaders)
 	if err != nil {
 		return nil, err
 	}

@@ -29,6 +29,8 @@ type clusterView struct {
 	states map[uint64]shard.NodeState
 	// removed has the nodes whose records say that they were decommissioned
 	removed []shard.NodeID
+	// shrinking has the nodes that are being decommissioned, and for which shards may shrink
+	shrinking []uint64
 	// joining has the addresses of nodes that are on their way into the cluster; see findJoining
 	joining []string
 	// reports has the reports of the nodes that answered
@@ -160,27 +162,21 @@ func newer(a, b *pb.Epoch) bool {
 
 // caughtUpVoters returns the number of voters that answer the shard's leader and have nearly all
 // of its log, the leader included.
-func caughtUpVoters(s *pb.ShardInfo) int {
+func caughtUpVoters(s *pb.ShardInfo) (n int) {
 	leader := leaderReport(s)
-	if leader == nil {
-		return 0
-	}
-	match := map[uint64]*pb.MemberProgress{}
-	for _, p := range leader.Progress {
-		match[p.Replica] = p
-	}
-	n := 0
 	for _, m := range s.Descriptor_.Replicas {
-		role := shard.Role(m.Role)
-		if role != shard.Voter {
-			continue
-		}
-		p := match[m.Id]
-		if m.Id == leader.Replica || p != nil && p.Active && !p.Snapshot && p.Match+caughtUpEntries >= leader.Commit {
+		if shard.Role(m.Role) == shard.Voter && isCaughtUp(leader, m) {
 			n++
 		}
 	}
 	return n
+}
+
+// isCaughtUp reports whether a member is the leader, or answers it and has nearly all of its log. leader may be nil.
+func isCaughtUp(leader *pb.ReplicaInfo, m *pb.Replica) bool {
+	return leader != nil && (m.Id == leader.Replica || slices.ContainsFunc(leader.Progress, func(p *pb.MemberProgress) bool {
+		return p.Replica == m.Id && p.Active && !p.Snapshot && p.Match+caughtUpEntries >= leader.Commit
+	}))
 }
 
 // leaderReport returns the report of the shard's leader, or nil.
@@ -231,6 +227,9 @@ func (v *clusterView) addNodeRecord(n *router.NodeRecord) {
 		delete(v.reports, id) // it may still be running
 		return
 	}
+	if n.Shrink {
+		v.shrinking = append(v.shrinking, id)
+	}
 	v.states[id] = n.State
 	v.nodes[id] = &pb.NodeAddress{NodeId: id, Address: n.Address, HttpAddress: n.HTTPAddress}
 }
@@ -253,4 +252,16 @@ func (v *clusterView) placement() (p *pb.PlacementReport) {
 		}
 	}
 	return p
+}
+
+// replicasSetting returns the value of placement.replicas that placement follows; 0: it has none. Without placement
+// it returns the highest on any node, because one that has just started has not read the setting.
+func (v *clusterView) replicasSetting() (setting int) {
+	driver := v.placement()
+	for _, r := range v.reports {
+		if driver == nil || r.Placement == driver {
+			setting = max(setting, int(r.ReplicasSetting))
+		}
+	}
+	return setting
 }

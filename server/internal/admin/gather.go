@@ -76,7 +76,7 @@ func (s *Service) addDirectory(ctx context.Context, v *clusterView, query node.R
 		v.metaSilent = v.directory == nil
 	}
 	if query.LeadingOnly && (v.metaSilent || hasGap(v.merge())) {
-		query.LeadingOnly = false
+		query.LeadingOnly, query.Revisions = false, false
 		answering := maps.Clone(v.nodes)
 		maps.DeleteFunc(answering, func(id uint64, _ *pb.NodeAddress) bool { return v.reports[id] == nil })
 		s.addReports(ctx, v, answering, query)
@@ -93,6 +93,7 @@ func (s *Service) addReports(ctx context.Context, v *clusterView, nodes map[uint
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		r.NoRevisions = r.NoRevisions || v.reports[id].GetNoRevisions() // a second report does not try again
 		v.reports[id] = r
 	}
 	var waiting sync.WaitGroup
@@ -126,8 +127,13 @@ func (s *Service) reportTimeout(id shard.NodeID, query *node.ReportQuery) time.D
 
 // Report returns a node's own report with the explanations that the query asks for.
 func Report(ctx context.Context, n Node, q node.ReportQuery) (*pb.NodeReportResponse, error) {
+	report := n.Report(q)
+	if q.Revisions && report.Node.GetLeaders() > 0 {
+		_, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Revision, error)) { n.Revisions().Allocate(0, done) })
+		report.NoRevisions = err != nil
+	}
 	return await.Result(ctx, func(done func(*pb.NodeReportResponse, error)) {
-		n.Explain(q, n.Report(q), func(r *pb.NodeReportResponse) { done(r, nil) })
+		n.Explain(q, report, func(r *pb.NodeReportResponse) { done(r, nil) })
 	})
 }
 

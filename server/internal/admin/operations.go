@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
@@ -167,7 +168,7 @@ func nodeOperation(n *router.NodeRecord, driver *pb.PlacementReport) *pb.Operati
 		op.Progress = fmt.Sprintf("%d replicas remain, %d of them leaders", known.Replicas, known.Leaders)
 		op.ReplicasLeft, op.LeadersLeft = known.Replicas, known.Leaders
 		if known.Unplaceable > 0 && n.State == shard.Decommissioning {
-			op.Progress += fmt.Sprintf("; no other node can take %d of them: start another node", known.Unplaceable)
+			op.Progress += fmt.Sprintf("; no other node can take %d of them: start another node, or decommission with --shrink", known.Unplaceable)
 		} else if known.Waiting != "" {
 			op.Progress += "; " + known.Waiting
 		}
@@ -257,13 +258,53 @@ func (s *Service) refuseUndo(ctx context.Context, id uint64) error {
 // node from the cluster.
 func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
 	v, err := s.view(ctx, allShards)
-	if err == nil {
+	switch {
+	case err != nil:
+	case slices.Contains(v.shrinking, q.Node): // the call joins that operation
+	case q.Shrink:
+		return s.shrink(ctx, v, q)
+	default:
 		err = v.checkDecommission(q.Node)
 	}
 	if err != nil {
 		return nil, err
 	}
 	return s.setState(ctx, v, q.Node, shard.Decommissioning, q.DryRun)
+}
+
+// shrink begins a decommission for which shards may shrink, or lets them shrink for one that runs.
+func (s *Service) shrink(ctx context.Context, v *clusterView, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
+	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V8); err != nil {
+		return nil, invalidf("shrinking", "%v", err)
+	}
+	if slices.Contains(v.removed, shard.NodeID(q.Node)) { // the caller repeats a call whose end it has missed
+		return s.endedDecommission(ctx, q)
+	}
+	if err := v.checkShrink(q.Node); err != nil {
+		return nil, err
+	}
+	if q.DryRun {
+		v.shrinking = append(v.shrinking, q.Node)
+		return s.setState(ctx, v, q.Node, shard.Decommissioning, true)
+	}
+	n, err := await.MetaWrite(ctx, func(done func(router.NodeRecord, error)) {
+		s.cfg.Catalog.Shrink(shard.NodeID(q.Node), s.cfg.UnixNow(), done)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.OperationResponse{Operation: nodeOperation(&n, nil)}, nil
+}
+
+// endedDecommission answers a request for a node that was removed.
+func (s *Service) endedDecommission(ctx context.Context, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
+	n, err := await.Meta(ctx, func(done func(router.NodeRecord, error)) {
+		s.cfg.Catalog.CheckSetNodeState(shard.NodeID(q.Node), shard.Removed, done)
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.OperationResponse{Operation: nodeOperation(&n, nil), Forecast: &pb.Forecast{}}, nil
 }
 
 // setState changes a node's state, or returns a forecast of the consequences for a dry run.

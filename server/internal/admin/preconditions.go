@@ -50,9 +50,23 @@ func (v *clusterView) checkChange(q *pb.ChangeReplicasRequest) error {
 		if source != nil && shard.Role(source.Role) == shard.Learner {
 			return shard.InputSourceNode.Invalidf("node %d has a learner of shard %d, and only voters can be moved; `kiloraft shard remove-replica` removes a learner", q.SourceNode, q.Shard)
 		}
+		if err := v.checkSurplus(sh, q.SourceNode); err != nil {
+			return err
+		}
 		return v.checkSilentVoters(sh, q.SourceNode)
 	}
 	return v.checkRemoval(sh, q.SourceNode)
+}
+
+// checkSurplus refuses a new voter that replaces none, if placement would remove one at once.
+func (v *clusterView) checkSurplus(sh *pb.ShardInfo, source uint64) error {
+	id, limits := sh.Descriptor_.Id, v.limits()
+	voters, _, _ := v.remainingVoters(sh, 0)
+	if source != 0 || !limits.Exact || v.placement().GetPaused() || voters < limits.VotersWanted(shard.ID(id), len(v.nodes)) {
+		return nil
+	}
+	return invalidf("shard", "%d has the %d voters that the setting placement.replicas asks for, and placement would "+
+		"remove a further one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, voters)
 }
 
 // checkSilentVoters refuses a new voter while the shard needs a silent one for its majority.
@@ -96,7 +110,7 @@ func (v *clusterView) checkRemoval(sh *pb.ShardInfo, source uint64) error {
 		return invalidf(removing, "would leave shard %d without a voter; `kiloraft shard move` moves it to another node", id)
 	case 2*live <= stay:
 		return invalidf(removing, "would leave shard %d without a majority: it would have %d voters, of which %d answer", id, stay, live)
-	case stay < placement.VotersWanted(shard.ID(id), v.hostsBut(0)) && !v.placement().GetPaused():
+	case stay < v.limits().VotersWanted(shard.ID(id), v.hostsBut(0)) && !v.placement().GetPaused():
 		return invalidf(removing, "would leave shard %d with %d voters, and placement would add one at once; use `kiloraft shard move`, or run `kiloraft placement pause` first", id, stay)
 	}
 	return nil
@@ -269,27 +283,57 @@ func shardsText(ids []uint64) string {
 	return words.IDs("shard", ids)
 }
 
-// checkDecommission checks whether other nodes can take all replicas of a node.
+// checkDecommission checks whether other nodes can take all voters of a node. Placement removes a voter only from a
+// shard that keeps its replication factor.
 func (v *clusterView) checkDecommission(id uint64) error {
 	if v.nodes[id] == nil {
 		return unknownNodeError(id)
 	}
-	hosts := v.hostsBut(id)
-	for _, sh := range v.shards() {
-		if replicaOn(sh, id) == nil {
-			continue
+	hosts, need := v.hostsBut(id), v.limits().ReplicationFactor
+	shards := v.shardsWithVoterOn(id)
+	if len(shards) == 0 || hosts >= need {
+		return nil
+	}
+	if hosts == 0 {
+		return v.checkShrink(id)
+	}
+	return invalidf("node", "%d cannot be decommissioned: shard %d needs %d other serving nodes, and there are %d; "+
+		"start another node first, or use --shrink to go on with fewer voters", id, shards[0].Descriptor_.Id, need, hosts)
+}
+
+// checkShrink checks whether all shards can go on without their voters on a node, even if these are not replaced.
+func (v *clusterView) checkShrink(id uint64) error {
+	if v.nodes[id] == nil {
+		return unknownNodeError(id)
+	}
+	for _, sh := range v.shardsWithVoterOn(id) {
+		refuse := func(format string, args ...any) error {
+			return invalidf("node", "%d cannot be decommissioned: shard %d %s", id, sh.Descriptor_.Id, fmt.Sprintf(format, args...))
 		}
-		others := 0
-		for _, m := range sh.Descriptor_.Replicas {
-			if m.Node != id && shard.Role(m.Role) != shard.Learner {
-				others++
-			}
-		}
-		if need := min(others+1, placement.ReplicationFactor); hosts < need {
-			return invalidf("node", "%d cannot be decommissioned: shard %d needs %d other serving nodes, and there are %d; start another node first", id, sh.Descriptor_.Id, need, hosts)
+		voters, answering, _ := v.remainingVoters(sh, 0)
+		stay, answer, silent := v.remainingVoters(sh, id)
+		switch {
+		case 2*answering <= voters:
+			return refuse("has no majority that could change its voters; start the nodes that do not answer, " +
+				"or see `kiloraft debug recover --help` if they are lost")
+		case stay > 0 && 2*answer <= stay:
+			return refuse("would be left without a majority, because node %d does not answer; "+
+				"start that node, or decommission it first", silent)
+		case v.hostsBut(id) == 0:
+			return refuse("would lose its last voter on a serving node; start another node first")
 		}
 	}
 	return nil
+}
+
+// shardsWithVoterOn returns the shards that have a replica on a node which is no learner.
+func (v *clusterView) shardsWithVoterOn(id uint64) (shards []*pb.ShardInfo) {
+	for _, sh := range v.shards() {
+		if m := replicaOn(sh, id); m != nil && shard.Role(m.Role) != shard.Learner {
+			shards = append(shards, sh)
+		}
+	}
+	return shards
 }
 
 func unknownNodeError(id uint64) error {

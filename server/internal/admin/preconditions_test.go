@@ -18,6 +18,9 @@ func TestCheckChange(t *testing.T) {
 	}{
 		{"a move", newView(4, none, nil, 1, 2, 3), &pb.ChangeReplicasRequest{Shard: 2, SourceNode: 3, TargetNode: 4}, ""},
 		{"an added replica", newView(4, none, nil, 1, 2, 3), &pb.ChangeReplicasRequest{Shard: 2, TargetNode: 4}, ""},
+		{"a replica beyond the setting", withReplicas(newView(4, none, nil, 1, 2, 3), 3), &pb.ChangeReplicasRequest{Shard: 2, TargetNode: 4}, "placement.replicas asks for"},
+		{"a move with the setting", withReplicas(newView(4, none, nil, 1, 2, 3), 3), &pb.ChangeReplicasRequest{Shard: 2, SourceNode: 3, TargetNode: 4}, ""},
+		{"one of five replicas", withReplicas(newView(5, none, nil, 1, 2, 3, 4, 5), 5), &pb.ChangeReplicasRequest{Shard: 2, SourceNode: 4}, "with 4 voters"},
 		{"one replica too many", newView(4, none, nil, 1, 2, 3, 4), &pb.ChangeReplicasRequest{Shard: 2, SourceNode: 4}, ""},
 		{"an unknown shard", newView(4, none, nil, 1, 2, 3), &pb.ChangeReplicasRequest{Shard: 9, SourceNode: 3, TargetNode: 4}, "shard 9 does not exist"},
 		{"a full target", withDisk(newView(4, none, nil, 1, 2, 3), 4, 2), &pb.ChangeReplicasRequest{Shard: 2, SourceNode: 3, TargetNode: 4}, "node 4 has 2 % of its disk free and takes no replicas"},
@@ -67,8 +70,11 @@ func TestCheckDrainAndDecommission(t *testing.T) {
 		{"two of five voters are dead", newView(7, nil, []uint64{3, 4}, 1, 2, 3, 4, 5), "nodes 3, 4 do not answer", ""},
 		{"a dead voter of another shard", newView(4, nil, []uint64{3}, 2, 3, 4), "", ""},
 		{"a joint configuration with a dead voter", joint, "would lose the majority, because node 4", ""},
-		{"the only voter", newView(3, nil, nil, 1), "there are too few voters on other nodes", ""},
-		{"the only node", newView(1, nil, nil, 1), "no other node can take its leaders", "shard 2 needs 1 other serving nodes"},
+		{"the only voter", newView(3, nil, nil, 1), "there are too few voters on other nodes", "or use --shrink"},
+		{"the only node", newView(1, nil, nil, 1), "no other node can take its leaders", "shard 2 would lose its last voter"},
+		{"one of five nodes with five replicas", withReplicas(newView(5, nil, nil, 1, 2, 3, 4, 5), 5), "", "needs 5 other serving nodes, and there are 4"},
+		{"one of six nodes with five replicas", withReplicas(newView(6, nil, nil, 1, 2, 3, 4, 5), 5), "", ""},
+		{"a joiner that died as a learner", withLearner(newView(2, nil, []uint64{1}, 2), 1), "", ""},
 		{"a removed node", newView(4, map[shard.NodeID]shard.NodeState{1: shard.Removed}, nil, 1, 2, 3), "node 1 does not exist", "node 1 does not exist"},
 	} {
 		for _, e := range []struct {
@@ -78,6 +84,29 @@ func TestCheckDrainAndDecommission(t *testing.T) {
 			if (e.err == nil) != (e.says == "") || e.err != nil && !strings.Contains(e.err.Error(), e.says) {
 				t.Errorf("%s: %v, want %q", c.name, e.err, e.says)
 			}
+		}
+	}
+}
+
+func TestCheckShrink(t *testing.T) {
+	for _, c := range []struct {
+		name string
+		v    *clusterView
+		says string // about node 1; "": it is allowed
+	}{
+		{"three to two", newView(3, nil, nil, 1, 2, 3), ""},
+		{"two to one", newView(2, nil, nil, 1, 2), ""},
+		{"a silent one of three", newView(3, nil, []uint64{1}, 2, 1, 3), ""},
+		{"one of two silent ones of five", newView(5, nil, []uint64{1, 5}, 2, 1, 3, 4, 5), ""},
+		{"the only voter, with a free node", newView(2, nil, nil, 1), ""},
+		{"the only node", newView(1, nil, nil, 1), "would lose its last voter"},
+		{"the other leaves too", newView(2, map[shard.NodeID]shard.NodeState{2: shard.Decommissioning}, nil, 1, 2), "its last voter"},
+		{"another is silent", newView(3, nil, []uint64{3}, 1, 2, 3), "without a majority, because node 3 does not answer"},
+		{"two others of five are silent", newView(5, nil, []uint64{4, 5}, 1, 2, 3, 4, 5), "would be left without a majority"},
+		{"a silent one of two", newView(2, nil, []uint64{1}, 2, 1), "has no majority that could change its voters"},
+	} {
+		if err := c.v.checkShrink(1); (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
+			t.Errorf("%s: %v, want %q", c.name, err, c.says)
 		}
 	}
 }

@@ -84,6 +84,7 @@ func (v *clusterView) placementView() placement.View {
 	for id := range v.nodes {
 		n := v.reports[id].GetNode()
 		out.Nodes = append(out.Nodes, placement.Node{ID: shard.NodeID(id), Live: n != nil, Dead: n == nil && driven[id].GetDead(), State: v.states[id],
+			Shrink:   slices.Contains(v.shrinking, id),
 			Slow:     time.Duration(driven[id].GetSlowSeconds() * float64(time.Second)),
 			Locality: shard.Locality(n.GetLocality()), Capacity: n.GetCapacityBytes(), Available: n.GetAvailableBytes(), StoreBytes: n.GetBytes()})
 	}
@@ -107,7 +108,8 @@ func (v *clusterView) placementView() placement.View {
 
 // limits returns the limits of placement.
 func (v *clusterView) limits() placement.Limits {
-	return placement.Limits{FullSpace: int(v.placement().GetFullSpace()), LowSpace: int(v.placement().GetLowSpace())}
+	l := placement.Limits{FullSpace: int(v.placement().GetFullSpace()), LowSpace: int(v.placement().GetLowSpace())}
+	return l.WithReplicas(v.replicasSetting())
 }
 
 // beginScatter records the operations, scatterConcurrency at a time.

@@ -47,6 +47,7 @@ type Node interface {
 	Policy() *node.PolicyCopy
 	Limits() *node.LimitsCopy
 	Addresses() map[shard.NodeID]string
+	Revisions() replica.RevisionClient
 	Report(node.ReportQuery) *pb.NodeReportResponse
 	Explain(q node.ReportQuery, report *pb.NodeReportResponse, done func(*pb.NodeReportResponse))
 	SplitShard(q shard.SplitRequest, done func(after []shard.Descriptor, err error))

@@ -38,23 +38,26 @@ func (s *Service) SetSetting(ctx context.Context, q *pb.SetSettingRequest) (*pb.
 	if err != nil {
 		return nil, err
 	}
-	if v.Name == catalog.PlacementPaused {
-		s.awaitPaused(ctx, v.Value != 0)
+	switch v.Name {
+	case catalog.PlacementPaused:
+		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.placement().Paused == (v.Value != 0) })
+	case catalog.PlacementReplicas:
+		s.awaitPlacement(ctx, func(c *clusterView) bool { return c.replicasSetting() == int(v.Value) })
 	}
 	return &pb.SetSettingResponse{Setting: toSetting(&v)}, nil
 }
 
-// pauseTimeout bounds awaitPaused. Without a leader of the meta shard placement does nothing anyway.
-const pauseTimeout = 5 * time.Second
+// applyTimeout bounds awaitPlacement. Without a leader of the meta shard placement does nothing anyway.
+const applyTimeout = 5 * time.Second
 
-// awaitPaused waits until placement has applied the setting. Otherwise somebody who pauses it, and then adds
-// a node, could find replicas there.
-func (s *Service) awaitPaused(ctx context.Context, paused bool) {
-	ctx, cancel := context.WithTimeout(ctx, pauseTimeout)
+// awaitPlacement waits until placement has applied a setting. Otherwise somebody who pauses it, and then adds
+// a node, could find replicas there. And a status could be healthy by the former number of replicas.
+func (s *Service) awaitPlacement(ctx context.Context, applied func(*clusterView) bool) {
+	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
 	defer cancel()
 	for ctx.Err() == nil {
 		v, err := s.view(ctx, node.ReportQuery{Placement: true})
-		if err == nil && v.placement() != nil && v.placement().Paused == paused {
+		if err == nil && v.placement() != nil && applied(v) {
 			return
 		}
 		select {

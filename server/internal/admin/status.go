@@ -22,7 +22,9 @@ func (v *clusterView) status() *pb.StatusResponse {
 		}
 	}
 	incomplete := v.metaSilent && s.NodesLive < s.Nodes
+	s.Replicas = uint64(v.limits().ReplicationFactor)
 	lacking := v.count(s, incomplete)
+	s.MayFail = v.faultTolerance(s)
 	if incomplete {
 		s.Problems = append(s.Problems, "the meta shard has no leader: shards whose nodes are all silent are missing here")
 	}
@@ -46,7 +48,8 @@ func (v *clusterView) status() *pb.StatusResponse {
 	if n := s.ShardsWithOldParts; n > 0 {
 		s.Problems = append(s.Problems, shardsHave(n)+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
 	}
-	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0
+	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0 &&
+		s.ShardsWithoutRevisions == 0
 	if s.Healthy && v.placement().GetPaused() {
 		s.Problems = append(s.Problems, "placement is paused: no automatic splits or merges, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
 	}
@@ -57,10 +60,13 @@ func (v *clusterView) status() *pb.StatusResponse {
 // shards below the replication factor.
 func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems []string) {
 	if s.NodesLive < s.Nodes && lacking > 0 && s.Leaderless == 0 {
-		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), placement.ReplicationFactor))
+		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters, but every shard has a leader", shardsHave(uint64(lacking)), s.Replicas))
 	}
 	if s.Leaderless > 0 {
 		problems = append(problems, fmt.Sprintf("%s no leader and cannot serve; a leader is elected once a majority of the replicas is up", shardsHave(s.Leaderless)))
+	}
+	if s.ShardsWithoutRevisions > 0 {
+		problems = append(problems, v.withoutRevisionsText(s))
 	}
 	if n := s.UnderReplicated - s.Leaderless; n > 0 {
 		doing := "replicas are being added or are catching up"
@@ -70,6 +76,19 @@ func (v *clusterView) shardProblems(s *pb.StatusResponse, lacking int) (problems
 		problems = append(problems, fmt.Sprintf("%s fewer than %d caught-up voters; %s", shardsHave(n), v.wantedVoters(), doing))
 	}
 	return problems
+}
+
+// withoutRevisionsText describes the shards whose leaders get no revisions.
+func (v *clusterView) withoutRevisionsText(s *pb.StatusResponse) string {
+	var nodes []uint64
+	for _, n := range s.NodeInfos {
+		if v.reports[n.Id].GetNoRevisions() {
+			nodes = append(nodes, n.Id)
+		}
+	}
+	return fmt.Sprintf("%s a leader that gets no revisions, and cannot serve: the meta shard does not answer %s; "+
+		"check that it has a leader, and the network between the nodes",
+		shardsHave(s.ShardsWithoutRevisions), words.IDs("node", nodes))
 }
 
 // initialShardsText says how far a new cluster is with the shards that it was asked for.
@@ -97,10 +116,10 @@ func (v *clusterView) wantedVoters() int {
 			live++
 		}
 	}
-	return min(placement.ReplicationFactor, live)
+	return min(v.limits().ReplicationFactor, live)
 }
 
-// wantedMetaVoters is wantedVoters for the meta shard, which has five voters on five or more nodes.
+// wantedMetaVoters is wantedVoters for the meta shard, which has at least five voters on five or more nodes.
 func (v *clusterView) wantedMetaVoters() int {
 	serve := 0
 	for id := range v.reports {
@@ -108,7 +127,7 @@ func (v *clusterView) wantedMetaVoters() int {
 			serve++
 		}
 	}
-	return max(v.wantedVoters(), placement.VotersWanted(shard.MetaID, serve))
+	return max(v.wantedVoters(), v.limits().VotersWanted(shard.MetaID, serve))
 }
 
 // wantedVotersOf returns wantedVoters or wantedMetaVoters.
@@ -137,14 +156,18 @@ func (v *clusterView) count(s *pb.StatusResponse, metaSilent bool) (lacking int)
 		}
 		isMeta := sh.Descriptor_.Id == uint64(shard.MetaID)
 		voters := caughtUpVoters(sh)
+		leaderless := sh.LeaderNode == 0 || (isMeta && metaSilent)
+		if !leaderless && v.reports[sh.LeaderNode].GetNoRevisions() {
+			s.ShardsWithoutRevisions++
+		}
 		switch {
-		case sh.LeaderNode == 0 || isMeta && metaSilent:
+		case leaderless:
 			s.Leaderless++
 			s.UnderReplicated++
 		case voters < v.wantedVotersOf(sh):
 			s.UnderReplicated++
 		}
-		if voters < placement.ReplicationFactor {
+		if uint64(voters) < s.Replicas {
 			lacking++
 		}
 	}
@@ -207,7 +230,8 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 		if left > 0 {
 			when = "in " + seconds(left)
 		}
-		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: start another node, or restart node %d", words.PlainPlural(n.Replicas, "replica"), when, n.Id)
+		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: start another node, or restart node %d; "+
+			"`kiloraft node decommission %d --shrink` gives them up", words.PlainPlural(n.Replicas, "replica"), when, n.Id, n.Id)
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	}

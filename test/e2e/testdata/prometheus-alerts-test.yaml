@@ -34,7 +34,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft}
             exp_annotations:
-              summary: '9 shards of kiloraft have fewer than 3 voters that answer.'
+              summary: '9 shards of kiloraft have too few voters that answer.'
               runbook: docs/operating/alerts.md#kiloraftshardsareunderreplicated
 
   - name: the majority is lost, then the last node

@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement"
 )
 
 // statusRecord is the cluster's health as JSON.
@@ -44,6 +45,29 @@ type statusRecord struct {
 	Restore            *restoreRecord         `json:"restore"` // null if none runs
 	PrefixRestores     []prefixRestoreRecord  `json:"prefix_restores"`
 	Limits             []limitUseRecord       `json:"limits"` // those that are reached, then those that are near
+	// ShardsWithoutRevisions have a leader, and cannot serve because it gets no revisions.
+	ShardsWithoutRevisions uint64         `json:"shards_without_revisions"`
+	Replicas               uint64         `json:"replicas"` // the setting placement.replicas
+	MayFail                *mayFailRecord `json:"may_fail"` // null if the node is too old to tell
+}
+
+// mayFailRecord is what may fail now, so that every shard keeps its majority.
+type mayFailRecord struct {
+	Nodes      uint64   `json:"nodes"`      // whichever they are
+	Localities []string `json:"localities"` // any one of them, in place of those nodes
+}
+
+func (r *mayFailRecord) text() string {
+	nodes, localities := "any "+words.Plural(r.Nodes, "node"), "all of "+strings.Join(r.Localities, ", or of ")
+	switch {
+	case len(r.Localities) == 0 && r.Nodes == 0:
+		return "nothing"
+	case len(r.Localities) == 0:
+		return nodes
+	case r.Nodes == 0:
+		return "only " + localities
+	}
+	return nodes + ", or " + localities
 }
 
 func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
@@ -53,6 +77,10 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.Backup, r.Restore = newBackupRecord(s.GetBackup()), newRestoreRecord(s.GetBackup().GetRestore())
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
 	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
+	r.ShardsWithoutRevisions, r.Replicas = s.GetShardsWithoutRevisions(), max(s.GetReplicas(), placement.ReplicationFactor)
+	if t := s.GetMayFail(); t != nil {
+		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
+	}
 	u := upgrade.Of(s.GetNodeInfos())
 	r.ClusterVersion, r.Problems = u.Cluster.Active, append(r.Problems, u.Problems()...)
 	if id, err := api.ToClusterID(s.GetClusterId()); err == nil {
@@ -66,8 +94,8 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 		Use:   "status",
 		Short: "Show the cluster's health on one screen",
 		Long: "Show the cluster's health on one screen: what is wrong, since when, what to do, and up to when the backup can restore it. " +
-			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and three caught-up voters, or as many as there are live nodes. " +
-			"The exit code is 1 if a shard has no leader and cannot serve. `kiloraft doctor` finds more problems.",
+			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and placement.replicas caught-up voters, or as many as there are live nodes. " +
+			"The exit code is 1 if a shard cannot serve. `kiloraft doctor` finds more problems.",
 		Example: `  kiloraft status
   kiloraft status --wait --timeout 1m`,
 		Args: cli.NoArguments,
@@ -84,7 +112,7 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 		if err := printStatus(cc, s); err != nil {
 			return err
 		}
-		if s.GetLeaderless() > 0 {
+		if s.GetLeaderless()+s.GetShardsWithoutRevisions() > 0 {
 			return &cli.ExitError{Code: cli.ExitFailed} // the status is the message
 		}
 		return nil
@@ -116,11 +144,11 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 	if len(r.Joining) > 0 {
 		nodes += fmt.Sprintf(", %d still joining", len(r.Joining))
 	}
-	switch {
+	switch down := r.Leaderless + r.ShardsWithoutRevisions; {
 	case r.Healthy:
 		fmt.Fprintf(&b, "%s   %s, %s shards, all with a leader and enough caught-up voters\n", cc.Emphasis(w, true, "healthy"), nodes, words.Count(r.Shards))
-	case r.Leaderless > 0:
-		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(r.Leaderless), words.Count(r.Shards))
+	case down > 0:
+		fmt.Fprintf(&b, "%s    %s, %s of %s shards cannot serve\n", cc.Emphasis(w, false, "outage"), nodes, words.Count(down), words.Count(r.Shards))
 	case backup.GetRestore() != nil || backup.GetRestoreLost():
 		fmt.Fprintf(&b, "%s %s, no keys are served\n", cc.Emphasis(w, false, "restoring"), nodes)
 	default:
@@ -132,6 +160,9 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 	}
 	for _, p := range r.Problems {
 		fmt.Fprintf(&b, "          %s\n", strings.ReplaceAll(p, "\n", "\n          "))
+	}
+	if r.MayFail != nil {
+		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text())
 	}
 	revisions := output.Decimal(r.Revision)
 	if r.CompactedRevision != nil {

@@ -10,7 +10,8 @@ import { badge, facts } from './widgets.js';
 function verdict(status, examination) {
   const nodes = `${count(status.nodes_live)} of ${plural(status.nodes, 'node')} live${status.joining ? `, ${status.joining.length} still joining` : ''}`;
   const shards = plural(status.shards, 'shard');
-  if (status.leaderless) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(status.leaderless)} of ${shards} cannot serve.` };
+  const down = number(status.leaderless) + number(status.shards_without_revisions);
+  if (down) return { word: 'Outage', tone: 'critical', text: `${nodes}. ${count(down)} of ${shards} cannot serve.` };
   if (status.backup?.restore || status.backup?.restore_lost) return { word: 'Restoring', tone: 'warning', text: `${nodes}. No keys are served.` };
   if (!status.healthy) {
     const lacking = status.under_replicated ? `, ${count(status.under_replicated)} with too few caught-up voters` : '';
@@ -21,6 +22,15 @@ function verdict(status, examination) {
   return { word: 'Healthy', tone: 'good', text };
 }
 
+// mayFail returns a sentence about what may fail now. An older node does not tell.
+function mayFail(tolerance) {
+  if (!tolerance) return '';
+  const nodes = number(tolerance.nodes) > 0 && `any ${plural(tolerance.nodes, 'node')}`;
+  const localities = tolerance.localities?.length > 0 && `all of ${tolerance.localities.join(', or of ')}`;
+  if (!nodes) return localities ? ` May fail: only ${localities}.` : ' Nothing may fail.';
+  return ` May fail: ${nodes}${localities ? `, or ${localities}` : ''}.`;
+}
+
 /** summary returns the verdict and the main figures. */
 export function summary(status, examination) {
   const { word, tone, text } = verdict(status, examination);
@@ -28,7 +38,7 @@ export function summary(status, examination) {
   const atLeast = status.leaderless ? '≥ ' : ''; // shards whose nodes are all silent are missing
   return [
     h('.verdict', { class: tone }, h('span.verdict-sign', { 'aria-hidden': true }, tone === 'good' ? '✓' : '!'),
-      h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text))),
+      h('div', h('h2', { 'aria-live': 'polite' }, word), h('p.muted', text, mayFail(status.may_fail)))),
     h('dl.figures',
       figure('Keys', atLeast + compact(status.keys), 'estimated'),
       figure('Data', atLeast + size(status.bytes), 'without replicas'),
