@@ -158,6 +158,7 @@ func TestEtcdAuth(t *testing.T) {
 	for name, test := range map[string]func(*testing.T, *authNode){
 		"Management": manageUsersAndRoles, "WhoMayCall": whoMayCallWithAuth, "BadTokens": badTokens, "WatchLosesRight": watchLosesRight,
 		"WaitsLoseRight": waitsLoseRight, "LateRequests": lateRequests, "Strangers": strangersCalls, "ManyStreams": manyStreamsAtOnce,
+		"RefusedWatches": refusedWatches,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -91,8 +91,10 @@ func firstAnswer(ctx context.Context, conn *grpc.ClientConn, method string, leas
 	_, _ = s.SendMsg(hostileRequest(m.Input(), lease, 0)), s.CloseSend() // RecvMsg has their errors
 	response := succeed(protoregistry.GlobalTypes.FindMessageByName(m.Output().FullName())).New().Interface()
 	err = s.RecvMsg(response)
-	if w, ok := response.(*etcdpb.WatchResponse); ok && w.Canceled && w.WatchId == -1 && w.CancelReason == rpctypes.ErrGRPCPermissionDenied.Error() {
-		return rpctypes.ErrGRPCPermissionDenied
+	for _, refusal := range []error{rpctypes.ErrGRPCPermissionDenied, rpctypes.ErrGRPCInvalidAuthToken} {
+		if w, ok := response.(*etcdpb.WatchResponse); ok && w.Canceled && w.WatchId == -1 && w.CancelReason == refusal.Error() {
+			return refusal
+		}
 	}
 	return err
 }
@@ -150,7 +152,8 @@ func TestEveryPathIsDenied(t *testing.T) {
 		for _, route := range gateway.Routes() {
 			request := succeed(protojson.Marshal(hostileRequest(describeMethod(route.Method).Input(), lease, 0)))
 			answer := string(succeed(io.ReadAll(web.send(route.Path, strings.NewReader(string(request))).Body)))
-			denied := strings.Contains(answer, fmt.Sprintf(`"code":%d`, codes.Unauthenticated)) || strings.Contains(answer, "permission denied")
+			denied := strings.Contains(answer, fmt.Sprintf(`"code":%d`, codes.Unauthenticated)) || strings.Contains(answer, "permission denied") ||
+				strings.Contains(answer, `"canceled":true,"cancel_reason":"`+rpctypes.ErrGRPCInvalidAuthToken.Error())
 			if denied == slices.Contains(caller.may, route.Method) || strings.Contains(answer, `"value"`) {
 				t.Errorf("%s posts to %s: %s", caller.name, route.Path, answer)
 			}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -71,6 +72,9 @@ func (g *gate) options() []grpc.ServerOption {
 			return serve(ctx, q)
 		}),
 		grpc.ChainStreamInterceptor(func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
+			if info.FullMethod == etcdpb.Watch_Watch_FullMethodName { // its handler asks the gate, and refuses as etcd does
+				return serve(server, s)
+			}
 			if _, err := g.admit(s.Context(), info.FullMethod); err != nil {
 				return api.Status(err)
 			}

@@ -16,5 +16,6 @@
 //   - A change that fails leaves the policy as it was.
 //   - While authentication is on, the user root exists and has the role root.
 //   - A span is allowed only if the union of the user's ranges covers all of it.
-//   - A token ends with its expiry, with a change of its user's password, with its user, and when authentication is switched off.
+//   - A token ends with a change of its user's password, with its user, and when authentication is switched off. It also has an
+//     expiry, which a node puts off while the token is in use there (package authn).
 package auth

@@ -65,7 +65,7 @@ type Setting struct {
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
 var settings = []Setting{
 	{Name: AuthTokenTTL, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Since: clusterversion.V5,
-		Doc: "how long the token of a login is valid; tokens that exist keep their expiry"},
+		Doc: "how long a token is valid after its login, and on each node after its last use there"},
 	{Name: BackupHold, Kind: SettingDuration, Default: int64(time.Hour), Min: int64(time.Second), Max: int64(30 * day), Off: true, Since: clusterversion.V6,
 		Doc: "how long beyond kv.retention old versions are kept for a continuous backup that is behind; 0s turns it off"},
 	{Name: KVDropRate, Kind: SettingInteger, Default: 50_000, Min: 0, Max: 10_000_000,

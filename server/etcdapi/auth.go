@@ -64,7 +64,7 @@ func (s *authService) AuthDisable(ctx context.Context, q *pb.AuthDisableRequest)
 }
 
 // authHeader has the newest revision that the node knows without asking.
-func (s *authService) authHeader() *pb.ResponseHeader {
+func (s *Server) authHeader() *pb.ResponseHeader {
 	if s.cfg.KnownRevision == nil {
 		return s.header(0)
 	}

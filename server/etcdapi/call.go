@@ -167,7 +167,9 @@ func (c *call) checkError(err error) error {
 func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*call, grpc.ServerStream) error) error {
 	ctx := stream.Context()
 	caller, err := s.cfg.Admit(ctx, m.name)
-	if err != nil {
+	if refusesEachWatch(m.name, err) {
+		caller, handle = s.cfg.Authenticator.Unidentified(ctx), s.refuseWatches
+	} else if err != nil {
 		return statusOf(err)
 	}
 	c := &call{
@@ -177,7 +179,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),
 	}
 	if caller.IsStranger() {
-		end, err := caller.BeginStrangerCall()
+		end, err := caller.BeginStrangerCall(m.lasting)
 		if err != nil {
 			return err
 		}

@@ -21,7 +21,8 @@
 //	call_stream.go  does all that for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
-//	                watch_share.go lets watches of the same keys share their work
+//	                watch_share.go lets watches of the same keys share their work; watch_refused.go answers
+//	                those of a caller who is no user
 //	message.go      encodes the response, which counts until it has left
 //	errors.go       gives an error etcd's code and text
 //	metrics.go      reports the calls by method and code

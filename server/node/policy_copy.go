@@ -146,7 +146,7 @@ func (c *PolicyCopy) Subscribe(f func()) {
 	c.subscribers = append(c.subscribers, f)
 }
 
-// TokenTTL returns how long a new token is valid: the setting auth.token_ttl.
+// TokenTTL returns how long a token is valid after its login or last use: the setting auth.token_ttl.
 func (c *PolicyCopy) TokenTTL() time.Duration { return time.Duration(c.tokenTTL.Load()) }
 
 func (c *PolicyCopy) setTokenTTL(d time.Duration) { c.tokenTTL.Store(int64(d)) }

@@ -19,7 +19,7 @@ type Policy interface {
 	View() (view *auth.View, valid bool)
 	// Subscribe has f called after a new view was installed, and when the copy is valid again.
 	Subscribe(f func())
-	// TokenTTL returns how long a new token is valid.
+	// TokenTTL returns how long a token is valid after its login, or its last use.
 	TokenTTL() time.Duration
 }
 
@@ -34,6 +34,7 @@ var errStale = status.Error(codes.Unavailable, "kiloraft: this node does not rea
 type Authenticator struct {
 	policy    atomic.Pointer[Policy] // nil until Follow
 	tokens    atomic.Pointer[tokenCache]
+	uses      *tokenUses
 	strangers strangerCalls
 	waiting   waitingCalls
 	passwords *passwords
@@ -49,7 +50,7 @@ type Authenticator struct {
 func New(log *audit.Log) *Authenticator {
 	m := newMetrics()
 	return &Authenticator{
-		audit: log, metrics: m, passwords: newPasswords(m.hashes), lanes: newLanes(),
+		audit: log, metrics: m, passwords: newPasswords(m.hashes), lanes: newLanes(), uses: newTokenUses(),
 		strangers: strangerCalls{open: map[context.Context]int{}},
 		waiting:   waitingCalls{calls: map[*waitingCall]struct{}{}},
 		changed:   make(chan struct{}),
@@ -71,6 +72,9 @@ func (a *Authenticator) view() (view *auth.View, valid bool) {
 	}
 	return noPolicy, true
 }
+
+// tokenTTL is called only after a view had authentication on.
+func (a *Authenticator) tokenTTL() time.Duration { return (*a.policy.Load()).TokenTTL() }
 
 // policyChanged does not block.
 func (a *Authenticator) policyChanged() {

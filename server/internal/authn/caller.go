@@ -54,6 +54,7 @@ type grant struct {
 // user follows the rights of a user during one call. Each grant includes all earlier ones.
 type user struct {
 	name  string
+	token *checkedToken // nil unless the basis is byToken
 	grant atomic.Pointer[grant]
 }
 

@@ -44,7 +44,8 @@ type Connection interface {
 	Admit()
 }
 
-// The bounds of a stranger's connection. Such a connection reaches only the methods that need no identity.
+// The bounds of a stranger's connection. Such a connection reaches only the methods that need no identity, and a
+// stream that refuses its watches.
 const (
 	StrangerRequestBytesMax = 4 << 10
 	strangerCallsMax        = 4
@@ -62,12 +63,13 @@ type strangerCalls struct {
 // IsStranger reports whether the caller's connection is not admitted.
 func (c Caller) IsStranger() bool { return c.connection != nil && !c.connection.Admitted() }
 
-// BeginStrangerCall counts a call of a stranger until end is called. It fails if the connection has too many.
-func (c Caller) BeginStrangerCall() (end func(), err error) {
+// BeginStrangerCall counts a call of a stranger until end is called. It fails if the connection has too many. A lasting
+// call never gets the last place, which a login needs.
+func (c Caller) BeginStrangerCall(lasting bool) (end func(), err error) {
 	calls, key := &c.authenticator.strangers, c.connection.Closed()
 	calls.mu.Lock()
 	defer calls.mu.Unlock()
-	if calls.open[key] >= strangerCallsMax {
+	if open := calls.open[key]; open >= strangerCallsMax || (lasting && open == strangerCallsMax-1) {
 		return nil, errStrangerCalls
 	}
 	calls.open[key]++

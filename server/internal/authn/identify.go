@@ -135,11 +135,12 @@ func (c Caller) identify(ctx context.Context, view *auth.View) (Caller, error) {
 	}
 	switch {
 	case token != "":
-		g, err := c.authenticator.checkToken(view, token)
+		checked, err := c.authenticator.checkToken(view, token)
 		if err != nil {
 			return c, err
 		}
-		c.basis, c.user = byToken, newUser(g)
+		c.basis, c.user = byToken, newUser(&checked.grant)
+		c.user.token = checked
 	case c.hasTrustedRole():
 		c.basis = trusted
 	case !enabled && !c.servedWhileOff():

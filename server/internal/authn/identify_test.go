@@ -91,7 +91,7 @@ func TestOnlyTheInsecurePortReadsTheRoleHeader(t *testing.T) {
 // Each token is used before it ends, so the cache has it.
 func TestTokensEnd(t *testing.T) {
 	for name, end := range map[string]func(*rig){
-		"with their time":      func(*rig) { time.Sleep(2 * time.Second) },
+		"with their time":      func(*rig) { time.Sleep(tokenTTL + time.Second) },
 		"with the password":    func(r *rig) { r.change(newPassword) },
 		"with the user":        func(r *rig) { r.change(deleteApp) },
 		"with a new token key": func(r *rig) { r.change(disable, enable(2)) },
@@ -161,13 +161,13 @@ func TestStrangersHaveFewCalls(t *testing.T) {
 	stranger := r.Unidentified(with(ctx, "token", "bad"))
 	var ends []func()
 	for range strangerCallsMax {
-		end, err := stranger.BeginStrangerCall()
+		end, err := stranger.BeginStrangerCall(false)
 		if err != nil {
 			t.Fatal(err)
 		}
 		ends = append(ends, end)
 	}
-	if _, err := stranger.BeginStrangerCall(); err != errStrangerCalls || !stranger.IsStranger() {
+	if _, err := stranger.BeginStrangerCall(false); err != errStrangerCalls || !stranger.IsStranger() {
 		t.Errorf("one call more: %v", err)
 	}
 	for _, end := range ends {

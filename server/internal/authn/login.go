@@ -54,7 +54,7 @@ func (a *Authenticator) LogIn(ctx context.Context, name, password string) (token
 	caller.admitConnection()
 	a.metrics.logins.WithLabelValues(outcomeOK).Inc()
 	// The expiry is rounded up, so a token lasts at least its time to live.
-	expires := time.Now().Add((*a.policy.Load()).TokenTTL()).Unix() + 1
+	expires := time.Now().Add(a.tokenTTL()).Unix() + 1
 	return view.NewToken(name, try.hash, uint64(expires)), nil
 }
 

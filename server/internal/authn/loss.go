@@ -25,7 +25,7 @@ type waitingCall struct {
 }
 
 // OnLoss has end called with ErrRightsChanged soon after the caller has lost a right, at most once. end must not block, and may be
-// running when stop returns. The call must call stop.
+// running when stop returns. The call must call stop, once. Until then the caller's token is in use.
 func (c Caller) OnLoss(end func(error)) (stop func()) {
 	if c.basis == unidentified || c.basis == trusted {
 		return func() {}
@@ -35,7 +35,15 @@ func (c Caller) OnLoss(end func(error)) (stop func()) {
 	w.calls[call] = struct{}{}
 	w.mu.Unlock()
 	w.endIfLost(call) // the policy may have changed since Identify
-	return func() { w.remove(call) }
+	if c.basis != byToken {
+		return func() { w.remove(call) }
+	}
+	a := c.authenticator
+	a.uses.beginCall(c.user.token)
+	return func() {
+		w.remove(call)
+		a.uses.endCall(c.user.token, a.tokenTTL())
+	}
 }
 
 // remove reports whether the call was there.

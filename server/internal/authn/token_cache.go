@@ -1,9 +1,12 @@
 package authn
 
 import (
+	"crypto/sha256"
 	"hash/maphash"
 	"sync/atomic"
 	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 )
@@ -19,26 +22,31 @@ type tokenCache struct {
 
 type checkedToken struct {
 	grant
-	token   string
-	expires uint64
+	token string
+	id    tokenID
+	until atomic.Int64 // the last that tokenUses was told
 }
 
-// checkToken returns what a token grants under a view, or "invalid auth token".
-func (a *Authenticator) checkToken(view *auth.View, token string) (*grant, error) {
+// checkToken returns a token that is valid under a view, and counts that as a use. Its error is "invalid auth token".
+func (a *Authenticator) checkToken(view *auth.View, token string) (*checkedToken, error) {
 	cache := a.tokens.Load()
 	if cache == nil || cache.view != view {
 		cache = &tokenCache{view: view, seed: maphash.MakeSeed()}
 		a.tokens.Store(cache)
 	}
-	slot, now := &cache.slots[maphash.String(cache.seed, token)%tokenCacheSlots], uint64(max(0, time.Now().Unix()))
-	if known := slot.Load(); known != nil && known.token == token && now < known.expires {
-		return &known.grant, nil
+	slot, now := &cache.slots[maphash.String(cache.seed, token)%tokenCacheSlots], time.Since(a.uses.began)
+	checked := slot.Load()
+	if checked == nil || checked.token != token || int64(now) >= checked.until.Load() {
+		rights, expires, err := view.CheckToken(token, 0)
+		if err != nil {
+			return nil, err
+		}
+		checked = &checkedToken{grant: grant{view: view, rights: rights}, token: token, id: sha256.Sum256([]byte(token))}
+		if uint64(max(0, time.Now().Unix())) >= expires && !a.uses.inUse(checked.id, now) {
+			return nil, rpctypes.ErrGRPCInvalidAuthToken
+		}
+		slot.Store(checked)
 	}
-	rights, expires, err := view.CheckToken(token, now)
-	if err != nil {
-		return nil, err
-	}
-	checked := &checkedToken{grant{view: view, rights: rights}, token, expires}
-	slot.Store(checked)
-	return &checked.grant, nil
+	a.uses.extend(checked, now, a.tokenTTL())
+	return checked, nil
 }

@@ -50,7 +50,7 @@ var otherEtcdFlags = []struct {
 		"--certs-dir has the certificates between nodes, which `kiloraft cert` creates"},
 	{[]string{"auto-tls"}, "give --cert-file and --key-file; node.crt and node.key of `kiloraft cert` will do"},
 	{[]string{"listen-metrics-urls"}, "--http names the address for metrics and health checks, as host:port"},
-	{[]string{"auth-token", "auth-token-ttl"}, "all nodes accept a token, for as long as the setting auth.token_ttl says"},
+	{[]string{"auth-token", "auth-token-ttl"}, "all nodes accept a token, and the setting auth.token_ttl says for how long it may be unused"},
 	{[]string{"auto-compaction-mode", "auto-compaction-retention"}, "the setting kv.retention says how long history is kept"},
 }
 
