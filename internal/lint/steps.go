@@ -18,6 +18,7 @@ var Adapters = map[string]string{
 	"raftgroup/transport/tcp_conn.go":      "the TCP transport",
 	"raftgroup/transport/tcp_copies.go":    "the TCP transport",
 	"raftgroup/transport/tcp_peer.go":      "the TCP transport",
+	"raftgroup/transport/tcp_refuse.go":    "the TCP transport",
 	"router/grpc.go":                       "the gRPC client connection",
 	"storage/compaction_scheduler.go":      "looks again whether Pebble allows more compactions",
 	"storage/compaction_pacer.go":          "lets the goroutine of a compaction rest",

@@ -69,6 +69,8 @@
 //   - from a node whose binary or store is older than the cluster version allows (versions.go,
 //     tcp_versions.go).
 //
+// A handshake that a later one has overtaken is refused, too, but is no error (tcp_refuse.go).
+//
 // Otherwise a newer incarnation replaces the connections and streams of the older ones. A newer connection for
 // messages of the same process replaces the older one.
 //

@@ -184,21 +184,7 @@ func (t *TCP) handshake(in *inbound) error {
 		older, refused = t.register(in, &h)
 	}
 	if refused != nil {
-		t.counters.refused.Add(1)
-		// Behind a node that is connected, a handshake that it gave up earlier may arrive. That says nothing about its store.
-		if refused.Reason == CopiedStore || t.connectionOf(h.Node) == nil || h.Address != t.address(h.Node) {
-			t.cfg.Witness.noteRefusal(h.Node, h.Address, refused)
-		}
-		switch {
-		case refused.Reason == TooOld && !h.Versions.named(): // nodes that are not raised yet do that, too
-			t.log.once(slog.LevelWarn, h.Node, "refused a node that names no cluster version; unless its binary is too old it connects again at once", refused)
-		case refused.Reason != NotReady:
-			t.log.once(slog.LevelError, h.Node, "refused a stream of a node", refused)
-		}
-		if err := in.stream.Send(appendRefusal(nil, refused), nil); err != nil {
-			return err
-		}
-		return refused
+		return t.refuseHandshake(in, &h, refused)
 	}
 	for _, o := range older {
 		o.end()

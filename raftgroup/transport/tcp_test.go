@@ -350,11 +350,10 @@ func TestAcceptorRefuses(t *testing.T) {
 		handshake []byte
 		want      Reason
 	}{
-		"cluster":     {appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 5, Process: 70, Target: 1}), WrongCluster},
-		"target":      {appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 5, Process: 70, Target: 3}), WrongNode},
-		"own":         {handshakeOf(1, 1, 1), OwnNode},
-		"incarnation": {handshakeOf(7, 4, 60), StaleIncarnation},
-		"copy":        {handshakeOf(7, 5, 71), CopiedStore},
+		"cluster": {appendHandshakeRequest(nil, &handshakeRequest{Cluster: shard.ClusterID{9}, Node: 7, Incarnation: 5, Process: 70, Target: 1}), WrongCluster},
+		"target":  {appendHandshakeRequest(nil, &handshakeRequest{Cluster: testCluster, Node: 7, Incarnation: 5, Process: 70, Target: 3}), WrongNode},
+		"own":     {handshakeOf(1, 1, 1), OwnNode},
+		"copy":    {handshakeOf(7, 5, 71), CopiedStore},
 	} {
 		for range 3 {
 			s := p.open(c.handshake, messagesFrame("must not arrive"))
@@ -377,8 +376,8 @@ func TestAcceptorRefuses(t *testing.T) {
 		t.Errorf("received %v", r.Received)
 	}
 	r.Mu.Unlock()
-	if s := n.Stats(); s.Refused != 15 {
-		t.Errorf("%d refused, want 15", s.Refused)
+	if s := n.Stats(); s.Refused != 12 {
+		t.Errorf("%d refused, want 12", s.Refused)
 	}
 	f.stop(1)
 	// Two nodes (7 and 1) were refused, each at least three times. Each is logged once.

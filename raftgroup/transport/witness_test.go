@@ -87,7 +87,7 @@ type storeNode struct {
 }
 
 // startOnStore begins the next incarnation of the store on fs.
-func startOnStore(t *testing.T, f *tcpFixture, id shard.NodeID, fs *vfs.MemFS) *storeNode {
+func startOnStore(t *testing.T, f *tcpFixture, id shard.NodeID, fs *vfs.MemFS, adjust ...func(*Config)) *storeNode {
 	t.Helper()
 	env := envtest.New(uint64(time.Now().UnixNano()))
 	e, err := storage.Open(storage.Config{Dir: "store", FS: fs, Env: env, MemoryBytes: 16 << 20})
@@ -107,7 +107,12 @@ func startOnStore(t *testing.T, f *tcpFixture, id shard.NodeID, fs *vfs.MemFS) *
 	})
 	n.witness, err = NewWitness(e, env)
 	n.check(err)
-	n.versionedNode = startConfigured(f, id, identity.Incarnation, e.Gate(), func(c *Config) { c.Witness = n.witness })
+	n.versionedNode = startConfigured(f, id, identity.Incarnation, e.Gate(), func(c *Config) {
+		c.Witness = n.witness
+		for _, f := range adjust {
+			f(c)
+		}
+	})
 	stopped := false
 	n.stop = func() {
 		if !stopped {
