@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/transporttest"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -39,6 +38,7 @@ type Cluster struct {
 	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested
 	manualMoves        bool                   // the nemesis changes memberships besides placement
 	descriptors        []shard.Descriptor     // initial ones, in order of ID and of span
+	replicas           int                    // see setReplicas
 	initialShards      int                    // see Config
 	firstVersion       clusterversion.Version // of a cluster that is not bootstrapped
 	digestsPaused      bool                   // no consistency checks wake the groups
@@ -68,7 +68,7 @@ type ClusterConfig struct {
 	SyncsEarlyPerMille int
 }
 
-// replicationFactor is the number of voters that placement aims at.
+// replicationFactor is the number of voters that placement aims at by default.
 const replicationFactor = 3
 
 // clockDriftMaxPPM is how much faster or slower than true a node's clock may run, in millionths. Leases
@@ -267,7 +267,8 @@ func (c *Cluster) whyShardNotConverged(id shard.ID) string {
 	// Placement removes a learner once the node that it replaced is back. It keeps voters that
 	// were added by hand, and a voter that was promoted to replace a leader on a draining node,
 	// even if the drain was undone.
-	want := placement.VotersWanted(id, max(up, min(replicationFactor, len(c.nodes))))
+	limits := c.replication()
+	want := limits.VotersWanted(id, max(up, min(limits.ReplicationFactor, len(c.nodes))))
 	if c.manualMoves || len(c.drainRequested) > 0 {
 		want = max(want, voters)
 	}

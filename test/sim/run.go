@@ -319,6 +319,7 @@ func (r *run) work() error {
 	if r.cfg.Scenario != nil {
 		r.cfg.Scenario(&Scenario{r})
 	} else {
+		r.raiseReplicas()
 		r.nemesis.Start()
 		if r.cfg.Policy {
 			r.policy.start()

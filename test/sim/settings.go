@@ -5,7 +5,10 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // GCConfig is how long a cluster retains shadowed versions.
@@ -61,4 +64,29 @@ func (c *Cluster) setSetting(name, value string) {
 			c.setSetting(name, value)
 		}
 	})
+}
+
+// setReplicas writes the setting placement.replicas. The cluster has not converged before it follows that.
+func (c *Cluster) setReplicas(replicas int) {
+	c.replicas = replicas
+	c.setSetting(catalog.PlacementReplicas, strconv.Itoa(replicas))
+}
+
+// replication returns the number of voters that shards are to have: by setReplicas, or else as the cluster was founded.
+func (c *Cluster) replication() placement.Limits {
+	setting := c.replicas
+	for n := range c.servingNodes {
+		if setting == 0 {
+			setting = int(n.node.Report(node.ReportQuery{LeadingOnly: true, Shards: []shard.ID{shard.MetaID}}).ReplicasSetting)
+		}
+	}
+	return placement.Limits{}.WithReplicas(setting)
+}
+
+// raiseReplicas gives five replicas to half of the runs with random faults that have a node to spare then. The setting
+// needs the newest binaries.
+func (r *run) raiseReplicas() {
+	if len(r.cluster.nodes) > 5 && r.cfg.Seed%2 == 0 && r.cfg.Binaries == nil && !r.nemesis.faults.Has(UpgradeNodes) {
+		r.cluster.setReplicas(5)
+	}
 }
