@@ -26,8 +26,8 @@
 //     moved, because an operator asked for it or to rebalance;
 //  4. up-replicate: add a learner for every voter that is missing, or whose node is dead or being
 //     decommissioned; once all have caught up, promote them and demote the voters that they
-//     replace, in one joint change;
-//  5. remove a learner that is not needed;
+//     replace, in one joint change. With Node.Shrink a voter goes without a replacement (downreplicate.go);
+//  5. remove a learner that is not needed, or else demote one voter beyond the replication factor (Limits.Exact);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
 //  7. split the shard where its leader suggests it, by load only if that helps (split_by_load.go);
 //  8. after an up-replication, transfer leadership to the voter's node with the least load.
@@ -73,12 +73,13 @@
 //
 // # Invariants
 //
-//   - A replica is added before another one is removed.
+//   - A replica is added before the one that it replaces is removed, unless that is silent and shards may shrink.
 //   - Leadership leaves before its voter is demoted.
 //   - A shard has one step at a time.
 //   - A voter that is not replaced is not demoted, unless the shard has more than its replication
-//     factor, or an operator asked for it. Voters beyond the replication factor that an operator
-//     added stay.
-//   - The meta shard has five voters where five nodes serve, and three otherwise: never four for
-//     long, which tolerate no more failures than three.
+//     factor, or an operator asked for it. The voters that stay have a live majority.
+//   - Voters beyond the replication factor stay, unless Limits.Exact is set. Then they go one at a time,
+//     and only while all voters are live and caught up.
+//   - The meta shard has as many voters as other shards, and at least five where five nodes serve. With a
+//     replication factor of three it never has four for long, which tolerate no more failures than three.
 package placement

@@ -17,8 +17,8 @@
 //
 // Descriptors cannot say what an operator wants. That is recorded in the meta shard before the
 // first step: nodes' states, and operations on shards. A driver decides nothing before it has read
-// these records, because an apparently unneeded learner may have been requested. It also records
-// how operations end.
+// these records, because an apparently unneeded learner may have been requested. Nor does it before
+// it has the settings (Tuning.Unread). It also records how operations end.
 //
 // Some things a driver remembers and its successor does not: how long nodes have been silent, how
 // long a relocation has made no progress, and relocations for rebalancing. A learner that such a

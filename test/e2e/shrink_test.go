@@ -1,0 +1,45 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestShrinkToOneNodeAndGrow removes a live node and then the founder, kills the last one, and adds two others.
+func TestShrinkToOneNodeAndGrow(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, 2)
+	c.putKeys(8)
+	awaitMayFail := func(what string) {
+		t.Helper()
+		c.waitFor(time.Minute, "a healthy cluster in which may fail: "+what, func() bool {
+			out := c.run("status").Stdout
+			return strings.HasPrefix(out, "healthy") && strings.Contains(out, "may fail  "+what+"\n")
+		})
+	}
+	awaitMayFail("any 1 node")
+	for range 2 {
+		leaving := c.nodes[0]
+		id := fmt.Sprint(c.nodeID(leaving))
+		expectFailure(t, c.run("node", "decommission", id), 1, "--shrink")
+		c.mustRun(nil, "node", "decommission", id, "--shrink", "--timeout", "1m")
+		leaving.kill()
+		c.nodes = c.nodes[1:]
+		c.mustRun(nil, "node", "decommission", id, "--shrink")
+		awaitMayFail("nothing")
+	}
+	last := c.nodes[0]
+	expectFailure(t, c.run("node", "decommission", fmt.Sprint(c.nodeID(last)), "--shrink"), 1, "last voter")
+	last.kill()
+	last.start()
+	awaitMayFail("nothing")
+	c.mustHaveKeys(8)
+
+	c.dir = t.TempDir() // the numbers of the stores are used again
+	for range 2 {
+		c.addNode(freePorts(t, 2), "--insecure").start()
+	}
+	awaitMayFail("any 1 node")
+}
