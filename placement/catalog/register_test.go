@@ -108,3 +108,35 @@ func TestRegisterNodeNeedsAnIdentity(t *testing.T) {
 		}
 	}
 }
+
+func TestShrinkLastsAsLongAsItsDecommission(t *testing.T) {
+	h := newFixture(t)
+	self := router.NodeRecord{ID: 2, Address: "b:1", Incarnation: 1}
+	set := func(state shard.NodeState) router.NodeRecord {
+		t.Helper()
+		n, err := await(h, func(done func(router.NodeRecord, error)) { h.SetNodeState(2, state, 1, done) })
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	if err := h.register(self); err != nil {
+		t.Fatal(err)
+	}
+	began := set(shard.Decommissioning)
+	n, err := await(h, func(done func(router.NodeRecord, error)) { h.Shrink(2, 2, done) })
+	if err != nil || began.Shrink || !n.Shrink || n.Operation != began.Operation {
+		t.Fatalf("%+v after %+v: %v", n, began, err)
+	}
+	self.Incarnation++
+	if err := h.register(self); err != nil {
+		t.Fatal(err)
+	}
+	if n = set(shard.Decommissioning); !n.Shrink || n.Operation != began.Operation {
+		t.Errorf("after a restart and another request: %+v", n)
+	}
+	set(shard.Serving)
+	if n = set(shard.Decommissioning); n.Shrink {
+		t.Errorf("a later decommission: %+v", n)
+	}
+}

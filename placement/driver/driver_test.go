@@ -38,6 +38,21 @@ func TestUpReplicatesAThousandShards(t *testing.T) {
 	}
 }
 
+func TestNothingIsDecidedBeforeTheNumberOfReplicasIsKnown(t *testing.T) {
+	w := newCluster(t, 5, 4)
+	d := withTuning(w.newDriver(), Tuning{Unread: true})
+	d.Start(1)
+	if w.env.Advance(5 * time.Second); w.changes != 0 {
+		t.Fatalf("%d changes", w.changes)
+	}
+	withTuning(d, Tuning{Replicas: 5})
+	w.until(10*time.Second, "five voters", func() bool { return w.checkVoters(5) == nil })
+	// Four learners, one joint change, one leave.
+	if want := 6 * len(w.shards); w.changes != want {
+		t.Errorf("%d changes instead of %d", w.changes, want)
+	}
+}
+
 func TestAtRestOnlyPolls(t *testing.T) {
 	w, _ := startCluster(t, 3, 100, (*cluster).upReplicated)
 	w.env.Advance(5 * time.Second)

@@ -15,6 +15,7 @@ var rules = []rule{
 	checkReplicasStopped,
 	checkOverlaps,
 	checkLeaders,
+	checkRevisions,
 	checkOldParts,
 	checkSweeps,
 	checkMerges,

@@ -106,6 +106,10 @@ func TestChecks(t *testing.T) {
 		}, []string{"warning cluster|the node at n4:1|has not joined"}},
 		{"a drained node", func(f *clusterState) { node(f, 1).State, node(f, 1).Leaders = "draining", 0 }, []string{"note node 1|drained: it leads no shard"}},
 		{"a silent node while placement is paused", func(f *clusterState) { silent(f, false); pause(f) }, []string{"warning node 3|nothing, because placement is paused", "warning placement|paused|kiloraft placement resume"}},
+		{"leaders without revisions", func(f *clusterState) {
+			f.before.ShardsWithoutRevisions, f.now.ShardsWithoutRevisions = 1, 1
+		}, []string{"critical cluster|1 shard get no revisions|network"}},
+		{"a moment without revisions", func(f *clusterState) { f.now.ShardsWithoutRevisions = 1 }, nil},
 		{"a shard without a leader", func(f *clusterState) {
 			f.now.ShardInfos[1].LeaderNode, f.now.Leaderless, f.now.UnderReplicated = 0, 1, 1
 			f.explanations = map[uint64]string{2: "no leader is known: a majority of nodes 1, 2, 3 has to be up"}

@@ -90,6 +90,18 @@ func overlappingShards(shards []*pb.ShardInfo) (pairs [][2]*pb.ShardInfo) {
 	return pairs
 }
 
+// checkRevisions finds leaders that have got no revisions in both samples. A shard without a leader may be the cause,
+// which checkLeaders reports.
+func checkRevisions(s *clusterState) []Finding {
+	shards := s.now.GetShardsWithoutRevisions()
+	if shards == 0 || s.before.GetShardsWithoutRevisions() == 0 || s.now.GetLeaderless() > 0 {
+		return nil
+	}
+	return []Finding{{Severity: Critical, About: "cluster",
+		What: "the leaders of " + words.Plural(shards, "shard") + " get no revisions from the meta shard, and cannot serve",
+		Todo: "check the network between the meta shard's leader and the nodes that `kiloraft status` names"}}
+}
+
 func checkLeaders(s *clusterState) (found []Finding) {
 	if s.allReplicated() {
 		return nil
