@@ -91,7 +91,8 @@ func (r *Reader) readSummary(database io.ReaderAt, size int64) (err error) {
 	if r.db, err = openDatabase(database, size); err != nil {
 		return err
 	}
-	if r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket, memberBucket); err != nil {
+	r.buckets, err = r.db.buckets(keyBucket, leaseBucket, metaBucket, authBucket, userBucket, roleBucket, memberBucket)
+	if err != nil {
 		return err
 	}
 	if r.buckets[keyBucket] == nil || r.buckets[leaseBucket] == nil || r.buckets[metaBucket] == nil {

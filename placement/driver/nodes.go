@@ -157,7 +157,8 @@ func (d *Driver) slowFor(id shard.NodeID, now time.Duration) time.Duration {
 func (d *Driver) viewNodes(now time.Duration) (nodes []placement.Node) {
 	for id, n := range d.nodes.byID { //order-free: the plan sorts nodes
 		v := placement.Node{ID: id, Live: n.isLive(now) && !n.stopping, Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now), State: n.record.State, Locality: n.record.Locality,
-			Shrink: n.record.Shrink, Indexing: n.indexing, Capacity: n.capacity, Available: n.available, StoreBytes: n.storeBytes}
+			Indexing: n.indexing, Capacity: n.capacity, Available: n.available, StoreBytes: n.storeBytes,
+			Shrink: n.record.Shrink}
 		if n.loadMovedAt == 0 || now >= n.loadMovedAt+processorsGrace {
 			v.Processors = n.processors
 		}

@@ -98,7 +98,7 @@ func checkRevisions(s *clusterState) []Finding {
 		return nil
 	}
 	return []Finding{{Severity: Critical, About: "cluster",
-		What: "the leaders of " + words.Plural(shards, "shard") + " get no revisions from the meta shard, and cannot serve",
+		What: "the leaders of " + words.Plural(shards, "shard") + " get no revisions, and cannot serve",
 		Todo: "check the network between the meta shard's leader and the nodes that `kiloraft status` names"}}
 }
 

@@ -50,8 +50,8 @@ func (n *Node) replicaGauges() []Gauge {
 	return []Gauge{
 		{"replicas_stopped", "Replicas on this node that have stopped because of an error.", float64(h.stopped)},
 		{"replicas_leaderless", "Replicas on this node that know no leader of their shard.", float64(h.leaderless)},
-		{"shards_under_replicated", "Shards that this node leads, and of which too few voters answer and need no snapshot. " +
-			"Enough are placement.replicas, or one on each node, and at least 3.",
+		{"shards_under_replicated", "Shards that this node leads, and of which too few voters answer and " +
+			"need no snapshot. Enough are placement.replicas, or one on each node, and at least 3.",
 			float64(h.underReplicated)},
 	}
 }

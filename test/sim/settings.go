@@ -77,7 +77,8 @@ func (c *Cluster) replication() placement.Limits {
 	setting := c.replicas
 	for n := range c.servingNodes {
 		if setting == 0 {
-			setting = int(n.node.Report(node.ReportQuery{LeadingOnly: true, Shards: []shard.ID{shard.MetaID}}).ReplicasSetting)
+			cheapest := node.ReportQuery{LeadingOnly: true, Shards: []shard.ID{shard.MetaID}}
+			setting = int(n.node.Report(cheapest).ReplicasSetting)
 		}
 	}
 	return placement.Limits{}.WithReplicas(setting)

@@ -174,9 +174,10 @@ func caughtUpVoters(s *pb.ShardInfo) (n int) {
 
 // isCaughtUp reports whether a member is the leader, or answers it and has nearly all of its log. leader may be nil.
 func isCaughtUp(leader *pb.ReplicaInfo, m *pb.Replica) bool {
-	return leader != nil && (m.Id == leader.Replica || slices.ContainsFunc(leader.Progress, func(p *pb.MemberProgress) bool {
+	follows := func(p *pb.MemberProgress) bool {
 		return p.Replica == m.Id && p.Active && !p.Snapshot && p.Match+caughtUpEntries >= leader.Commit
-	}))
+	}
+	return leader != nil && (m.Id == leader.Replica || slices.ContainsFunc(leader.Progress, follows))
 }
 
 // leaderReport returns the report of the shard's leader, or nil.

@@ -129,7 +129,8 @@ func (s *Service) reportTimeout(id shard.NodeID, query *node.ReportQuery) time.D
 func Report(ctx context.Context, n Node, q node.ReportQuery) (*pb.NodeReportResponse, error) {
 	report := n.Report(q)
 	if q.Revisions && report.Node.GetLeaders() > 0 {
-		_, err := awaitFor(ctx, catalogTimeout, func(done func(shard.Revision, error)) { n.Revisions().Allocate(0, done) })
+		newest := func(done func(shard.Revision, error)) { n.Revisions().Allocate(0, done) }
+		_, err := awaitFor(ctx, catalogTimeout, newest)
 		report.NoRevisions = err != nil
 	}
 	return await.Result(ctx, func(done func(*pb.NodeReportResponse, error)) {

@@ -168,7 +168,8 @@ func nodeOperation(n *router.NodeRecord, driver *pb.PlacementReport) *pb.Operati
 		op.Progress = fmt.Sprintf("%d replicas remain, %d of them leaders", known.Replicas, known.Leaders)
 		op.ReplicasLeft, op.LeadersLeft = known.Replicas, known.Leaders
 		if known.Unplaceable > 0 && n.State == shard.Decommissioning {
-			op.Progress += fmt.Sprintf("; no other node can take %d of them: start another node, or decommission with --shrink", known.Unplaceable)
+			op.Progress += fmt.Sprintf("; no other node can take %d of them: start another node, "+
+				"or decommission with --shrink", known.Unplaceable)
 		} else if known.Waiting != "" {
 			op.Progress += "; " + known.Waiting
 		}
@@ -273,7 +274,8 @@ func (s *Service) DecommissionNode(ctx context.Context, q *pb.DecommissionNodeRe
 }
 
 // shrink begins a decommission for which shards may shrink, or lets them shrink for one that runs.
-func (s *Service) shrink(ctx context.Context, v *clusterView, q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
+func (s *Service) shrink(ctx context.Context, v *clusterView,
+	q *pb.DecommissionNodeRequest) (*pb.OperationResponse, error) {
 	if err := s.cfg.Node.ClusterVersions().Require(clusterversion.V8); err != nil {
 		return nil, invalidf("shrinking", "%v", err)
 	}

@@ -62,7 +62,8 @@ func (v *clusterView) checkChange(q *pb.ChangeReplicasRequest) error {
 func (v *clusterView) checkSurplus(sh *pb.ShardInfo, source uint64) error {
 	id, limits := sh.Descriptor_.Id, v.limits()
 	voters, _, _ := v.remainingVoters(sh, 0)
-	if source != 0 || !limits.Exact || v.placement().GetPaused() || voters < limits.VotersWanted(shard.ID(id), len(v.nodes)) {
+	wanted := limits.VotersWanted(shard.ID(id), len(v.nodes))
+	if source != 0 || !limits.Exact || v.placement().GetPaused() || voters < wanted {
 		return nil
 	}
 	return invalidf("shard", "%d has the %d voters that the setting placement.replicas asks for, and placement would "+
@@ -298,7 +299,8 @@ func (v *clusterView) checkDecommission(id uint64) error {
 		return v.checkShrink(id)
 	}
 	return invalidf("node", "%d cannot be decommissioned: shard %d needs %d other serving nodes, and there are %d; "+
-		"start another node first, or use --shrink to go on with fewer voters", id, shards[0].Descriptor_.Id, need, hosts)
+		"start another node first, or use --shrink to go on with fewer voters",
+		id, shards[0].Descriptor_.Id, need, hosts)
 }
 
 // checkShrink checks whether all shards can go on without their voters on a node, even if these are not replaced.
@@ -308,7 +310,8 @@ func (v *clusterView) checkShrink(id uint64) error {
 	}
 	for _, sh := range v.shardsWithVoterOn(id) {
 		refuse := func(format string, args ...any) error {
-			return invalidf("node", "%d cannot be decommissioned: shard %d %s", id, sh.Descriptor_.Id, fmt.Sprintf(format, args...))
+			return invalidf("node", "%d cannot be decommissioned: shard %d %s",
+				id, sh.Descriptor_.Id, fmt.Sprintf(format, args...))
 		}
 		voters, answering, _ := v.remainingVoters(sh, 0)
 		stay, answer, silent := v.remainingVoters(sh, id)

@@ -230,8 +230,9 @@ func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 		if left > 0 {
 			when = "in " + seconds(left)
 		}
-		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: start another node, or restart node %d; "+
-			"`kiloraft node decommission %d --shrink` gives them up", words.PlainPlural(n.Replicas, "replica"), when, n.Id, n.Id)
+		return fmt.Sprintf("its %s must be replaced %s, but no other node can take them: "+
+			"start another node, or restart node %d; `kiloraft node decommission %d --shrink` gives them up",
+			words.PlainPlural(n.Replicas, "replica"), when, n.Id, n.Id)
 	case left > 0:
 		return fmt.Sprintf("its %s will be replaced in %s unless it returns", words.PlainPlural(n.Replicas, "replica"), seconds(left))
 	}

@@ -190,8 +190,8 @@ func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {
 		Use:   "decommission ID",
 		Short: "Remove a node from the cluster for good",
 		Long: "Remove a node from the cluster for good: its leaders and replicas move to other nodes, then its process ends. Its " +
-			"store cannot be used again. Use this also for a node that is lost. With --shrink, shards go on with fewer " +
-			"voters if no other node can take the replicas, down to one." + waitHelp,
+			"store cannot be used again. Use this also for a node that is lost. With --shrink, shards go on " +
+			"with fewer voters if no other node can take the replicas, down to one." + waitHelp,
 		Example: `  kiloraft node decommission 4 --timeout 1h
   kiloraft node decommission 3 --shrink --dry-run`,
 		Args: cli.ArgumentNames(1, "ID"),
@@ -199,7 +199,8 @@ func nodeDecommissionCommand(cc *cli.Context) *cobra.Command {
 	shrink := cmd.Flags().Bool("shrink", false, "let shards lose the voters that no other node can take")
 	dryRun := cli.AddDryRunFlag(cmd)
 	cmd.RunE = cc.WaitOnCluster(withID("a node", "node list", func(ctx context.Context, c *connection.Conn, id uint64) error {
-		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DecommissionNode, &kiloraftpb.DecommissionNodeRequest{Node: id, DryRun: *dryRun, Shrink: *shrink})
+		q := &kiloraftpb.DecommissionNodeRequest{Node: id, DryRun: *dryRun, Shrink: *shrink}
+		response, err := connection.CallAdmin(ctx, c, kiloraftpb.AdminClient.DecommissionNode, q)
 		if err != nil {
 			return err
 		}

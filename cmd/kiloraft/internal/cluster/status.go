@@ -77,7 +77,8 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.Backup, r.Restore = newBackupRecord(s.GetBackup()), newRestoreRecord(s.GetBackup().GetRestore())
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
 	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
-	r.ShardsWithoutRevisions, r.Replicas = s.GetShardsWithoutRevisions(), max(s.GetReplicas(), placement.ReplicationFactor)
+	r.ShardsWithoutRevisions = s.GetShardsWithoutRevisions()
+	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
 	}
