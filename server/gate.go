@@ -78,7 +78,8 @@ func (g *gate) options() []grpc.ServerOption {
 			if _, err := g.admit(s.Context(), info.FullMethod); err != nil {
 				return api.Status(err)
 			}
-			if accessTable[info.FullMethod] == nodes || info.FullMethod == api.OperationsStreamMethod && fromNode(s.Context()) {
+			shared := info.FullMethod == api.OperationsStreamMethod || info.FullMethod == api.RelayMethod
+			if accessTable[info.FullMethod] == nodes || (shared && fromNode(s.Context())) {
 				expectNode(s.Context())
 			}
 			return serve(server, s)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,9 +22,10 @@ import (
 // its own. The node bounds how many calls it makes at the same time. There is one connection per
 // address.
 type peerClient struct {
-	ctx   context.Context // ends with close
-	end   context.CancelFunc
-	creds credentials.TransportCredentials
+	ctx     context.Context // ends with close
+	end     context.CancelFunc
+	creds   credentials.TransportCredentials
+	options []grpc.DialOption
 
 	mu    sync.Mutex
 	conns map[string]*peerConn
@@ -35,8 +37,8 @@ type peerConn struct {
 	watched certs.MonitoredCredentials
 }
 
-func newPeerClient(creds credentials.TransportCredentials) *peerClient {
-	p := &peerClient{creds: creds, conns: make(map[string]*peerConn)}
+func newPeerClient(creds credentials.TransportCredentials, options ...grpc.DialOption) *peerClient {
+	p := &peerClient{creds: creds, options: slices.Clip(append(dialer.Options(), options...)), conns: make(map[string]*peerConn)}
 	p.ctx, p.end = context.WithCancel(context.Background())
 	return p
 }
@@ -62,7 +64,7 @@ func (p *peerClient) conn(address string) (*peerConn, error) {
 		return c, nil
 	}
 	watched := certs.Monitor(p.creds)
-	c, err := grpc.NewClient("passthrough:///"+address, append(dialer.Options(), grpc.WithTransportCredentials(watched))...)
+	c, err := grpc.NewClient("passthrough:///"+address, append(p.options, grpc.WithTransportCredentials(watched))...)
 	if err != nil {
 		return nil, err
 	}

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"log/slog"
 	"net"
 
@@ -10,7 +9,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/dialer"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -65,25 +63,6 @@ func (s *security) credentials() credentials.TransportCredentials {
 		return certs.Plaintext()
 	}
 	return s.source.ClientCredentials()
-}
-
-// dialOptions returns the options for connections to other nodes. New certificates apply to
-// later handshakes of the same connection.
-func (s *security) dialOptions() []grpc.DialOption {
-	return append(dialer.Options(), grpc.WithTransportCredentials(s.credentials()))
-}
-
-// dial connects to the node at an address, for another protocol than gRPC.
-func (s *security) dial(ctx context.Context, address, protocol string) (net.Conn, error) {
-	raw, err := dialer.Context(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	conn, _, err := certs.ForProtocol(s.credentials(), protocol).ClientHandshake(ctx, address, raw)
-	if err != nil {
-		_ = raw.Close()
-	}
-	return conn, err
 }
 
 // serverOptions returns the options of the gRPC server, including the check of callers.

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
-	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -53,7 +51,8 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := s.openStore(ctx); err != nil {
 		return err
 	}
-	s.peers = newPeerClient(s.security.credentials())
+	s.links = newPeerDialer(s.security.credentials())
+	s.peers = newPeerClient(s.security.credentials(), s.links.option())
 	if err := s.identify(ctx); err != nil {
 		return err
 	}
@@ -106,6 +105,7 @@ type server struct {
 
 	witness   *transport.Witness
 	transport *transport.TCP
+	links     *peerDialer // of all connections to other nodes
 	peers     *peerClient
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
@@ -138,7 +138,7 @@ func (s *server) identify(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.identity = id
+	s.identity, s.links.cluster = id, id.Cluster
 	s.audit.SetNode(id.Node)
 	s.log.Info("the store is open", "cluster", id.Cluster, "node", id.Node, "starts", id.Incarnation)
 	return nil
@@ -155,11 +155,11 @@ func (s *server) startNode(ctx context.Context) error {
 	if s.transport, err = s.newTransport(addresses); err != nil {
 		return err
 	}
-	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode)))
+	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode), s.links.option()))
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
-		Dialer: s.dialer, Peers: s.peers, ContinueRestore: s.continueRestore,
+		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.certificateGauges, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
@@ -187,10 +187,8 @@ func (s *server) newTransport(addresses *node.AddressBook) (*transport.TCP, erro
 			}
 		},
 		OnRefused: s.refused,
-		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			return s.security.dial(ctx, address, api.PeerProtocol)
-		},
-		DialOptions: s.security.dialOptions(), Logger: s.log, QueueBytesMax: int(s.cfg.budget().RaftQueue),
+		Dial:      s.links.dialMessages, DialOptions: s.links.dialOptions(),
+		Logger: s.log, QueueBytesMax: int(s.cfg.budget().RaftQueue),
 	})
 }
 
@@ -252,6 +250,9 @@ func (s *server) close() {
 	}
 	if s.transport != nil {
 		s.transport.Close()
+	}
+	if s.links != nil {
+		s.links.close()
 	}
 	if s.env != nil {
 		s.env.Close()

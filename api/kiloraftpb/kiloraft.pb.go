@@ -1531,6 +1531,7 @@ type NodeInfo struct {
 	ClusterVersions *ClusterVersions       `protobuf:"bytes,24,opt,name=cluster_versions,json=clusterVersions,proto3" json:"cluster_versions,omitempty"`                                    // absent if it is live: all are 1
 	RefusedStores   []*RefusedStore        `protobuf:"bytes,25,rep,name=refused_stores,json=refusedStores,proto3" json:"refused_stores,omitempty"`                                          // of other nodes
 	EtcdUrls        []string               `protobuf:"bytes,26,rep,name=etcd_urls,json=etcdUrls,proto3" json:"etcd_urls,omitempty"`                                                         // of its port for etcd's clients; none: it has no such port
+	BrokenLinks     []*BrokenLink          `protobuf:"bytes,40,rep,name=broken_links,json=brokenLinks,proto3" json:"broken_links,omitempty"`                                                // to other nodes
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1747,6 +1748,74 @@ func (x *NodeInfo) GetEtcdUrls() []string {
 	return nil
 }
 
+func (x *NodeInfo) GetBrokenLinks() []*BrokenLink {
+	if x != nil {
+		return x.BrokenLinks
+	}
+	return nil
+}
+
+// BrokenLink is a link on which another node does not answer. Without a relay that node may be down.
+type BrokenLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	Relay         uint64                 `protobuf:"varint,2,opt,name=relay,proto3" json:"relay,omitempty"` // the node through which it answers; 0: none
+	Seconds       uint64                 `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BrokenLink) Reset() {
+	*x = BrokenLink{}
+	mi := &file_api_kiloraft_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BrokenLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BrokenLink) ProtoMessage() {}
+
+func (x *BrokenLink) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BrokenLink.ProtoReflect.Descriptor instead.
+func (*BrokenLink) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *BrokenLink) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *BrokenLink) GetRelay() uint64 {
+	if x != nil {
+		return x.Relay
+	}
+	return 0
+}
+
+func (x *BrokenLink) GetSeconds() uint64 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
 // RefusedStore is the last process of a node that was refused because its store is a copy, or went back in time.
 type RefusedStore struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1760,7 +1829,7 @@ type RefusedStore struct {
 
 func (x *RefusedStore) Reset() {
 	*x = RefusedStore{}
-	mi := &file_api_kiloraft_proto_msgTypes[25]
+	mi := &file_api_kiloraft_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1841,7 @@ func (x *RefusedStore) String() string {
 func (*RefusedStore) ProtoMessage() {}
 
 func (x *RefusedStore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[25]
+	mi := &file_api_kiloraft_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1854,7 @@ func (x *RefusedStore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedStore.ProtoReflect.Descriptor instead.
 func (*RefusedStore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{25}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RefusedStore) GetNode() uint64 {
@@ -1829,7 +1898,7 @@ type Processors struct {
 
 func (x *Processors) Reset() {
 	*x = Processors{}
-	mi := &file_api_kiloraft_proto_msgTypes[26]
+	mi := &file_api_kiloraft_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1910,7 @@ func (x *Processors) String() string {
 func (*Processors) ProtoMessage() {}
 
 func (x *Processors) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[26]
+	mi := &file_api_kiloraft_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1923,7 @@ func (x *Processors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Processors.ProtoReflect.Descriptor instead.
 func (*Processors) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{26}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Processors) GetCount() float64 {
@@ -1896,7 +1965,7 @@ type LargeKey struct {
 
 func (x *LargeKey) Reset() {
 	*x = LargeKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[27]
+	mi := &file_api_kiloraft_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1977,7 @@ func (x *LargeKey) String() string {
 func (*LargeKey) ProtoMessage() {}
 
 func (x *LargeKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[27]
+	mi := &file_api_kiloraft_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +1990,7 @@ func (x *LargeKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeKey.ProtoReflect.Descriptor instead.
 func (*LargeKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{27}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LargeKey) GetKey() []byte {
@@ -1956,7 +2025,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[28]
+	mi := &file_api_kiloraft_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2037,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[28]
+	mi := &file_api_kiloraft_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2050,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{28}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListShardsRequest) GetId() uint64 {
@@ -2050,7 +2119,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[29]
+	mi := &file_api_kiloraft_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2131,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[29]
+	mi := &file_api_kiloraft_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2144,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{29}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardInfo {
@@ -2112,7 +2181,7 @@ type ShardInfo struct {
 
 func (x *ShardInfo) Reset() {
 	*x = ShardInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2124,7 +2193,7 @@ func (x *ShardInfo) String() string {
 func (*ShardInfo) ProtoMessage() {}
 
 func (x *ShardInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[30]
+	mi := &file_api_kiloraft_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2137,7 +2206,7 @@ func (x *ShardInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardInfo.ProtoReflect.Descriptor instead.
 func (*ShardInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{30}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ShardInfo) GetDescriptor_() *Descriptor {
@@ -2253,7 +2322,7 @@ type ReplicaInfo struct {
 
 func (x *ReplicaInfo) Reset() {
 	*x = ReplicaInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2265,7 +2334,7 @@ func (x *ReplicaInfo) String() string {
 func (*ReplicaInfo) ProtoMessage() {}
 
 func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[31]
+	mi := &file_api_kiloraft_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2278,7 +2347,7 @@ func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaInfo.ProtoReflect.Descriptor instead.
 func (*ReplicaInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{31}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReplicaInfo) GetShard() uint64 {
@@ -2512,7 +2581,7 @@ type Sweep struct {
 
 func (x *Sweep) Reset() {
 	*x = Sweep{}
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2524,7 +2593,7 @@ func (x *Sweep) String() string {
 func (*Sweep) ProtoMessage() {}
 
 func (x *Sweep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[32]
+	mi := &file_api_kiloraft_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2537,7 +2606,7 @@ func (x *Sweep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sweep.ProtoReflect.Descriptor instead.
 func (*Sweep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{32}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Sweep) GetRevision() uint64 {
@@ -2590,7 +2659,7 @@ type OldParts struct {
 
 func (x *OldParts) Reset() {
 	*x = OldParts{}
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2671,7 @@ func (x *OldParts) String() string {
 func (*OldParts) ProtoMessage() {}
 
 func (x *OldParts) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[33]
+	mi := &file_api_kiloraft_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2684,7 @@ func (x *OldParts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OldParts.ProtoReflect.Descriptor instead.
 func (*OldParts) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{33}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OldParts) GetCount() uint64 {
@@ -2666,7 +2735,7 @@ type HeldPart struct {
 
 func (x *HeldPart) Reset() {
 	*x = HeldPart{}
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2678,7 +2747,7 @@ func (x *HeldPart) String() string {
 func (*HeldPart) ProtoMessage() {}
 
 func (x *HeldPart) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[34]
+	mi := &file_api_kiloraft_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2691,7 +2760,7 @@ func (x *HeldPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldPart.ProtoReflect.Descriptor instead.
 func (*HeldPart) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{34}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HeldPart) GetAttempt() string {
@@ -2733,7 +2802,7 @@ type BlockedKeys struct {
 
 func (x *BlockedKeys) Reset() {
 	*x = BlockedKeys{}
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2814,7 @@ func (x *BlockedKeys) String() string {
 func (*BlockedKeys) ProtoMessage() {}
 
 func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[35]
+	mi := &file_api_kiloraft_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2827,7 @@ func (x *BlockedKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockedKeys.ProtoReflect.Descriptor instead.
 func (*BlockedKeys) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{35}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BlockedKeys) GetStart() []byte {
@@ -2786,7 +2855,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2867,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[36]
+	mi := &file_api_kiloraft_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2880,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{36}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -2845,7 +2914,7 @@ type ReplicaCheck struct {
 
 func (x *ReplicaCheck) Reset() {
 	*x = ReplicaCheck{}
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +2926,7 @@ func (x *ReplicaCheck) String() string {
 func (*ReplicaCheck) ProtoMessage() {}
 
 func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[37]
+	mi := &file_api_kiloraft_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +2939,7 @@ func (x *ReplicaCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaCheck.ProtoReflect.Descriptor instead.
 func (*ReplicaCheck) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{37}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ReplicaCheck) GetIndex() uint64 {
@@ -2942,7 +3011,7 @@ type MemberProgress struct {
 
 func (x *MemberProgress) Reset() {
 	*x = MemberProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2954,7 +3023,7 @@ func (x *MemberProgress) String() string {
 func (*MemberProgress) ProtoMessage() {}
 
 func (x *MemberProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[38]
+	mi := &file_api_kiloraft_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2967,7 +3036,7 @@ func (x *MemberProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberProgress.ProtoReflect.Descriptor instead.
 func (*MemberProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{38}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MemberProgress) GetReplica() uint64 {
@@ -3015,7 +3084,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3096,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[39]
+	mi := &file_api_kiloraft_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3109,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{39}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HistoryRequest) GetSeconds() uint32 {
@@ -3067,7 +3136,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3079,7 +3148,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[40]
+	mi := &file_api_kiloraft_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3092,7 +3161,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{40}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *HistoryResponse) GetTimeline() *Timeline {
@@ -3123,7 +3192,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3135,7 +3204,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[41]
+	mi := &file_api_kiloraft_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3148,7 +3217,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{41}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Timeline) GetStartUnix() float64 {
@@ -3199,7 +3268,7 @@ type HistoryNode struct {
 
 func (x *HistoryNode) Reset() {
 	*x = HistoryNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3211,7 +3280,7 @@ func (x *HistoryNode) String() string {
 func (*HistoryNode) ProtoMessage() {}
 
 func (x *HistoryNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[42]
+	mi := &file_api_kiloraft_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3224,7 +3293,7 @@ func (x *HistoryNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryNode.ProtoReflect.Descriptor instead.
 func (*HistoryNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{42}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *HistoryNode) GetId() uint64 {
@@ -3276,7 +3345,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3357,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[43]
+	mi := &file_api_kiloraft_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3370,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{43}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Series) GetReadsPerSecond() []float32 {
@@ -3385,7 +3454,7 @@ type HeatMapRequest struct {
 
 func (x *HeatMapRequest) Reset() {
 	*x = HeatMapRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3397,7 +3466,7 @@ func (x *HeatMapRequest) String() string {
 func (*HeatMapRequest) ProtoMessage() {}
 
 func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[44]
+	mi := &file_api_kiloraft_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3410,7 +3479,7 @@ func (x *HeatMapRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapRequest.ProtoReflect.Descriptor instead.
 func (*HeatMapRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{44}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeatMapRequest) GetSeconds() uint32 {
@@ -3446,7 +3515,7 @@ type HeatMapResponse struct {
 
 func (x *HeatMapResponse) Reset() {
 	*x = HeatMapResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3458,7 +3527,7 @@ func (x *HeatMapResponse) String() string {
 func (*HeatMapResponse) ProtoMessage() {}
 
 func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[45]
+	mi := &file_api_kiloraft_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3471,7 +3540,7 @@ func (x *HeatMapResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatMapResponse.ProtoReflect.Descriptor instead.
 func (*HeatMapResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{45}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *HeatMapResponse) GetTimeline() *Timeline {
@@ -3519,7 +3588,7 @@ type HeatRow struct {
 
 func (x *HeatRow) Reset() {
 	*x = HeatRow{}
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3531,7 +3600,7 @@ func (x *HeatRow) String() string {
 func (*HeatRow) ProtoMessage() {}
 
 func (x *HeatRow) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[46]
+	mi := &file_api_kiloraft_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3544,7 +3613,7 @@ func (x *HeatRow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatRow.ProtoReflect.Descriptor instead.
 func (*HeatRow) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{46}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *HeatRow) GetStart() []byte {
@@ -3610,7 +3679,7 @@ type HeatEvent struct {
 
 func (x *HeatEvent) Reset() {
 	*x = HeatEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3691,7 @@ func (x *HeatEvent) String() string {
 func (*HeatEvent) ProtoMessage() {}
 
 func (x *HeatEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[47]
+	mi := &file_api_kiloraft_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3704,7 @@ func (x *HeatEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeatEvent.ProtoReflect.Descriptor instead.
 func (*HeatEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{47}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *HeatEvent) GetEvent() *ShardEvent {
@@ -3691,7 +3760,7 @@ type ShardEvent struct {
 
 func (x *ShardEvent) Reset() {
 	*x = ShardEvent{}
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3703,7 +3772,7 @@ func (x *ShardEvent) String() string {
 func (*ShardEvent) ProtoMessage() {}
 
 func (x *ShardEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[48]
+	mi := &file_api_kiloraft_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3716,7 +3785,7 @@ func (x *ShardEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardEvent.ProtoReflect.Descriptor instead.
 func (*ShardEvent) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{48}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShardEvent) GetKind() string {
@@ -3800,7 +3869,7 @@ type NodeHistoryRequest struct {
 
 func (x *NodeHistoryRequest) Reset() {
 	*x = NodeHistoryRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3812,7 +3881,7 @@ func (x *NodeHistoryRequest) String() string {
 func (*NodeHistoryRequest) ProtoMessage() {}
 
 func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[49]
+	mi := &file_api_kiloraft_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3825,7 +3894,7 @@ func (x *NodeHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryRequest.ProtoReflect.Descriptor instead.
 func (*NodeHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{49}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *NodeHistoryRequest) GetStartAgeSeconds() float64 {
@@ -3900,7 +3969,7 @@ type NodeHistoryResponse struct {
 
 func (x *NodeHistoryResponse) Reset() {
 	*x = NodeHistoryResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3912,7 +3981,7 @@ func (x *NodeHistoryResponse) String() string {
 func (*NodeHistoryResponse) ProtoMessage() {}
 
 func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[50]
+	mi := &file_api_kiloraft_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3925,7 +3994,7 @@ func (x *NodeHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeHistoryResponse.ProtoReflect.Descriptor instead.
 func (*NodeHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{50}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *NodeHistoryResponse) GetClusterId() []byte {
@@ -4002,7 +4071,7 @@ type NodeStep struct {
 
 func (x *NodeStep) Reset() {
 	*x = NodeStep{}
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4014,7 +4083,7 @@ func (x *NodeStep) String() string {
 func (*NodeStep) ProtoMessage() {}
 
 func (x *NodeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[51]
+	mi := &file_api_kiloraft_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4027,7 +4096,7 @@ func (x *NodeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStep.ProtoReflect.Descriptor instead.
 func (*NodeStep) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{51}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NodeStep) GetRecorded() bool {
@@ -4104,7 +4173,7 @@ type Latencies struct {
 
 func (x *Latencies) Reset() {
 	*x = Latencies{}
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4185,7 @@ func (x *Latencies) String() string {
 func (*Latencies) ProtoMessage() {}
 
 func (x *Latencies) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[52]
+	mi := &file_api_kiloraft_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4198,7 @@ func (x *Latencies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Latencies.ProtoReflect.Descriptor instead.
 func (*Latencies) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{52}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Latencies) GetFirstBucket() uint32 {
@@ -4160,7 +4229,7 @@ type Limit struct {
 
 func (x *Limit) Reset() {
 	*x = Limit{}
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4172,7 +4241,7 @@ func (x *Limit) String() string {
 func (*Limit) ProtoMessage() {}
 
 func (x *Limit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[53]
+	mi := &file_api_kiloraft_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4185,7 +4254,7 @@ func (x *Limit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limit.ProtoReflect.Descriptor instead.
 func (*Limit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{53}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Limit) GetPrefix() []byte {
@@ -4234,7 +4303,7 @@ type LimitInfo struct {
 
 func (x *LimitInfo) Reset() {
 	*x = LimitInfo{}
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4315,7 @@ func (x *LimitInfo) String() string {
 func (*LimitInfo) ProtoMessage() {}
 
 func (x *LimitInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[54]
+	mi := &file_api_kiloraft_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4328,7 @@ func (x *LimitInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitInfo.ProtoReflect.Descriptor instead.
 func (*LimitInfo) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{54}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LimitInfo) GetLimit() *Limit {
@@ -4296,7 +4365,7 @@ type QuotaUse struct {
 
 func (x *QuotaUse) Reset() {
 	*x = QuotaUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4308,7 +4377,7 @@ func (x *QuotaUse) String() string {
 func (*QuotaUse) ProtoMessage() {}
 
 func (x *QuotaUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[55]
+	mi := &file_api_kiloraft_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4321,7 +4390,7 @@ func (x *QuotaUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaUse.ProtoReflect.Descriptor instead.
 func (*QuotaUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{55}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *QuotaUse) GetKeys() uint64 {
@@ -4368,7 +4437,7 @@ type ListLimitsRequest struct {
 
 func (x *ListLimitsRequest) Reset() {
 	*x = ListLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +4449,7 @@ func (x *ListLimitsRequest) String() string {
 func (*ListLimitsRequest) ProtoMessage() {}
 
 func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[56]
+	mi := &file_api_kiloraft_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +4462,7 @@ func (x *ListLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ListLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{56}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListLimitsRequest) GetWithoutUse() bool {
@@ -4412,7 +4481,7 @@ type ListLimitsResponse struct {
 
 func (x *ListLimitsResponse) Reset() {
 	*x = ListLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4424,7 +4493,7 @@ func (x *ListLimitsResponse) String() string {
 func (*ListLimitsResponse) ProtoMessage() {}
 
 func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[57]
+	mi := &file_api_kiloraft_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4437,7 +4506,7 @@ func (x *ListLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ListLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{57}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListLimitsResponse) GetLimits() []*LimitInfo {
@@ -4458,7 +4527,7 @@ type RateUse struct {
 
 func (x *RateUse) Reset() {
 	*x = RateUse{}
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4539,7 @@ func (x *RateUse) String() string {
 func (*RateUse) ProtoMessage() {}
 
 func (x *RateUse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[58]
+	mi := &file_api_kiloraft_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4552,7 @@ func (x *RateUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RateUse.ProtoReflect.Descriptor instead.
 func (*RateUse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{58}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *RateUse) GetAdmittedPerSecond() float64 {
@@ -4522,7 +4591,7 @@ type SetLimitRequest struct {
 
 func (x *SetLimitRequest) Reset() {
 	*x = SetLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4534,7 +4603,7 @@ func (x *SetLimitRequest) String() string {
 func (*SetLimitRequest) ProtoMessage() {}
 
 func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[59]
+	mi := &file_api_kiloraft_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4547,7 +4616,7 @@ func (x *SetLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitRequest.ProtoReflect.Descriptor instead.
 func (*SetLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{59}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetLimitRequest) GetPrefix() []byte {
@@ -4604,7 +4673,7 @@ type SetLimitResponse struct {
 
 func (x *SetLimitResponse) Reset() {
 	*x = SetLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4616,7 +4685,7 @@ func (x *SetLimitResponse) String() string {
 func (*SetLimitResponse) ProtoMessage() {}
 
 func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[60]
+	mi := &file_api_kiloraft_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4629,7 +4698,7 @@ func (x *SetLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLimitResponse.ProtoReflect.Descriptor instead.
 func (*SetLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{60}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *SetLimitResponse) GetLimit() *Limit {
@@ -4672,7 +4741,7 @@ type RemoveLimitRequest struct {
 
 func (x *RemoveLimitRequest) Reset() {
 	*x = RemoveLimitRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4684,7 +4753,7 @@ func (x *RemoveLimitRequest) String() string {
 func (*RemoveLimitRequest) ProtoMessage() {}
 
 func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[61]
+	mi := &file_api_kiloraft_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4697,7 +4766,7 @@ func (x *RemoveLimitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitRequest.ProtoReflect.Descriptor instead.
 func (*RemoveLimitRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{61}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *RemoveLimitRequest) GetPrefix() []byte {
@@ -4739,7 +4808,7 @@ type RemoveLimitResponse struct {
 
 func (x *RemoveLimitResponse) Reset() {
 	*x = RemoveLimitResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4751,7 +4820,7 @@ func (x *RemoveLimitResponse) String() string {
 func (*RemoveLimitResponse) ProtoMessage() {}
 
 func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[62]
+	mi := &file_api_kiloraft_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4764,7 +4833,7 @@ func (x *RemoveLimitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveLimitResponse.ProtoReflect.Descriptor instead.
 func (*RemoveLimitResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{62}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *RemoveLimitResponse) GetRemoved() *Limit {
@@ -4798,7 +4867,7 @@ type ImportLimitsRequest struct {
 
 func (x *ImportLimitsRequest) Reset() {
 	*x = ImportLimitsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4810,7 +4879,7 @@ func (x *ImportLimitsRequest) String() string {
 func (*ImportLimitsRequest) ProtoMessage() {}
 
 func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[63]
+	mi := &file_api_kiloraft_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4823,7 +4892,7 @@ func (x *ImportLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsRequest.ProtoReflect.Descriptor instead.
 func (*ImportLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{63}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ImportLimitsRequest) GetRestoreId() uint64 {
@@ -4849,7 +4918,7 @@ type ImportLimitsResponse struct {
 
 func (x *ImportLimitsResponse) Reset() {
 	*x = ImportLimitsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4861,7 +4930,7 @@ func (x *ImportLimitsResponse) String() string {
 func (*ImportLimitsResponse) ProtoMessage() {}
 
 func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[64]
+	mi := &file_api_kiloraft_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4874,7 +4943,7 @@ func (x *ImportLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLimitsResponse.ProtoReflect.Descriptor instead.
 func (*ImportLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{64}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ImportLimitsResponse) GetLeftOut() []*Limit {
@@ -4892,7 +4961,7 @@ type ListSettingsRequest struct {
 
 func (x *ListSettingsRequest) Reset() {
 	*x = ListSettingsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4904,7 +4973,7 @@ func (x *ListSettingsRequest) String() string {
 func (*ListSettingsRequest) ProtoMessage() {}
 
 func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[65]
+	mi := &file_api_kiloraft_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4917,7 +4986,7 @@ func (x *ListSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ListSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{65}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
 }
 
 type ListSettingsResponse struct {
@@ -4929,7 +4998,7 @@ type ListSettingsResponse struct {
 
 func (x *ListSettingsResponse) Reset() {
 	*x = ListSettingsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4941,7 +5010,7 @@ func (x *ListSettingsResponse) String() string {
 func (*ListSettingsResponse) ProtoMessage() {}
 
 func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[66]
+	mi := &file_api_kiloraft_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4954,7 +5023,7 @@ func (x *ListSettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSettingsResponse.ProtoReflect.Descriptor instead.
 func (*ListSettingsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{66}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ListSettingsResponse) GetSettings() []*Setting {
@@ -4984,7 +5053,7 @@ type Setting struct {
 
 func (x *Setting) Reset() {
 	*x = Setting{}
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4996,7 +5065,7 @@ func (x *Setting) String() string {
 func (*Setting) ProtoMessage() {}
 
 func (x *Setting) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[67]
+	mi := &file_api_kiloraft_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5009,7 +5078,7 @@ func (x *Setting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Setting.ProtoReflect.Descriptor instead.
 func (*Setting) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{67}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Setting) GetName() string {
@@ -5092,7 +5161,7 @@ type SetSettingRequest struct {
 
 func (x *SetSettingRequest) Reset() {
 	*x = SetSettingRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5104,7 +5173,7 @@ func (x *SetSettingRequest) String() string {
 func (*SetSettingRequest) ProtoMessage() {}
 
 func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[68]
+	mi := &file_api_kiloraft_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5117,7 +5186,7 @@ func (x *SetSettingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingRequest.ProtoReflect.Descriptor instead.
 func (*SetSettingRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{68}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetSettingRequest) GetName() string {
@@ -5143,7 +5212,7 @@ type SetSettingResponse struct {
 
 func (x *SetSettingResponse) Reset() {
 	*x = SetSettingResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5155,7 +5224,7 @@ func (x *SetSettingResponse) String() string {
 func (*SetSettingResponse) ProtoMessage() {}
 
 func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[69]
+	mi := &file_api_kiloraft_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5168,7 +5237,7 @@ func (x *SetSettingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingResponse.ProtoReflect.Descriptor instead.
 func (*SetSettingResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{69}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetSettingResponse) GetSetting() *Setting {
@@ -5187,7 +5256,7 @@ type CheckShardRequest struct {
 
 func (x *CheckShardRequest) Reset() {
 	*x = CheckShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5199,7 +5268,7 @@ func (x *CheckShardRequest) String() string {
 func (*CheckShardRequest) ProtoMessage() {}
 
 func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[70]
+	mi := &file_api_kiloraft_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5212,7 +5281,7 @@ func (x *CheckShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardRequest.ProtoReflect.Descriptor instead.
 func (*CheckShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{70}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CheckShardRequest) GetShard() uint64 {
@@ -5231,7 +5300,7 @@ type CheckShardResponse struct {
 
 func (x *CheckShardResponse) Reset() {
 	*x = CheckShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5243,7 +5312,7 @@ func (x *CheckShardResponse) String() string {
 func (*CheckShardResponse) ProtoMessage() {}
 
 func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[71]
+	mi := &file_api_kiloraft_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5256,7 +5325,7 @@ func (x *CheckShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckShardResponse.ProtoReflect.Descriptor instead.
 func (*CheckShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{71}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CheckShardResponse) GetIndex() uint64 {
@@ -5280,7 +5349,7 @@ type UsageRequest struct {
 
 func (x *UsageRequest) Reset() {
 	*x = UsageRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +5361,7 @@ func (x *UsageRequest) String() string {
 func (*UsageRequest) ProtoMessage() {}
 
 func (x *UsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[72]
+	mi := &file_api_kiloraft_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +5374,7 @@ func (x *UsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageRequest.ProtoReflect.Descriptor instead.
 func (*UsageRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{72}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *UsageRequest) GetPrefix() []byte {
@@ -5365,7 +5434,7 @@ type UsageResponse struct {
 
 func (x *UsageResponse) Reset() {
 	*x = UsageResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5377,7 +5446,7 @@ func (x *UsageResponse) String() string {
 func (*UsageResponse) ProtoMessage() {}
 
 func (x *UsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[73]
+	mi := &file_api_kiloraft_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5390,7 +5459,7 @@ func (x *UsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UsageResponse.ProtoReflect.Descriptor instead.
 func (*UsageResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{73}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *UsageResponse) GetUsage() *PrefixUsage {
@@ -5440,7 +5509,7 @@ type PrefixUsage struct {
 
 func (x *PrefixUsage) Reset() {
 	*x = PrefixUsage{}
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5452,7 +5521,7 @@ func (x *PrefixUsage) String() string {
 func (*PrefixUsage) ProtoMessage() {}
 
 func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[74]
+	mi := &file_api_kiloraft_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5465,7 +5534,7 @@ func (x *PrefixUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixUsage.ProtoReflect.Descriptor instead.
 func (*PrefixUsage) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{74}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *PrefixUsage) GetPrefix() []byte {
@@ -5533,7 +5602,7 @@ type InspectKeyRequest struct {
 
 func (x *InspectKeyRequest) Reset() {
 	*x = InspectKeyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5545,7 +5614,7 @@ func (x *InspectKeyRequest) String() string {
 func (*InspectKeyRequest) ProtoMessage() {}
 
 func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[75]
+	mi := &file_api_kiloraft_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5558,7 +5627,7 @@ func (x *InspectKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyRequest.ProtoReflect.Descriptor instead.
 func (*InspectKeyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{75}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *InspectKeyRequest) GetKey() []byte {
@@ -5587,7 +5656,7 @@ type InspectKeyResponse struct {
 
 func (x *InspectKeyResponse) Reset() {
 	*x = InspectKeyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5599,7 +5668,7 @@ func (x *InspectKeyResponse) String() string {
 func (*InspectKeyResponse) ProtoMessage() {}
 
 func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[76]
+	mi := &file_api_kiloraft_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5612,7 +5681,7 @@ func (x *InspectKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectKeyResponse.ProtoReflect.Descriptor instead.
 func (*InspectKeyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{76}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *InspectKeyResponse) GetNode() uint64 {
@@ -5705,7 +5774,7 @@ type KeyDecision struct {
 
 func (x *KeyDecision) Reset() {
 	*x = KeyDecision{}
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5717,7 +5786,7 @@ func (x *KeyDecision) String() string {
 func (*KeyDecision) ProtoMessage() {}
 
 func (x *KeyDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[77]
+	mi := &file_api_kiloraft_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5730,7 +5799,7 @@ func (x *KeyDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyDecision.ProtoReflect.Descriptor instead.
 func (*KeyDecision) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{77}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *KeyDecision) GetAttempt() string {
@@ -5779,7 +5848,7 @@ type KeyVersion struct {
 
 func (x *KeyVersion) Reset() {
 	*x = KeyVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5860,7 @@ func (x *KeyVersion) String() string {
 func (*KeyVersion) ProtoMessage() {}
 
 func (x *KeyVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[78]
+	mi := &file_api_kiloraft_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5873,7 @@ func (x *KeyVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
 func (*KeyVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{78}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *KeyVersion) GetRevision() uint64 {
@@ -5883,7 +5952,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5895,7 +5964,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[79]
+	mi := &file_api_kiloraft_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5908,7 +5977,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{79}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TransferLeaderRequest) GetShard() uint64 {
@@ -5943,7 +6012,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5955,7 +6024,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[80]
+	mi := &file_api_kiloraft_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5968,7 +6037,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{80}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TransferLeaderResponse) GetLeaderNode() uint64 {
@@ -6003,7 +6072,7 @@ type Forecast struct {
 
 func (x *Forecast) Reset() {
 	*x = Forecast{}
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6015,7 +6084,7 @@ func (x *Forecast) String() string {
 func (*Forecast) ProtoMessage() {}
 
 func (x *Forecast) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[81]
+	mi := &file_api_kiloraft_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6028,7 +6097,7 @@ func (x *Forecast) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Forecast.ProtoReflect.Descriptor instead.
 func (*Forecast) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{81}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Forecast) GetChanges() []*ForecastChange {
@@ -6058,7 +6127,7 @@ type ForecastChange struct {
 
 func (x *ForecastChange) Reset() {
 	*x = ForecastChange{}
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6139,7 @@ func (x *ForecastChange) String() string {
 func (*ForecastChange) ProtoMessage() {}
 
 func (x *ForecastChange) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[82]
+	mi := &file_api_kiloraft_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6152,7 @@ func (x *ForecastChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForecastChange.ProtoReflect.Descriptor instead.
 func (*ForecastChange) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{82}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ForecastChange) GetKind() string {
@@ -6131,7 +6200,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6212,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[83]
+	mi := &file_api_kiloraft_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6225,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{83}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -6186,7 +6255,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6267,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[84]
+	mi := &file_api_kiloraft_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6280,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{84}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -6270,7 +6339,7 @@ type NodeReportRequest struct {
 
 func (x *NodeReportRequest) Reset() {
 	*x = NodeReportRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6282,7 +6351,7 @@ func (x *NodeReportRequest) String() string {
 func (*NodeReportRequest) ProtoMessage() {}
 
 func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[85]
+	mi := &file_api_kiloraft_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6295,7 +6364,7 @@ func (x *NodeReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportRequest.ProtoReflect.Descriptor instead.
 func (*NodeReportRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{85}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *NodeReportRequest) GetReplicas() bool {
@@ -6393,7 +6462,7 @@ type QuotaPoll struct {
 
 func (x *QuotaPoll) Reset() {
 	*x = QuotaPoll{}
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6405,7 +6474,7 @@ func (x *QuotaPoll) String() string {
 func (*QuotaPoll) ProtoMessage() {}
 
 func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[86]
+	mi := &file_api_kiloraft_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6418,7 +6487,7 @@ func (x *QuotaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaPoll.ProtoReflect.Descriptor instead.
 func (*QuotaPoll) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{86}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *QuotaPoll) GetSegments() []*QuotaSegment {
@@ -6446,7 +6515,7 @@ type QuotaSegment struct {
 
 func (x *QuotaSegment) Reset() {
 	*x = QuotaSegment{}
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6458,7 +6527,7 @@ func (x *QuotaSegment) String() string {
 func (*QuotaSegment) ProtoMessage() {}
 
 func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[87]
+	mi := &file_api_kiloraft_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6471,7 +6540,7 @@ func (x *QuotaSegment) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaSegment.ProtoReflect.Descriptor instead.
 func (*QuotaSegment) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{87}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *QuotaSegment) GetStart() []byte {
@@ -6514,7 +6583,7 @@ type QuotaTally struct {
 
 func (x *QuotaTally) Reset() {
 	*x = QuotaTally{}
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6526,7 +6595,7 @@ func (x *QuotaTally) String() string {
 func (*QuotaTally) ProtoMessage() {}
 
 func (x *QuotaTally) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[88]
+	mi := &file_api_kiloraft_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6539,7 +6608,7 @@ func (x *QuotaTally) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuotaTally.ProtoReflect.Descriptor instead.
 func (*QuotaTally) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{88}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *QuotaTally) GetStart() []byte {
@@ -6633,7 +6702,7 @@ type NodeReportResponse struct {
 
 func (x *NodeReportResponse) Reset() {
 	*x = NodeReportResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6645,7 +6714,7 @@ func (x *NodeReportResponse) String() string {
 func (*NodeReportResponse) ProtoMessage() {}
 
 func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[89]
+	mi := &file_api_kiloraft_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6658,7 +6727,7 @@ func (x *NodeReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReportResponse.ProtoReflect.Descriptor instead.
 func (*NodeReportResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{89}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *NodeReportResponse) GetClusterId() []byte {
@@ -6762,7 +6831,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6774,7 +6843,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[90]
+	mi := &file_api_kiloraft_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6787,7 +6856,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{90}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -6824,7 +6893,7 @@ type PlacementReport struct {
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6836,7 +6905,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[91]
+	mi := &file_api_kiloraft_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6849,7 +6918,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{91}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -6947,7 +7016,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6959,7 +7028,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[92]
+	mi := &file_api_kiloraft_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6972,7 +7041,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{92}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -7055,7 +7124,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7067,7 +7136,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7080,7 +7149,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -7111,7 +7180,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7192,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7205,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -7178,7 +7247,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7190,7 +7259,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7203,7 +7272,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -7238,7 +7307,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7250,7 +7319,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7263,7 +7332,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -7296,7 +7365,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7308,7 +7377,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7321,7 +7390,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -7341,7 +7410,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7353,7 +7422,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7366,7 +7435,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -7392,7 +7461,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7404,7 +7473,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7417,7 +7486,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -7436,7 +7505,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7448,7 +7517,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7461,7 +7530,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -7500,7 +7569,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7512,7 +7581,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7525,7 +7594,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -7666,7 +7735,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7678,7 +7747,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7691,7 +7760,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -7718,7 +7787,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7730,7 +7799,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7743,7 +7812,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -7770,7 +7839,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7782,7 +7851,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7795,7 +7864,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -7823,7 +7892,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7835,7 +7904,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7848,7 +7917,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -7882,7 +7951,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7894,7 +7963,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7907,7 +7976,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -7933,7 +8002,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7945,7 +8014,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7958,7 +8027,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -7981,7 +8050,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7993,7 +8062,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8006,7 +8075,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -8046,7 +8115,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8058,7 +8127,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8071,7 +8140,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -8093,7 +8162,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8105,7 +8174,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8118,7 +8187,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -8152,7 +8221,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8164,7 +8233,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8177,7 +8246,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -8207,7 +8276,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8219,7 +8288,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8232,7 +8301,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -8281,7 +8350,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8293,7 +8362,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8306,7 +8375,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -8339,7 +8408,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8351,7 +8420,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8364,7 +8433,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -8385,7 +8454,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8397,7 +8466,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8410,7 +8479,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Border) GetKey() []byte {
@@ -8448,7 +8517,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8460,7 +8529,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8473,7 +8542,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -8521,7 +8590,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8533,7 +8602,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8546,7 +8615,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -8573,7 +8642,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8585,7 +8654,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8598,7 +8667,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -8623,7 +8692,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8635,7 +8704,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8648,7 +8717,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 type ExportPolicyRequest struct {
@@ -8659,7 +8728,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8671,7 +8740,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8684,7 +8753,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 type ExportPolicyResponse struct {
@@ -8696,7 +8765,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8708,7 +8777,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8721,7 +8790,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -8741,7 +8810,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8753,7 +8822,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8766,7 +8835,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -8791,7 +8860,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8803,7 +8872,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8816,7 +8885,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -8831,7 +8900,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8843,7 +8912,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8856,7 +8925,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -8890,7 +8959,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8902,7 +8971,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8915,7 +8984,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -8942,7 +9011,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8954,7 +9023,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8967,7 +9036,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -8994,7 +9063,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9006,7 +9075,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9019,7 +9088,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -9044,7 +9113,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9125,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9138,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -9092,7 +9161,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9104,7 +9173,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9117,7 +9186,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Backup) GetOwner() string {
@@ -9201,7 +9270,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9213,7 +9282,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9226,7 +9295,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -9254,7 +9323,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9266,7 +9335,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9279,7 +9348,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -9304,7 +9373,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9316,7 +9385,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9329,7 +9398,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 type GetBackupResponse struct {
@@ -9342,7 +9411,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9354,7 +9423,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9367,7 +9436,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -9394,7 +9463,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9406,7 +9475,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9419,7 +9488,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -9447,7 +9516,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9459,7 +9528,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9472,7 +9541,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -9504,7 +9573,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9516,7 +9585,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9529,7 +9598,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 type StopBackupResponse struct {
@@ -9541,7 +9610,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9553,7 +9622,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9566,7 +9635,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -9594,7 +9663,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9606,7 +9675,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9619,7 +9688,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -9700,7 +9769,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9712,7 +9781,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9725,7 +9794,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -9783,7 +9852,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9795,7 +9864,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9808,7 +9877,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -9856,7 +9925,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +9937,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +9950,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -9906,7 +9975,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9918,7 +9987,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9931,7 +10000,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 type GetRestoreResponse struct {
@@ -9943,7 +10012,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9955,7 +10024,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9968,7 +10037,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -9988,7 +10057,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10000,7 +10069,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10013,7 +10082,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -10039,7 +10108,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10051,7 +10120,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10064,7 +10133,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -10083,7 +10152,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10095,7 +10164,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10108,7 +10177,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -10126,7 +10195,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10138,7 +10207,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10151,7 +10220,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -10170,7 +10239,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10182,7 +10251,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10195,7 +10264,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -10256,7 +10325,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10268,7 +10337,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10281,7 +10350,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -10299,7 +10368,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10311,7 +10380,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10324,7 +10393,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -10335,7 +10404,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10347,7 +10416,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10360,7 +10429,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -10372,7 +10441,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10384,7 +10453,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10397,7 +10466,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -10417,7 +10486,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10429,7 +10498,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10442,7 +10511,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -10468,7 +10537,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10480,7 +10549,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10493,7 +10562,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -10518,7 +10587,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10530,7 +10599,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10543,7 +10612,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -10599,7 +10668,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10611,7 +10680,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10624,7 +10693,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -10753,7 +10822,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x17AdvanceRevisionResponse\"\x12\n" +
 	"\x10ListNodesRequest\"@\n" +
 	"\x11ListNodesResponse\x12+\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xb8\b\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x15.kiloraft.v1.NodeInfoR\x05nodes\"\xf4\b\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12!\n" +
@@ -10784,13 +10853,19 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"processors\x12G\n" +
 	"\x10cluster_versions\x18\x18 \x01(\v2\x1c.kiloraft.v1.ClusterVersionsR\x0fclusterVersions\x12@\n" +
 	"\x0erefused_stores\x18\x19 \x03(\v2\x19.kiloraft.v1.RefusedStoreR\rrefusedStores\x12\x1b\n" +
-	"\tetcd_urls\x18\x1a \x03(\tR\betcdUrls\x1a;\n" +
+	"\tetcd_urls\x18\x1a \x03(\tR\betcdUrls\x12:\n" +
+	"\fbroken_links\x18( \x03(\v2\x17.kiloraft.v1.BrokenLinkR\vbrokenLinks\x1a;\n" +
 	"\rCountersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\x1a9\n" +
 	"\vGaugesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"u\n" +
+	"\x05value\x18\x02 \x01(\x01R\x05value:\x028\x01\"P\n" +
+	"\n" +
+	"BrokenLink\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x14\n" +
+	"\x05relay\x18\x02 \x01(\x04R\x05relay\x12\x18\n" +
+	"\aseconds\x18\x03 \x01(\x04R\aseconds\"u\n" +
 	"\fRefusedStore\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x16\n" +
@@ -11592,7 +11667,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 159)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 160)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*RefreshPolicyRequest)(nil),        // 0: kiloraft.v1.RefreshPolicyRequest
 	(*RefreshPolicyResponse)(nil),       // 1: kiloraft.v1.RefreshPolicyResponse
@@ -11619,140 +11694,141 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*ListNodesRequest)(nil),            // 22: kiloraft.v1.ListNodesRequest
 	(*ListNodesResponse)(nil),           // 23: kiloraft.v1.ListNodesResponse
 	(*NodeInfo)(nil),                    // 24: kiloraft.v1.NodeInfo
-	(*RefusedStore)(nil),                // 25: kiloraft.v1.RefusedStore
-	(*Processors)(nil),                  // 26: kiloraft.v1.Processors
-	(*LargeKey)(nil),                    // 27: kiloraft.v1.LargeKey
-	(*ListShardsRequest)(nil),           // 28: kiloraft.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),          // 29: kiloraft.v1.ListShardsResponse
-	(*ShardInfo)(nil),                   // 30: kiloraft.v1.ShardInfo
-	(*ReplicaInfo)(nil),                 // 31: kiloraft.v1.ReplicaInfo
-	(*Sweep)(nil),                       // 32: kiloraft.v1.Sweep
-	(*OldParts)(nil),                    // 33: kiloraft.v1.OldParts
-	(*HeldPart)(nil),                    // 34: kiloraft.v1.HeldPart
-	(*BlockedKeys)(nil),                 // 35: kiloraft.v1.BlockedKeys
-	(*HotKey)(nil),                      // 36: kiloraft.v1.HotKey
-	(*ReplicaCheck)(nil),                // 37: kiloraft.v1.ReplicaCheck
-	(*MemberProgress)(nil),              // 38: kiloraft.v1.MemberProgress
-	(*HistoryRequest)(nil),              // 39: kiloraft.v1.HistoryRequest
-	(*HistoryResponse)(nil),             // 40: kiloraft.v1.HistoryResponse
-	(*Timeline)(nil),                    // 41: kiloraft.v1.Timeline
-	(*HistoryNode)(nil),                 // 42: kiloraft.v1.HistoryNode
-	(*Series)(nil),                      // 43: kiloraft.v1.Series
-	(*HeatMapRequest)(nil),              // 44: kiloraft.v1.HeatMapRequest
-	(*HeatMapResponse)(nil),             // 45: kiloraft.v1.HeatMapResponse
-	(*HeatRow)(nil),                     // 46: kiloraft.v1.HeatRow
-	(*HeatEvent)(nil),                   // 47: kiloraft.v1.HeatEvent
-	(*ShardEvent)(nil),                  // 48: kiloraft.v1.ShardEvent
-	(*NodeHistoryRequest)(nil),          // 49: kiloraft.v1.NodeHistoryRequest
-	(*NodeHistoryResponse)(nil),         // 50: kiloraft.v1.NodeHistoryResponse
-	(*NodeStep)(nil),                    // 51: kiloraft.v1.NodeStep
-	(*Latencies)(nil),                   // 52: kiloraft.v1.Latencies
-	(*Limit)(nil),                       // 53: kiloraft.v1.Limit
-	(*LimitInfo)(nil),                   // 54: kiloraft.v1.LimitInfo
-	(*QuotaUse)(nil),                    // 55: kiloraft.v1.QuotaUse
-	(*ListLimitsRequest)(nil),           // 56: kiloraft.v1.ListLimitsRequest
-	(*ListLimitsResponse)(nil),          // 57: kiloraft.v1.ListLimitsResponse
-	(*RateUse)(nil),                     // 58: kiloraft.v1.RateUse
-	(*SetLimitRequest)(nil),             // 59: kiloraft.v1.SetLimitRequest
-	(*SetLimitResponse)(nil),            // 60: kiloraft.v1.SetLimitResponse
-	(*RemoveLimitRequest)(nil),          // 61: kiloraft.v1.RemoveLimitRequest
-	(*RemoveLimitResponse)(nil),         // 62: kiloraft.v1.RemoveLimitResponse
-	(*ImportLimitsRequest)(nil),         // 63: kiloraft.v1.ImportLimitsRequest
-	(*ImportLimitsResponse)(nil),        // 64: kiloraft.v1.ImportLimitsResponse
-	(*ListSettingsRequest)(nil),         // 65: kiloraft.v1.ListSettingsRequest
-	(*ListSettingsResponse)(nil),        // 66: kiloraft.v1.ListSettingsResponse
-	(*Setting)(nil),                     // 67: kiloraft.v1.Setting
-	(*SetSettingRequest)(nil),           // 68: kiloraft.v1.SetSettingRequest
-	(*SetSettingResponse)(nil),          // 69: kiloraft.v1.SetSettingResponse
-	(*CheckShardRequest)(nil),           // 70: kiloraft.v1.CheckShardRequest
-	(*CheckShardResponse)(nil),          // 71: kiloraft.v1.CheckShardResponse
-	(*UsageRequest)(nil),                // 72: kiloraft.v1.UsageRequest
-	(*UsageResponse)(nil),               // 73: kiloraft.v1.UsageResponse
-	(*PrefixUsage)(nil),                 // 74: kiloraft.v1.PrefixUsage
-	(*InspectKeyRequest)(nil),           // 75: kiloraft.v1.InspectKeyRequest
-	(*InspectKeyResponse)(nil),          // 76: kiloraft.v1.InspectKeyResponse
-	(*KeyDecision)(nil),                 // 77: kiloraft.v1.KeyDecision
-	(*KeyVersion)(nil),                  // 78: kiloraft.v1.KeyVersion
-	(*TransferLeaderRequest)(nil),       // 79: kiloraft.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),      // 80: kiloraft.v1.TransferLeaderResponse
-	(*Forecast)(nil),                    // 81: kiloraft.v1.Forecast
-	(*ForecastChange)(nil),              // 82: kiloraft.v1.ForecastChange
-	(*JoinRequest)(nil),                 // 83: kiloraft.v1.JoinRequest
-	(*JoinResponse)(nil),                // 84: kiloraft.v1.JoinResponse
-	(*NodeReportRequest)(nil),           // 85: kiloraft.v1.NodeReportRequest
-	(*QuotaPoll)(nil),                   // 86: kiloraft.v1.QuotaPoll
-	(*QuotaSegment)(nil),                // 87: kiloraft.v1.QuotaSegment
-	(*QuotaTally)(nil),                  // 88: kiloraft.v1.QuotaTally
-	(*NodeReportResponse)(nil),          // 89: kiloraft.v1.NodeReportResponse
-	(*SlowPeer)(nil),                    // 90: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 91: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 92: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 93: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 94: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 95: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 96: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 97: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 98: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 99: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 100: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 101: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 102: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 103: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 104: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 105: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 106: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 107: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 108: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 109: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 110: kiloraft.v1.ShardSplit
-	(*MergeShardsRequest)(nil),          // 111: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 112: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 113: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 114: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 115: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 116: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 117: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 118: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 119: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 120: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 121: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 122: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 123: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 124: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 125: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 126: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 127: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 128: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 129: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 130: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 131: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 132: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 133: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 134: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 135: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 136: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 137: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 138: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 139: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 140: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 141: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 142: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 143: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 144: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 145: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 146: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 147: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 148: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 149: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 150: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 151: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 152: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 153: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 154: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 155: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 156: kiloraft.v1.ErrorDetail
-	nil,                                 // 157: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 158: kiloraft.v1.NodeInfo.GaugesEntry
+	(*BrokenLink)(nil),                  // 25: kiloraft.v1.BrokenLink
+	(*RefusedStore)(nil),                // 26: kiloraft.v1.RefusedStore
+	(*Processors)(nil),                  // 27: kiloraft.v1.Processors
+	(*LargeKey)(nil),                    // 28: kiloraft.v1.LargeKey
+	(*ListShardsRequest)(nil),           // 29: kiloraft.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),          // 30: kiloraft.v1.ListShardsResponse
+	(*ShardInfo)(nil),                   // 31: kiloraft.v1.ShardInfo
+	(*ReplicaInfo)(nil),                 // 32: kiloraft.v1.ReplicaInfo
+	(*Sweep)(nil),                       // 33: kiloraft.v1.Sweep
+	(*OldParts)(nil),                    // 34: kiloraft.v1.OldParts
+	(*HeldPart)(nil),                    // 35: kiloraft.v1.HeldPart
+	(*BlockedKeys)(nil),                 // 36: kiloraft.v1.BlockedKeys
+	(*HotKey)(nil),                      // 37: kiloraft.v1.HotKey
+	(*ReplicaCheck)(nil),                // 38: kiloraft.v1.ReplicaCheck
+	(*MemberProgress)(nil),              // 39: kiloraft.v1.MemberProgress
+	(*HistoryRequest)(nil),              // 40: kiloraft.v1.HistoryRequest
+	(*HistoryResponse)(nil),             // 41: kiloraft.v1.HistoryResponse
+	(*Timeline)(nil),                    // 42: kiloraft.v1.Timeline
+	(*HistoryNode)(nil),                 // 43: kiloraft.v1.HistoryNode
+	(*Series)(nil),                      // 44: kiloraft.v1.Series
+	(*HeatMapRequest)(nil),              // 45: kiloraft.v1.HeatMapRequest
+	(*HeatMapResponse)(nil),             // 46: kiloraft.v1.HeatMapResponse
+	(*HeatRow)(nil),                     // 47: kiloraft.v1.HeatRow
+	(*HeatEvent)(nil),                   // 48: kiloraft.v1.HeatEvent
+	(*ShardEvent)(nil),                  // 49: kiloraft.v1.ShardEvent
+	(*NodeHistoryRequest)(nil),          // 50: kiloraft.v1.NodeHistoryRequest
+	(*NodeHistoryResponse)(nil),         // 51: kiloraft.v1.NodeHistoryResponse
+	(*NodeStep)(nil),                    // 52: kiloraft.v1.NodeStep
+	(*Latencies)(nil),                   // 53: kiloraft.v1.Latencies
+	(*Limit)(nil),                       // 54: kiloraft.v1.Limit
+	(*LimitInfo)(nil),                   // 55: kiloraft.v1.LimitInfo
+	(*QuotaUse)(nil),                    // 56: kiloraft.v1.QuotaUse
+	(*ListLimitsRequest)(nil),           // 57: kiloraft.v1.ListLimitsRequest
+	(*ListLimitsResponse)(nil),          // 58: kiloraft.v1.ListLimitsResponse
+	(*RateUse)(nil),                     // 59: kiloraft.v1.RateUse
+	(*SetLimitRequest)(nil),             // 60: kiloraft.v1.SetLimitRequest
+	(*SetLimitResponse)(nil),            // 61: kiloraft.v1.SetLimitResponse
+	(*RemoveLimitRequest)(nil),          // 62: kiloraft.v1.RemoveLimitRequest
+	(*RemoveLimitResponse)(nil),         // 63: kiloraft.v1.RemoveLimitResponse
+	(*ImportLimitsRequest)(nil),         // 64: kiloraft.v1.ImportLimitsRequest
+	(*ImportLimitsResponse)(nil),        // 65: kiloraft.v1.ImportLimitsResponse
+	(*ListSettingsRequest)(nil),         // 66: kiloraft.v1.ListSettingsRequest
+	(*ListSettingsResponse)(nil),        // 67: kiloraft.v1.ListSettingsResponse
+	(*Setting)(nil),                     // 68: kiloraft.v1.Setting
+	(*SetSettingRequest)(nil),           // 69: kiloraft.v1.SetSettingRequest
+	(*SetSettingResponse)(nil),          // 70: kiloraft.v1.SetSettingResponse
+	(*CheckShardRequest)(nil),           // 71: kiloraft.v1.CheckShardRequest
+	(*CheckShardResponse)(nil),          // 72: kiloraft.v1.CheckShardResponse
+	(*UsageRequest)(nil),                // 73: kiloraft.v1.UsageRequest
+	(*UsageResponse)(nil),               // 74: kiloraft.v1.UsageResponse
+	(*PrefixUsage)(nil),                 // 75: kiloraft.v1.PrefixUsage
+	(*InspectKeyRequest)(nil),           // 76: kiloraft.v1.InspectKeyRequest
+	(*InspectKeyResponse)(nil),          // 77: kiloraft.v1.InspectKeyResponse
+	(*KeyDecision)(nil),                 // 78: kiloraft.v1.KeyDecision
+	(*KeyVersion)(nil),                  // 79: kiloraft.v1.KeyVersion
+	(*TransferLeaderRequest)(nil),       // 80: kiloraft.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),      // 81: kiloraft.v1.TransferLeaderResponse
+	(*Forecast)(nil),                    // 82: kiloraft.v1.Forecast
+	(*ForecastChange)(nil),              // 83: kiloraft.v1.ForecastChange
+	(*JoinRequest)(nil),                 // 84: kiloraft.v1.JoinRequest
+	(*JoinResponse)(nil),                // 85: kiloraft.v1.JoinResponse
+	(*NodeReportRequest)(nil),           // 86: kiloraft.v1.NodeReportRequest
+	(*QuotaPoll)(nil),                   // 87: kiloraft.v1.QuotaPoll
+	(*QuotaSegment)(nil),                // 88: kiloraft.v1.QuotaSegment
+	(*QuotaTally)(nil),                  // 89: kiloraft.v1.QuotaTally
+	(*NodeReportResponse)(nil),          // 90: kiloraft.v1.NodeReportResponse
+	(*SlowPeer)(nil),                    // 91: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 92: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 93: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 94: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 95: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 96: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 97: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 98: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 99: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 100: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 101: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 102: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 103: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 104: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 105: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 106: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 107: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 108: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 109: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 110: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 111: kiloraft.v1.ShardSplit
+	(*MergeShardsRequest)(nil),          // 112: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 113: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 114: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 115: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 116: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 117: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 118: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 119: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 120: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 121: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 122: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 123: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 124: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 125: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 126: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 127: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 128: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 129: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 130: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 131: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 132: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 133: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 134: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 135: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 136: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 137: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 138: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 139: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 140: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 141: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 142: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 143: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 144: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 145: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 146: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 147: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 148: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 149: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 150: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 151: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 152: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 153: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 154: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 155: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 156: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 157: kiloraft.v1.ErrorDetail
+	nil,                                 // 158: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 159: kiloraft.v1.NodeInfo.GaugesEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	14,  // 0: kiloraft.v1.InfoResponse.meta:type_name -> kiloraft.v1.Descriptor
@@ -11763,218 +11839,219 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	15,  // 5: kiloraft.v1.Descriptor.merge:type_name -> kiloraft.v1.Merge
 	13,  // 6: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	24,  // 7: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
-	30,  // 8: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	155, // 9: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
-	54,  // 10: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	31,  // 8: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
+	156, // 9: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	55,  // 10: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	19,  // 11: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	24,  // 12: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	157, // 13: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	158, // 14: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
-	27,  // 15: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
-	26,  // 16: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
+	158, // 13: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	159, // 14: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	28,  // 15: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
+	27,  // 16: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	6,   // 17: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
-	25,  // 18: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
-	30,  // 19: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
-	14,  // 20: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	31,  // 21: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	14,  // 22: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
-	38,  // 23: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
-	37,  // 24: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
-	36,  // 25: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
-	33,  // 26: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
-	32,  // 27: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
-	34,  // 28: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
-	35,  // 29: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
-	41,  // 30: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
-	43,  // 31: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
-	42,  // 32: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
-	43,  // 33: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
-	41,  // 34: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
-	46,  // 35: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
-	47,  // 36: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
-	48,  // 37: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
-	51,  // 38: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
-	36,  // 39: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
-	48,  // 40: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
-	52,  // 41: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
-	52,  // 42: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
-	53,  // 43: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
-	55,  // 44: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
-	58,  // 45: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
-	54,  // 46: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
-	53,  // 47: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
-	53,  // 48: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
-	53,  // 49: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
-	53,  // 50: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
-	53,  // 51: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
-	67,  // 52: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
-	67,  // 53: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
-	74,  // 54: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
-	74,  // 55: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
-	78,  // 56: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
-	34,  // 57: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
-	77,  // 58: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
-	81,  // 59: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
-	82,  // 60: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
-	7,   // 61: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
-	86,  // 62: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
-	87,  // 63: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
-	24,  // 64: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
-	31,  // 65: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	91,  // 66: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	90,  // 67: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
-	88,  // 68: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
-	54,  // 69: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
-	54,  // 70: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	92,  // 71: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	93,  // 72: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	93,  // 73: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	101, // 74: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	81,  // 75: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	101, // 76: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	101, // 77: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	93,  // 78: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	93,  // 79: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	14,  // 80: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	110, // 81: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	14,  // 82: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	14,  // 83: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	101, // 84: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	81,  // 85: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	14,  // 86: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	14,  // 87: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	115, // 88: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	13,  // 89: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	14,  // 90: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	14,  // 91: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	124, // 92: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	124, // 93: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	130, // 94: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	129, // 95: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	131, // 96: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	131, // 97: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	129, // 98: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	129, // 99: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	131, // 100: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	129, // 101: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	139, // 102: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	138, // 103: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	138, // 104: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	139, // 105: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	138, // 106: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	148, // 107: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	148, // 108: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	148, // 109: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	129, // 110: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	138, // 111: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	148, // 112: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	4,   // 113: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	17,  // 114: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	22,  // 115: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	28,  // 116: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	39,  // 117: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	44,  // 118: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	65,  // 119: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	56,  // 120: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	75,  // 121: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	72,  // 122: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	99,  // 123: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	104, // 124: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	9,   // 125: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	79,  // 126: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	68,  // 127: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	59,  // 128: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	61,  // 129: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	94,  // 130: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	95,  // 131: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	96,  // 132: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	97,  // 133: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	102, // 134: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	70,  // 135: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	108, // 136: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	111, // 137: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	113, // 138: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	20,  // 139: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	11,  // 140: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	120, // 141: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	125, // 142: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	132, // 143: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	134, // 144: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	136, // 145: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	140, // 146: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	142, // 147: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	144, // 148: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	127, // 149: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	122, // 150: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	63,  // 151: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	146, // 152: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	149, // 153: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	151, // 154: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	153, // 155: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	83,  // 156: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	85,  // 157: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	49,  // 158: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	106, // 159: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	116, // 160: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	118, // 161: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 162: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	2,   // 163: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	5,   // 164: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	18,  // 165: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	23,  // 166: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	29,  // 167: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	40,  // 168: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	45,  // 169: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	66,  // 170: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	57,  // 171: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	76,  // 172: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	73,  // 173: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	100, // 174: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	105, // 175: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	10,  // 176: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	80,  // 177: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	69,  // 178: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	60,  // 179: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	62,  // 180: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	98,  // 181: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	98,  // 182: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	98,  // 183: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	98,  // 184: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	103, // 185: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	71,  // 186: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	109, // 187: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	112, // 188: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	114, // 189: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	21,  // 190: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	12,  // 191: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	121, // 192: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	126, // 193: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	133, // 194: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	135, // 195: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	137, // 196: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	141, // 197: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	143, // 198: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	145, // 199: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	128, // 200: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	123, // 201: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	64,  // 202: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	147, // 203: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	150, // 204: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	152, // 205: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	154, // 206: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	84,  // 207: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	89,  // 208: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	50,  // 209: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	107, // 210: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	117, // 211: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	119, // 212: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 213: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	3,   // 214: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	164, // [164:215] is the sub-list for method output_type
-	113, // [113:164] is the sub-list for method input_type
-	113, // [113:113] is the sub-list for extension type_name
-	113, // [113:113] is the sub-list for extension extendee
-	0,   // [0:113] is the sub-list for field type_name
+	26,  // 18: kiloraft.v1.NodeInfo.refused_stores:type_name -> kiloraft.v1.RefusedStore
+	25,  // 19: kiloraft.v1.NodeInfo.broken_links:type_name -> kiloraft.v1.BrokenLink
+	31,  // 20: kiloraft.v1.ListShardsResponse.shards:type_name -> kiloraft.v1.ShardInfo
+	14,  // 21: kiloraft.v1.ShardInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	32,  // 22: kiloraft.v1.ShardInfo.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	14,  // 23: kiloraft.v1.ReplicaInfo.descriptor:type_name -> kiloraft.v1.Descriptor
+	39,  // 24: kiloraft.v1.ReplicaInfo.progress:type_name -> kiloraft.v1.MemberProgress
+	38,  // 25: kiloraft.v1.ReplicaInfo.check:type_name -> kiloraft.v1.ReplicaCheck
+	37,  // 26: kiloraft.v1.ReplicaInfo.hot_keys:type_name -> kiloraft.v1.HotKey
+	34,  // 27: kiloraft.v1.ReplicaInfo.old_parts:type_name -> kiloraft.v1.OldParts
+	33,  // 28: kiloraft.v1.ReplicaInfo.sweeps:type_name -> kiloraft.v1.Sweep
+	35,  // 29: kiloraft.v1.OldParts.oldest:type_name -> kiloraft.v1.HeldPart
+	36,  // 30: kiloraft.v1.OldParts.keys:type_name -> kiloraft.v1.BlockedKeys
+	42,  // 31: kiloraft.v1.HistoryResponse.timeline:type_name -> kiloraft.v1.Timeline
+	44,  // 32: kiloraft.v1.HistoryResponse.cluster:type_name -> kiloraft.v1.Series
+	43,  // 33: kiloraft.v1.Timeline.nodes:type_name -> kiloraft.v1.HistoryNode
+	44,  // 34: kiloraft.v1.HistoryNode.series:type_name -> kiloraft.v1.Series
+	42,  // 35: kiloraft.v1.HeatMapResponse.timeline:type_name -> kiloraft.v1.Timeline
+	47,  // 36: kiloraft.v1.HeatMapResponse.rows:type_name -> kiloraft.v1.HeatRow
+	48,  // 37: kiloraft.v1.HeatMapResponse.events:type_name -> kiloraft.v1.HeatEvent
+	49,  // 38: kiloraft.v1.HeatEvent.event:type_name -> kiloraft.v1.ShardEvent
+	52,  // 39: kiloraft.v1.NodeHistoryResponse.steps:type_name -> kiloraft.v1.NodeStep
+	37,  // 40: kiloraft.v1.NodeHistoryResponse.keys:type_name -> kiloraft.v1.HotKey
+	49,  // 41: kiloraft.v1.NodeHistoryResponse.events:type_name -> kiloraft.v1.ShardEvent
+	53,  // 42: kiloraft.v1.NodeStep.reads:type_name -> kiloraft.v1.Latencies
+	53,  // 43: kiloraft.v1.NodeStep.writes:type_name -> kiloraft.v1.Latencies
+	54,  // 44: kiloraft.v1.LimitInfo.limit:type_name -> kiloraft.v1.Limit
+	56,  // 45: kiloraft.v1.LimitInfo.quota:type_name -> kiloraft.v1.QuotaUse
+	59,  // 46: kiloraft.v1.LimitInfo.rate:type_name -> kiloraft.v1.RateUse
+	55,  // 47: kiloraft.v1.ListLimitsResponse.limits:type_name -> kiloraft.v1.LimitInfo
+	54,  // 48: kiloraft.v1.SetLimitResponse.limit:type_name -> kiloraft.v1.Limit
+	54,  // 49: kiloraft.v1.SetLimitResponse.previous:type_name -> kiloraft.v1.Limit
+	54,  // 50: kiloraft.v1.RemoveLimitResponse.removed:type_name -> kiloraft.v1.Limit
+	54,  // 51: kiloraft.v1.ImportLimitsRequest.limits:type_name -> kiloraft.v1.Limit
+	54,  // 52: kiloraft.v1.ImportLimitsResponse.left_out:type_name -> kiloraft.v1.Limit
+	68,  // 53: kiloraft.v1.ListSettingsResponse.settings:type_name -> kiloraft.v1.Setting
+	68,  // 54: kiloraft.v1.SetSettingResponse.setting:type_name -> kiloraft.v1.Setting
+	75,  // 55: kiloraft.v1.UsageResponse.usage:type_name -> kiloraft.v1.PrefixUsage
+	75,  // 56: kiloraft.v1.PrefixUsage.children:type_name -> kiloraft.v1.PrefixUsage
+	79,  // 57: kiloraft.v1.InspectKeyResponse.versions:type_name -> kiloraft.v1.KeyVersion
+	35,  // 58: kiloraft.v1.InspectKeyResponse.parts:type_name -> kiloraft.v1.HeldPart
+	78,  // 59: kiloraft.v1.InspectKeyResponse.decisions:type_name -> kiloraft.v1.KeyDecision
+	82,  // 60: kiloraft.v1.TransferLeaderResponse.forecast:type_name -> kiloraft.v1.Forecast
+	83,  // 61: kiloraft.v1.Forecast.changes:type_name -> kiloraft.v1.ForecastChange
+	7,   // 62: kiloraft.v1.JoinResponse.nodes:type_name -> kiloraft.v1.NodeAddress
+	87,  // 63: kiloraft.v1.NodeReportRequest.quotas:type_name -> kiloraft.v1.QuotaPoll
+	88,  // 64: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
+	24,  // 65: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
+	32,  // 66: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
+	92,  // 67: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	91,  // 68: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	89,  // 69: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
+	55,  // 70: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
+	55,  // 71: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
+	93,  // 72: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	94,  // 73: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	94,  // 74: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	102, // 75: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	82,  // 76: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	102, // 77: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	102, // 78: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	94,  // 79: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	94,  // 80: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	14,  // 81: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	111, // 82: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	14,  // 83: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 84: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	102, // 85: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	82,  // 86: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	14,  // 87: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	14,  // 88: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	116, // 89: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	13,  // 90: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	14,  // 91: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	14,  // 92: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	125, // 93: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	125, // 94: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	131, // 95: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	130, // 96: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	132, // 97: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	132, // 98: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	130, // 99: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	130, // 100: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	132, // 101: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	130, // 102: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	140, // 103: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	139, // 104: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	139, // 105: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	140, // 106: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	139, // 107: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	149, // 108: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	149, // 109: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	149, // 110: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	130, // 111: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	139, // 112: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	149, // 113: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 114: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	17,  // 115: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	22,  // 116: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	29,  // 117: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	40,  // 118: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	45,  // 119: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	66,  // 120: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	57,  // 121: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	76,  // 122: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	73,  // 123: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	100, // 124: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	105, // 125: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	9,   // 126: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	80,  // 127: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	69,  // 128: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	60,  // 129: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	62,  // 130: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	95,  // 131: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	96,  // 132: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	97,  // 133: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	98,  // 134: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	103, // 135: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	71,  // 136: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	109, // 137: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	112, // 138: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	114, // 139: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	20,  // 140: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	11,  // 141: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	121, // 142: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	126, // 143: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	133, // 144: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	135, // 145: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	137, // 146: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	141, // 147: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	143, // 148: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	145, // 149: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	128, // 150: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	123, // 151: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	64,  // 152: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	147, // 153: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	150, // 154: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	152, // 155: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	154, // 156: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	84,  // 157: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	86,  // 158: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	50,  // 159: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	107, // 160: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	117, // 161: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	119, // 162: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 163: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 164: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	5,   // 165: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	18,  // 166: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	23,  // 167: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	30,  // 168: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	41,  // 169: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	46,  // 170: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	67,  // 171: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	58,  // 172: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	77,  // 173: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	74,  // 174: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	101, // 175: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	106, // 176: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	10,  // 177: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	81,  // 178: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	70,  // 179: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	61,  // 180: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	63,  // 181: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	99,  // 182: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	99,  // 183: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	99,  // 184: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	99,  // 185: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	104, // 186: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	72,  // 187: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	110, // 188: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	113, // 189: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	115, // 190: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	21,  // 191: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	12,  // 192: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	122, // 193: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	127, // 194: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	134, // 195: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	136, // 196: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	138, // 197: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	142, // 198: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	144, // 199: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	146, // 200: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	129, // 201: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	124, // 202: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	65,  // 203: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	148, // 204: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	151, // 205: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	153, // 206: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	155, // 207: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	85,  // 208: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	90,  // 209: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	51,  // 210: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	108, // 211: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	118, // 212: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	120, // 213: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 214: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 215: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	165, // [165:216] is the sub-list for method output_type
+	114, // [114:165] is the sub-list for method input_type
+	114, // [114:114] is the sub-list for extension type_name
+	114, // [114:114] is the sub-list for extension extendee
+	0,   // [0:114] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -11983,15 +12060,15 @@ func file_api_kiloraft_proto_init() {
 		return
 	}
 	file_api_kiloraft_proto_msgTypes[18].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[29].OneofWrappers = []any{}
-	file_api_kiloraft_proto_msgTypes[59].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[30].OneofWrappers = []any{}
+	file_api_kiloraft_proto_msgTypes[60].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   159,
+			NumMessages:   160,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

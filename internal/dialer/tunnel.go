@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,11 +27,12 @@ type TunnelEvents struct {
 	Leaving  func() // see api.RelayLeaving
 }
 
-// Tunnel is a connection to a node that another node relays (api.RelayMethod). It has no deadlines:
-// Close, or the end of its context, ends the calls that wait.
+// Tunnel is a connection to a node that another node relays (api.RelayMethod). Close, or the end of its
+// context, ends the calls that wait. So does a deadline that passes: unlike a socket's, it ends the tunnel for good.
 type Tunnel struct {
 	stream *api.RawStream
-	cancel context.CancelFunc
+	ctx    context.Context
+	cancel context.CancelCauseFunc
 	events TunnelEvents
 	target api.RelayTarget
 	dialed atomic.Bool
@@ -37,6 +40,8 @@ type Tunnel struct {
 	reading sync.Mutex
 	unread  []byte // of the last frame
 	writing sync.Mutex
+
+	readDeadline, writeDeadline *time.Timer
 }
 
 // tunnelFrames recycles the buffers of sent frames.
@@ -45,19 +50,21 @@ var tunnelFrames api.FramePool
 // OpenTunnel asks the node behind relay for a connection to target, and waits until there is one. The
 // tunnel ends with ctx. The caller closes it, and relay after it.
 func OpenTunnel(ctx context.Context, relay grpc.ClientConnInterface, target api.RelayTarget, events TunnelEvents) (*Tunnel, error) {
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
 	stream, err := api.OpenRelay(ctx, relay, target)
 	if err == nil {
 		_, err = stream.Receive(api.RelayFrameBytesMax) // api.RelayConnected
 	}
 	if err != nil {
-		cancel()
+		cancel(nil)
 		if status.Code(err) == codes.Unimplemented {
 			return nil, ErrNoRelay
 		}
 		return nil, err
 	}
-	return &Tunnel{stream: stream, cancel: cancel, events: events, target: target}, nil
+	expire := func() { cancel(os.ErrDeadlineExceeded) }
+	return &Tunnel{stream: stream, ctx: ctx, cancel: cancel, events: events, target: target,
+		readDeadline: time.AfterFunc(never, expire), writeDeadline: time.AfterFunc(never, expire)}, nil
 }
 
 // DialOption makes a gRPC client use the tunnel as its only connection. The client's target is still the
@@ -79,7 +86,7 @@ func (t *Tunnel) Read(p []byte) (int, error) {
 		frame, err := t.stream.Receive(api.RelayFrameBytesMax)
 		switch {
 		case err != nil:
-			return 0, err
+			return 0, t.reason(err)
 		case len(frame) == 0:
 		case frame[0] == api.RelayData:
 			t.unread = frame[1:]
@@ -101,7 +108,7 @@ func (t *Tunnel) Write(p []byte) (written int, err error) {
 	for written < len(p) {
 		chunk := p[written:min(written+api.RelayChunkBytes, len(p))]
 		if err := t.stream.Send(append(append(tunnelFrames.Buffer(), api.RelayData), chunk...), &tunnelFrames); err != nil {
-			return written, err
+			return written, t.reason(err)
 		}
 		written += len(chunk)
 	}
@@ -110,8 +117,16 @@ func (t *Tunnel) Write(p []byte) (written int, err error) {
 
 // Close implements net.Conn. What was written and not sent yet is lost.
 func (t *Tunnel) Close() error {
-	t.cancel()
-	return nil
+	t.cancel(nil)
+	return t.SetDeadline(time.Time{})
+}
+
+// reason returns the error that a socket has in place of an error of the stream.
+func (t *Tunnel) reason(err error) error {
+	if cause := context.Cause(t.ctx); errors.Is(cause, os.ErrDeadlineExceeded) {
+		return cause
+	}
+	return err
 }
 
 // tunnelAddress is an end of a tunnel.
@@ -126,11 +141,24 @@ func (t *Tunnel) LocalAddr() net.Addr { return tunnelAddress("client") }
 // RemoteAddr implements net.Conn.
 func (t *Tunnel) RemoteAddr() net.Addr { return tunnelAddress(fmt.Sprintf("node %d", t.target.Node)) }
 
-// SetDeadline implements net.Conn, and is not supported.
-func (t *Tunnel) SetDeadline(time.Time) error { return errors.ErrUnsupported }
+// SetDeadline implements net.Conn.
+func (t *Tunnel) SetDeadline(at time.Time) error {
+	return errors.Join(t.SetReadDeadline(at), t.SetWriteDeadline(at))
+}
 
-// SetReadDeadline implements net.Conn, and is not supported.
-func (t *Tunnel) SetReadDeadline(time.Time) error { return errors.ErrUnsupported }
+// SetReadDeadline implements net.Conn.
+func (t *Tunnel) SetReadDeadline(at time.Time) error { return setDeadline(t.readDeadline, at) }
 
-// SetWriteDeadline implements net.Conn, and is not supported.
-func (t *Tunnel) SetWriteDeadline(time.Time) error { return errors.ErrUnsupported }
+// SetWriteDeadline implements net.Conn.
+func (t *Tunnel) SetWriteDeadline(at time.Time) error { return setDeadline(t.writeDeadline, at) }
+
+const never time.Duration = math.MaxInt64
+
+func setDeadline(timer *time.Timer, at time.Time) error {
+	if at.IsZero() {
+		timer.Stop()
+	} else {
+		timer.Reset(time.Until(at))
+	}
+	return nil
+}

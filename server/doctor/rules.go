@@ -22,6 +22,7 @@ var rules = []rule{
 	checkRestores,
 	checkVoters,
 	eachNode(checkNodesAnswer),
+	checkLinks,
 	eachLiveNode(checkCopiedStores),
 	checkNodesJoining,
 	wholeCluster(checkMinorityView),

@@ -175,6 +175,7 @@ func (n *Node) applyNodeRecords(askedAt time.Duration, nodes []router.NodeRecord
 		}
 	}
 	n.learn(addresses)
+	n.paths.learnLocalities(nodes)
 	if err := n.addresses.Forget(removed); err != nil {
 		n.log.Error("address book not written", "err", err)
 	}

@@ -46,6 +46,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"snapshots_queued", "Snapshots that wait to be sent.", float64(peers.QueuedSnapshots)},
 		{"snapshots_sending", "Snapshots being sent.", float64(peers.SendingSnapshots)},
 		{"snapshots_receiving", "Snapshots being received or installed.", float64(host.SnapshotsIn)},
+		{"links_relayed", "Other nodes that this one reaches only through a third, because the link to them is broken.", float64(n.paths.relayed())},
 		{"replicas_different", "Replicas on this node whose data differs from their leader's.", float64(n.countDiffering())},
 		{"replicas_asleep", "Replicas on this node that have nothing to do, and get no ticks.", float64(host.Asleep)},
 		{"leases", "Leases on keys in the cluster. Only the leader of the meta shard counts them.", float64(leases.Leases)},

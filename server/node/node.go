@@ -10,6 +10,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/links"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
@@ -29,7 +30,7 @@ const readWorkers = 2
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
 
-// Config has all that a node needs. Witness, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
+// Config has all that a node needs. Witness, Links, HTTPAddress, EtcdURLs, Join, Locality, ProcessorTime, Gauges, UnixNow, ContinueRestore,
 // Raft, AdvanceBoundBy, FeedBytes, RowCacheBytes, Counts, Sweeps, NamedLeaseKeysMax, WriteBytesMax, RaftQueueBytesMax, CommandVersion, WrapMachine and IgnorePolicy are optional.
 type Config struct {
 	Identity      storage.Identity // from Bootstrap, Adopt or Resume
@@ -40,10 +41,11 @@ type Config struct {
 	Witness       *transport.Witness // the transport's; the node saves its marks
 	Dialer        router.Dialer      // for the node's own router
 	Peers         Peers
-	Advertise     string   // address at which others reach this node
-	HTTPAddress   string   // "": none
-	EtcdURLs      []string // that the port for etcd's clients advertises; none: there is no such port
-	Join          []string // more addresses at which the cluster may be found
+	Links         links.Dialer // sets the paths of Transport, Dialer and Peers; nil: all are direct
+	Advertise     string       // address at which others reach this node
+	HTTPAddress   string       // "": none
+	EtcdURLs      []string     // that the port for etcd's clients advertises; none: there is no such port
+	Join          []string     // more addresses at which the cluster may be found
 	Version       string
 	Locality      shard.Locality // region, zone and so on; "": unknown
 	Logger        *slog.Logger
@@ -135,6 +137,7 @@ type Node struct {
 	leases           *lessor.Client
 	driver           *driver.Driver
 	prober           prober
+	paths            *paths
 	maintenance      maintenance
 	standing         standing
 	etcdURLs         etcdURLs
@@ -162,6 +165,7 @@ func New(cfg Config) (*Node, error) {
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
+	n.paths = newPaths(&cfg, n.queue)
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
 		RestoringIsFinal: true,

@@ -59,6 +59,15 @@ func (p *prober) datagram(kind byte, number uint64) []byte {
 type probedPeer struct {
 	answers []placement.Answer // since the last probe
 	delays  placement.Delays
+	heard   bool // an answer has arrived since the last probe, however late
+}
+
+// silent reports whether a node has not answered since the last probe.
+func (p *prober) silent(id shard.NodeID) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	peer := p.peers[id]
+	return peer != nil && !peer.heard
 }
 
 // probe judges the answers since the last probe, and sends the next one to other nodes.
@@ -95,7 +104,7 @@ func (p *prober) judge(now time.Duration) {
 				peer.delays.Add(answer, now)
 			}
 		}
-		peer.answers = peer.answers[:0]
+		peer.answers, peer.heard = peer.answers[:0], false
 	}
 }
 
@@ -116,7 +125,11 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	peer := p.peers[source]
-	if peer != nil && number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
+	if peer == nil {
+		return
+	}
+	peer.heard = true
+	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: time.Duration(binary.BigEndian.Uint64(datagram[9:])), OwnSync: p.lastSync})
 	}
@@ -135,9 +148,10 @@ func (p *prober) slowPeers() (slow []*pb.SlowPeer) {
 	return slow
 }
 
-// probeNodes probes all other nodes, saves the marks of their stores, and repeats that.
+// probeNodes probes all other nodes, chooses the paths to them, saves the marks of their stores, and repeats that.
 func (n *Node) probeNodes() {
 	others := slices.DeleteFunc(n.addresses.Nodes(), func(id shard.NodeID) bool { return id == n.cfg.Identity.Node })
+	n.paths.update(others, n.addresses, &n.prober)
 	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
 	n.saveMarks()

@@ -1,0 +1,33 @@
+// Package links routes a node's connections around a broken link to another node.
+//
+// Raft needs only a connected majority for each shard. But a node also sends requests to the leaders of all shards, and each
+// leader needs revisions from the meta shard's. So one link that stays broken would stop writes that no election brings back.
+// A node that does not reach another one therefore connects through a third, which relays the bytes (api.RelayMethod).
+// A Chooser picks the Path to each peer, and a Dialer makes all connections to the peer on it.
+//
+// # Leaving a path
+//
+// A peer is silent if it has answered no probe for one interval. That has many causes, and only one is mended by another path:
+//
+//	the link is cut, or loses packets    a relay reaches the peer, and the present path does not
+//	the peer is dead or cut off          no path answers
+//	the peer is paused or slow           all paths answer, at about the same time
+//	a firewall has forgotten the flows   the present path answers, but only on new connections
+//
+// A trial tells them apart (trial.go). It asks the peer on the present path and on a few others at once, each time on a new
+// connection. The present path loses if another one answers clearly earlier. It is left after two lost trials in a row: a peer
+// that opens its port during a trial refuses one connection and accepts the next. If the present path wins twice and the peer
+// stays silent, its connections are made anew.
+//
+// Relays are peers that answer on a direct path, and they dial directly, so a path has one relay at most.
+//
+// # Returning
+//
+// The direct path is tried once a second, and taken again when it has answered for 10 s. Every change of a path ends the
+// connections to the peer, and the snapshots on them. So that time doubles while changes follow each other closely.
+//
+// # Safety
+//
+// TLS and handshakes are between the two nodes, on every path. A change of path is a lost connection, and a relay is a longer
+// delay. No promise depends on either.
+package links

@@ -1,0 +1,51 @@
+package doctor
+
+import (
+	"fmt"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+// checkLinks finds live nodes that do not reach each other. A link that both of its ends report is one finding.
+func checkLinks(s *clusterState) (found []Finding) {
+	for _, n := range s.now.GetNodeInfos() {
+		for _, link := range n.GetBrokenLinks() {
+			other := findNode(s.now, link.GetNode())
+			back := brokenLink(other, n.GetId())
+			// The first sample shows that the other node has not just started.
+			lasts := link.GetRelay() != 0 || (findNode(s.before, link.GetNode()).GetLive() && back != nil)
+			if n.GetLive() && other.GetLive() && lasts && (back == nil || reportedFirst(n, link, other, back)) {
+				found = append(found, describeLink(n, other, link))
+			}
+		}
+	}
+	return found
+}
+
+// reportedFirst chooses one of two reports of a link: the one with a relay, or else that of the lower ID.
+func reportedFirst(a *pb.NodeInfo, fromA *pb.BrokenLink, b *pb.NodeInfo, fromB *pb.BrokenLink) bool {
+	if (fromA.GetRelay() == 0) != (fromB.GetRelay() == 0) {
+		return fromA.GetRelay() != 0
+	}
+	return a.GetId() < b.GetId()
+}
+
+func brokenLink(source *pb.NodeInfo, target uint64) *pb.BrokenLink {
+	for _, link := range source.GetBrokenLinks() {
+		if link.GetNode() == target {
+			return link
+		}
+	}
+	return nil
+}
+
+func describeLink(source, target *pb.NodeInfo, link *pb.BrokenLink) Finding {
+	f := Finding{Severity: Warning, About: nodeName(source.GetId()), SinceSeconds: link.GetSeconds(),
+		What:  fmt.Sprintf("its link to node %d is cut, or loses many packets", target.GetId()),
+		Doing: fmt.Sprintf("node %d relays between them, until the link has worked for at least 10 s", link.GetRelay()),
+		Todo:  fmt.Sprintf("check routes and firewalls between %s and %s", source.GetAddress(), target.GetAddress())}
+	if link.GetRelay() == 0 {
+		f.Severity, f.Doing = Critical, "no other node relays between them, so requests that need both fail"
+	}
+	return f
+}
