@@ -5,12 +5,13 @@ package upgrade
 import (
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // Until an upgrade is finalized the operator is told what limits need, whichever node is asked.
 func TestLimitsDuringAnUpgrade(t *testing.T) {
-	forEarlierVersions(t, func(t *testing.T, old earlier) {
+	forVersionsBefore(t, clusterversion.V7, func(t *testing.T, old earlier) {
 		c := found(t, old.binary)
 		c.MustRun(nil, "kv", "put", "a/1", "v")
 		c.join(today)
@@ -44,7 +45,7 @@ func (c *cluster) awaitFull(key string) {
 }
 
 func TestOldClientsAtALimit(t *testing.T) {
-	forEarlierVersions(t, func(t *testing.T, old earlier) {
+	forVersionsBefore(t, clusterversion.V7, func(t *testing.T, old earlier) {
 		program := releasetest.Program(t, old.Commit, "testdata/limitclient")
 		c := found(t, today)
 		c.MustRun(nil, "limit", "set", "full/", "--keys", "1")

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
@@ -29,9 +30,14 @@ type earlier struct {
 // forEarlierVersions runs a test for each earlier cluster version, in parallel with other tests. With -short it
 // leaves out the versions that no release has.
 func forEarlierVersions(t *testing.T, test func(t *testing.T, old earlier)) {
+	forVersionsBefore(t, clusterversion.Newest, test)
+}
+
+// forVersionsBefore is forEarlierVersions for a test of binaries that lack what a version has brought.
+func forVersionsBefore(t *testing.T, version clusterversion.Version, test func(t *testing.T, old earlier)) {
 	t.Parallel()
 	for _, e := range history.EarlierVersions {
-		if testing.Short() && !slices.Contains(history.Releases, e.Commit) {
+		if e.Version >= version || (testing.Short() && !slices.Contains(history.Releases, e.Commit)) {
 			continue
 		}
 		t.Run(e.Commit, func(t *testing.T) { test(t, earlier{e, releasetest.Binary(t, e.Commit)}) })
