@@ -200,6 +200,14 @@ func TestChecks(t *testing.T) {
 		{"replicas that a recovery has removed", func(f *clusterState) {
 			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
+		{"a broken link", func(f *clusterState) {
+			node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}}
+			node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 1, Relay: 2, Seconds: 70}}
+		}, []string{"warning node 3|link to node 1|(for 1m 10s)|node 2 relays|n3:1 and n1:1"}},
+		{"a broken link without a relay", func(f *clusterState) {
+			node(f, 1).BrokenLinks, node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 3}}, []*pb.BrokenLink{{Node: 1}}
+		}, []string{"critical node 1|link to node 3|no other node relays"}},
+		{"a node that has just returned", func(f *clusterState) { node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}} }, nil},
 		{"a copy of a store", func(f *clusterState) {
 			node(f, 2).Address = "own:7400"
 			node(f, 1).RefusedStores = []*pb.RefusedStore{{Node: 2, Address: "copy:7400", Reason: "copied store", AgeSeconds: 60}}
