@@ -35,6 +35,7 @@ type Cluster struct {
 	bootstrap          bool                   // see ClusterConfig
 	foundedByList      bool                   // see ClusterConfig
 	hasPolicy          bool                   // see Config.Policy
+	hasRelays          bool                   // see Config.Relays
 	drainRequested     map[shard.NodeID]bool  // nodes for which a drain was requested
 	manualMoves        bool                   // the nemesis changes memberships besides placement
 	descriptors        []shard.Descriptor     // initial ones, in order of ID and of span

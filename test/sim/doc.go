@@ -54,6 +54,7 @@
 //   - Large deletes: the model deletes all keys at the decision, and the steps of the sweeps write
 //     exactly those tombstones (check_sweep.go).
 //   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
+//   - Service: puts, lists, watch events and ends of leases go on while a fault lasts (availability_test.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,

@@ -65,6 +65,9 @@ func (n *Network) fate(d transporttest.Delivery) transporttest.Outcome {
 	}
 	n.checker.checkExchange(n.cluster.nodeNamed(sourceName), n.cluster.nodeNamed(targetName))
 	blocked := n.blocked(sourceName, targetName)
+	if n.path(sourceName, targetName).Relay != 0 {
+		blocked = n.streamBlocked(sourceName, targetName)
+	}
 	if blocked || n.loop.chance(n.faults.DropPerMille) {
 		if !blocked {
 			n.injected[DropFrames]++
@@ -110,9 +113,8 @@ func (n *Network) findNode(matches func(*Node) bool) *Node {
 	return nil
 }
 
-// streamBlocked reports whether either direction between two names is blocked. A stream needs
-// both.
-func (n *Network) streamBlocked(a, b string) bool { return n.blocked(a, b) || n.blocked(b, a) }
+// streamBlocked reports whether a stream that a opens to b is blocked. It needs both directions.
+func (n *Network) streamBlocked(a, b string) bool { return !n.pathOpen(a, n.path(a, b), b) }
 
 // blocked reports whether a link is blocked.
 func (n *Network) blocked(source, target string) bool {

@@ -51,6 +51,7 @@ type Node struct {
 	peers   *transporttest.Memory
 	book    *node.AddressBook
 	witness *transport.Witness
+	relays  *relays    // nil without Config.Relays
 	node    *node.Node // nil while it is starting
 	// initializer is set while the node waits for a cluster.
 	initializer *node.Initializer
@@ -224,7 +225,7 @@ func (n *Node) serve(id storage.Identity) {
 	started, err := node.New(node.Config{
 		Identity: id, Env: n.env, Engine: n.engine, Addresses: n.book, Transport: &checkedTransport{n.peers, n}, Witness: n.witness,
 		Dialer: &Dialer{net: c.net, name: n.Name, env: n.env, trusted: true, binary: n.binary}, Peers: (*peerCalls)(n), Advertise: n.Address, Join: c.addresses(), Version: "sim",
-		Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
+		Links: n.linksDialer(), Logger: c.logger(n.Name), Stop: n.stop, CommandVersion: commandVersion, IgnorePolicy: !c.hasPolicy,
 		Raft: c.raft, AdvanceBoundBy: c.advanceBoundBy, FeedBytes: c.feedBytes, Counts: c.countConfig(n), Sweeps: c.sweeps, NamedLeaseKeysMax: c.namedLeaseKeysMax,
 		WrapMachine: func(g *raftgroup.Group, m raftgroup.Machine) raftgroup.Machine {
 			if n.outdated { // it must reach nobody, so what it does by itself does not matter

@@ -41,6 +41,10 @@ type Config struct {
 	// Policy lets the nodes follow the cluster's users and roles. Without a Scenario these are changed at random.
 	Policy bool
 
+	// Relays lets the nodes connect through a third where a link is blocked.
+	Relays bool
+	Raft   *node.RaftConfig // nil: random
+
 	// Scenario replaces the random faults. It is called once, when the clients start, and
 	// schedules what is to happen.
 	Scenario func(*Scenario)
@@ -220,6 +224,9 @@ func newRun(cfg Config) (*run, error) {
 	if faults.Has(EarlySync) {
 		c.SyncsEarlyPerMille = 1 + r.loop.rand.IntN(600)
 	}
+	if cfg.Raft != nil {
+		c.Raft = *cfg.Raft
+	}
 	var err error
 	if r.cluster, err = NewCluster(r.loop, r.trace, r.checker, c); err != nil {
 		return nil, err
@@ -229,6 +236,7 @@ func newRun(cfg Config) (*run, error) {
 		r.cluster.sweeps = randomSweepConfig(r.loop)
 		r.cluster.namedLeaseKeysMax = []int{0, 1, 2, 2}[r.loop.rand.IntN(4)]
 	}
+	r.cluster.hasRelays = cfg.Relays
 	r.cluster.gc = randomGCConfig(r.loop)
 	if cfg.GC != nil {
 		r.cluster.gc = *cfg.GC

@@ -1,0 +1,70 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/links"
+)
+
+// relays is the links.Dialer of one incarnation of a node. The node's own code chooses the paths. The Network lets what the node
+// sends on a relayed one pass if both hops are open and the relay runs.
+type relays struct {
+	node  *Node
+	paths map[string]links.Path // by address
+}
+
+// linksDialer returns the node.Config.Links of a new incarnation.
+func (n *Node) linksDialer() links.Dialer {
+	if !n.cluster.hasRelays {
+		return nil
+	}
+	n.relays = &relays{node: n, paths: make(map[string]links.Path)}
+	return n.relays
+}
+
+// Ask implements links.Dialer.
+func (r *relays) Ask(p links.Path, timeout time.Duration, done func(answered bool)) {
+	net := r.node.cluster.net
+	target := net.nodeAt(p.Address)
+	if target == nil || target.ID != p.Node || !net.runs(target) || !net.pathOpen(r.node.Name, p, target.Name) {
+		r.node.env.after(timeout, "ask on a path: timeout", func() { done(false) })
+		return
+	}
+	r.node.env.after(net.latency(), "ask on a path", func() { done(true) })
+}
+
+// Use implements links.Dialer.
+func (r *relays) Use(p links.Path) {
+	r.node.event("connects to node %d through node %d (0: directly)", p.Node, p.Relay)
+	r.paths[p.Address] = p
+	for _, c := range r.node.cluster.net.liveStreams() {
+		if c.env == r.node.env && c.address == p.Address {
+			c.disconnect(errReset)
+		}
+	}
+}
+
+// path returns the path from one name to another. Only that between two nodes may have a relay.
+func (n *Network) path(source, target string) links.Path {
+	if !n.cluster.hasRelays {
+		return links.Path{}
+	}
+	a := n.findNode(func(node *Node) bool { return node.Name == source })
+	b := n.findNode(func(node *Node) bool { return node.Name == target })
+	if a == nil || b == nil || !a.Serving() {
+		return links.Path{}
+	}
+	return a.relays.paths[b.Address]
+}
+
+// pathOpen reports whether a connection on a path works, which needs both directions of each hop.
+func (n *Network) pathOpen(source string, p links.Path, target string) bool {
+	open := func(a, b string) bool { return !n.blocked(a, b) && !n.blocked(b, a) }
+	if p.Relay == 0 {
+		return open(source, target)
+	}
+	relay := n.nodeAt(p.RelayAddress)
+	return relay != nil && n.runs(relay) && open(source, relay.Name) && open(relay.Name, target)
+}
+
+func (n *Network) runs(node *Node) bool { return node.Serving() && node.env.pausedUntil <= n.loop.now }
