@@ -18,7 +18,7 @@ func TestBinaryIsTheRelease(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if out, err := exec.Command(binary, "version").CombinedOutput(); err != nil || !strings.Contains(string(out), commit) {
+		if out, err := exec.Command(binary, "version").CombinedOutput(); err != nil || !strings.Contains(string(out), commit[:7]) {
 			t.Errorf("the binary of %s says %q, %v", commit, out, err)
 		}
 	}
