@@ -137,7 +137,7 @@ type Node struct {
 	leases           *lessor.Client
 	driver           *driver.Driver
 	prober           prober
-	paths            *paths
+	paths            paths
 	maintenance      maintenance
 	standing         standing
 	etcdURLs         etcdURLs
@@ -165,7 +165,7 @@ func New(cfg Config) (*Node, error) {
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
-	n.paths = newPaths(&cfg, n.queue)
+	n.paths.init(&cfg, n.queue)
 	n.router = router.New(router.Config{
 		Env: cfg.Env, Dialer: cfg.Dialer, Endpoints: n.endpoints(), Cluster: cfg.Identity.Cluster, Logger: cfg.Logger, Timeout: requestTimeout, DirectOnly: true,
 		RestoringIsFinal: true,

@@ -17,14 +17,12 @@ type paths struct {
 	localities atomic.Pointer[map[shard.NodeID]shard.Locality]
 }
 
-func newPaths(cfg *Config, queue env.Queue) *paths {
-	p := &paths{}
+func (p *paths) init(cfg *Config, queue env.Queue) {
 	p.learnLocalities(nil)
 	if cfg.Links != nil {
 		p.chooser = links.NewChooser(links.Config{Node: cfg.Identity.Node, Locality: cfg.Locality, Env: cfg.Env, Queue: queue,
 			Dialer: cfg.Links, Logger: cfg.Logger})
 	}
-	return p
 }
 
 func (p *paths) learnLocalities(nodes []router.NodeRecord) {
