@@ -36,7 +36,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
 	// Connections need sockets and DNS.
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// A login blocks, and reads the wall clock.
@@ -55,6 +55,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Programs that start nodes as their children.
 	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/chaos", "test/elastic", "test/compare"}},
 	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
+	// Faults between real processes, and the calls that show who serves meanwhile.
+	"test/internal/proxy": {importers: []string{"test/chaos", "test/compare"}},
+	"test/internal/probe": {importers: []string{"test/chaos", "test/compare"}},
 	// Programs and tests that use a cluster of real processes.
 	"test/standin": {imports: []string{"internal/child"}},
 	"test/e2e":     {},

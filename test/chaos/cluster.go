@@ -13,6 +13,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
 const (
@@ -35,7 +36,7 @@ type cluster struct {
 	certs      string
 	namespaced bool // every node has a network namespace
 	nodes      []*node
-	proxy      *proxy
+	proxy      *proxy.Proxy
 	netns      *netnsNetwork // nil unless namespaced
 	failures   *failures
 
@@ -55,7 +56,7 @@ func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster,
 	for i := range cfg.nodes {
 		c.nodes = append(c.nodes, &node{number: i + 1, binary: first, bootstrap: i == 0, store: filepath.Join(dir, fmt.Sprintf("store%d", i+1)), log: filepath.Join(dir, fmt.Sprintf("node%d.log", i+1))})
 	}
-	c.proxy = newProxy(cfg.nodes, rand.New(rand.NewPCG(rnd.Uint64(), 0)))
+	c.proxy = proxy.New(cfg.nodes, rand.New(rand.NewPCG(rnd.Uint64(), 0)))
 	connect := c.connectLoopback
 	if c.namespaced {
 		connect = c.connectNamespaces
@@ -102,8 +103,7 @@ func (c *cluster) makeCerts() error {
 	return err
 }
 
-// connectLoopback lets all nodes listen on loopback ports. The process that owns a connection's
-// other end shows which node it comes from.
+// connectLoopback lets all nodes listen on loopback ports.
 func (c *cluster) connectLoopback() error {
 	for _, n := range c.nodes {
 		own, release, err := child.HoldPort() // also while the node is down
@@ -111,32 +111,22 @@ func (c *cluster) connectLoopback() error {
 			return err
 		}
 		n.listen, c.releasePorts = own, append(c.releasePorts, release)
-		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
+		if n.advertise, err = c.proxy.ServeLoopback(n.number, n.listen, c.processOf); err != nil {
 			return err
 		}
-		n.advertise = listener.Addr().String()
-		c.proxy.serve(n.number, listener, func(int) (net.Conn, error) { return net.Dial("tcp", n.listen) }, c.sourceByOwner)
 	}
 	return nil
 }
 
-// sourceByOwner returns the number of the node whose process owns the other end of a connection,
-// or external.
-func (c *cluster) sourceByOwner(conn net.Conn) int {
-	inode := socketInode(conn.RemoteAddr().(*net.TCPAddr), conn.LocalAddr().(*net.TCPAddr))
-	if inode == "" {
-		return external
+// processOf returns the ID of a node's process, or 0.
+func (c *cluster) processOf(number int) int {
+	n := c.nodes[number-1]
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.process == nil {
+		return 0
 	}
-	for _, n := range c.nodes {
-		n.mu.Lock()
-		p := n.process
-		n.mu.Unlock()
-		if p != nil && hasSocket(p.ID(), inode) {
-			return n.number
-		}
-	}
-	return external
+	return n.process.ID()
 }
 
 // endpoints returns the addresses of all nodes.
@@ -156,7 +146,7 @@ func (c *cluster) close(keep bool) {
 		stopping.Go(func() { c.stop(n, syscall.SIGKILL) })
 	}
 	stopping.Wait()
-	c.proxy.close()
+	c.proxy.Close()
 	for _, release := range c.releasePorts {
 		release()
 	}

@@ -42,7 +42,7 @@
 //
 // # Where faults are injected
 //
-// Each node is reached through a TCP proxy (proxy.go), which blocks, delays and loses data. On
+// Each node is reached through a TCP proxy (package proxy), which blocks, delays and loses data. On
 // Linux, if the machine allows it, the run also has namespaces of its own (namespaces_linux.go),
 // with a network namespace for each node (netns.go). Then packets are really dropped, and each
 // store is on a small file system that can be filled. All of that vanishes with the command,

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
 // networkFaults are faults of the network. Those that need namespaces drop packets; the proxy
@@ -21,43 +23,13 @@ var networkFaults = []fault{
 	{kind: "holes", durationMin: 2 * time.Second, durationMax: 6 * time.Second, needsNamespaces: true, inject: dropPackets},
 }
 
-// link is one direction between two nodes: from the first to the second.
-type link [2]int
-
-// between returns the links between two groups, in both directions.
-func between(a, b []int) (links []link) {
-	for _, x := range a {
-		for _, y := range b {
-			links = append(links, link{x, y}, link{y, x})
-		}
-	}
-	return links
-}
-
 // forEach calls do for each link.
-func forEach(links []link, do func(source, target int) error) error {
+func forEach(links []proxy.Link, do func(source, target int) error) error {
 	var errs []error
 	for _, w := range links {
 		errs = append(errs, do(w[0], w[1]))
 	}
 	return errors.Join(errs...)
-}
-
-// block blocks links, and returns the function that opens them.
-func (px *proxy) block(links []link) (heal func() error) {
-	return px.degrade(links, func(l *linkState, times int) { l.blocks += times })
-}
-
-// degrade changes links, and returns the function that undoes the change.
-func (px *proxy) degrade(links []link, alter func(l *linkState, times int)) (heal func() error) {
-	change := func(times int) error {
-		return forEach(links, func(source, target int) error {
-			px.change(source, target, func(l *linkState) { alter(l, times) })
-			return nil
-		})
-	}
-	_ = change(1) // this cannot fail
-	return func() error { return change(-1) }
 }
 
 // partition divides the nodes at random into a minority and a majority. Clients are with the
@@ -73,14 +45,14 @@ func (nem *nemesis) partition(rnd *rand.Rand) (minority, majority []int) {
 		}
 	}
 	if rnd.IntN(2) == 0 {
-		majority = append(majority, external)
+		majority = append(majority, proxy.External)
 	}
 	return minority, majority
 }
 
 func partition(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	minority, majority := nem.partition(rnd)
-	return fmt.Sprintf("%s | %s", group(minority), group(majority)), nem.proxy.block(between(minority, majority)), nil
+	return fmt.Sprintf("%s | %s", group(minority), group(majority)), nem.proxy.Block(proxy.Between(minority, majority)), nil
 }
 
 // cutOneWay blocks everything that a node sends to the others, or receives from them.
@@ -88,11 +60,11 @@ func cutOneWay(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	order := rnd.Perm(len(nem.nodes))
 	one := nem.nodes[order[0]].number
 	incoming := rnd.IntN(2) == 0
-	var links []link
+	var links []proxy.Link
 	for _, i := range order[1:] {
-		w := link{one, nem.nodes[i].number}
+		w := proxy.Link{one, nem.nodes[i].number}
 		if incoming {
-			w = link{w[1], w[0]}
+			w = proxy.Link{w[1], w[0]}
 		}
 		links = append(links, w)
 	}
@@ -100,7 +72,7 @@ func cutOneWay(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	if incoming {
 		what = "receives nothing from"
 	}
-	return fmt.Sprintf("node %d %s the others", one, what), nem.proxy.block(links), nil
+	return fmt.Sprintf("node %d %s the others", one, what), nem.proxy.Block(links), nil
 }
 
 // bridge divides all nodes but one into two groups that cannot reach each other. The remaining
@@ -112,21 +84,21 @@ func bridge(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		sides[k%2] = append(sides[k%2], nem.nodes[i].number)
 	}
 	return fmt.Sprintf("%s | %s, but node %d reaches all", group(sides[0]), group(sides[1]), nem.nodes[order[0]].number),
-		nem.proxy.block(between(sides[0], sides[1])), nil
+		nem.proxy.Block(proxy.Between(sides[0], sides[1])), nil
 }
 
 // randomLinks returns all links between nodes, or all links of a random node.
-func (nem *nemesis) randomLinks(rnd *rand.Rand) (what string, links []link) {
+func (nem *nemesis) randomLinks(rnd *rand.Rand) (what string, links []proxy.Link) {
 	all := []int{}
 	for _, n := range nem.nodes {
 		all = append(all, n.number)
 	}
 	one := nem.nodes[rnd.IntN(len(nem.nodes))].number
 	if rnd.IntN(2) == 0 {
-		return fmt.Sprintf("to and from node %d", one), between([]int{one}, append(without(all, one), external))
+		return fmt.Sprintf("to and from node %d", one), proxy.Between([]int{one}, append(without(all, one), proxy.External))
 	}
 	for i, a := range all {
-		links = append(links, between([]int{a}, all[i+1:])...)
+		links = append(links, proxy.Between([]int{a}, all[i+1:])...)
 	}
 	return "between all nodes", links
 }
@@ -134,13 +106,13 @@ func (nem *nemesis) randomLinks(rnd *rand.Rand) (what string, links []link) {
 func delay(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	what, links := nem.randomLinks(rnd)
 	by := randomDuration(rnd, 5*time.Millisecond, 250*time.Millisecond).Round(time.Millisecond)
-	return fmt.Sprintf("%v %s", by, what), nem.proxy.degrade(links, func(l *linkState, times int) { l.delay += time.Duration(times) * by }), nil
+	return fmt.Sprintf("%v %s", by, what), nem.proxy.Delay(links, by), nil
 }
 
 func lose(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	what, links := nem.randomLinks(rnd)
 	percent := 1 + rnd.IntN(15)
-	return fmt.Sprintf("%d %% %s", percent, what), nem.proxy.degrade(links, func(l *linkState, times int) { l.loss += float64(times*percent) / 100 }), nil
+	return fmt.Sprintf("%d %% %s", percent, what), nem.proxy.Lose(links, float64(percent)/100), nil
 }
 
 func unplug(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
@@ -151,11 +123,11 @@ func unplug(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 // dropPackets drops all packets between two groups, in one direction or both.
 func dropPackets(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	minority, majority := nem.partition(rnd)
-	majority = without(majority, external)
-	links, arrow := between(minority, majority), "| "
+	majority = without(majority, proxy.External)
+	links, arrow := proxy.Between(minority, majority), "| "
 	if rnd.IntN(2) == 0 {
 		arrow = "–/→ "
-		var oneWay []link
+		var oneWay []proxy.Link
 		for i := 0; i < len(links); i += 2 {
 			oneWay = append(oneWay, links[i])
 		}
@@ -173,7 +145,7 @@ func without(all []int, one int) []int {
 func group(members []int) string {
 	var names []string
 	for _, m := range members {
-		if m == external {
+		if m == proxy.External {
 			names = append(names, "clients")
 			continue
 		}

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
 // plans returns random plans as text.
@@ -51,8 +53,8 @@ func TestEveryKindBeforeOneRepeats(t *testing.T) {
 // newTestNemesis returns a nemesis for nodes without processes.
 func newTestNemesis(t *testing.T, nodes int) *nemesis {
 	fs := &failures{logf: t.Logf, stop: func() {}}
-	c := &cluster{proxy: newProxy(nodes, rand.New(rand.NewPCG(1, 1))), failures: fs}
-	t.Cleanup(c.proxy.close)
+	c := &cluster{proxy: proxy.New(nodes, rand.New(rand.NewPCG(1, 1))), failures: fs}
+	t.Cleanup(c.proxy.Close)
 	for i := range nodes {
 		c.nodes = append(c.nodes, &node{number: i + 1})
 	}
@@ -68,12 +70,12 @@ func TestNetworkFaultsAreHealed(t *testing.T) {
 			if kind.needsNamespaces {
 				continue
 			}
-			before := fmt.Sprint(nem.proxy.links)
+			before := nem.proxy.Faults()
 			what, heal, err := kind.inject(nem, rand.New(rand.NewPCG(seed, 3)))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if fmt.Sprint(nem.proxy.links) == before {
+			if nem.proxy.Faults() == before {
 				t.Errorf("%s (%s) changes nothing", kind.kind, what)
 			}
 			heals = append(heals, heal)
@@ -83,12 +85,8 @@ func TestNetworkFaultsAreHealed(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for _, row := range nem.proxy.links {
-			for _, w := range row {
-				if w.blocks != 0 || w.delay != 0 || w.loss > 1e-9 || w.loss < -1e-9 {
-					t.Fatalf("seed %d leaves %+v", seed, nem.proxy.links)
-				}
-			}
+		if left := nem.proxy.Faults(); left != "" {
+			t.Fatalf("seed %d leaves\n%s", seed, left)
 		}
 	}
 }
@@ -99,7 +97,7 @@ func TestPartitionsLeaveAMajority(t *testing.T) {
 		nem := newTestNemesis(t, nodes)
 		for seed := range uint64(100) {
 			minority, majority := nem.partition(rand.New(rand.NewPCG(seed, 3)))
-			if got := without(majority, external); len(minority) == 0 || len(minority) >= len(got) || len(minority)+len(got) != nodes {
+			if got := without(majority, proxy.External); len(minority) == 0 || len(minority) >= len(got) || len(minority)+len(got) != nodes {
 				t.Fatalf("%v | %v of %d nodes", minority, majority, nodes)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net"
 	"sync"
+
+	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
 // netnsNetwork connects the network namespaces of the nodes. Node N has one veth interface, whose
@@ -40,9 +42,9 @@ func (c *cluster) connectNamespaces() error {
 		if err != nil {
 			return err
 		}
-		c.proxy.serve(n.number, listener, func(from int) (net.Conn, error) {
+		c.proxy.Serve(n.number, listener, func(from int) (net.Conn, error) {
 			d := net.Dialer{}
-			if from != external {
+			if from != proxy.External {
 				d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(proxyAddress(from))}
 			}
 			return d.Dial("tcp", n.listen)
@@ -73,7 +75,7 @@ func addNamespace(number int) error {
 	return nil
 }
 
-// sourceByAddress returns the number of the node that opened a connection, or external.
+// sourceByAddress returns the number of the node that opened a connection, or proxy.External.
 func (c *cluster) sourceByAddress(conn net.Conn) int {
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
 	for _, n := range c.nodes {
@@ -81,7 +83,7 @@ func (c *cluster) sourceByAddress(conn net.Conn) int {
 			return n.number
 		}
 	}
-	return external
+	return proxy.External
 }
 
 // blackhole drops all packets from source to target; removeBlackhole ends that.

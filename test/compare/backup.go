@@ -135,7 +135,7 @@ func (t *backupTurn) longestLag(ctx context.Context) (float64, error) {
 }
 
 func (t *backupTurn) restorableTime(ctx context.Context) time.Time {
-	return t.readStatus(ctx, t.cluster.nodes[0].address).Backup.RestorableTime
+	return t.readStatus(ctx, t.cluster).Backup.RestorableTime
 }
 
 // withBackup calls use while a continuous backup runs into a new repository, and removes the repository.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/proxy"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -29,12 +31,20 @@ type cluster struct {
 	nodes        []*node
 	releasePorts []func()
 	peakBytes    uint64 // see peakMemory
+
+	// The part faults changes these before the nodes start.
+	size  int
+	proxy *proxy.Proxy // between the nodes; nil: none
+	certs string       // their folder; "": no TLS
+
+	spawning sync.Mutex // see processOf
 }
 
 // node is a process.
 type node struct {
 	*subprocess.Process
 	address string // for clients
+	peer    string // for other nodes; only of Kiloraft
 	http    string // for profiles; only of Kiloraft
 	binary  string
 	args    []string
@@ -42,11 +52,13 @@ type node struct {
 
 func newCluster() (*cluster, error) {
 	dir, err := os.MkdirTemp("", "kiloraft-compare-")
-	return &cluster{dir: dir}, err
+	return &cluster{dir: dir, size: clusterNodes}, err
 }
 
 // start starts a node whose clients use address.
 func (c *cluster) start(address, binary string, args ...string) error {
+	c.spawning.Lock()
+	defer c.spawning.Unlock()
 	n := &node{address: address, binary: binary, args: args}
 	if err := n.spawn(c.logPath(len(c.nodes))); err != nil {
 		return err
@@ -56,7 +68,30 @@ func (c *cluster) start(address, binary string, args ...string) error {
 }
 
 // restart starts a node that has ended, with the same arguments.
-func (c *cluster) restart(i int) error { return c.nodes[i].spawn(c.logPath(i)) }
+func (c *cluster) restart(i int) error {
+	c.spawning.Lock()
+	defer c.spawning.Unlock()
+	return c.nodes[i].spawn(c.logPath(i))
+}
+
+// processOf returns the ID of the process of a node, from 1, or 0. It is safe for concurrent use.
+func (c *cluster) processOf(number int) int {
+	c.spawning.Lock()
+	defer c.spawning.Unlock()
+	if number > len(c.nodes) {
+		return 0
+	}
+	return c.nodes[number-1].ID()
+}
+
+// advertise returns the addresses at which the nodes reach one another.
+func (c *cluster) advertise(listen []string) (list []string, err error) {
+	list = slices.Clone(listen)
+	for i := 0; c.proxy != nil && err == nil && i < len(list); i++ {
+		list[i], err = c.proxy.ServeLoopback(i+1, listen[i], c.processOf)
+	}
+	return list, err
+}
 
 func (n *node) spawn(logPath string) error {
 	cmd := subprocess.Command(context.Background(), n.binary, n.args...)
@@ -171,6 +206,9 @@ func (c *cluster) terminate() {
 // stop ends all nodes and removes their data.
 func (c *cluster) stop() error {
 	c.terminate()
+	if c.proxy != nil {
+		c.proxy.Close()
+	}
 	for _, release := range c.releasePorts {
 		release()
 	}

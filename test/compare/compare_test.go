@@ -111,7 +111,8 @@ func TestFlags(t *testing.T) {
 		t.Errorf("expected time: %v", got)
 	}
 	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more",
-		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge nothing", "-merge-duration 0s", "-merge-shards 1"} {
+		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge nothing", "-merge-duration 0s", "-merge-shards 1",
+		"-faults nothing", "-fault-duration 1s", "-faults-at-once 0"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)
 		}
@@ -145,9 +146,7 @@ func TestCluster(t *testing.T) {
 
 func TestBalanced(t *testing.T) {
 	s := status{NodesLive: 3, Shards: 48}
-	s.Nodes = []struct {
-		Leaders int `json:"leaders"`
-	}{{17}, {16}, {15}}
+	s.Nodes = []nodeStatus{{Leaders: 17}, {Leaders: 16}, {Leaders: 15}}
 	if !s.balanced() {
 		t.Error("17, 16 and 15 leaders are balanced")
 	}

@@ -74,7 +74,7 @@ func (t *deleteTurn) split(ctx context.Context) error {
 	if err := t.splitRange(ctx, t.cluster, t.deletes.keys, t.deletes.shards); err != nil {
 		return err
 	}
-	_ = t.cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return t.readStatus(ctx, t.cluster.nodes[0].address).balanced() })
+	_ = t.cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return t.readStatus(ctx, t.cluster).balanced() })
 	return t.pausePlacement(ctx, t.cluster)
 }
 

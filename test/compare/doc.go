@@ -53,6 +53,9 @@
 //	rate      a watch over everything while 20,000 puts/s are due
 //	catch-up  speed and memory of a watch that begins a million events ago, at once and at rest (only Kiloraft)
 //
+// The part `faults`, not a default one, measures the seconds without service while a fault lasts. Each fault of faults.go gets a
+// new cluster of each store, whose nodes reach one another through package proxy. Package probe calls every node.
+//
 // Three parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last two are not among the default ones, and
 // have one round:
 //

@@ -114,7 +114,7 @@ func (l *largeTurn) fill(ctx context.Context) error {
 	l.note("bytes written per byte on each node, while filling", written/keyBytes/clusterNodes)
 	_, _, written = rested.PerOperation(before, t.Keys)
 	l.note("the same until the nodes are at rest", written/keyBytes/clusterNodes)
-	l.note("shards", float64(l.readStatus(ctx, t.Endpoints[0]).Shards))
+	l.note("shards", float64(l.readStatus(ctx, l.cluster).Shards))
 	return nil
 }
 

@@ -66,6 +66,7 @@ type config struct {
 	survive         surviveConfig // zero without the part
 	deletes         deleteConfig  // zero without the part
 	merges          mergeConfig   // zero without the part
+	faults          faultsConfig  // zero without the part
 }
 
 func main() {
@@ -123,7 +124,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, usage, delete and merge")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, usage, delete, merge and faults")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -133,7 +134,7 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")
 	f.Uint64Var(&c.keys, "keys", 100_000, "`N` different keys")
-	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts rates, kubernetes, large, survive and delete")
+	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts rates, kubernetes, large, survive, delete and faults")
 	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
 	eventRate := f.Int("event-rate", 1000, "the part rates limits events to `N` puts per second")
@@ -153,6 +154,10 @@ func readFlags(args []string) (*config, error) {
 	mergeSteps := f.String("merge", churnStep+","+shrinkStep, "measure these `STEPS` of the part merge")
 	f.DurationVar(&merges.duration, "merge-duration", time.Minute, "its step churn spreads twenty splits and twenty merges over `DURATION`")
 	f.IntVar(&merges.shards, "merge-shards", 1000, "its step shrink begins with `N` shards")
+	var faults faultsConfig
+	chosenFaults := f.String("faults", faultNames(), "the part faults injects these `FAULTS`")
+	f.DurationVar(&faults.duration, "fault-duration", 20*time.Second, "each for `DURATION`")
+	f.IntVar(&faults.atOnce, "faults-at-once", 3, "into `N` clusters at a time")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -169,6 +174,9 @@ func readFlags(args []string) (*config, error) {
 	}
 	if c.idleShards, err = splitNumbers(*idleShards, 10_000); err != nil {
 		return nil, fmt.Errorf("-idle-shards: %w", err)
+	}
+	if faults.chosen, err = chooseFaults(*chosenFaults); err != nil {
+		return nil, fmt.Errorf("-faults: %w", err)
 	}
 	merges.steps = strings.Split(*mergeSteps, ",")
 	for name := range strings.SplitSeq(*parts, ",") {
@@ -197,6 +205,8 @@ func readFlags(args []string) (*config, error) {
 			c.usageKeys = int(large.keys)
 		case name == mergePart:
 			c.merges = merges
+		case name == faultsPart:
+			c.faults = faults
 		case w == load.Guarded:
 			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
 		case name == jsonPart:
@@ -207,7 +217,7 @@ func readFlags(args []string) (*config, error) {
 			c.workloads = append(c.workloads, w)
 		default:
 			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s", name,
-				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, usagePart, deletePart, mergePart}, ","))
+				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, usagePart, deletePart, mergePart, faultsPart}, ","))
 		}
 	}
 	c.stores = strings.Split(*stores, ",")
@@ -223,6 +233,8 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("-merge: it is %q and must be some of %s", *mergeSteps, f.Lookup("merge").DefValue)
 	case merges.duration < time.Second || merges.duration > time.Hour:
 		return nil, fmt.Errorf("-merge-duration: it is %v and must be between a second and an hour", merges.duration)
+	case faults.duration < 2*servingWindow || faults.duration > time.Hour:
+		return nil, fmt.Errorf("-fault-duration: it is %v and must be between %v and an hour", faults.duration, 2*servingWindow)
 	case c.watchEvents < 1 || c.watchEvents > 10_000_000:
 		return nil, fmt.Errorf("-watch-events: it is %d and must be between 1 and 10000000", c.watchEvents)
 	case c.rounds < 1 || c.rounds > 100:
@@ -238,6 +250,7 @@ func readFlags(args []string) (*config, error) {
 	}
 	return c, errors.Join(
 		checkBounds("-guarded-keys", c.guarded.keys, 1000, 1_000_000),
+		checkBounds("-faults-at-once", faults.atOnce, 1, 100),
 		checkBounds("-event-rate", *eventRate, 100, 100_000),
 		checkBounds("-memory-mib", c.memoryMiB, 64, 1<<20),
 		checkBounds("-kubernetes-nodes", c.kubernetesNodes, 50, 1_000_000),

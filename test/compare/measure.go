@@ -92,6 +92,7 @@ func (c *config) expectedTime() time.Duration {
 	}
 	total += time.Duration(len(c.merges.steps)) * (startAndStop + 2*c.merges.duration)
 	total += time.Duration(len(c.systems())*len(c.watchSteps)) * 12 * c.duration
+	total += stores * c.faults.expectedTime()
 	if c.overload {
 		total += time.Duration(len(c.systems())) * (startAndStop + c.duration + overloadTime + 5*time.Second)
 	}
@@ -156,6 +157,9 @@ func (c *config) measure(ctx context.Context, r *report) error {
 				return fmt.Errorf("%s, idle: %w", s.name, err)
 			}
 		}
+	}
+	if err := c.measureFaults(ctx, r); err != nil {
+		return fmt.Errorf("faults, %w", err)
 	}
 	return c.measureLongParts(ctx, r)
 }

@@ -196,7 +196,7 @@ func (t *mergeTurn) set(ctx context.Context, name, value string) error {
 
 // shardCount returns 0 if the cluster does not answer.
 func (t *mergeTurn) shardCount(ctx context.Context) int {
-	return t.readStatus(ctx, t.cluster.nodes[0].address).Shards
+	return t.readStatus(ctx, t.cluster).Shards
 }
 
 func (t *mergeTurn) awaitShrunk(ctx context.Context) error {

@@ -40,6 +40,7 @@ type report struct {
 	Delete         namedFigures    `json:"delete"`
 	Usage          namedFigures    `json:"usage"`
 	Merge          namedFigures    `json:"merge"`
+	Faults         []faultFigures  `json:"faults"`
 	KubernetesRuns []kubernetesRun `json:"kubernetes_runs"` // of the parts kubernetes and survive
 }
 
@@ -182,7 +183,8 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 // tables returns the tables that have more than their heading.
 func (r *report) tables() [][][]string {
 	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.ratesTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
-		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.usageTable(), r.mergeTable()}
+		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.usageTable(), r.mergeTable(),
+		r.faultsTable()}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 

@@ -50,13 +50,18 @@ func (c *config) kiloraftSystem(shards int, flags ...string) system {
 }
 
 func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.Duration) error {
-	addresses, err := cluster.reserveAddresses(2 * clusterNodes)
+	addresses, err := cluster.reserveAddresses(2 * cluster.size)
 	if err != nil {
 		return err
 	}
-	clients, peers := addresses[:clusterNodes], addresses[clusterNodes:]
+	clients, peers := addresses[:cluster.size], addresses[cluster.size:]
+	advertised, err := cluster.advertise(peers)
+	if err != nil {
+		return err
+	}
 	for i := range clients {
-		if err := cluster.start(clients[i], c.etcd, "node", cluster.store(i), strconv.Itoa(i), clients[i], strings.Join(peers, ",")); err != nil {
+		args := []string{"node", cluster.store(i), strconv.Itoa(i), clients[i], peers[i], strings.Join(advertised, ",")}
+		if err := cluster.start(clients[i], c.etcd, append(args, cluster.certs)...); err != nil {
 			return err
 		}
 	}
@@ -65,8 +70,16 @@ func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.D
 
 // etcdIsReady asks each node for a linearizable read.
 func etcdIsReady(ctx context.Context, cluster *cluster) bool {
+	config, err := cluster.clientTLS()
+	if err != nil {
+		return false
+	}
+	web, scheme := &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}, "http://"
+	if config != nil {
+		scheme = "https://"
+	}
 	for _, address := range cluster.endpoints() {
-		if !answersOK(ctx, "http://"+address+"/readyz") {
+		if !answersOK(ctx, web, scheme+address+"/readyz") {
 			return false
 		}
 	}
@@ -74,15 +87,16 @@ func etcdIsReady(ctx context.Context, cluster *cluster) bool {
 }
 
 func (c *config) kiloraftIsReady(ctx context.Context, cluster *cluster) bool {
-	return c.readStatus(ctx, cluster.nodes[0].address).ready()
+	s := c.readStatus(ctx, cluster)
+	return s.ready() && s.NodesLive == cluster.size
 }
 
-func answersOK(ctx context.Context, url string) bool {
+func answersOK(ctx context.Context, web *http.Client, url string) bool {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return false
 	}
-	answer, err := http.DefaultClient.Do(r)
+	answer, err := web.Do(r)
 	if err != nil {
 		return false
 	}
@@ -91,21 +105,26 @@ func answersOK(ctx context.Context, url string) bool {
 }
 
 func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int, flags []string, timeout time.Duration) error {
-	addresses, err := cluster.reserveAddresses(2 * clusterNodes)
+	addresses, err := cluster.reserveAddresses(2 * cluster.size)
 	if err != nil {
 		return err
 	}
-	for i, address := range addresses[:clusterNodes] {
-		args := []string{"start", "--insecure", "--store", cluster.store(i), "--listen", address, "--http", addresses[clusterNodes+i]}
+	advertised, err := cluster.advertise(addresses[:cluster.size])
+	if err != nil {
+		return err
+	}
+	for i, address := range addresses[:cluster.size] {
+		args := []string{"start", "--store", cluster.store(i), "--listen", address, "--advertise", advertised[i],
+			"--http", addresses[cluster.size+i], cluster.securityFlag()}
 		if i > 0 {
-			args = append(args, "--join", addresses[0])
+			args = append(args, "--join", advertised[0])
 		}
 		if err := cluster.start(address, c.kiloraft, append(args, flags...)...); err != nil {
 			return err
 		}
-		cluster.nodes[i].http = addresses[clusterNodes+i]
+		cluster.nodes[i].peer, cluster.nodes[i].http = advertised[i], addresses[cluster.size+i]
 	}
-	init := subprocess.Command(ctx, c.kiloraft, "init", "--endpoints", addresses[0], "--shards", strconv.Itoa(shards), "--timeout", timeout.String())
+	init := subprocess.Command(ctx, c.kiloraft, cluster.commandLine("init", "--shards", strconv.Itoa(shards), "--timeout", timeout.String())...)
 	if text, err := init.CombinedOutput(); err != nil {
 		return fmt.Errorf("kiloraft init: %w: %s", err, text)
 	}
@@ -113,7 +132,7 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 		return err
 	}
 	// The leaders spread over the nodes a little later. Nothing else depends on that.
-	_ = cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return c.readStatus(ctx, addresses[0]).balanced() })
+	_ = cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return c.readStatus(ctx, cluster).balanced() })
 	return ctx.Err()
 }
 
@@ -124,7 +143,7 @@ func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
 
 // command runs a command of Kiloraft at the first node. args begins with its two words.
 func (c *config) command(ctx context.Context, cluster *cluster, args ...string) error {
-	cmd := subprocess.Command(ctx, c.kiloraft, append(args, "--endpoints", cluster.nodes[0].address)...)
+	cmd := subprocess.Command(ctx, c.kiloraft, cluster.commandLine(args...)...)
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("kiloraft %s %s: %w: %s", args[0], args[1], err, text)
 	}
@@ -133,21 +152,24 @@ func (c *config) command(ctx context.Context, cluster *cluster, args ...string) 
 
 // status is a part of what `kiloraft status -o json` prints.
 type status struct {
-	NodesLive       int `json:"nodes_live"`
-	Shards          int `json:"shards"`
-	UnderReplicated int `json:"under_replicated"`
-	Leaderless      int `json:"leaderless"`
-	Nodes           []struct {
-		Leaders int `json:"leaders"`
-	} `json:"node_details"`
-	Backup struct {
+	NodesLive       int          `json:"nodes_live"`
+	Shards          int          `json:"shards"`
+	UnderReplicated int          `json:"under_replicated"`
+	Leaderless      int          `json:"leaderless"`
+	Nodes           []nodeStatus `json:"node_details"`
+	Backup          struct {
 		RestorableTime time.Time `json:"restorable_time"`
 	} `json:"backup"`
 }
 
+type nodeStatus struct {
+	Address string `json:"address"`
+	Leaders int    `json:"leaders"`
+}
+
 // readStatus returns an empty status if the cluster does not answer.
-func (c *config) readStatus(ctx context.Context, endpoint string) (s status) {
-	cmd := subprocess.Command(ctx, c.kiloraft, "status", "--endpoints", endpoint, "-o", "json")
+func (c *config) readStatus(ctx context.Context, cluster *cluster) (s status) {
+	cmd := subprocess.Command(ctx, c.kiloraft, cluster.commandLine("status", "-o", "json")...)
 	text, _ := cmd.Output() // the exit code is 1 while a shard has no leader
 	if json.Unmarshal(text, &s) != nil {
 		return status{}
@@ -157,7 +179,7 @@ func (c *config) readStatus(ctx context.Context, endpoint string) (s status) {
 
 // ready reports whether all nodes serve and every shard is replicated.
 func (s status) ready() bool {
-	return s.NodesLive == clusterNodes && s.Shards > 0 && s.UnderReplicated == 0 && s.Leaderless == 0
+	return s.NodesLive >= clusterNodes && s.Shards > 0 && s.UnderReplicated == 0 && s.Leaderless == 0
 }
 
 // balanced reports whether the nodes lead about the same number of shards.

@@ -13,9 +13,9 @@ import (
 )
 
 // runNode runs the node with a number, from 0, until a signal. It serves clients at the address
-// clients, and has the peer address with its number. Everything else is etcd's default, but for the
-// size at which it refuses writes.
-func runNode(dir, number, clients, peers string) error {
+// clients and other nodes at listen, and advertises the one of peers with its number. certs is a folder of
+// Kiloraft's certificates, or "". Everything else is etcd's default, but for the size at which it refuses writes.
+func runNode(dir, number, clients, listen, peers, certs string) error {
 	addresses := strings.Split(peers, ",")
 	own, err := strconv.Atoi(number)
 	if err != nil || own < 0 || own >= len(addresses) {
@@ -24,11 +24,19 @@ func runNode(dir, number, clients, peers string) error {
 	c := embed.NewConfig()
 	c.Name, c.Dir, c.LogLevel = nodeName(own), dir, "warn"
 	c.QuotaBackendBytes = 8 << 30
-	c.ListenClientUrls, c.ListenPeerUrls = httpURL(clients), httpURL(addresses[own])
-	c.AdvertiseClientUrls, c.AdvertisePeerUrls = c.ListenClientUrls, c.ListenPeerUrls
+	scheme := "http"
+	if certs != "" {
+		scheme = "https"
+		c.PeerTLSInfo.CertFile, c.PeerTLSInfo.KeyFile = certs+"/node.crt", certs+"/node.key"
+		c.PeerTLSInfo.TrustedCAFile = certs + "/ca.crt"
+		c.ClientTLSInfo = c.PeerTLSInfo
+	}
+	urls := func(address string) []url.URL { return []url.URL{{Scheme: scheme, Host: address}} }
+	c.ListenClientUrls, c.ListenPeerUrls = urls(clients), urls(listen)
+	c.AdvertiseClientUrls, c.AdvertisePeerUrls = c.ListenClientUrls, urls(addresses[own])
 	var cluster []string
 	for i, address := range addresses {
-		cluster = append(cluster, nodeName(i)+"=http://"+address)
+		cluster = append(cluster, nodeName(i)+"="+scheme+"://"+address)
 	}
 	c.InitialCluster = strings.Join(cluster, ",")
 	e, err := embed.StartEtcd(c)
@@ -47,5 +55,3 @@ func runNode(dir, number, clients, peers string) error {
 }
 
 func nodeName(number int) string { return "node" + strconv.Itoa(number) }
-
-func httpURL(address string) []url.URL { return []url.URL{{Scheme: "http", Host: address}} }

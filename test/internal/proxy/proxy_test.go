@@ -1,4 +1,4 @@
-package main
+package proxy
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 
 // connection is a connection through a proxy.
 type connection struct {
-	proxy                *proxy
+	proxy                *Proxy
 	downstream, upstream net.Conn
 }
 
@@ -26,11 +26,11 @@ func dial(t *testing.T) *connection {
 		}
 		return l
 	}
-	l := &connection{proxy: newProxy(2, rand.New(rand.NewPCG(1, 1)))}
+	l := &connection{proxy: New(2, rand.New(rand.NewPCG(1, 1)))}
 	listener, own := listen(), listen()
 	t.Cleanup(func() { _ = own.Close() })
-	l.proxy.serve(2, listener, func(int) (net.Conn, error) { return net.Dial("tcp", own.Addr().String()) }, func(net.Conn) int { return 1 })
-	t.Cleanup(l.proxy.close)
+	l.proxy.Serve(2, listener, func(int) (net.Conn, error) { return net.Dial("tcp", own.Addr().String()) }, func(net.Conn) int { return 1 })
+	t.Cleanup(l.proxy.Close)
 	near, err := net.Dial("tcp", listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -76,8 +76,8 @@ func TestBlockedLinkHoldsData(t *testing.T) {
 	l := dial(t)
 	send(t, l.downstream, "before")
 	expect(t, l.upstream, "before")
-	heal := l.proxy.block([]link{{1, 2}})
-	again := l.proxy.block([]link{{1, 2}}) // by another fault
+	heal := l.proxy.Block([]Link{{1, 2}})
+	again := l.proxy.Block([]Link{{1, 2}}) // by another fault
 	send(t, l.downstream, "held")
 	expectNothing(t, l.upstream)
 	send(t, l.upstream, "back")
@@ -95,7 +95,7 @@ func TestBlockedLinkHoldsData(t *testing.T) {
 // A blocked link holds back the end of a connection, like its data.
 func TestBlockedLinkHoldsEndOfConnection(t *testing.T) {
 	l := dial(t)
-	heal := l.proxy.block([]link{{1, 2}})
+	heal := l.proxy.Block([]Link{{1, 2}})
 	_ = l.downstream.Close()
 	expectNothing(t, l.upstream)
 	if err := heal(); err != nil {
@@ -110,7 +110,7 @@ func TestBlockedLinkHoldsEndOfConnection(t *testing.T) {
 func TestDelayAppliesToEveryChunk(t *testing.T) {
 	l := dial(t)
 	const by = 150 * time.Millisecond
-	heal := l.proxy.degrade([]link{{1, 2}}, func(l *linkState, times int) { l.delay += time.Duration(times) * by })
+	heal := l.proxy.Delay([]Link{{1, 2}}, by)
 	sent := time.Now()
 	send(t, l.downstream, "late")
 	expect(t, l.upstream, "late")
@@ -128,7 +128,7 @@ func TestDelayAppliesToEveryChunk(t *testing.T) {
 // A link that loses everything breaks the connection at both ends.
 func TestLossBreaksConnections(t *testing.T) {
 	l := dial(t)
-	l.proxy.degrade([]link{{1, 2}}, func(l *linkState, times int) { l.loss += float64(times) })
+	l.proxy.Lose([]Link{{1, 2}}, 1)
 	send(t, l.downstream, "lost")
 	for _, end := range []net.Conn{l.downstream, l.upstream} {
 		_ = end.SetReadDeadline(time.Now().Add(30 * time.Second))

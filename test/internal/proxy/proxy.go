@@ -1,4 +1,4 @@
-package main
+package proxy
 
 import (
 	"context"
@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// external is the number of clients and commands, which are not nodes.
-const external = 0
+// External is the number of clients and commands, which are not nodes.
+const External = 0
 
-// proxy is a TCP proxy in front of every node. It knows the source and the target of every byte,
+// Proxy is a TCP proxy in front of every node. It knows the source and the target of every byte,
 // in both directions of a connection, and applies the current state of that link: blocked,
 // delayed or lossy. TCP loses no data while a connection lives. So lost data arrives late, as if
 // it was retransmitted, or the connection breaks.
-type proxy struct {
+type Proxy struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	done   sync.WaitGroup
@@ -37,8 +37,9 @@ type linkState struct {
 	loss   float64       // probability for each chunk
 }
 
-func newProxy(nodes int, rnd *rand.Rand) *proxy {
-	px := &proxy{rnd: rnd, links: make([][]linkState, nodes+1), changed: make(chan struct{}), open: map[net.Conn]struct{}{}}
+// New returns a Proxy for the nodes from 1 to nodes. rnd decides which data is lost.
+func New(nodes int, rnd *rand.Rand) *Proxy {
+	px := &Proxy{rnd: rnd, links: make([][]linkState, nodes+1), changed: make(chan struct{}), open: map[net.Conn]struct{}{}}
 	for i := range px.links {
 		px.links[i] = make([]linkState, nodes+1)
 	}
@@ -47,7 +48,7 @@ func newProxy(nodes int, rnd *rand.Rand) *proxy {
 }
 
 // change changes the link from source to target.
-func (px *proxy) change(source, target int, alter func(*linkState)) {
+func (px *Proxy) change(source, target int, alter func(*linkState)) {
 	px.mu.Lock()
 	defer px.mu.Unlock()
 	alter(&px.links[source][target])
@@ -55,9 +56,9 @@ func (px *proxy) change(source, target int, alter func(*linkState)) {
 	px.changed = make(chan struct{})
 }
 
-// serve accepts connections to a node. dial opens a connection to the node on behalf of source.
+// Serve accepts connections to a node. dial opens a connection to the node on behalf of source.
 // sourceOf returns who has opened a connection.
-func (px *proxy) serve(target int, listener net.Listener, dial func(source int) (net.Conn, error), sourceOf func(net.Conn) int) {
+func (px *Proxy) Serve(target int, listener net.Listener, dial func(source int) (net.Conn, error), sourceOf func(net.Conn) int) {
 	px.mu.Lock()
 	px.listeners = append(px.listeners, listener)
 	px.mu.Unlock()
@@ -76,7 +77,7 @@ func (px *proxy) serve(target int, listener net.Listener, dial func(source int) 
 const dialTimeout = 20 * time.Second
 
 // connect forwards one connection until it ends.
-func (px *proxy) connect(downstream net.Conn, target int, dial func(source int) (net.Conn, error), sourceOf func(net.Conn) int) {
+func (px *Proxy) connect(downstream net.Conn, target int, dial func(source int) (net.Conn, error), sourceOf func(net.Conn) int) {
 	defer px.track(downstream)()
 	source := sourceOf(downstream)
 	timeout, cancel := context.WithTimeout(px.ctx, dialTimeout)
@@ -108,7 +109,7 @@ func (px *proxy) connect(downstream net.Conn, target int, dial func(source int) 
 
 // track closes a connection together with the proxy. The returned function closes it and stops
 // tracking.
-func (px *proxy) track(conn net.Conn) func() {
+func (px *Proxy) track(conn net.Conn) func() {
 	px.mu.Lock()
 	defer px.mu.Unlock()
 	px.open[conn] = struct{}{}
@@ -132,7 +133,7 @@ func reset(conn net.Conn) {
 }
 
 // awaitUnblocked waits until a link is open. It returns false if ctx ends first.
-func (px *proxy) awaitUnblocked(ctx context.Context, source, target int) bool {
+func (px *Proxy) awaitUnblocked(ctx context.Context, source, target int) bool {
 	for {
 		px.mu.Lock()
 		blocked, changed := px.links[source][target].blocks > 0, px.changed
@@ -166,7 +167,7 @@ type chunk struct {
 
 // forward forwards one direction of a connection. It returns true at the end of the data, and
 // false if the connection breaks.
-func (px *proxy) forward(ctx context.Context, in, out net.Conn, source, target int) bool {
+func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target int) bool {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	chunks := make(chan chunk, chunksInFlight)
@@ -218,7 +219,7 @@ func (px *proxy) forward(ctx context.Context, in, out net.Conn, source, target i
 }
 
 // deliver writes a chunk when it is due.
-func (px *proxy) deliver(ctx context.Context, p chunk, out net.Conn, source, target int) bool {
+func (px *Proxy) deliver(ctx context.Context, p chunk, out net.Conn, source, target int) bool {
 	pause := time.Until(p.due)
 	for resend := retransmitDelay; ; resend *= 2 {
 		lost, breaks := px.loses(source, target)
@@ -246,7 +247,7 @@ func (px *proxy) deliver(ctx context.Context, p chunk, out net.Conn, source, tar
 	return err == nil
 }
 
-func (px *proxy) loses(source, target int) (lost, breaks bool) {
+func (px *Proxy) loses(source, target int) (lost, breaks bool) {
 	px.mu.Lock()
 	defer px.mu.Unlock()
 	loss := px.links[source][target].loss
@@ -254,8 +255,8 @@ func (px *proxy) loses(source, target int) (lost, breaks bool) {
 	return lost, lost && px.rnd.IntN(breakOneIn) == 0
 }
 
-// close closes all connections and waits until everything has ended.
-func (px *proxy) close() {
+// Close closes all connections and waits until everything has ended.
+func (px *Proxy) Close() {
 	px.cancel()
 	px.mu.Lock()
 	for _, listener := range px.listeners {
