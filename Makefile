@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test e2e race sim sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -59,6 +59,10 @@ race: ## run these tests under the race detector (needs a C compiler)
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)
 	@$(GO) test -c -o bin/sim.test ./test/sim
 	@bin/sim.test $(if $(SEED),-sim.seed=$(SEED) $(if $(TRACE),-sim.trace=$(abspath $(TRACE))),-sim.seeds=$(SEEDS) -sim.start=$(START)) $(if $(ORDER),-sim.order=$(abspath $(ORDER)))
+
+sim-availability: ## check the service while each lasting fault lasts, with SEEDS (48) from START (1) on (FAULT=part of a name; LASTS=90s; TRACE=file)
+	$(GO) test -count=1 -timeout 0 -v ./test/sim -run '^TestServiceWhileAFaultLasts$$/$(FAULT)' -sim.start=$(START) \
+		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
 
 PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
 

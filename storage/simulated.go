@@ -40,6 +40,11 @@ type simulatedSync struct {
 	pending []func() // done callbacks of the commits since the last event
 	synced  bool     // all of these commits are durable already
 
+	// A sync lasts from the first of these commits to the event.
+	pendingSince time.Duration
+	syncs        uint64
+	syncTime     time.Duration // of all syncs
+
 	memtableBytes int // upper bound of the current memtable's use
 	flushes       int
 	wals          int // created so far
@@ -86,6 +91,7 @@ func (e *Engine) commitSimulated(b *Batch, p *pebble.Batch, done func()) error {
 	e.sim.pending = append(e.sim.pending, done)
 	first := len(e.sim.pending) == 1
 	if first {
+		e.sim.pendingSince = e.cfg.Env.Now()
 		delay := time.Duration(e.cfg.Env.Uint64() % uint64(simulatedSyncDelayMax))
 		e.cfg.Env.AfterFunc(delay, e.sim.queue, e.syncEvent)
 	}
@@ -97,6 +103,8 @@ func (e *Engine) commitSimulated(b *Batch, p *pebble.Batch, done func()) error {
 func (e *Engine) syncEvent() {
 	pending := e.sim.pending
 	e.sim.pending = nil
+	e.sim.syncs++
+	e.sim.syncTime += e.cfg.Env.Now() - e.sim.pendingSince
 	if !e.sim.synced && e.syncWAL() != nil {
 		return
 	}

@@ -47,8 +47,11 @@ func (e *Engine) Stats() Stats {
 	}
 }
 
-// WALSyncs returns two figures of Stats, without a lock. The time of a simulated engine is 0.
+// WALSyncs returns two figures of Stats, without a lock. A simulated engine takes them in simulated time.
 func (e *Engine) WALSyncs() (count uint64, total time.Duration) {
+	if e.cfg.Simulated {
+		return e.sim.syncs, e.sim.syncTime
+	}
 	var read dto.Metric
 	if e.syncTimes != nil && e.syncTimes.Write(&read) == nil {
 		total = time.Duration(read.GetHistogram().GetSampleSum()) // Pebble's histogram is in nanoseconds

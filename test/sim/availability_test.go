@@ -1,195 +1,326 @@
 package sim
 
 import (
+	"bufio"
 	"context"
+	"flag"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// In these scenarios a fault stays while the service is checked. Each node that must serve is asked through its own router, as for
-// a client of etcd. It puts a key of each shard, lists all keys, gets the events of all shards, and ends leases.
-const (
-	// outageMax bounds the time between two successes of each call on each of these nodes.
-	outageMax = 5 * time.Second
-	// faultLasts is longer than every backoff, and than the wait before a direct path is taken again.
-	faultLasts    = 16 * time.Second
-	probeInterval = 400 * time.Millisecond
+// In these scenarios a fault stays while a serviceProbe calls each node that must serve. docs/guarantees.md has the same table.
+
+var (
+	lastingSeedsFlag = flag.Uint64("sim.lasting-seeds", 0, "run each lasting fault with this many seeds, from -sim.start on")
+	// The default is longer than every backoff, and than the wait before a direct path is taken again.
+	lastsFlag = flag.Duration("sim.lasts", 16*time.Second, "how long a lasting fault lasts; at most 100s")
 )
 
-// lastingFault begins a fault, and returns the nodes that need not serve. leader leads the meta shard, and a and b do not.
-type lastingFault func(s *Script, leader, a, b *Node) (excused []*Node)
+// faultStep acts on the first nodes of v, which has all. The seed decides what these lead: see layout.
+type faultStep func(s *Script, v []*Node)
 
-var availabilityScenarios = addScripts(map[string]scripted{
-	"CutLinkOfTheMetaLeader":  lasting(func(s *Script, leader, a, _ *Node) []*Node { return cutLink(s, leader, a) }),
-	"CutLinkOfTwoFollowers":   lasting(func(s *Script, _, a, b *Node) []*Node { return cutLink(s, a, b) }),
-	"OneWayToTheMetaLeader":   lasting(func(s *Script, leader, a, _ *Node) []*Node { return blockLink(s, a, leader) }),
-	"OneWayFromTheMetaLeader": lasting(func(s *Script, leader, a, _ *Node) []*Node { return blockLink(s, leader, a) }),
-	"DeadMetaLeader":          lasting(func(_ *Script, leader, _, _ *Node) []*Node { return crashSilently(leader) }),
-	"DeadFollower":            lasting(func(_ *Script, _, a, _ *Node) []*Node { return crashSilently(a) }),
-	"HungMetaLeader": lasting(func(s *Script, leader, _, _ *Node) []*Node {
-		s.Pause(leader, faultLasts)
-		return []*Node{leader}
-	}),
-	"MetaLeaderCutOff": lasting(func(s *Script, leader, a, b *Node) []*Node {
-		cutLink(s, leader, a)
-		cutLink(s, leader, b)
-		return []*Node{leader}
-	}),
-	"StutteringMetaLeader": lasting(func(s *Script, leader, _, _ *Node) []*Node {
-		s.run.nemesis.stutter(leader, faultLasts)
-		return []*Node{leader}
-	}),
-})
-
-func TestServiceWhileAFaultLasts(t *testing.T) { runScripts(t, availabilityScenarios) }
-
-func blockLink(s *Script, source, target *Node) []*Node {
-	s.run.cluster.net.Block(source.Name, target.Name)
-	return nil
+type lastingFault struct {
+	begin   faultStep
+	prepare faultStep // runs before the probes begin; may be nil
+	excused int       // the first nodes of v need not serve
+	// promptAfter is the time from which on every call succeeds within promptMax; 0: only outageMax holds.
+	promptAfter time.Duration
+	five        bool     // nodes, and replicas
+	seeds       []uint64 // of go test
 }
 
-func cutLink(s *Script, a, b *Node) []*Node { return append(blockLink(s, a, b), blockLink(s, b, a)...) }
+const (
+	// reactionMax is the time in which a link or a node that fails is replaced.
+	reactionMax = 5 * time.Second
+	// slowReactionMax is that for one that is only slow.
+	slowReactionMax = 10 * time.Second
+)
 
-func crashSilently(n *Node) []*Node {
-	n.Crash(false, faultLasts)
-	return []*Node{n}
+var lastingFaults = map[string]lastingFault{
+	"CutLink":    {begin: cutLink, promptAfter: reactionMax, seeds: []uint64{1, 3, 7}},
+	"OneWayLink": {begin: blockLink, promptAfter: reactionMax, seeds: []uint64{1, 2}},
+	"LossyLink":  {begin: loseOnLinks(1), seeds: []uint64{1}},
+	"SlowLink":   {begin: delayLinks(1), seeds: []uint64{3}},
+
+	"DeadNode":       {begin: crashSilently, excused: 1, promptAfter: reactionMax, seeds: []uint64{1, 5}},
+	"HungNode":       {begin: hang, excused: 1, promptAfter: reactionMax, seeds: []uint64{1}},
+	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promptAfter: reactionMax, seeds: []uint64{1}},
+	"MuteNode":       {begin: toAll(blockLink), excused: 1, promptAfter: reactionMax},
+	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promptAfter: reactionMax, seeds: []uint64{4}},
+	"StutteringNode": {begin: stutter, excused: 1, promptAfter: slowReactionMax, seeds: []uint64{1}},
+	"LossyNode":      {begin: loseOnLinks(allLinks), excused: 1, promptAfter: slowReactionMax},
+	"SlowNode":       {begin: delayLinks(allLinks), excused: 1, promptAfter: slowReactionMax},
+	"SlowDisk":       {begin: slowSyncs, promptAfter: reactionMax, seeds: []uint64{1}},
+
+	"CatchUpByLog":       {prepare: missEntries, begin: returnWithBusyDisk, promptAfter: reactionMax},
+	"CatchUpBySnapshots": {prepare: missTruncation, begin: returnWithSlowSnapshots, promptAfter: reactionMax, seeds: []uint64{1}},
+
+	"FiveLoseTwoNodes":     {five: true, begin: both(crashSilently, 1, crashSilently), excused: 2, promptAfter: reactionMax, seeds: []uint64{4}},
+	"FiveSplitTwoToThree":  {five: true, begin: cutOffPair, excused: 2, promptAfter: reactionMax},
+	"FiveLoseTwoLinks":     {five: true, begin: both(cutLink, 2, cutLink), promptAfter: reactionMax},
+	"FiveLoseLinksOfANode": {five: true, begin: both(cutLink, 1, cutLink), promptAfter: reactionMax, seeds: []uint64{8}},
+	"FiveLoseNodeAndLink":  {five: true, begin: both(crashSilently, 1, cutLink), excused: 1, promptAfter: reactionMax},
 }
 
-func lasting(fault lastingFault) scripted {
-	return scripted{script: func(s *Script) { checkService(s, fault) }, adjust: func(cfg *Config) {
-		noLoad(cfg)
-		cfg.Workload.Keys, cfg.Relays = 6, true
-		cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second} // the timeouts of production
-	}}
-}
-
-func checkService(s *Script, fault lastingFault) {
-	s.Sleep(5 * time.Second)
-	s.Until("the meta shard has a leader", func() bool { return s.Leader(shard.MetaID) != nil })
-	leader := s.Leader(shard.MetaID)
-	a := s.otherNode(leader)
-	b := s.otherNode(leader, a)
-	for i, n := range []*Node{leader, a, b} { // every link is needed
-		s.TransferLeader(s.run.cluster.descriptors[i+1].ID, n)
+func TestServiceWhileAFaultLasts(t *testing.T) {
+	names := slices.Sorted(maps.Keys(lastingFaults))
+	if raceDetector {
+		names = []string{"CutLink"}
 	}
-	s.Sleep(s.run.loop.between(time.Second, 2*time.Second))
-	excused := fault(s, leader, a, b)
-	var probes []*serviceProbe
-	for _, n := range s.run.cluster.nodes {
-		if !slices.Contains(excused, n) {
-			probes = append(probes, newServiceProbe(s, n))
+	for _, name := range names {
+		fault := lastingFaults[name]
+		if *lastingSeedsFlag > 0 {
+			fault.seeds = nil
+			for i := range *lastingSeedsFlag {
+				fault.seeds = append(fault.seeds, *startFlag+i)
+			}
+		}
+		if len(fault.seeds) > 0 {
+			t.Run(name, func(t *testing.T) { fault.run(t, name) })
 		}
 	}
-	for end := s.run.loop.now + faultLasts; s.run.loop.now < end; s.Sleep(probeInterval) {
-		for _, p := range probes {
-			p.call()
-			for _, call := range slices.Sorted(maps.Keys(p.servedAt)) {
-				outage := s.run.loop.now - p.servedAt[call]
-				s.Require(outage <= outageMax, "%s has served no %s for %v", p.env.name, call, outage)
+}
+
+func (f lastingFault) run(t *testing.T, name string) {
+	var figures serviceFigures
+	for _, seed := range f.seeds {
+		l := layoutOf(seed, f.five)
+		cfg := scripted{script: func(s *Script) { f.checkService(s, l, &figures) }, adjust: l.adjust}.config(t, seed)
+		if *traceFlag != "" {
+			cfg.TraceTo = createTrace(t, *traceFlag)
+		}
+		if _, err := Run(cfg); err != nil {
+			t.Errorf("%+v: %v\nreplay: make sim-availability FAULT=%s START=%d SEEDS=1 LASTS=%v", l, err, name, seed, *lastsFlag)
+		}
+	}
+	t.Logf("%d seeds: the longest outage took %v; the last late call began %v after the fault", len(f.seeds),
+		figures.outage.Round(time.Millisecond), figures.lateUntil.Round(time.Millisecond))
+}
+
+func createTrace(t *testing.T, name string) *bufio.Writer {
+	file, err := os.Create(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	trace := bufio.NewWriter(file)
+	t.Cleanup(func() {
+		trace.Flush()
+		file.Close()
+	})
+	return trace
+}
+
+// layout is a cluster and the places of its leaders, which are indexes of a fault's nodes. 48 seeds in a row have all layouts.
+type layout struct {
+	nodes, replicas int
+	metaLeader      int
+	shards          int // one, or one for each node to lead
+	shardLeader     int // of the first shard
+}
+
+func layoutOf(seed uint64, five bool) layout {
+	i := int((seed - firstSeed) % 48)
+	l := layout{nodes: []int{3, 3, 4, 5}[i/12], replicas: replicationFactor, metaLeader: i % 3}
+	if five {
+		l.nodes, l.replicas = 5, 5
+	}
+	l.shards = l.nodes
+	if place := i / 3 % 4; place > 0 {
+		l.shards, l.shardLeader = 1, place-1
+	}
+	return l
+}
+
+// lastingLogBytes is the size at which logs are truncated.
+const lastingLogBytes = 32 << 10
+
+func (l layout) adjust(cfg *Config) {
+	noLoad(cfg)
+	cfg.Nodes, cfg.UserShards, cfg.Workload.Keys, cfg.Relays = l.nodes, l.shards, 2*l.shards, true
+	// The timeouts are those of production.
+	cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second, LogBytesMax: lastingLogBytes}
+}
+
+// arrange returns the nodes in a random order, when the leaders are in their places. One stays if its place has no replica.
+func (l layout) arrange(s *Script) []*Node {
+	c := s.run.cluster
+	s.untilRegistered()
+	if l.replicas != replicationFactor {
+		c.setReplicas(l.replicas)
+	}
+	for s.Sleep(time.Second); c.WhyNotConverged() != ""; {
+		s.Sleep(200 * time.Millisecond)
+	}
+	v := slices.Clone(c.nodes)
+	s.run.loop.rand.Shuffle(len(v), func(i, k int) { v[i], v[k] = v[k], v[i] })
+	for i, d := range c.shards() {
+		place := l.shardLeader + i - 1
+		if d.ID == shard.MetaID {
+			place = l.metaLeader
+		}
+		leader, _ := c.leaderOf(d.ID)
+		if target, here := d.ReplicaOn(v[place].ID); here && leader != v[place] {
+			r, _ := s.replica(leader, d.ID)
+			r.Group().TransferLeader(target.ID, func(error) {})
+		}
+	}
+	s.Sleep(100 * time.Millisecond)
+	return v
+}
+
+func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures) {
+	loop, v := s.run.loop, l.arrange(s)
+	check := &serviceCheck{Script: s, figures: figures, faultAt: notYet, promptAfter: f.promptAfter}
+	probes := make([]*serviceProbe, len(v))
+	probeFor := func(d time.Duration) {
+		for end := loop.now + d; loop.now < end; s.Sleep(min(probeInterval, end-loop.now)) {
+			for i, n := range v {
+				if probes[i] == nil && i >= f.excused && n.Serving() {
+					probes[i] = check.newProbe(n)
+				}
+				if probes[i] != nil {
+					probes[i].call()
+				}
 			}
 		}
 	}
+	if f.prepare != nil {
+		f.prepare(s, v)
+	}
+	probeFor(loop.between(probeInterval, 3*probeInterval))
+	s.event("the fault begins; its nodes are %s, %s and %s", v[0].Name, v[1].Name, v[2].Name)
+	check.faultAt = loop.now
+	f.begin(s, v)
+	probeFor(*lastsFlag)
+	check.ended, probes = true, probes[f.excused:]
 	for _, p := range probes {
+		s.Require(p != nil && p.renewed != 0, "a node has not served at all")
 		p.events.watch.Cancel(context.Canceled)
 	}
 	s.run.nemesis.Stop()
 	s.Until("all calls have returned", func() bool {
 		return !slices.ContainsFunc(probes, func(p *serviceProbe) bool { return p.running > 0 })
 	})
-}
-
-// serviceProbe calls one node, and notes when each call has last succeeded.
-type serviceProbe struct {
-	*workloadClient
-	servedAt map[string]time.Duration
-	events   *watcher
-	written  shard.Revision // by the last put
-	awaited  shard.Revision // of the watch; 0: nothing
-}
-
-func newServiceProbe(s *Script, n *Node) *serviceProbe {
 	w := s.run.workload
-	w.clientsMade++
-	client := &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: outageMax}
-	return &serviceProbe{workloadClient: client, servedAt: make(map[string]time.Duration),
-		events: client.watch(router.WatchOptions{Span: shard.UserSpan()}, func() {})}
+	w.keys = w.keys[:w.cfg.Keys] // the others have expired, and are too many to read back
 }
 
-// expect returns the function that records the success of a call.
-func (p *serviceProbe) expect(call string) (served func()) {
-	served = func() { p.servedAt[call] = p.workload.cluster.loop.now }
-	if _, known := p.servedAt[call]; !known {
-		served()
+// oneOf returns a random element, and tells the timeline.
+func oneOf[T any](s *Script, what string, values ...T) T {
+	value := values[s.run.loop.rand.IntN(len(values))]
+	s.event("%s: %s", what, fmt.Sprint(value))
+	return value
+}
+
+func blockLink(s *Script, v []*Node)     { s.run.cluster.net.Block(v[0].Name, v[1].Name) }
+func blockLinkBack(s *Script, v []*Node) { s.run.cluster.net.Block(v[1].Name, v[0].Name) }
+
+func cutLink(s *Script, v []*Node) {
+	blockLink(s, v)
+	blockLinkBack(s, v)
+}
+
+const ms = time.Millisecond
+
+// loseOnLinks makes the links from the first node to the next ones lossy, up to a number of them.
+func loseOnLinks(most int) faultStep {
+	return func(s *Script, v []*Node) {
+		degradeLinks(s, v, most, linkFault{lossPerMille: oneOf(s, "lost of 1000 packets", 30, 100, 300, 500, 800)})
 	}
-	return served
 }
 
-// call makes each call once, and waits for none.
-func (p *serviceProbe) call() {
-	for i := 1; i < len(p.workload.keys); i += 2 {
-		p.put(i, 0, p.expect(fmt.Sprint("put of key ", i)))
+// delayLinks is loseOnLinks for a delay. The shortest makes a node slow (placement.SlowDelay).
+func delayLinks(most int) faultStep {
+	return func(s *Script, v []*Node) {
+		degradeLinks(s, v, most, linkFault{delay: oneOf(s, "delay", 150*ms, 300*ms, 450*ms, 700*ms, 2000*ms)})
 	}
-	listed := p.expect("list")
-	p.allocateRevision(outageMax, func(revision shard.Revision) {
-		if all := shard.UserSpan(); revision != 0 {
-			p.list(shard.Command{Kind: shard.KindScan, Start: all.Start, End: all.End, Revision: revision}, listed)
-		}
-	})
-	if delivered := p.expect("watch event"); p.awaited != 0 && p.events.closed >= p.awaited {
-		delivered()
-		p.awaited = 0
+}
+
+const allLinks = 100
+
+func degradeLinks(s *Script, v []*Node, most int, f linkFault) {
+	for _, other := range v[1:min(1+most, len(v))] {
+		s.run.cluster.net.degrade(v[0].Name, other.Name, f)
 	}
-	if p.awaited == 0 {
-		p.awaited, p.written = p.written, 0
+}
+
+// toAll gives a fault of a link to all links of the first node.
+func toAll(fault faultStep) faultStep {
+	return func(s *Script, v []*Node) {
+		for _, other := range v[1:] {
+			fault(s, []*Node{v[0], other})
+		}
 	}
-	p.endLease(p.expect("end of a lease"))
 }
 
-func (p *serviceProbe) put(key int, lease shard.LeaseID, served func()) {
-	value := p.workload.value(p.id)
-	put := shard.Command{Kind: shard.KindPut, Key: p.workload.keys[key], Value: []byte(value), Lease: lease}
-	o := p.begin(&Op{Kind: shard.KindPut, Value: value}, put.Key)
-	p.do(put, router.Options{Timeout: outageMax}, 0, p.onWriteResult(o, func() {
-		if o.Revision != 0 {
-			p.written = o.Revision
-			served()
-		}
-	}))
+// both begins a fault, and a second one that skips some nodes.
+func both(first faultStep, skip int, second faultStep) faultStep {
+	return func(s *Script, v []*Node) {
+		first(s, v)
+		second(s, v[skip:])
+	}
 }
 
-func (p *serviceProbe) list(scan shard.Command, served func()) {
-	p.scanAtRevision(scan, outageMax, func(page shard.Result, err error) {
-		switch {
-		case err != nil:
-		case page.Resume == nil:
-			served()
-		default:
-			scan.Start = page.Resume
-			p.list(scan, served)
-		}
-	})
+func cutOffPair(s *Script, v []*Node) {
+	for _, n := range v[:2] {
+		toAll(cutLink)(s, append([]*Node{n}, v[2:]...))
+	}
 }
 
-// endLease grants a lease, puts a key with it, and revokes it.
-func (p *serviceProbe) endLease(served func()) {
-	p.doLease(shard.KindGrant, shard.LeaseRequest{TTL: shard.LeaseTTLMin}, func(lease shard.Lease, err error) {
-		if err != nil {
-			return
-		}
-		p.put(0, lease.ID, func() {
-			p.workload.cluster.checker.writes.leases.revokes[lease.ID]++
-			p.doLease(shard.KindRevoke, shard.LeaseRequest{ID: lease.ID}, func(_ shard.Lease, err error) {
-				if err == nil {
-					served()
-				}
-			})
+func crashSilently(_ *Script, v []*Node) { v[0].Crash(false, *lastsFlag) }
+func hang(s *Script, v []*Node)          { s.Pause(v[0], *lastsFlag) }
+func stutter(s *Script, v []*Node)       { s.run.nemesis.stutter(v[0], *lastsFlag) }
+
+func slowSyncs(s *Script, v []*Node) {
+	least := oneOf(s, "a sync takes at least", 100*time.Millisecond, 500*time.Millisecond, 2*time.Second, 5*time.Second)
+	v[0].env.slowBetween(storageSyncQueue, delayRange{least, least * 3 / 2})
+}
+
+// missEntries stops the first node, and writes to all shards.
+func missEntries(s *Script, v []*Node) {
+	v[0].Crash(false, 50*time.Millisecond)
+	s.Sleep(2 * time.Second) // logs are kept for a follower that was heard lately
+	for range 20 {
+		s.Fill(shard.UserSpan())
+	}
+}
+
+// missTruncation stops the first node until no log of a user shard has the entries that it lacks.
+func missTruncation(s *Script, v []*Node) {
+	w := s.run.workload
+	short := w.cfg.ValueBytes
+	w.cfg.ValueBytes = lastingLogBytes / 8
+	missEntries(s, v)
+	w.cfg.ValueBytes = short
+}
+
+func returnWithBusyDisk(s *Script, v []*Node) {
+	v[0].Start()
+	s.Until("it serves", v[0].Serving)
+	v[0].env.slowBetween(storageSyncQueue, delayRange{time.Second, 2 * time.Second})
+	v[0].env.Slow(roundQueues[0], 100*time.Millisecond)
+}
+
+// returnWithSlowSnapshots lets each snapshot to the first node take eight seconds or more.
+func returnWithSlowSnapshots(s *Script, v []*Node) {
+	degradeLinks(s, v, allLinks, linkFault{snapshotDelay: 1200 * ms})
+	ck, before := s.run.checker, s.run.checker.installs
+	if slices.ContainsFunc(s.run.cluster.shards()[1:], func(d shard.Descriptor) bool {
+		_, here := d.ReplicaOn(v[0].ID)
+		return here
+	}) {
+		s.After(*lastsFlag-time.Millisecond, func() {
+			if ck.installs == before {
+				ck.Fail("%s has installed no snapshot", v[0].Name)
+			}
 		})
-	})
+	}
+	v[0].Start()
 }

@@ -70,8 +70,13 @@ func (d *Dialer) Info(address string, timeout time.Duration, finish func(router.
 			lost()
 			return
 		}
+		lag := d.net.exchangeLag(2*(setupRoundTrips+1), d.name, n.Name)
+		if lag > timeout {
+			d.env.after(timeout, "info", func() { finish(router.Info{}, errTimeout) })
+			return
+		}
 		info := n.clientInfo()
-		d.env.after(d.net.latency(), "info", func() { finish(info, nil) })
+		d.env.after(d.net.latency()+lag, "info", func() { finish(info, nil) })
 	})
 }
 
@@ -102,6 +107,7 @@ type frameQueue struct {
 	lastArrival time.Duration // of the newest frame; the next one does not overtake it
 	stalledFor  time.Duration // how long the first frame has been blocked
 	heldUntil   time.Duration // nothing arrives earlier
+	flow        flow
 }
 
 type queuedFrame struct {
@@ -122,6 +128,7 @@ func (c *clientStream) connect() {
 		c.env.after(dialTimeout, "unreachable", func() { c.disconnect(errTimeout) })
 	default:
 		c.server = n.openStream(c)
+		c.toServer.heldUntil = c.net.loop.now + c.net.exchangeLag(2*setupRoundTrips+1, c.clientName, n.Name)
 		c.scheduleFill()
 	}
 }
@@ -189,7 +196,9 @@ func (c *clientStream) disconnect(err error) {
 }
 
 func (q *frameQueue) send(frame []byte, arrive func([]byte)) {
-	at := max(q.stream.net.loop.now+q.stream.net.latency(), q.lastArrival)
+	net := q.stream.net
+	lag := net.frameLag(&q.flow, q.stream.clientName, q.stream.server.node.Name)
+	at := max(net.loop.now+net.latency()+lag, q.lastArrival)
 	q.lastArrival = at
 	q.frames = append(q.frames, queuedFrame{bytes: frame, arrivesAt: at, receive: arrive})
 	q.deliverNext()

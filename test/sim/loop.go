@@ -144,7 +144,7 @@ type Env struct {
 	origin      time.Duration // clock reading at creation
 	ratePPM     int64         // of the clock, in millionths of simulated time
 	pausedUntil time.Duration
-	slowQueues  map[string]time.Duration // maximal delay of steps, by name of the queue
+	slowQueues  map[string]delayRange // of steps, by name of the queue
 	closed      bool
 	runStep     func(queue string, step func()) // runs every step; nil: steps run directly
 }
@@ -164,9 +164,13 @@ func (e *Env) Close() { e.closed = true }
 func (e *Env) Pause(until time.Duration) { e.pausedUntil = max(e.pausedUntil, until) }
 
 // Slow delays every step of the queues with a name by up to d. 0 ends that.
-func (e *Env) Slow(name string, d time.Duration) {
+func (e *Env) Slow(name string, d time.Duration) { e.slowBetween(name, delayRange{0, d}) }
+
+type delayRange struct{ least, most time.Duration }
+
+func (e *Env) slowBetween(name string, d delayRange) {
 	if e.slowQueues == nil {
-		e.slowQueues = make(map[string]time.Duration)
+		e.slowQueues = make(map[string]delayRange)
 	}
 	e.slowQueues[name] = d
 }
@@ -229,8 +233,8 @@ const (
 
 // queueDelay returns a random delay between Submit and the step.
 func (e *Env) queueDelay(name string) time.Duration {
-	if d := e.slowQueues[name]; d > 0 {
-		return e.loop.between(0, d)
+	if d := e.slowQueues[name]; d.most > 0 {
+		return e.loop.between(d.least, d.most)
 	}
 	if e.loop.rand.IntN(stallOneIn) == 0 {
 		return e.loop.between(0, stallMax)

@@ -18,6 +18,8 @@ type Network struct {
 	cluster      *Cluster
 	streams      []*clientStream
 	blockedLinks []link
+	linkFaults   map[link]linkFault // nil: there are none
+	peerFlows    map[link]flow      // of the transport, while there are linkFaults
 	faults       NetworkFaults
 	onSend       func(*Node) // called whenever a node has sent something
 	injected     *FaultCounts
@@ -75,7 +77,7 @@ func (n *Network) fate(d transporttest.Delivery) transporttest.Outcome {
 		n.trace.Detail(n.loop.now, sourceName, "loses %d bytes to %s, snapshot=%v", d.Bytes, targetName, d.Snapshot)
 		return transporttest.Outcome{Drop: true}
 	}
-	f := transporttest.Outcome{Delay: n.latency()}
+	f := transporttest.Outcome{Delay: n.latency() + n.peerFrameLag(sourceName, targetName, d.Snapshot)}
 	if target := n.cluster.nodeNamed(targetName); target.Up() && target.env.pausedUntil > n.loop.now {
 		// A paused process does not read. Frames wait for it, and arrive after the pause together
 		// with newer ones.
@@ -133,8 +135,8 @@ func (n *Network) Unblock(source, target string) {
 	n.blockedLinks = slices.DeleteFunc(n.blockedLinks, func(c link) bool { return c == link{source, target} })
 }
 
-// Heal unblocks all links.
-func (n *Network) Heal() { n.blockedLinks = nil }
+// Heal unblocks all links, and ends their faults.
+func (n *Network) Heal() { n.blockedLinks, n.linkFaults, n.peerFlows = nil, nil, nil }
 
 // BreakStreams breaks the streams of a client or a node, or all streams for "". Nothing else
 // fails.

@@ -43,13 +43,13 @@ func (n *Node) rpcToAny(address string, timeout time.Duration, serve func(callee
 		return
 	}
 	there := callee.env
-	there.after(net.latency(), "asked", func() {
+	there.after(net.latency()+net.exchangeLag(1, n.Name, callee.Name), "asked", func() {
 		if callee.env != there {
 			return
 		}
 		serve(callee, func(step func()) {
 			if !net.streamBlocked(n.Name, callee.Name) {
-				env.after(net.latency(), "answered", end(step))
+				env.after(net.latency()+net.exchangeLag(1, n.Name, callee.Name), "answered", end(step))
 			}
 		})
 	})

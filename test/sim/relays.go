@@ -22,6 +22,9 @@ func (n *Node) linksDialer() links.Dialer {
 	return n.relays
 }
 
+// askRoundTrips is what a question takes. A tunnel through a relay takes as many before it.
+const askRoundTrips = 4
+
 // Ask implements links.Dialer.
 func (r *relays) Ask(p links.Path, timeout time.Duration, done func(answered bool)) {
 	net := r.node.cluster.net
@@ -30,13 +33,20 @@ func (r *relays) Ask(p links.Path, timeout time.Duration, done func(answered boo
 		r.node.env.after(timeout, "ask on a path: timeout", func() { done(false) })
 		return
 	}
-	r.node.env.after(net.latency(), "ask on a path", func() { done(true) })
+	lag := net.packetsLag(2*askRoundTrips, r.node.Name, p, target.Name)
+	if p.Relay != 0 {
+		lag += net.packetsLag(2*askRoundTrips, r.node.Name, links.Path{}, net.nodeAt(p.RelayAddress).Name)
+	}
+	r.node.env.after(min(net.latency()+lag, timeout), "ask on a path", func() { done(lag < timeout) })
 }
 
 // Use implements links.Dialer.
 func (r *relays) Use(p links.Path) {
 	r.node.event("connects to node %d through node %d (0: directly)", p.Node, p.Relay)
 	r.paths[p.Address] = p
+	if target := r.node.cluster.net.nodeAt(p.Address); target != nil {
+		delete(r.node.cluster.net.peerFlows, link{r.node.Name, target.Name})
+	}
 	for _, c := range r.node.cluster.net.liveStreams() {
 		if c.env == r.node.env && c.address == p.Address {
 			c.disconnect(errReset)

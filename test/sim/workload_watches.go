@@ -19,7 +19,8 @@ type watcher struct {
 	pauseMax time.Duration  // between two calls of Next
 	progress shard.Revision // the newest that was requested
 	ended    bool
-	then     func() // is called after the end
+	then     func()              // is called after the end
+	onEvents func([]shard.Event) // is called with each delivery; may be nil
 }
 
 // scheduleWatch runs random watches, one after the other. Those that run when the workload stops go on.
@@ -83,6 +84,9 @@ func (x *watcher) answered(events []shard.Event, closed shard.Revision, err erro
 	}
 	w.Events += len(events)
 	c.checker.check(x.deliver(c.checker.writes.model, events, closed))
+	if x.onEvents != nil {
+		x.onEvents(events)
+	}
 	if x.unclosed > 0 {
 		w.Fragments++
 	}

@@ -1,0 +1,98 @@
+package sim
+
+import (
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/links"
+)
+
+// linkFault makes the link between two nodes bad in both directions. All traffic is on TCP. So a lost packet loses no frame: it
+// is sent again after a timeout, and holds up the frames behind it.
+type linkFault struct {
+	lossPerMille  int           // of packets
+	delay         time.Duration // of each packet
+	snapshotDelay time.Duration // of each frame of a snapshot, in addition
+}
+
+// TCP's timeout doubles with each loss in a row, from retransmitMin on.
+const retransmitMin = 200 * time.Millisecond
+
+// setupRoundTrips is what TCP and TLS take before the first request on a new connection.
+const setupRoundTrips = 2
+
+// degrade gives the link between two nodes a fault, until Heal.
+func (n *Network) degrade(a, b string, f linkFault) {
+	if n.linkFaults == nil {
+		n.linkFaults, n.peerFlows = make(map[link]linkFault), make(map[link]flow)
+	}
+	n.linkFaults[link{a, b}], n.linkFaults[link{b, a}] = f, f
+}
+
+// lag returns what the faults of links add to one packet on a path, in either direction: their delay, and the time until a
+// retransmission gets through. Without such faults it draws no random number.
+func (n *Network) lag(source string, p links.Path, target string) (delay, retransmit time.Duration) {
+	hops := []link{{source, target}}
+	if relay := n.nodeAt(p.RelayAddress); p.Relay != 0 && relay != nil {
+		hops = []link{{source, relay.Name}, {relay.Name, target}}
+	}
+	for _, hop := range hops {
+		f := n.linkFaults[hop]
+		delay += f.delay
+		for timeout := retransmitMin; f.lossPerMille > 0 && timeout < time.Minute; timeout *= 2 {
+			if !n.loop.chance(f.lossPerMille) {
+				break
+			}
+			retransmit += timeout
+		}
+	}
+	return delay, retransmit
+}
+
+// packetsLag returns the lag of some packets on a path, each of which answers the one before.
+func (n *Network) packetsLag(packets int, source string, p links.Path, target string) (sum time.Duration) {
+	if n.linkFaults == nil {
+		return 0
+	}
+	for range packets {
+		delay, retransmit := n.lag(source, p, target)
+		sum += delay + retransmit
+	}
+	return sum
+}
+
+// exchangeLag is packetsLag on the path that source takes now.
+func (n *Network) exchangeLag(packets int, source, target string) time.Duration {
+	return n.packetsLag(packets, source, n.path(source, target), target)
+}
+
+// flow is one direction of a connection.
+type flow struct {
+	stalledUntil time.Duration // by a retransmission
+}
+
+// frameLag returns the lag of the next frame of a flow, on a connection that source has opened to target.
+func (n *Network) frameLag(f *flow, source, target string) time.Duration {
+	if n.linkFaults == nil {
+		return 0
+	}
+	delay, retransmit := n.lag(source, n.path(source, target), target)
+	if f.stalledUntil <= n.loop.now { // otherwise the frame travels with the retransmission
+		f.stalledUntil = n.loop.now + retransmit
+	}
+	return delay + f.stalledUntil - n.loop.now
+}
+
+// peerFrameLag is frameLag for the transport of raft. Each snapshot has a stream of its own.
+func (n *Network) peerFrameLag(source, target string, snapshot bool) time.Duration {
+	direction := link{source, target}
+	switch {
+	case n.linkFaults == nil:
+		return 0
+	case snapshot:
+		return n.exchangeLag(1, source, target) + n.linkFaults[direction].snapshotDelay
+	}
+	f := n.peerFlows[direction]
+	lag := n.frameLag(&f, source, target)
+	n.peerFlows[direction] = f
+	return lag
+}
