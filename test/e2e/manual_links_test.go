@@ -26,8 +26,9 @@ var (
 
 // modulePaths returns the paths of the module's files and folders.
 func modulePaths(t *testing.T) (paths []string) {
-	err := fs.WalkDir(os.DirFS(moduleRoot), ".", func(name string, _ fs.DirEntry, err error) error {
-		if name == ".git" || name == "bin" {
+	err := fs.WalkDir(os.DirFS(moduleRoot), ".", func(name string, entry fs.DirEntry, err error) error {
+		// In a worktree .git is a file, for which SkipDir would skip the rest of the module.
+		if err == nil && entry.IsDir() && (name == ".git" || name == "bin") {
 			return fs.SkipDir
 		}
 		paths = append(paths, name)
