@@ -4,7 +4,7 @@
 //
 // # Ports
 //
-// A node has up to three ports (ports.go). Each speaks HTTP/1.1 (http.go), and two of them gRPC beside it.
+// A node has up to three ports (ports.go). Each speaks HTTP (http.go), and two of them gRPC beside it.
 //
 //   - The cluster port (cluster_port.go) serves all of gRPC: the streams of client operations, the snapshots between nodes, and the
 //     protobuf services. It also has the connections between nodes for raft messages, which do not use gRPC (api.PeerProtocol). Callers

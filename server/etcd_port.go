@@ -126,7 +126,7 @@ func refuseWithoutCluster(_ any, stream grpc.ServerStream) error {
 	return status.Error(codes.Unavailable, "kiloraft: the node belongs to no cluster yet; its log says what it waits for")
 }
 
-// etcdListener returns the gRPC connections of a socket, which l accepts. Those that speak HTTP/1.1 are served on the way.
+// etcdListener returns the gRPC connections of a socket, which l accepts. Those that speak HTTP are served on the way.
 func (s *server) etcdListener(socket etcdSocket, l net.Listener) net.Listener {
 	if socket.tls {
 		l = s.etcdPort.certs.Listen(l, s.log)
@@ -137,7 +137,7 @@ func (s *server) etcdListener(socket etcdSocket, l net.Listener) net.Listener {
 	known := func(net.Conn) bool {
 		return socket.tls && s.cfg.EtcdPort.TrustedCAFile != "" || s.cfg.EtcdPort.AllowAnonymous && s.authIsOff()
 	}
-	return http2Listener{s.http.etcd.Divert(s.etcdPort.strangers.bound(patientListener{l}, known))}
+	return s.http.etcd.Divert(http2Listener{s.etcdPort.strangers.bound(patientListener{l}, known)})
 }
 
 // authIsOff returns false if the node cannot tell.

@@ -92,6 +92,7 @@ func TestEtcdPort(t *testing.T) {
 	t.Run("KiloraftsClientIsTold", x.kiloraftsClientIsTold)
 	t.Run("ForeignNodeCertificate", x.foreignNodeCertificate)
 	t.Run("OldClients", x.oldClients)
+	t.Run("ThroughAProxy", x.throughAProxy)
 	t.Run("ClosedByDefault", x.closedByDefault)
 	t.Run("Members", x.members)
 	t.Run("MetricsAreShared", x.metricsAreShared)

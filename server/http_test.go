@@ -178,7 +178,9 @@ func TestHTTPAndGRPCShareAPort(t *testing.T) {
 	for _, protocols := range [][]string{nil, {certs.HTTP}, {certs.GRPC, certs.HTTP}} {
 		config := n.tlsConfig("client.client")
 		config.NextProtos = protocols
-		if code, body, err := getHTTP("https://"+n.address+"/version", config); code != 200 {
+		if slices.Contains(protocols, certs.GRPC) {
+			newWebClient(t, n.address, config.Clone()).expect("/version", "", 200, "etcdserver")
+		} else if code, body, err := getHTTP("https://"+n.address+"/version", config); code != 200 {
 			t.Errorf("HTTP with %q: %d %s %v", protocols, code, body, err)
 		}
 		if _, err := etcdpb.NewKVClient(dial(t, n.address, credentials.NewTLS(config))).Range(t.Context(), &etcdpb.RangeRequest{Key: []byte("a")}); err != nil {

@@ -5,7 +5,7 @@ package server
 // connections, which then closes those of idle clients.
 //
 // Many strangers are harmless. etcd's client connects to all of its endpoints and logs in at one. It never repeats a write that was on
-// its way when a connection ended. So a stranger that speaks gRPC is asked to leave before it is closed, and connects again. One that
+// its way when a connection ended. So a stranger that speaks HTTP/2 is asked to leave before it is closed, and connects again. One that
 // speaks HTTP/1.1 is told with each answer that the connection ends.
 
 import (
@@ -25,7 +25,7 @@ const (
 	// strangerNotice is the part of the timeout that remains when a stranger is asked to leave.
 	strangerNotice = 2 * time.Second
 	strangersMax   = 512
-	// strangerBytesMax bounds what is read from a stranger that speaks gRPC, which would buffer a window of several MiB for each open call.
+	// strangerBytesMax bounds what is read from a stranger that speaks HTTP/2, which would buffer a window of several MiB for each open call.
 	strangerBytesMax = 128 << 10
 )
 
@@ -35,11 +35,11 @@ type admission struct {
 	settled  context.Context    // ends when the connection is admitted or closed
 	settle   context.CancelFunc // of settled
 
-	bounded   atomic.Bool // the connection is past its handshake, a stranger, and not for net/http
+	bounded   atomic.Bool // the connection is past its handshake, a stranger, and speaks HTTP/2
 	readBytes int         // while it is bounded; belongs to its reader
 
 	mu    sync.Mutex // held while admitted is set, and while the caller is asked to leave
-	http2 io.Writer  // the connection above TLS; nil unless gRPC serves it
+	http2 io.Writer  // the connection above TLS; nil unless it speaks HTTP/2
 }
 
 // admit ends the bounds of a stranger.
@@ -76,7 +76,7 @@ func (a *admission) servedByGRPC(conn io.Writer) {
 const goAwayFrame = "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x7f\xff\xff\xff\x00\x00\x00\x00"
 
 // askToLeave sends the frame itself, because gRPC can only drain all connections of a server. Writes to a connection do not interleave.
-// gRPC ends a write inside a frame only if its buffer is full, and a stranger's responses are small.
+// A server ends a write inside a frame only if its buffer is full, and a stranger's responses are small.
 func (a *admission) askToLeave() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -85,13 +85,18 @@ func (a *admission) askToLeave() {
 	}
 }
 
-// http2Listener notes that gRPC serves the connections that it returns.
+// speaksHTTP2 reports whether a connection of a port for gRPC speaks HTTP/2, to gRPC's server or to net/http.
+func speaksHTTP2(conn net.Conn) bool {
+	return !certs.SpeaksHTTP(conn) || certs.SharedHTTP2(conn) != nil
+}
+
+// http2Listener notes which of its connections speak HTTP/2.
 type http2Listener struct{ net.Listener }
 
 // Accept implements net.Listener.
 func (l http2Listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
-	if err == nil {
+	if err == nil && speaksHTTP2(conn) {
 		connectionAt(conn.LocalAddr()).servedByGRPC(conn)
 	}
 	return conn, err
@@ -139,9 +144,9 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 		c.admit()
 	} else {
 		l.add(c, &c.admission)
-		// net/http buffers no body, and the gateway discards that of a refused call for a moment. Many clients read the refusal only
+		// HTTP/1.1 buffers no body, and the gateway discards that of a refused call for a moment. Many clients read the refusal only
 		// after they have sent all of it.
-		c.bounded.Store(!certs.SpeaksHTTP(conn))
+		c.bounded.Store(speaksHTTP2(conn))
 	}
 	return conn, nil
 }

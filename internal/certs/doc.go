@@ -53,7 +53,7 @@
 // connections do not keep others out. Sessions are not resumed: each connection begins with
 // certificates that are valid then. It stays open when they expire or are replaced.
 //
-// A port for gRPC also returns connections that speak HTTP/1.1. SpeaksHTTP tells them apart (sniff.go).
+// A port for gRPC also returns connections that are for net/http. SpeaksHTTP tells them apart (sniff.go).
 //
 // # Reloading
 //

@@ -95,7 +95,7 @@ func (p *ForeignPort) Expires() time.Time { return p.source.Expires() }
 // Covers returns an error unless the port's certificate names host. Its text continues the certificate's name.
 func (p *ForeignPort) Covers(host string) error { return covers(p.source.bundle().cert.Leaf, host) }
 
-// Listen returns a listener for gRPC and HTTP/1.1. Callers need not name their protocol by ALPN.
+// Listen returns a listener for gRPC and HTTP. Callers need not name their protocol by ALPN.
 func (p *ForeignPort) Listen(l net.Listener, log *slog.Logger) *Listener {
 	return listen(l, foreignHandshaker{port: p}, nil, log, HandshakeTimeout, handshakesMax)
 }
@@ -106,8 +106,7 @@ func (p *ForeignPort) serverConfig() *tls.Config {
 	if b.roots != nil {
 		clients = tls.RequireAndVerifyClientCert
 	}
-	// Of a client that offers both, HTTP/2 would reach gRPC's server. gRPC's clients offer HTTP/2 alone.
-	config := b.serverConfig(clients, []string{HTTP, GRPC})
+	config := b.serverConfig(clients, []string{GRPC, HTTP})
 	config.MinVersion, config.MaxVersion, config.CipherSuites = max(p.cfg.MinVersion, tls.VersionTLS12), p.cfg.MaxVersion, p.cfg.CipherSuites
 	config.VerifyConnection = func(s tls.ConnectionState) error { return b.revoked.check(s.VerifiedChains) }
 	return config
@@ -120,14 +119,11 @@ type foreignHandshaker struct {
 }
 
 func (h foreignHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
-	conn := tls.Server(raw, h.port.serverConfig())
-	switch err := conn.HandshakeContext(ctx); {
-	case errors.As(err, new(tls.RecordHeaderError)):
-		return nil, "", &wordedError{err, "it does not speak TLS; it needs an https:// URL"}
-	case err != nil:
-		return nil, "", err
+	conn, protocol, err := acceptTLS(ctx, raw, h.port.serverConfig())
+	if errors.As(err, new(tls.RecordHeaderError)) {
+		err = &wordedError{err, "it does not speak TLS; it needs an https:// URL"}
 	}
-	return sniffTLS(ctx, conn)
+	return conn, protocol, err
 }
 
 // ListenForeignPlaintext is ForeignPort.Listen for plaintext. It is not restricted to loopback addresses.

@@ -78,7 +78,7 @@ var (
 // ListenGRPC returns a listener for gRPC and HTTP (see SpeaksHTTP), and serves the other protocols. Every caller must show a
 // certificate. The server also needs ServerCredentials.
 func (s *Source) ListenGRPC(l net.Listener, others Protocols, log *slog.Logger) *Listener {
-	protocols := append(slices.Sorted(maps.Keys(others)), HTTP, GRPC)
+	protocols := append(slices.Sorted(maps.Keys(others)), GRPC, HTTP)
 	return listen(l, tlsHandshaker{s, tls.RequireAndVerifyClientCert, protocols}, others, log, HandshakeTimeout, handshakesMax)
 }
 
@@ -216,11 +216,7 @@ type tlsHandshaker struct {
 }
 
 func (h tlsHandshaker) handshake(ctx context.Context, raw net.Conn) (net.Conn, string, error) {
-	conn := tls.Server(raw, h.source.bundle().serverConfig(h.clients, h.protocols))
-	if err := conn.HandshakeContext(ctx); err != nil {
-		return nil, "", err
-	}
-	return sniffTLS(ctx, conn)
+	return acceptTLS(ctx, raw, h.source.bundle().serverConfig(h.clients, h.protocols))
 }
 
 // serverConfig returns the configuration of one accepted connection.

@@ -1,16 +1,19 @@
 package certs
 
-// A port serves HTTP/1.1 beside gRPC. gRPC's clients offer h2 alone in ALPN, and their connections are passed on as they are. curl
-// and browsers offer h2 and http/1.1, and the port prefers http/1.1. But so does a gRPC client whose tls.Config is shared with
-// net/http, and it speaks HTTP/2 whatever was negotiated. So without h2 the first bytes decide, as they do in plaintext.
+// A port serves HTTP beside gRPC. With TLS, the caller's offer in ALPN decides who gets its connection:
+//
+//	h2 alone          gRPC's server: these are gRPC's clients
+//	h2 and http/1.1   net/http, as HTTP/2: curl, browsers, and proxies, which send both HTTP and gRPC on one connection
+//	no h2             the first bytes decide, as they do in plaintext
 
 import (
 	"context"
 	"crypto/tls"
 	"net"
+	"slices"
 )
 
-// HTTP is the name of HTTP/1.1 in ALPN. A port that serves it lists it before GRPC.
+// HTTP is the name of HTTP/1.1 in ALPN. A port that serves it lists it after GRPC.
 const HTTP = "http/1.1"
 
 // http2Preface is the beginning of what a client of HTTP/2 sends first. No request of HTTP/1 begins so.
@@ -28,6 +31,18 @@ func SpeaksHTTP(conn net.Conn) bool {
 	started, ok := conn.(interface{ speaksHTTP() bool })
 	return ok && started.speaksHTTP()
 }
+
+// SharedHTTP2 returns the connection for net/http if conn speaks HTTP/2, and may have requests of both HTTP and gRPC.
+// Otherwise it returns nil.
+func SharedHTTP2(conn net.Conn) *tls.Conn {
+	shared, _ := conn.(sharedConn)
+	return shared.Conn
+}
+
+// sharedConn is the connection of a caller that has offered both h2 and http/1.1.
+type sharedConn struct{ *tls.Conn }
+
+func (sharedConn) speaksHTTP() bool { return true }
 
 // mayBegin reports whether read and prefix agree as far as both go.
 func mayBegin(read []byte, prefix string) bool {
@@ -58,10 +73,22 @@ func (f *firstBytes) readFrom(conn net.Conn, p []byte) (int, error) {
 	return n, nil
 }
 
-// sniffTLS completes the handshaker's handshake of a connection with TLS, so that SpeaksHTTP knows it.
-func sniffTLS(ctx context.Context, conn *tls.Conn) (net.Conn, string, error) {
+// acceptTLS completes the handshake of a connection with TLS, so that SpeaksHTTP knows it. It changes config.
+func acceptTLS(ctx context.Context, raw net.Conn, config *tls.Config) (net.Conn, string, error) {
+	offersHTTP := false
+	config.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		offersHTTP = slices.Contains(hello.SupportedProtos, HTTP)
+		return nil, nil
+	}
+	conn := tls.Server(raw, config)
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return nil, "", err
+	}
 	protocol := conn.ConnectionState().NegotiatedProtocol
-	if protocol != "" && protocol != HTTP {
+	switch {
+	case protocol == GRPC && offersHTTP:
+		return sharedConn{conn}, protocol, nil
+	case protocol != "" && protocol != HTTP:
 		return conn, protocol, nil
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.NetConn().Close() })

@@ -1,4 +1,4 @@
-// Package gateway serves etcd's API as JSON over HTTP/1.1, in the shape of etcd's own gateway. docs/etcd/http.md describes it for
+// Package gateway serves etcd's API as JSON over HTTP, in the shape of etcd's own gateway. docs/etcd/http.md describes it for
 // users. The console serves the service Cluster through a gateway of its own (NewFor).
 //
 //	g := gateway.New(func(ctx context.Context) gateway.Reservation { return etcd.NewReservation(ctx) })

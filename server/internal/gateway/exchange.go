@@ -26,6 +26,7 @@ type exchange struct {
 	gateway  *Gateway
 	endpoint *endpoint
 	control  *http.ResponseController
+	http1    bool
 	ended    atomic.Bool
 
 	reading  sync.Mutex
@@ -37,7 +38,7 @@ type exchange struct {
 }
 
 func newExchange(ctx context.Context, g *Gateway, e *endpoint, w http.ResponseWriter, r *http.Request) *exchange {
-	x := &exchange{gateway: g, endpoint: e, control: http.NewResponseController(w), w: w}
+	x := &exchange{gateway: g, endpoint: e, control: http.NewResponseController(w), http1: r.ProtoMajor == 1, w: w}
 	x.ctx = grpc.NewContextWithServerTransportStream(ctx, transport{x})
 	x.requests.open(r, x.control)
 	_ = x.control.EnableFullDuplex() // net/http's server has it
@@ -88,7 +89,7 @@ func (x *exchange) begin() bool {
 		return false
 	}
 	x.began = true
-	if !x.requests.body.finished.Load() { // otherwise the rest of the body could be taken for the next request
+	if x.http1 && !x.requests.body.finished.Load() { // otherwise the rest of the body could be taken for the next request
 		x.w.Header().Set("Connection", "close")
 	}
 	return true

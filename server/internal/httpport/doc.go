@@ -1,4 +1,4 @@
-// Package httpport serves HTTP/1.1 on a node's ports, alone or beside gRPC.
+// Package httpport serves HTTP on a node's ports, alone or beside gRPC.
 //
 //	web := httpport.New(httpport.Config{Handler: httpport.SameOrigin(hosts, routes), AuthInfo: authInfo, Log: log})
 //	go rpc.Serve(web.Divert(listener)) // listener is of package certs
@@ -17,6 +17,11 @@
 //	between two requests                 idleTimeout
 //
 // A response that has nothing to send, such as a quiet watch, stays open. TCP's keep-alives end it if the client's machine is dead.
+//
+// # HTTP/2
+//
+// A caller that offers both h2 and http/1.1 gets HTTP/2 from net/http, with the same bounds for each stream (http2.go). Its calls of
+// gRPC go on to gRPC's server (bridge.go). gRPC's own clients offer h2 alone, and never pass through this package.
 //
 // # Browsers
 //

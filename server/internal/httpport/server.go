@@ -39,14 +39,18 @@ type Server struct {
 	http     *http.Server
 	diverted *queue
 	serving  sync.WaitGroup
+
+	bridged chan net.Conn // for gRPC's server; see bridge
+	streams streams
 }
 
 // New returns a server. The caller ends it with Shutdown.
 func New(cfg Config) *Server {
 	s := &Server{cfg: cfg, diverted: &queue{conns: make(chan net.Conn), closed: make(chan struct{})}}
+	s.bridged = make(chan net.Conn)
 	s.http = &http.Server{
-		Handler: dismissStrangers(cfg.Handler), ConnContext: s.connContext, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
-		ReadTimeout: RequestTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax,
+		Handler: s.byProtocol(), ConnContext: s.connContext, ErrorLog: slog.NewLogLogger(cfg.Log.Handler(), slog.LevelWarn),
+		ReadTimeout: RequestTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, HTTP2: &http2Config,
 	}
 	s.Serve(s.diverted, func(error) {}) // a queue has no error but its end
 	return s
@@ -62,21 +66,26 @@ func (s *Server) Serve(l net.Listener, failed func(error)) {
 }
 
 // Divert returns the listener for gRPC's server. Its Accept serves those connections of l that speak HTTP (certs.SpeaksHTTP), and
-// returns the others as they are. To close it ends no connection.
-func (s *Server) Divert(l net.Listener) net.Listener { return divertingListener{l, s.diverted} }
+// returns the others as they are. It also returns those of bridges. One goroutine may call it. To close the listener ends no
+// connection.
+func (s *Server) Divert(l net.Listener) net.Listener {
+	return &divertingListener{Listener: l, diverted: s.diverted, bridged: s.bridged}
+}
 
 // Shutdown closes the idle connections, and the others after their response. It returns when no handler runs. When ctx ends it
 // closes all connections and returns at once. It may be called again.
 func (s *Server) Shutdown(ctx context.Context) {
 	if s.http.Shutdown(ctx) != nil {
 		_ = s.http.Close() // the error is that of a port which is closed already
+	} else {
+		s.streams.wait()
 	}
 	s.serving.Wait()
 }
 
 func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context {
 	p := &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr()}
-	if secure, ok := conn.(tlsStallConn); ok {
+	if secure, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		p.AuthInfo = s.cfg.AuthInfo(new(secure.ConnectionState()))
 	}
 	ctx = peer.NewContext(ctx, p)
@@ -84,7 +93,10 @@ func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context
 	if local, ok := p.LocalAddr.(authn.Connection); ok {
 		bound, cancel := context.WithCancel(ctx)
 		context.AfterFunc(local.Closed(), cancel)
-		return bound
+		ctx = bound
+	}
+	if shared, ok := conn.(*tls.Conn); ok {
+		ctx = s.withBridge(ctx, shared)
 	}
 	return ctx
 }
@@ -92,14 +104,35 @@ func (s *Server) connContext(ctx context.Context, conn net.Conn) context.Context
 type divertingListener struct {
 	net.Listener
 	diverted *queue
+	bridged  <-chan net.Conn
+	next     chan accepted // nil unless a goroutine waits for the port's next connection
+}
+
+type accepted struct {
+	conn net.Conn
+	err  error
 }
 
 // Accept implements net.Listener.
-func (l divertingListener) Accept() (net.Conn, error) {
+func (l *divertingListener) Accept() (net.Conn, error) {
+	if l.next == nil {
+		l.next = make(chan accepted, 1)
+		go func(next chan<- accepted) { next <- l.acceptGRPC() }(l.next)
+	}
+	select {
+	case a := <-l.next:
+		l.next = nil
+		return a.conn, a.err
+	case conn := <-l.bridged:
+		return conn, nil
+	}
+}
+
+func (l *divertingListener) acceptGRPC() accepted {
 	for {
 		conn, err := l.Listener.Accept()
 		if err != nil || !certs.SpeaksHTTP(conn) {
-			return conn, err
+			return accepted{conn, err}
 		}
 		select {
 		case l.diverted.conns <- conn:

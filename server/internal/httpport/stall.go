@@ -27,6 +27,9 @@ func (l stallListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	if shared := certs.SharedHTTP2(conn); shared != nil {
+		return shared, nil // net/http speaks HTTP/2 only to this type; http2.go has its deadlines
+	}
 	if secure, ok := conn.(certs.TLSConn); ok {
 		return tlsStallConn{&stallConn{Conn: conn}, secure}, nil
 	}
