@@ -58,7 +58,7 @@ type (
 	// DiskFullError: the write was refused, because the disk of one of the shard's nodes is full.
 	// Reads and deletes are served. Write again when there is free space.
 	DiskFullError = shard.DiskFullError
-	// QuotaError: the write was refused, because it has a put to a prefix that has reached its quota of keys or bytes.
+	// QuotaError: the write was refused, because it adds a key or bytes to a prefix that has reached its quota of keys or bytes.
 	// Reads and deletes are served. Write again after keys of the prefix were deleted, or its limit was raised.
 	QuotaError = shard.QuotaError
 	// RateLimitError names the rate of a prefix or a user that a call has exceeded. The client waits and sends the call again, so it is

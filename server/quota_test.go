@@ -69,6 +69,7 @@ func TestLimitsOnThreeNodes(t *testing.T) {
 	t.Run("native puts are refused", x.nativePutsAreRefused)
 	t.Run("etcd's puts are refused", x.etcdPutsAreRefused)
 	t.Run("all else goes on", x.allElseGoesOn)
+	t.Run("updates go on", x.updatesGoOn)
 	t.Run("splits and merges change no use", x.splitsAndMerges)
 	t.Run("deletes and a higher limit free it", x.freed)
 	t.Run("a request is charged once", x.requestsAreChargedOnce)
@@ -91,10 +92,16 @@ func (x *limitsTest) put(key, value string) error {
 
 func failure[T any](_ T, err error) error { return err }
 
+// tryNewKey returns the error of a put that creates a key. It creates none.
+func (x *limitsTest) tryNewKey(key string) error {
+	return failure(x.native.Batch(x.ctx, client.BatchRequest{Then: []client.BatchOp{client.GetOp([]byte(key))},
+		Else: []client.BatchOp{client.PutOp([]byte(key), nil)}}))
+}
+
 func (x *limitsTest) awaitFull(t *testing.T) {
 	t.Helper()
 	clustertest.Eventually(t, "the prefix is full", func() error {
-		if err := x.put("full/0", "v"); !errors.As(err, new(*client.QuotaError)) {
+		if err := x.tryNewKey("full/new"); !errors.As(err, new(*client.QuotaError)) {
 			return fmt.Errorf("a put gets %v", err)
 		}
 		return nil
@@ -175,7 +182,6 @@ func (x *limitsTest) nativePutsAreRefused(t *testing.T) {
 	}
 	for name, err := range map[string]error{
 		"put":              x.put("full/new", "v"),
-		"overwrite":        x.put("full/0", ""),
 		"several puts":     several[1],
 		"compare-and-swap": failure(c.CompareAndSwap(x.ctx, key, client.IfAbsent(), value)),
 		"second list":      failure(c.Batch(x.ctx, client.BatchRequest{Then: []client.BatchOp{client.GetOp(key)}, Else: []client.BatchOp{client.PutOp(key, value)}})),
@@ -207,8 +213,7 @@ func (x *limitsTest) etcdPutsAreRefused(t *testing.T) {
 	absent := clientv3.Compare(clientv3.CreateRevision("full/0"), "=", 0)
 	for name, err := range map[string]error{
 		"put":            failure(c.Do(x.ctx, put)),
-		"prev_kv":        failure(c.Put(x.ctx, "full/0", "v", clientv3.WithPrevKV())),
-		"ignore_value":   failure(c.Put(x.ctx, "full/0", "", clientv3.WithIgnoreValue())),
+		"prev_kv":        failure(c.Put(x.ctx, "full/new", "v", clientv3.WithPrevKV())),
 		"then":           failure(c.Txn(x.ctx).Then(put).Commit()),
 		"else":           failure(c.Txn(x.ctx).If(absent).Else(put).Commit()),
 		"nested":         failure(c.Txn(x.ctx).Then(clientv3.OpTxn([]clientv3.Cmp{absent}, nil, []clientv3.Op{put})).Commit()),
@@ -242,6 +247,34 @@ func (x *limitsTest) allElseGoesOn(t *testing.T) {
 	}
 }
 
+// updatesGoOn writes as Kubernetes does, and leaves the values as they were.
+func (x *limitsTest) updatesGoOn(t *testing.T) {
+	c := x.etcd
+	guarded := func(key string, revision int64) (*clientv3.TxnResponse, error) {
+		return c.Txn(x.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).
+			Then(clientv3.OpPut(key, "terminating")).Else(clientv3.OpGet(key)).Commit()
+	}
+	put, err := c.Put(x.ctx, "full/0", "running", clientv3.WithPrevKV())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r, err := guarded("full/0", put.Header.Revision); err != nil || !r.Succeeded {
+		t.Errorf("a guarded update: %v, %v", r, err)
+	}
+	if r, err := guarded("full/gone", put.Header.Revision); err != nil || r.Succeeded {
+		t.Errorf("the update of a key that is gone: %v, %v", r, err)
+	}
+	if _, err := guarded("full/new", 0); err != rpctypes.ErrNoSpace {
+		t.Errorf("a guarded create: %v", err)
+	}
+	err = errors.Join(failure(c.Put(x.ctx, "full/0", "", clientv3.WithIgnoreValue())),
+		failure(c.Txn(x.ctx).Then(clientv3.OpPut("b", "v"), clientv3.OpPut("full/0", "v")).Commit()),
+		failure(c.Txn(x.ctx).Then(clientv3.OpPut("full/1", "v"), clientv3.OpPut("z", "v")).Commit()))
+	if err != nil {
+		t.Error(err)
+	}
+}
+
 func (x *limitsTest) splitsAndMerges(t *testing.T) {
 	admin, border := pb.NewAdminClient(x.Conn()), []byte("full/3")
 	staysFull := func(after string, err error) {
@@ -250,7 +283,7 @@ func (x *limitsTest) splitsAndMerges(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 { // before and after the new shards are counted
-			for _, key := range []string{"full/0", "full/9"} {
+			for _, key := range []string{"full/00", "full/9"} {
 				if err := x.put(key, "v"); !errors.As(err, new(*client.QuotaError)) {
 					t.Errorf("a put of %s after a %s: %v", key, after, err)
 				}

@@ -2,8 +2,8 @@ package shard
 
 import "github.com/kiloraft/kiloraft/internal/words"
 
-// QuotaError: a write is refused, because it has a put to a prefix that has reached a quota. This attempt did nothing. Delete keys
-// of the prefix or raise its limit, and write again. Reads and deletes are served in the meantime. Clients before cluster version 7
+// QuotaError: a write is refused, because it adds a key or bytes to a prefix that has reached a quota. This attempt did nothing. Delete keys
+// of the prefix or raise its limit, and write again. Reads, deletes and small updates go on. Clients before cluster version 7
 // get an InvalidError with the same text (ErrorFor).
 type QuotaError struct {
 	Prefix      string // of user keys
@@ -17,12 +17,12 @@ func (e *QuotaError) Error() string { return quotaErrorHead + " " + e.reason() }
 
 func (e *QuotaError) reason() string {
 	const charactersMax = 128
-	quota := words.Size(e.Bytes)
+	quota, updates := words.Size(e.Bytes), "updates that do not grow a value"
 	if e.Keys > 0 {
-		quota = words.Plural(e.Keys, "key")
+		quota, updates = words.Plural(e.Keys, "key"), "updates of existing keys"
 	}
 	return `prefix "` + AbbreviateUserKey([]byte(e.Prefix), charactersMax) + `" has reached its quota of ` + quota +
-		"; reads and deletes still work; delete keys there, or raise the quota with `kiloraft limit set`"
+		"; reads, deletes and " + updates + " still work; delete keys there, or raise the quota with `kiloraft limit set`"
 }
 
 // asInvalid returns the error for older clients. They would retry ErrBusy for ever, and blame a disk after a DiskFullError.

@@ -190,7 +190,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The prefix {{ $labels.prefix }} has reached its quota of {{ $labels.resource }}, and refuses puts."
+          summary: "The prefix {{ $labels.prefix }} has reached its quota of {{ $labels.resource }}, and refuses new keys."
           runbook: docs/operating/alerts.md#kiloraftquotaisfull
 
       - alert: KiloraftQuotaIsNearlyFull

@@ -15,7 +15,7 @@ import (
 type State string
 
 const (
-	Full      State = "full"      // a quota is reached, and puts are refused
+	Full      State = "full"      // a quota is reached, and new keys are refused
 	Throttled State = "throttled" // requests exceed the rate, and some are refused
 	Near      State = "near"      // 80 % or more of a bound are used
 	Unknown   State = "unknown"   // the use of a bound is not known
@@ -105,13 +105,13 @@ func Describe(info *pb.LimitInfo) Condition {
 	}
 	switch state := Of(info); {
 	case state == Full && len(uses) == 0:
-		c.What, c.Doing = "full, and about to be freed", "puts are refused, reads and deletes work"
+		c.What, c.Doing = "full, and about to be freed", "new keys are refused; reads, deletes and small updates work"
 	case state == Full:
-		c.What, c.Doing = "full at "+c.What, "puts are refused, reads and deletes work"
+		c.What, c.Doing = "full at "+c.What, "new keys are refused; reads, deletes and small updates work"
 	case state == Throttled:
 		c.What, c.Doing = "throttled at "+c.What, words.Plural(uint64(math.Ceil(r.GetRefusedPerSecond())), "request")+" per second refused"
 	case ofQuota:
-		c.What, c.Doing = "near its limit at "+c.What, "puts will be refused at 100 %"
+		c.What, c.Doing = "near its limit at "+c.What, "new keys will be refused at 100 %"
 	default:
 		c.What, c.Doing = "near its limit at "+c.What, "requests above the rate will be refused"
 	}

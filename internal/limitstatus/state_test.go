@@ -18,13 +18,13 @@ func TestStatesAndWords(t *testing.T) {
 		text  string
 	}{
 		{&pb.LimitInfo{Limit: prefix(1000, 1<<20, 10), Quota: &pb.QuotaUse{Keys: 1204, Bytes: 1, Full: true}}, Full,
-			`prefix "a/": full at 1,204 of 1,000 keys (120 %); puts are refused, reads and deletes work; ` + deleteOrRaise + "--keys N`"},
+			`prefix "a/": full at 1,204 of 1,000 keys (120 %); new keys are refused; reads, deletes and small updates work; ` + deleteOrRaise + "--keys N`"},
 		{&pb.LimitInfo{Limit: prefix(1000, 0, 0), Quota: &pb.QuotaUse{Full: true}}, Full, ""},
 		{&pb.LimitInfo{Limit: &pb.Limit{User: "o'\x1b", Rate: 100}, Rate: &pb.RateUse{BusiestNodePerSecond: 49.6, RefusedPerSecond: 0.1}}, Throttled,
 			`user "o'\x1b": throttled at 50 of 100 requests per second on one node (50 %); 1 request per second refused; ` +
 				"slow its clients down, or raise the limit with `kiloraft limit set --for-user 'o'\\''\\x1b' --rate N`"},
 		{&pb.LimitInfo{Limit: prefix(1000, 1<<20, 0), Quota: &pb.QuotaUse{Keys: 999, Bytes: 900 << 10}}, Near,
-			`prefix "a/": near its limit at 999 of 1,000 keys (99 %) and 900 KiB of 1.0 MiB (87 %); puts will be refused at 100 %; ` + deleteOrRaise + "--keys N --bytes SIZE`"},
+			`prefix "a/": near its limit at 999 of 1,000 keys (99 %) and 900 KiB of 1.0 MiB (87 %); new keys will be refused at 100 %; ` + deleteOrRaise + "--keys N --bytes SIZE`"},
 		{&pb.LimitInfo{Limit: prefix(5, 0, 100), Rate: &pb.RateUse{BusiestNodePerSecond: 80}}, Near,
 			`prefix "a/": near its limit at 80 of 100 requests per second on one node (80 %); requests above the rate will be refused; ` +
 				"slow its clients down, or raise the limit with `kiloraft limit set a/ --rate N`"},

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/limits"
@@ -16,14 +17,24 @@ type FullPrefixes struct {
 	Prefixes []quota.Full // in order; never modified
 }
 
-const fullPrefixesFormat = 1
+const (
+	fullPrefixesFormat         = 1
+	fullPrefixesFormatCeilings = 2 // of cluster version 8: each prefix ends with its ceiling
+)
 
 func fullPrefixesKey() []byte { return append([]byte{shard.SystemKeyspace}, "full-prefixes"...) }
 
 func appendFullPrefixes(b []byte, record FullPrefixes) []byte {
-	b = codec.AppendUvarints(append(b, fullPrefixesFormat), record.Sequence, uint64(len(record.Prefixes)))
+	format := byte(fullPrefixesFormat)
+	if slices.ContainsFunc(record.Prefixes, func(f quota.Full) bool { return f.Ceiling != 0 }) {
+		format = fullPrefixesFormatCeilings
+	}
+	b = codec.AppendUvarints(append(b, format), record.Sequence, uint64(len(record.Prefixes)))
 	for _, f := range record.Prefixes {
 		b = codec.AppendUvarints(codec.AppendBytes(b, f.Prefix), f.Use.Keys, f.Use.Bytes)
+		if format == fullPrefixesFormatCeilings {
+			b = codec.AppendUvarints(b, f.Ceiling)
+		}
 	}
 	return b
 }
@@ -33,7 +44,11 @@ func decodeFullPrefixes(value []byte) (FullPrefixes, error) {
 		return FullPrefixes{}, nil
 	}
 	r := codec.NewReader(value)
-	r.Format(fullPrefixesFormat)
+	format := byte(fullPrefixesFormat)
+	if len(value) > 0 && value[0] == fullPrefixesFormatCeilings {
+		format = fullPrefixesFormatCeilings
+	}
+	r.Format(format)
 	record := FullPrefixes{Sequence: r.Uvarint()}
 	count := r.Uvarint()
 	if count > limits.CountMax {
@@ -41,6 +56,9 @@ func decodeFullPrefixes(value []byte) (FullPrefixes, error) {
 	}
 	for previous := ""; count > 0 && r.Err() == nil; count-- {
 		f := quota.Full{Prefix: string(r.Bytes()), Use: quota.Use{Keys: r.Uvarint(), Bytes: r.Uvarint()}}
+		if format == fullPrefixesFormatCeilings {
+			f.Ceiling = r.Uvarint()
+		}
 		if f.Prefix <= previous {
 			r.Fail("prefixes out of order")
 		}

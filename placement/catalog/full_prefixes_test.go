@@ -42,6 +42,17 @@ func TestFormatOfFullPrefixes(t *testing.T) {
 	}
 }
 
+func TestFormatOfCeilings(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_full_prefixes", *update)
+	want := FullPrefixes{Sequence: 300, Prefixes: []quota.Full{
+		{Prefix: "a/", Use: quota.Use{Keys: 1000, Bytes: 1 << 30}, Ceiling: 1<<30 + 1<<20}, {Prefix: "b/"}}}
+	got, err := decodeFullPrefixes(s.Bytes("one of two prefixes has a ceiling", appendFullPrefixes(nil, want)))
+	if !reflect.DeepEqual(got, want) || err != nil {
+		t.Errorf("decoded %+v, %v", got, err)
+	}
+	s.Check()
+}
+
 func TestAcceptedFullPrefixes(t *testing.T) {
 	l := goldentest.NewList(t, "full_prefixes", *update)
 	b := appendFullPrefixes(nil, someFullPrefixes)

@@ -28,7 +28,7 @@
 // It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
 // changes them, and makes the others follow (policy_change.go). It keeps a copy of the limits, too (limits_copy.go).
 //
-// It refuses puts to the prefixes that have reached a quota (quotas.go). The leader of the meta shard finds them (quota_keeper.go).
+// It refuses new keys in the prefixes that have reached a quota (quotas.go). The leader of the meta shard finds them (quota_keeper.go).
 //
 // A start is refused, and the process ends, if the node was decommissioned, or if its binary or its store is from
 // before a finalization. A store that is a copy, or that went back in time, stays refused (condemn.go).

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limitstatus"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quota"
@@ -158,6 +159,7 @@ func (k *quotaKeeper) answered(p *quotaPoll, r *pb.NodeReportResponse) {
 	k.poll, k.polled = nil, k.asked
 	need := k.ledger.Update(p.askedAt, p.tallies)
 	k.publish()
+	k.ledger.Reserves = q.node.cfg.Engine.Gate().IsActive(clusterversion.V8)
 	if full, changed := k.ledger.Decide(q.record.Prefixes); changed {
 		need = max(need, quota.NeedSoon) // until a poll finds them recorded
 		if !q.busy {
@@ -231,6 +233,6 @@ func (n *Node) quotaGauges() []Gauge {
 	}
 	return []Gauge{
 		{"quotas_near", "Prefixes that use at least 80 % of a quota, and are not full. Only the leader of the meta shard counts them.", near},
-		{"quotas_full", "Prefixes that have reached a quota, and refuse puts. Only the leader of the meta shard counts them.", full},
+		{"quotas_full", "Prefixes that have reached a quota, and refuse new keys. Only the leader of the meta shard counts them.", full},
 	}
 }

@@ -140,10 +140,10 @@ func (q *quotas) logChanges(before []quota.Full) {
 		f, isFull := quota.FindFull(q.record.Prefixes, l)
 		switch _, wasFull := quota.FindFull(before, l); {
 		case isFull && !wasFull:
-			q.node.log.Warn("database space exceeded: a prefix has reached its quota, and accepts deletes but no puts",
+			q.node.log.Warn("database space exceeded: a prefix has reached its quota, and takes no new keys",
 				"prefix", shard.FormatUserKey([]byte(l.Prefix)), "keys", f.Use.Keys, "keys_quota", l.Keys, "bytes", f.Use.Bytes, "bytes_quota", l.Bytes)
 		case wasFull && !isFull:
-			q.node.log.Info("a prefix is below its quota again, and accepts puts", "prefix", shard.FormatUserKey([]byte(l.Prefix)))
+			q.node.log.Info("a prefix is below its quota again, and takes new keys", "prefix", shard.FormatUserKey([]byte(l.Prefix)))
 		}
 	}
 }

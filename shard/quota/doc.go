@@ -7,6 +7,7 @@
 //
 //	guard := quota.NewGuard(set, full)   // on every node
 //	err := guard.Check(command)          // on a shard's leader, before it proposes a write
+//	err = guard.CheckPut(key, true, n)   // after an error, for each put that turns out to be an update
 //
 // # Counts
 //
@@ -30,6 +31,12 @@
 // Leaders also count pieces that have no count, as after a split, a merge, an election or a restart. They count other changed
 // pieces at a low rate, for the use that people see (shard/internal/maintenance/quota_count.go).
 //
+// # Updates
+//
+// A full prefix refuses new keys. Updates go on, because some clients must update a key before they can delete it. They add no key,
+// but may add bytes. So a prefix at its quota of bytes has a reserve (reserve.go). An update may grow a value by [GrowthMax] until
+// the counts reach the end of the reserve, and by nothing after that.
+//
 // # Quotas are soft
 //
 // Writes go on until the count has ended and the leaders have read the record. Two pieces are counted at different moments, so a key
@@ -39,5 +46,6 @@
 //
 //   - No key is in two tallies of one sum. Of tallies that overlap, the one of the newer epoch and term counts.
 //   - A ledger remembers nothing that must survive it. A new one changes the record only by its own counts.
+//   - A prefix gets a new reserve only after counts of all its pieces were below its quota of bytes.
 //   - A prefix is refused only while its recorded count reaches its present limit. Raising or removing a limit needs no count.
 package quota

@@ -14,6 +14,9 @@ import (
 type Full struct {
 	Prefix string
 	Use    Use
+	// Ceiling ends the reserve of a prefix that has reached its quota of bytes. Updates may grow values while Use.Bytes is
+	// below it. 0: there is no reserve.
+	Ceiling uint64
 }
 
 // FindFull returns the entry of a limit's prefix, and whether the prefix is full under that limit. sorted is in order of prefix.
@@ -31,42 +34,48 @@ type Guard struct {
 }
 
 type refusal struct {
-	span shard.Span
-	err  error
+	span      shard.Span
+	err       error
+	growthMax int       // of an update
+	nested    []refusal // of all prefixes within this one
 }
 
 // NewGuard returns the guard of the recorded prefixes that are full under their present limits, or nil if there is none.
 func NewGuard(set *limits.Set, recorded []Full) *Guard {
-	return newGuard(set, func(l limits.Limit) error {
-		switch f, isFull := FindFull(recorded, l); {
-		case !isFull:
-			return nil
-		case l.Keys > 0 && f.Use.Keys >= l.Keys:
-			return &shard.QuotaError{Prefix: l.Prefix, Keys: l.Keys}
+	return newGuard(set, func(l limits.Limit) refusal {
+		f, isFull := FindFull(recorded, l)
+		if !isFull {
+			return refusal{}
 		}
-		return &shard.QuotaError{Prefix: l.Prefix, Bytes: l.Bytes}
+		err := &shard.QuotaError{Prefix: l.Prefix, Keys: l.Keys}
+		if f.Use.reachesBytes(l) {
+			err = &shard.QuotaError{Prefix: l.Prefix, Bytes: l.Bytes}
+		}
+		return refusal{err: err, growthMax: f.growthMax(l)}
 	})
 }
 
 // NewWaitingGuard returns the guard of a node that does not know yet which prefixes are full. It answers shard.ErrBusy for all that have
 // a quota, so their clients try again.
 func NewWaitingGuard(set *limits.Set) *Guard {
-	return newGuard(set, func(limits.Limit) error { return shard.ErrBusy })
+	return newGuard(set, func(limits.Limit) refusal { return refusal{err: shard.ErrBusy} })
 }
 
-// newGuard keeps only the outermost of nested prefixes that are refused.
-func newGuard(set *limits.Set, refuse func(limits.Limit) error) *Guard {
+// newGuard takes the refusals that have an error.
+func newGuard(set *limits.Set, refuse func(limits.Limit) refusal) *Guard {
 	var refusals []refusal
 	for _, l := range set.Prefixes() {
 		if !l.HasQuota() {
 			continue
 		}
-		err := refuse(l)
-		if err == nil {
-			continue
-		}
-		if span := l.Span(); len(refusals) == 0 || !refusals[len(refusals)-1].span.Covers(span) {
-			refusals = append(refusals, refusal{span, err})
+		r, last := refuse(l), len(refusals)-1
+		r.span = l.Span()
+		switch {
+		case r.err == nil:
+		case last >= 0 && refusals[last].span.Covers(r.span):
+			refusals[last].nested = append(refusals[last].nested, r)
+		default:
+			refusals = append(refusals, r)
 		}
 	}
 	if len(refusals) == 0 {
@@ -75,23 +84,22 @@ func newGuard(set *limits.Set, refuse func(limits.Limit) error) *Guard {
 	return &Guard{refusals}
 }
 
-// Check returns an error if a command has a put to a refused prefix. Both lists of a batch count, as in etcd: which one is
-// executed is not known before the batch is applied. The rows of a restore pass, because a restore is whole or useless. Check does
-// not allocate.
+// Check returns the error that a command gets if all its puts create keys. If it is nil, no put needs CheckPut. Both lists of a
+// batch count. The rows of a restore pass, because a restore is whole or useless. Check does not allocate.
 func (g *Guard) Check(c *shard.Command) error {
 	if g == nil {
 		return nil
 	}
 	switch c.Kind {
 	case shard.KindPut:
-		return g.checkKey(c.Key)
+		return g.CheckPut(c.Key, false, 0)
 	case shard.KindBatch, shard.KindPrepare:
 		for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 			for i := range ops {
 				if ops[i].Kind != shard.KindPut {
 					continue
 				}
-				if err := g.checkKey(ops[i].Key); err != nil {
+				if err := g.CheckPut(ops[i].Key, false, 0); err != nil {
 					return err
 				}
 			}
@@ -100,10 +108,24 @@ func (g *Guard) Check(c *shard.Command) error {
 	return nil
 }
 
-func (g *Guard) checkKey(key []byte) error {
+// CheckPut returns an error if a prefix refuses a put. An update is a put to a key that has a value, and growth is the number of
+// bytes by which the new value is longer.
+func (g *Guard) CheckPut(key []byte, update bool, growth int) error {
+	if g == nil {
+		return nil
+	}
 	i := sort.Search(len(g.refusals), func(i int) bool { return bytes.Compare(g.refusals[i].span.End, key) > 0 })
-	if i < len(g.refusals) && g.refusals[i].span.Contains(key) {
-		return g.refusals[i].err
+	if i == len(g.refusals) || !g.refusals[i].span.Contains(key) {
+		return nil
+	}
+	outer := &g.refusals[i]
+	if !update || growth > outer.growthMax {
+		return outer.err
+	}
+	for _, r := range outer.nested {
+		if growth > r.growthMax && r.span.Contains(key) {
+			return r.err
+		}
 	}
 	return nil
 }

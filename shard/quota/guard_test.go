@@ -10,7 +10,7 @@ import (
 
 func TestGuardRefusesOnlyPuts(t *testing.T) {
 	set := newSet(t, keysQuota("t/", 10), keysQuota("t/a/", 1), keysQuota("free/", 10), limits.Limit{Target: limits.Target{Prefix: "b/"}, Keys: 10, Bytes: 100})
-	g := NewGuard(set, []Full{{"b/", Use{1, 100}}, {"free/", Use{Keys: 9}}, {"gone/", Use{Keys: 99}}, {"t/", Use{Keys: 10}}, {"t/a/", Use{Keys: 1}}})
+	g := NewGuard(set, []Full{{"b/", Use{1, 100}, 0}, {"free/", Use{Keys: 9}, 0}, {"gone/", Use{Keys: 99}, 0}, {"t/", Use{Keys: 10}, 0}, {"t/a/", Use{Keys: 1}, 0}})
 	op := func(kind shard.Kind, key string) shard.BatchOp {
 		return shard.BatchOp{Kind: kind, Key: shard.UserKey([]byte(key))}
 	}

@@ -12,8 +12,12 @@ import (
 
 // Ledger sums tallies up for each prefix with a quota. The zero value has no quotas. It is not safe for concurrent use.
 type Ledger struct {
-	accounts []account // in order of prefix
-	borders  [][]byte  // of all accounts, in order
+	// Reserves gives a Ceiling to the prefixes that reach their quota of bytes. The record needs cluster version 8 for it.
+	Reserves bool
+
+	askedAt  time.Duration // of the last tallies
+	accounts []account     // in order of prefix
+	borders  [][]byte      // of all accounts, in order
 }
 
 // Balance is the use of a prefix by its last counts.
@@ -31,6 +35,8 @@ type account struct {
 	verdict     verdict
 	urgent      bool
 	urgentSince time.Duration
+	missing     bool // a key is in no count
+	reserve     reserve
 }
 
 type verdict int
@@ -96,7 +102,7 @@ const (
 
 // Update judges all prefixes by the tallies of one poll, which began at askedAt. It reorders and overwrites tallies.
 func (l *Ledger) Update(askedAt time.Duration, tallies []Tally) (need Need) {
-	tallies = disjoint(tallies)
+	l.askedAt, tallies = askedAt, disjoint(tallies)
 	for i := range l.accounts {
 		a := &l.accounts[i]
 		need = max(need, a.update(askedAt, overlapping(tallies, a.span, func(t *Tally) shard.Span { return t.Span })))
@@ -156,6 +162,7 @@ func (a *account) update(askedAt time.Duration, tallies []Tally) Need {
 	default:
 		a.verdict = undecided
 	}
+	a.missing = s.missing
 	changed := s.written != Use{}
 	if a.Exact = !s.missing && !changed; !s.missing || a.verdict == full {
 		a.Known, a.Use, a.AsOf = true, s.counted, askedAt-s.age
@@ -178,13 +185,34 @@ func (l *Ledger) Decide(recorded []Full) (next []Full, changed bool) {
 		a := &l.accounts[i]
 		old, wasFull := FindFull(recorded, a.Limit)
 		switch {
-		case a.verdict == full && (!wasFull || a.Exact): // a use that still changes is not worth a write
-			next = append(next, Full{Prefix: a.Limit.Prefix, Use: a.Use})
+		case a.verdict == full && !wasFull:
+			next = append(next, l.entry(a, Full{}))
+		case a.verdict == full:
+			f := l.entry(a, old)
+			if !a.Exact && f.Ceiling == old.Ceiling && f.growthMax(a.Limit) == old.growthMax(a.Limit) {
+				f = old // a use that still changes is not worth a write
+			}
+			next = append(next, f)
 		case a.verdict != free && wasFull:
 			next = append(next, old)
 		}
 	}
 	return next, !slices.Equal(next, recorded)
+}
+
+// entry returns what is to be recorded of a full prefix. old is zero if it was not full.
+func (l *Ledger) entry(a *account, old Full) Full {
+	f := Full{Prefix: a.Limit.Prefix, Use: a.Use}
+	if a.missing { // else each split would give the prefix another reserve
+		f.Use.Bytes = max(f.Use.Bytes, old.Use.Bytes)
+	}
+	if !old.Use.reachesBytes(a.Limit) {
+		old.Ceiling = 0 // of a lower quota
+	}
+	if l.Reserves && f.Use.reachesBytes(a.Limit) {
+		f.Ceiling = a.reserve.nextCeiling(&a.Balance, old.Ceiling, l.askedAt)
+	}
+	return f
 }
 
 // Balances returns those of all quotas, in order of prefix.

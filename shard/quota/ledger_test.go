@@ -95,7 +95,7 @@ func TestVerdicts(t *testing.T) {
 			l.SetLimits(newSet(t, keysQuota("t", 100)))
 			var record []Full
 			if c.wasFull {
-				record = []Full{{"t", Use{Keys: 100}}}
+				record = []Full{{"t", Use{Keys: 100}, 0}}
 			}
 			for i, p := range c.polls {
 				need := l.Update(time.Duration(i)*time.Second, p.tallies)
@@ -119,20 +119,20 @@ func TestRecordChangesRarely(t *testing.T) {
 	}
 	l.SetLimits(newSet(t, keysQuota("t", 100)))
 	l.Update(0, []Tally{counted("t", "u", 300)})
-	decide("filled", true, Full{"t", Use{Keys: 300}})
+	decide("filled", true, Full{"t", Use{Keys: 300}, 0})
 	l.Update(time.Second, []Tally{counted("t", "u", 250).since(10, 0)})
-	decide("during deletes", false, Full{"t", Use{Keys: 300}})
+	decide("during deletes", false, Full{"t", Use{Keys: 300}, 0})
 	l.Update(2*time.Second, []Tally{counted("t", "u", 200)})
-	decide("after them", true, Full{"t", Use{Keys: 200}})
+	decide("after them", true, Full{"t", Use{Keys: 200}, 0})
 
 	l.SetLimits(newSet(t, keysQuota("t", 150)))
-	decide("raised a little", false, Full{"t", Use{Keys: 200}})
+	decide("raised a little", false, Full{"t", Use{Keys: 200}, 0})
 	if b := l.Balances()[0]; !b.Known || b.Use.Keys != 200 || b.Limit.Keys != 150 {
 		t.Errorf("after a change of the limit: %+v", b)
 	}
 	l.SetLimits(newSet(t, keysQuota("t", 201)))
 	decide("raised above the use, without a count", true)
-	record = []Full{{"t", Use{Keys: 300}}}
+	record = []Full{{"t", Use{Keys: 300}, 0}}
 	l.SetLimits(newSet(t, limits.Limit{Target: limits.Target{Prefix: "t"}, Rate: 5}))
 	decide("only a rate is left", true)
 }

@@ -18,8 +18,10 @@ func (u Use) plus(o Use) Use { return Use{u.Keys + o.Keys, u.Bytes + o.Bytes} }
 
 // Reaches reports whether the keys or the bytes are at or above their quota.
 func (u Use) Reaches(l limits.Limit) bool {
-	return l.Keys > 0 && u.Keys >= l.Keys || l.Bytes > 0 && u.Bytes >= l.Bytes
+	return l.Keys > 0 && u.Keys >= l.Keys || u.reachesBytes(l)
 }
+
+func (u Use) reachesBytes(l limits.Limit) bool { return l.Bytes > 0 && u.Bytes >= l.Bytes }
 
 // Segment is a span whose keys all belong to the same prefixes.
 type Segment struct {

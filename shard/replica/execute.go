@@ -49,9 +49,6 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 	if err == nil {
 		reply, err = s.chargeRates(st, r.descriptor.Load().Span, &c, reply)
 	}
-	if err == nil { // after the charge, so that a rate also bounds a client who repeats a refused put
-		err = s.checkQuotas(&c)
-	}
 	if err != nil {
 		s.refuse(q.ID, &c, err, reply)
 		return

@@ -31,9 +31,10 @@ type guard struct {
 	then, otherwise []shard.BatchOp
 	startRevision   shard.Revision
 
-	holds     bool // on write.previous
-	plain     bool // the last proposal is the plain write
-	postponed int  // times that the write has left an allocation
+	holds     bool  // on write.previous
+	plain     bool  // the last proposal is the plain write
+	postponed int   // times that the write has left an allocation
+	refusal   error // if the compares hold; nil unless there is no room for the put (updates.go)
 }
 
 // postponementsMax bounds how often a guarded write leaves an allocation. Then the log decides, so that a key which others keep
@@ -124,6 +125,10 @@ func (w *write) answerAsRead() {
 func (w *write) readAnswered(p shard.Response) {
 	switch {
 	case p.Err == nil && p.Result.Found, errors.Is(p.Err, shard.ErrCompacted):
+		if w.guard.refusal != nil {
+			w.refuse(w.guard.refusal)
+			return
+		}
 		w.enter()
 	case p.Err != nil:
 		w.finish(shard.Response{Err: p.Err})

@@ -64,7 +64,7 @@ func newWrite() any {
 	return w
 }
 
-// write accepts a write and chooses its first step. What passes the checks of its kind goes on with enter.
+// write accepts a write, and begins it if there is room for its puts.
 func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
 	w := s.acceptWrite(r, q, c, reply)
 	if w == nil {
@@ -75,6 +75,16 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
+	if s.quotaGuard.Load().Check(c) != nil {
+		w.checkUpdates(c)
+		return
+	}
+	w.begin(c)
+}
+
+// begin chooses the first step of a write. What passes the checks of its kind goes on with enter.
+func (w *write) begin(c *shard.Command) {
+	r, s := w.r, w.r.store
 	switch {
 	case c.System() || c.Kind.IsAboutRestore() || c.Kind.IsAboutMerge():
 		w.proposeWithoutRevision()

@@ -44,7 +44,7 @@ package replica
 type writeState uint8
 
 const (
-	writeArrived    writeState = iota // is being checked: the width of its ranges, perhaps its leases; a resolve waits here for company
+	writeArrived    writeState = iota // is being checked: room, the width of its ranges, perhaps its leases; a resolve waits here for company
 	writePreparing                    // waits for the other shards of its transaction
 	writeBlocked                      // waits for the end of a transaction's part
 	writeWaiting                      // waits for the next batch, or is in one that has not asked for revisions yet

@@ -10,6 +10,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quota"
 )
 
 // In these scenarios only the script writes, so it knows the keys of the prefix at every moment.
@@ -17,6 +18,7 @@ var quotaScenarios = addScripts(map[string]scripted{
 	"QuotaAcrossSplit":     {script: quotaAcrossSplit, adjust: noLoad},
 	"QuotaAcrossFailures":  {script: quotaAcrossFailures, adjust: noLoad},
 	"QuotaBeforeFirstRead": {script: quotaBeforeFirstRead, adjust: noLoad},
+	"QuotaReserve":         {script: quotaReserve, adjust: noLoad},
 	"IdleQuota":            {script: idleQuota, adjust: noLoad},
 })
 
@@ -47,10 +49,12 @@ func newTenant(s *Script) *tenant {
 	return x
 }
 
-func (x *tenant) setQuota(keys uint64) {
+func (x *tenant) setQuota(keys uint64) { x.setQuotas(keys, 0) }
+
+func (x *tenant) setQuotas(keys, bytes uint64) {
 	written := false
 	x.nodes[0].node.Limits().Change(func(set *limits.Set) (*limits.Set, error) {
-		return set.With(limits.Limit{Target: limits.Target{Prefix: tenantPrefix}, Keys: keys})
+		return set.With(limits.Limit{Target: limits.Target{Prefix: tenantPrefix}, Keys: keys, Bytes: bytes})
 	}, func(_ *catalog.LimitsRecord, err error) { written = err == nil })
 	x.Until("the limit is written", func() bool { return written })
 	x.Sleep(quotaDelayMax)
@@ -109,7 +113,8 @@ func (x *tenant) fill() {
 // staysFull tries both ends of the prefix, from now on and for long enough to see a wrong verdict.
 func (x *tenant) staysFull(after string) {
 	for range 8 {
-		x.Require(!x.put(tenantKey(0)) && !x.put(tenantKey(999)), "a full prefix accepts a put after %s", after)
+		x.Require(!x.put(append(tenantKey(0), 0)) && !x.put(tenantKey(999)), "a full prefix accepts a new key after %s", after)
+		x.Require(x.put(tenantKey(0)), "a full prefix refuses an update after %s", after)
 		x.Sleep(quotaDelayMax / 8)
 	}
 	x.Require(x.put(shard.UserKey([]byte("t"))) && x.put(shard.UserKey([]byte("t0"))), "the neighbours of a full prefix are refused after %s", after)
@@ -212,6 +217,42 @@ func quotaBeforeFirstRead(s *Script) {
 	late.Crash(false, 0)
 	late.Start()
 	x.staysFull("the node's next start")
+}
+
+// quotaReserve: updates grow a full prefix up to the end of its reserve, and no failure gives it another one.
+func quotaReserve(s *Script) {
+	const reserve, step = 64 << 10, 1 << 10
+	x := newTenant(s)
+	x.grow(2)
+	x.setQuotas(0, 1)
+	update := func(size int) bool {
+		value := fmt.Appendf(nil, "%-*s", size, x.value())
+		err := x.do(shard.Command{Kind: shard.KindPut, Key: tenantKey(0), Value: value})
+		x.Require(err == nil || errors.As(err, new(*shard.QuotaError)), "an update fails: %v", err)
+		return err == nil
+	}
+	x.Require(!update(2*quota.GrowthMax), "a full prefix accepts a large update")
+	size := 0
+	for ; update(size + step); size += step {
+		x.Require(size < reserve+step*int(quotaDelayMax/tenantPause), "a value has grown to %d bytes", size)
+		x.Sleep(tenantPause)
+	}
+	x.Require(size >= reserve, "the reserve has ended after %d bytes", size)
+	x.Split(tenantKey(1))
+	x.awaitLeaders()
+	x.Leader(shard.MetaID).Crash(false, 0)
+	for range 8 {
+		x.Require(update(size) && !update(size+1), "beyond the reserve a value must keep its size")
+		x.Sleep(quotaDelayMax / 2)
+	}
+	x.Require(update(size/2), "a value cannot shrink")
+	x.Sleep(quotaDelayMax)
+	x.Require(update(size/2+step), "the room that an update has made is not used")
+	for _, n := range x.nodes {
+		if !n.Serving() {
+			n.Start()
+		}
+	}
 }
 
 // idleQuota: without writes nothing is counted, no group wakes, and polls are rare. The next write is noticed all the same.

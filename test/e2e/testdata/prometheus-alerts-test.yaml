@@ -340,7 +340,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kiloraft, prefix: a/, resource: keys}
             exp_annotations:
-              summary: 'The prefix a/ has reached its quota of keys, and refuses puts.'
+              summary: 'The prefix a/ has reached its quota of keys, and refuses new keys.'
               runbook: docs/operating/alerts.md#kiloraftquotaisfull
 
   - name: rates refuse; one only for a moment

@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -35,13 +36,17 @@ func TestLimitsDuringAnUpgrade(t *testing.T) {
 		expectNoLimits()
 		c.finalize()
 		c.MustRun(nil, set...)
-		c.awaitFull("a/1")
+		c.awaitFull("a/")
 	})
 }
 
-func (c *cluster) awaitFull(key string) {
+func (c *cluster) awaitFull(prefix string) {
 	c.T.Helper()
-	releasetest.Eventually(c.T, func() error { return releasetest.Lacks(c.Run("kv", "put", key, "v").Stderr, "database space exceeded") })
+	keys := 0
+	releasetest.Eventually(c.T, func() error {
+		keys++
+		return releasetest.Lacks(c.Run("kv", "put", fmt.Sprint(prefix, keys), "v").Stderr, "database space exceeded")
+	})
 }
 
 func TestOldClientsAtALimit(t *testing.T) {
@@ -50,7 +55,7 @@ func TestOldClientsAtALimit(t *testing.T) {
 		c := found(t, today)
 		c.MustRun(nil, "limit", "set", "full/", "--keys", "1")
 		c.MustRun(nil, "limit", "set", "slow/", "--rate", "1")
-		c.awaitFull("full/k")
+		c.awaitFull("full/")
 		if err := releasetest.Run(t, program, c.Endpoints()).Decode(nil); err != nil {
 			t.Fatal(err)
 		}

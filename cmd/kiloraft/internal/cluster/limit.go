@@ -28,7 +28,7 @@ func limitSetCommand(cc *cli.Context) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set (PREFIX | --for-user NAME) [--keys N] [--bytes SIZE] [--rate N]",
 		Short: "Limit the keys, bytes or requests of a prefix, or the requests of a user",
-		Long: "Limit the keys, bytes or requests of a prefix, or the requests of a user. A full prefix refuses puts; reads and deletes go on. " +
+		Long: "Limit the keys, bytes or requests of a prefix, or the requests of a user. A full prefix refuses new keys; reads and deletes go on. " +
 			"Each node admits the rate by itself. Limits of nested prefixes all apply. A bound that is left out stays as it is, and 0 lifts it. " +
 			"Shards are split at both ends of the prefix, so that it shares none with other keys.",
 		Example: `  kiloraft limit set /registry/events/ --bytes 2GiB --rate 500

@@ -15,7 +15,7 @@ export function show(page) {
   const filter = h('input.search', { type: 'search', 'aria-label': 'Filter by prefix or user', placeholder: 'Filter by prefix or user', value: page.query.get('q'), spellcheck: 'false' });
   const content = h('.stack');
   const region = h('.stack', content);
-  page.root.append(heading('Limits', 'A full prefix refuses puts; reads and deletes go on. Each node admits a rate by itself.', filter), region);
+  page.root.append(heading('Limits', 'A full prefix refuses new keys; reads and deletes go on. Each node admits a rate by itself.', filter), region);
 
   let limits;
   const render = () => limits && update(content, limits.length > 0 ? listing(limits, filter.value) : introduction());

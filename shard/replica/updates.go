@@ -1,0 +1,73 @@
+package replica
+
+import (
+	"errors"
+
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// A full prefix refuses new keys, but takes updates: puts to keys that have a value. Kubernetes deletes a pod by
+// updating it first, so a client that could only delete would never free any space.
+//
+// The leader reads the keys before the write enters its pipeline, and holds nothing. So a key may be deleted or
+// shrink before the put is applied. That does no harm: the put brings back no more than was there.
+//
+// Each leader checks the keys of its own shard. The other shards of a transaction check theirs when they prepare.
+
+// checkUpdates lets a write go on if all its puts are updates for which there is room.
+func (w *write) checkUpdates(c *shard.Command) {
+	own, s := *c, w.r.store
+	s.previous.pool.Submit(func() {
+		v := s.openView()
+		err := w.checkPuts(v, &own)
+		_ = v.Close() // it repeats the error of the last read
+		switch {
+		case err == nil:
+			w.begin(&own)
+		case w.isGuarded(): // a caller whose compare fails must learn that, and may not need the put then
+			w.guard.refusal, w.state = err, writeReading
+			w.answerAsRead()
+		default:
+			w.refuse(err)
+		}
+	})
+}
+
+// checkPuts checks both lists of a batch: which one is executed is not known before the batch is applied.
+func (w *write) checkPuts(v view, c *shard.Command) error {
+	if c.Kind == shard.KindPut {
+		return w.checkPut(v, c.Key, c.Value)
+	}
+	span := w.r.descriptor.Load().Span
+	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
+		for _, o := range ops {
+			if o.Kind != shard.KindPut || !span.Contains(o.Key) {
+				continue
+			}
+			if err := w.checkPut(v, o.Key, o.Value); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (w *write) checkPut(v view, key, value []byte) error {
+	s := w.r.store
+	old, found, err := v.Row(key, shard.MaxRevision)
+	if err != nil {
+		if !errors.Is(err, storage.ErrReplaced) {
+			s.cfg.Logger.Error("reading the value that a put replaces", "error", err)
+		}
+		return shard.ErrUnavailable
+	}
+	return s.quotaGuard.Load().CheckPut(key, found, len(value)-len(old.Value))
+}
+
+func (w *write) refuse(err error) {
+	if errors.As(err, new(*shard.QuotaError)) {
+		w.r.store.stats.quotaRefusals.Add(1)
+	}
+	w.finish(shard.Response{Err: err})
+}
