@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -175,10 +176,9 @@ func (px *Proxy) forward(ctx context.Context, in, out net.Conn, source, target i
 	var reading sync.WaitGroup
 	reading.Go(func() {
 		defer close(chunks)
-		for {
-			p := chunk{bytes: make([]byte, chunkBytes)}
-			n, err := in.Read(p.bytes)
-			p.bytes = p.bytes[:n]
+		for buffer := make([]byte, chunkBytes); ; {
+			n, err := in.Read(buffer)
+			p := chunk{bytes: bytes.Clone(buffer[:n])}
 			px.mu.Lock()
 			p.due = time.Now().Add(px.links[source][target].delay)
 			px.mu.Unlock()

@@ -141,9 +141,9 @@ func TestLossBreaksConnections(t *testing.T) {
 // On loopback the owner of the other end shows who has opened a connection.
 func TestSocketOwner(t *testing.T) {
 	l := dial(t)
-	inode := socketInode(l.downstream.LocalAddr().(*net.TCPAddr), l.downstream.RemoteAddr().(*net.TCPAddr))
-	if inode == "" || !hasSocket(os.Getpid(), inode) {
-		t.Errorf("socket %q is not this process's", inode)
+	inode, err := socketInode(l.downstream.LocalAddr().(*net.TCPAddr), l.downstream.RemoteAddr().(*net.TCPAddr))
+	if err != nil || !hasSocket(os.Getpid(), inode) {
+		t.Errorf("socket %d is not this process's: %v", inode, err)
 	}
 	if hasSocket(os.Getppid(), inode) {
 		t.Error("it is the parent's, too")
