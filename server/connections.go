@@ -57,6 +57,9 @@ func (a localAddress) Port() *authn.Port       { return &a.conn.port.callers }
 func (a localAddress) Admitted() bool          { return a.conn.admitted.Load() }
 func (a localAddress) Admit()                  { a.conn.admit() }
 
+// Close lets package etcdapi end a connection that does not read.
+func (a localAddress) Close() error { return a.conn.Close() }
+
 // connectionAt returns the connection that has a local address, or nil if it is not of a boundedListener.
 func connectionAt(local net.Addr) *connection {
 	a, _ := local.(localAddress)

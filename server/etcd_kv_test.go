@@ -200,10 +200,10 @@ func TestEtcdKVRefusals(t *testing.T) {
 }
 
 func TestEtcdTxnWhoseAnswerExceedsTheBudget(t *testing.T) {
-	c, ctx := startEtcd(t, 1), t.Context()
+	c, ctx := etcdClient(t, addressOf(startServerWith(t, 1, func(c *Config) { c.CallBytesMax = 1 }))), t.Context()
 	keys, _ := putSpreadKeys(t, c, 1, strings.Repeat("v", 2<<20))
 	gets := slices.Repeat([]clientv3.Op{clientv3.OpGet(keys[0])}, 100)
-	if _, err := c.Txn(ctx).Then(gets...).Commit(); !errors.Is(err, rpctypes.Error(rpctypes.ErrGRPCRequestTooManyRequests)) {
+	if _, err := c.Txn(ctx).Then(gets...).Commit(); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("without a write: %v", err)
 	}
 	if _, err := c.Txn(ctx).Then(append(gets, clientv3.OpPut("k", ""))...).Commit(); !errors.Is(err, rpctypes.ErrTimeout) {

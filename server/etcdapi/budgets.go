@@ -15,6 +15,8 @@ const (
 	crampedBytesMin = 48 << 20
 	// watchBudgetBytesMax keeps the node's router within the subscriptions that package feed allows one client.
 	watchBudgetBytesMax = 256 << 20
+	// answerBytesMax keeps a response below the 2 GiB of a message of gRPC.
+	answerBytesMax = 2000 << 20
 )
 
 // budgetBytes returns the sizes of the budgets.
@@ -25,6 +27,17 @@ func (c *Config) budgetBytes() (calls, watches int) {
 		b.Calls, b.Watches = min(b.Calls, most), min(b.Watches, most/2)
 	}
 	return int(b.Calls), int(b.Watches)
+}
+
+// answerBytes returns the bound of an answer, and the size at which a range with a limit ends early. An answer takes twice
+// its size while it is encoded. A page leaves room for its JSON.
+func (c *Config) answerBytes() (answer, page int) {
+	answer = int(min(2*memory.Divide(c.MemoryBytes).Calls, answerBytesMax))
+	page = answer / 2
+	if calls, _ := c.budgetBytes(); c.BytesMax > 0 {
+		answer = min(answer, int(max(c.BytesMax, crampedBytesMin))-calls/2)
+	}
+	return answer, min(page, answer/4*3)
 }
 
 // connectionOf returns authn.Connection.Closed for a call. All connections of another kind count as one.
@@ -50,19 +63,34 @@ func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {
 }
 
 // reserve counts memory that a call holds against the node's budget, until release or the end of the handler. ctx is that of the
-// call, or derived from it. The error is "too many requests", which a call that has written something must not return. Messages
-// that were sent count by themselves until they have left.
+// call, or derived from it. The error is "too many requests" or admission.ErrAnswerTooLarge, which a call that has written
+// something must not return. Messages that were sent count by themselves until they have left.
 func (s *Server) reserve(ctx context.Context, bytes int) error {
-	if c, ok := ctx.Value(callKey{}).(*call); ok {
+	c, ok := ctx.Value(callKey{}).(*call)
+	if !ok {
+		return nil
+	}
+	if !c.collects {
 		return c.memory.Reserve(bytes)
 	}
-	return nil
+	err := c.memory.ReserveAnswer(bytes)
+	if err == nil {
+		c.answerBytes += bytes
+	}
+	return err
 }
 
 // release returns bytes of reserve before the call ends. A stream does so for each message that it has sent.
 func (s *Server) release(ctx context.Context, bytes int) {
 	if c, ok := ctx.Value(callKey{}).(*call); ok {
-		c.memory.Release(bytes)
+		c.release(bytes)
+	}
+}
+
+func (c *call) release(bytes int) {
+	c.memory.Release(bytes)
+	if c.collects {
+		c.answerBytes -= bytes
 	}
 }
 

@@ -125,6 +125,9 @@ type call struct {
 	rates           *ratelimit.Limiter
 	paid            *ratelimit.Charge // nil unless a rate applies to its request
 	memory          admission.Reservation
+	collects        bool // its handler has called collectAnswer, and has one goroutine
+	answerBytes     int  // what it has reserved since
+	server          *Server
 	transport       transportStream
 	prefix          [5]byte // of the request that is being read: compression and size
 }
@@ -173,7 +176,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		return statusOf(err)
 	}
 	c := &call{
-		Context: ctx, method: m, caller: caller, requestBytesMax: m.requestBytesMax, rates: s.cfg.Rates,
+		Context: ctx, server: s, method: m, caller: caller, requestBytesMax: m.requestBytesMax, rates: s.cfg.Rates,
 		memory:      s.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation(),
 		transport:   grpc.ServerTransportStreamFromContext(ctx).(transportStream),
 		needsLeader: !m.guest && slices.Contains(metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey), rpctypes.MetadataHasLeader),

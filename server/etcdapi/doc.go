@@ -34,7 +34,8 @@
 //
 // # Duties of a handler
 //
-//  1. Reserve memory for what grows with the data (Server.reserve). Watches have a budget of their own (budgets.go).
+//  1. Reserve memory for what grows with the data (Server.reserve), within collectAnswer if it is the answer.
+//     Watches have a budget of their own (budgets.go).
 //  2. Return the errors of package client as they are, or those of package rpctypes.
 //  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
 //  4. Return when the context ends.
@@ -45,6 +46,7 @@
 //
 // A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection wait
 // for slots (package admission). Large pages and large counts also wait for a pacer of the whole node, and yield to writes.
+// An answer for which the budget has no room waits for the node's one slot (answer.go).
 //
 // # Time
 //

@@ -41,10 +41,12 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
-	if r.Serializable && len(r.RangeEnd) == 0 && r.Revision <= 0 {
-		return s.getSerializable(ctx, r)
-	}
-	return s.rangeLinearizable(ctx, r)
+	return collectAnswer(ctx, func() (*pb.RangeResponse, error) {
+		if r.Serializable && len(r.RangeEnd) == 0 && r.Revision <= 0 {
+			return s.getSerializable(ctx, r)
+		}
+		return s.rangeLinearizable(ctx, r)
+	})
 }
 
 // majorityWait is how long a serializable get waits for a linearizable answer.

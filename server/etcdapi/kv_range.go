@@ -33,12 +33,16 @@ func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, row
 	return s.reserve(ctx, rowBytes(rows...))
 }
 
-// readInKeyOrder reads up to the limit, and lets the shards count the rest.
+// readInKeyOrder reads up to the limit, and lets the shards count the rest. A range without a limit is never cut short,
+// because its client does not look at "more".
 func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit pageVisitor) (count int64, more bool, err error) {
 	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), limit: r.Limit, reverse: r.SortOrder == pb.RangeRequest_DESCEND, keysOnly: r.KeysOnly}
 	if r.CountOnly {
 		count, err = v.countOnly(ctx, o.keys)
 		return count, false, err
+	}
+	if r.Limit > 0 {
+		o.isFull = func() bool { return v.s.isPageFull(ctx) }
 	}
 	rest, err := v.scan(ctx, o, func(rows []client.KeyValue, last bool) error {
 		count += int64(len(rows))
@@ -58,7 +62,7 @@ func (v *kvView) readInKeyOrder(ctx context.Context, r *pb.RangeRequest, visit p
 // readSorted reads the whole range with the overlay, and selects from it.
 func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	o := kvScan{keys: spanOf(r.Key, r.RangeEnd), keysOnly: r.CountOnly || r.KeysOnly && r.SortTarget != pb.RangeRequest_VALUE}
-	selected := selection{s: v.s, request: r}
+	selected := selection{s: v.s, request: r, limit: r.Limit}
 	replaced := make(map[string]client.KeyMeta) // only of the puts: a deleted range may have any size
 	for _, kv := range v.overlay.puts {
 		replaced[string(kv.Key)] = client.KeyMeta{}
@@ -93,6 +97,7 @@ func (v *kvView) readSorted(ctx context.Context, r *pb.RangeRequest) (*pb.RangeR
 type selection struct {
 	s       *kvService
 	request *pb.RangeRequest
+	limit   int64 // that of the request, or less if the page is full
 	rows    []client.KeyValue
 	count   int64
 	more    bool
@@ -108,7 +113,11 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 		return err
 	}
 	kv.Key, kv.Value = bytes.Clone(kv.Key), bytes.Clone(kv.Value) // or the row would keep its whole page in memory
-	if s.rows = append(s.rows, kv); r.Limit > 0 && int64(len(s.rows)/2) >= r.Limit {
+	s.rows = append(s.rows, kv)
+	if s.limit > 1 && s.s.isPageFull(ctx) {
+		s.limit = max(min(s.limit, int64(len(s.rows)/2)), 1)
+	}
+	if s.limit > 0 && int64(len(s.rows)/2) >= s.limit {
 		s.sortAndCut(ctx)
 	}
 	return nil
@@ -116,7 +125,7 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 
 func (s *selection) sortAndCut(ctx context.Context) {
 	slices.SortFunc(s.rows, s.compare)
-	if limit := s.request.Limit; limit > 0 && int64(len(s.rows)) > limit {
+	if limit := s.limit; limit > 0 && int64(len(s.rows)) > limit {
 		s.s.release(ctx, rowBytes(s.rows[limit:]...))
 		s.rows, s.more = slices.Delete(s.rows, int(limit), len(s.rows)), true
 	}

@@ -116,6 +116,7 @@ type kvScan struct {
 	keys              keySpan
 	limit             int64 // rows; 0 or less: all
 	reverse, keysOnly bool
+	isFull            func() bool // ends the scan before its limit; may be nil
 }
 
 // pageVisitor takes a page, which is not empty. It reserves memory for what it keeps. If last is set no other page follows. An error
@@ -134,7 +135,7 @@ func (v *kvView) scan(ctx context.Context, o kvScan, visit pageVisitor) (rest ke
 		}
 		o.keys = o.keys.after(rows[len(rows)-1].Key, o.reverse)
 		o.limit = max(o.limit, 0) - int64(len(rows))
-		if err := visit(rows, o.limit == 0); err != nil || o.limit == 0 {
+		if err := visit(rows, o.limit == 0); err != nil || o.limit == 0 || (o.isFull != nil && o.isFull()) {
 			return o.keys, err
 		}
 	}

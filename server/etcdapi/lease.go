@@ -86,7 +86,7 @@ func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLive
 	res := &pb.LeaseTimeToLiveResponse{Header: s.header(newest), ID: q.ID, TTL: -1}
 	l, err := s.client.TimeToLive(ctx, existingLease(q.ID))
 	if err == nil && q.Keys {
-		res.Keys, err = s.keysOf(ctx, l.ID)
+		res.Keys, err = collectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, l.ID) })
 	}
 	switch {
 	case err == nil:
@@ -112,6 +112,10 @@ func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]b
 
 // LeaseLeases implements pb.LeaseServer. Only root is admitted to it.
 func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	return collectAnswer(ctx, func() (*pb.LeaseLeasesResponse, error) { return s.listLeases(ctx) })
+}
+
+func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
 	newest, err := s.client.Revision(ctx)
 	if err != nil {
 		return nil, err

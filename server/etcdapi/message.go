@@ -188,8 +188,12 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	c.chargeResponse(response, size)
 	out := &encodedResponse{memory: c.memory.Connection().NewReservation()}
 	missing := size + queuedBytes
-	if c.method.unary {
-		missing = c.memory.Transfer(&out.memory, missing)
+	if source := c.memoryOf(response); source != nil {
+		var withSlot bool
+		missing, withSlot = source.Transfer(&out.memory, missing)
+		if withSlot {
+			out.disconnect = c.server.disconnector(c)
+		}
 	}
 	if missing > 0 && out.memory.Reserve(missing) != nil {
 		out.memory.Close()
@@ -208,11 +212,23 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 	return err
 }
 
+// memoryOf returns the reservation in which a response was collected, or nil.
+func (c *call) memoryOf(response proto.Message) *admission.Reservation {
+	if c.method.unary || c.collects {
+		return &c.memory
+	}
+	if events, ok := response.(*eventsResponse); ok {
+		return events.joined.memory
+	}
+	return nil
+}
+
 // encodedResponse is a mem.Buffer that holds memory of the budget while gRPC refers to it.
 type encodedResponse struct {
 	mem.SliceBuffer
 	references atomic.Int32
 	memory     admission.Reservation
+	disconnect func() // nil unless it holds the slot
 }
 
 // Ref implements mem.Buffer.
@@ -232,9 +248,14 @@ func init() { encoding.RegisterCodecV2(responseCodec{encoding.GetCodecV2(protoco
 
 // Marshal implements encoding.CodecV2.
 func (c responseCodec) Marshal(message any) (mem.BufferSlice, error) {
-	if r, ok := message.(*encodedResponse); ok {
-		r.Ref()
-		return mem.BufferSlice{r}, nil
+	r, ok := message.(*encodedResponse)
+	if !ok {
+		return c.CodecV2.Marshal(message)
 	}
-	return c.CodecV2.Marshal(message)
+	buffers := mem.BufferSlice{r}
+	if r.disconnect != nil {
+		buffers = r.chunks()
+	}
+	buffers.Ref()
+	return buffers, nil
 }

@@ -26,12 +26,13 @@ type Config struct {
 	Cluster shard.ClusterID
 	Node    shard.NodeID
 	Member  Member
-	Log     *slog.Logger // for the progress of snapshots
+	Log     *slog.Logger // for the progress of snapshots, and for connections that it closes
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client
 	// MemoryBytes is the node's --memory. The budget of calls and their responses is half of it, and at least 256 MiB. Watches get
-	// the other half, from 128 to 256 MiB, and a quarter of that again for what they share.
+	// the other half, from 128 to 256 MiB, and a quarter of that again for what they share. One answer at a time may have
+	// twice the budget of calls, beside it.
 	MemoryBytes int64
 	// BytesMax, unless it is 0, lowers that budget to what a container can hold, but not below 48 MiB.
 	BytesMax int64
@@ -64,23 +65,25 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
-	control     *Control  // nil unless the server is that of a Control
-	methods     []*method // set by Register
-	budget      *admission.Budget
-	watchBudget *admission.EvictingBudget
-	watchGroups watchGroups
-	joinSlot    chan struct{} // has an element while a large revision is joined
-	monitor     monitor
-	delayed     atomic.Int64   // refusals that are being delayed
-	handlers    sync.WaitGroup // goroutines of streams
+	control      *Control  // nil unless the server is that of a Control
+	methods      []*method // set by Register
+	budget       *admission.Budget
+	pageBytesMax int
+	watchBudget  *admission.EvictingBudget
+	watchGroups  watchGroups
+	joinSlot     chan struct{} // has an element while a large revision is joined
+	monitor      monitor
+	delayed      atomic.Int64   // refusals that are being delayed
+	handlers     sync.WaitGroup // goroutines of streams
 }
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
 	calls, watches := cfg.budgetBytes()
+	answer, page := cfg.answerBytes()
 	return &Server{
-		cfg: cfg, client: cfg.Client,
-		budget:      admission.NewBudget(calls),
+		cfg: cfg, client: cfg.Client, pageBytesMax: page,
+		budget:      admission.NewBudget(calls).WithSlot(answer),
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),

@@ -100,6 +100,11 @@ func (s *kvService) runOp(ctx context.Context, op *pb.RequestOp) (*pb.ResponseOp
 
 // runTxn carries out a valid transaction.
 func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return collectAnswer(ctx, func() (*pb.TxnResponse, error) { return s.attemptTxn(ctx, r) })
+}
+
+// attemptTxn plans a transaction until a plan holds.
+func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
 	mode := firstPlanMode(r)
 	if write, ok := s.guardedWrite(r); ok {
 		if response, err := s.runGuarded(ctx, r, write); !errors.Is(err, errPlanAgain) {
@@ -121,7 +126,7 @@ func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRespon
 		default:
 			return nil, err
 		}
-		if attempt == attemptsBeforeTurn && len(t.guards) > 0 {
+		if attempt == attemptsBeforeTurn && len(t.guards) > 0 && !holdsSlot(ctx) {
 			turn := s.turns.of(t.guards[0].Key)
 			select {
 			case turn <- struct{}{}:
@@ -177,7 +182,8 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 	if err != nil {
 		return nil, err
 	}
-	if err := t.answer(ctx, revision); err != nil {
+	response, err = collectAnswer(ctx, func() (*pb.TxnResponse, error) { return response, t.answer(ctx, revision) })
+	if err != nil {
 		return nil, afterWrite(err)
 	}
 	return response, nil

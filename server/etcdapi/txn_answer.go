@@ -9,7 +9,7 @@ import (
 )
 
 // answer fills the responses of all steps. The view is the state before the transaction. The responses before the first change
-// have the revision of that state.
+// have the revision of that state. After an error it keeps no row, and may be called again.
 func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 	t.header.Revision = int64(revision)
 	header := t.view.s.header(t.view.at)
@@ -29,6 +29,13 @@ func (t *txn) answer(ctx context.Context, revision client.Revision) error {
 			err = t.answerDelete(ctx, step, header)
 		}
 		overlay.written = append(overlay.written, step.writes...)
+	}
+	if err != nil {
+		t.view.close(ctx)
+		t.view.overlay = kvOverlay{}
+		for i := range t.steps {
+			t.steps[i].response.Response = nil
+		}
 	}
 	return err
 }

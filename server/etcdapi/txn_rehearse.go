@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // refusalMarginMax is how long before the caller's deadline a rehearsal ends at most, so that the caller gets the reason.
@@ -79,7 +79,7 @@ func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier []txnSt
 		keys += int64(len(rows))
 		return v.hold(ctx, rows...)
 	})
-	if err == rpctypes.ErrGRPCRequestTooManyRequests {
+	if err == admission.ErrAnswerTooLarge {
 		err = status.Errorf(codes.ResourceExhausted, "nothing was deleted, because the node has no memory for prev_kv of %s or more; "+
 			"delete without prev_kv or in smaller ranges, or raise --memory", words.Plural(keys, "key"))
 	}

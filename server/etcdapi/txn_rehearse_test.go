@@ -17,7 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// serviceWithKeys returns a service for a cluster with keys from "k0000" on, and a call that may hold 2 MiB.
+// serviceWithKeys returns a service for a cluster with keys from "k0000" on, and a call that may hold 3 MiB.
 func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes int) (*kvService, *call) {
 	for i := range keys {
 		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(fmt.Appendf(nil, "k%04d", i)), Value: make([]byte, valueBytes)})
@@ -32,7 +32,9 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 		SpansShards: func([]byte, []byte, int) bool { return len(cluster.Shards()) > 2 },
 	}})
 	s.largePages, s.largeCounts = &notingPacer{}, &notingPacer{}
-	return s, &call{Context: t.Context(), method: &method{ofAuth: true}, memory: admission.NewBudget(4 << 20).Connection(t.Context()).NewReservation()}
+	s.pageBytesMax = 1 << 20
+	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
+	return s, &call{Context: t.Context(), method: &method{ofAuth: true}, memory: budget.Connection(t.Context()).NewReservation()}
 }
 
 func deleteOp(start, end string) *pb.RequestOp {

@@ -345,8 +345,8 @@ func (s *watchStream) serveDeliveries() {
 
 func (s *watchStream) deliver(d delivery) {
 	w := d.watch
-	if d.joined.bytes > 0 {
-		s.release(s.ctx, d.joined.bytes) // their response counts by itself
+	if d.joined.memory != nil {
+		defer d.joined.close()
 	}
 	compacted, isCompacted := errors.AsType[*client.CompactedError](d.err)
 	tooLarge, isTooLarge := errors.AsType[*tooLargeError](d.err)

@@ -12,7 +12,7 @@ package etcdapi
 // Several responses without "fragment" would have no bound. But a client that loses its stream between two of them resumes after
 // their revision, and never learns that it has missed events.
 //
-// Joined fragments count in the budget of calls, as their response will. The budget of watches evicts its largest stream, which would
+// Joined fragments count like the answer of a call (answer.go), and pass their memory to their response. The budget of watches evicts its largest stream, which would
 // always be the one that is nearest to its end. For the same reason a node joins one large revision at a time.
 
 import (
@@ -23,14 +23,11 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
-const (
-	// joinedFraction: one response may fill this fraction of the budget of calls. A connection may hold half of it.
-	joinedFraction = 3
-	// modestJoinedBytes may be joined beside other revisions.
-	modestJoinedBytes = 256 << 10
-)
+// modestJoinedBytes may be joined beside other revisions.
+const modestJoinedBytes = 256 << 10
 
 // errNoRoomToJoin has a code after which etcd's clients resume their watches.
 var errNoRoomToJoin = status.Error(codes.Unavailable, "the node has no memory for the events of a large revision at the moment; watch again after the last revision received")
@@ -48,7 +45,9 @@ func (e *tooLargeError) Error() string {
 // joinedEvents is the beginning of a revision, as fields of a WatchResponse.
 type joinedEvents struct {
 	chunks [][]byte
-	bytes  int // in the reservation of the call
+	bytes  int
+	memory *admission.Reservation // nil if nothing was joined
+	close  func()                 // of memory
 }
 
 // endsInFragment reports whether the next delivery continues the last revision of this one.
@@ -76,10 +75,12 @@ func (s *watchStream) await(w *watch) delivery {
 // join collects a revision, beginning with the fragment that d consists of. It gives the stream the delivery that closes the revision,
 // with the earlier fragments in its field joined. It runs beside the stream's goroutine.
 func (s *watchStream) join(d delivery) {
-	var joined joinedEvents
+	memory := new(s.connection.NewReservation())
+	stop := context.AfterFunc(s.ctx, memory.Close)
+	joined := joinedEvents{memory: memory, close: func() { stop(); memory.Close() }}
 	w, revision, hasSlot := d.watch, d.events[0].Revision, false
 	for d.err == nil && d.closed < revision {
-		err := s.addFragment(&joined, d)
+		err := s.addFragment(&joined, d, hasSlot)
 		s.memory.Release(d.bytes)
 		if err == nil && !hasSlot && joined.bytes > modestJoinedBytes {
 			select {
@@ -92,6 +93,9 @@ func (s *watchStream) join(d delivery) {
 			d = s.await(w)
 		}
 	}
+	if d.err == nil { // the rest of the response
+		d.err = s.reserveJoined(&joined, revision, d.bytes+queuedBytes+watchRequestBytes, hasSlot)
+	}
 	if hasSlot {
 		<-s.joinSlot
 	}
@@ -100,15 +104,29 @@ func (s *watchStream) join(d delivery) {
 	s.deliveries.Put(d, d.bytes)
 }
 
-func (s *watchStream) addFragment(joined *joinedEvents, d delivery) error {
+func (s *watchStream) addFragment(joined *joinedEvents, d delivery, hasSlot bool) error {
 	fragment := eventsResponse{list: d.eventList, compacted: d.watch.compacted}
 	size := fragment.tailSize()
-	if bytesMax := s.budget.BytesMax() / joinedFraction; joined.bytes+size > bytesMax {
-		return &tooLargeError{revision: d.events[0].Revision, bytesMax: bytesMax}
-	}
-	if s.reserve(s.ctx, size) != nil {
-		return errNoRoomToJoin
+	if err := s.reserveJoined(joined, d.events[0].Revision, size, hasSlot); err != nil {
+		return err
 	}
 	joined.chunks, joined.bytes = append(joined.chunks, fragment.appendTail(make([]byte, 0, size))), joined.bytes+size
+	return nil
+}
+
+// reserveJoined adds bytes to a response. Only the holder of joinSlot takes the slot for a large answer, or each could wait
+// for the other's. It keeps what it has while it waits.
+func (s *watchStream) reserveJoined(joined *joinedEvents, revision client.Revision, bytes int, hasSlot bool) error {
+	err := joined.memory.Reserve(bytes)
+	if err != nil && hasSlot && joined.memory.AwaitSlot(s.ctx) == nil {
+		err = joined.memory.Reserve(bytes)
+	}
+	switch {
+	case err == admission.ErrAnswerTooLarge:
+		return &tooLargeError{revision: revision, bytesMax: joined.bytes}
+	case err != nil:
+		return errNoRoomToJoin
+	}
+	joined.memory.ExpectProgress(func() { s.memory.Cancel(errNoRoomToJoin) })
 	return nil
 }

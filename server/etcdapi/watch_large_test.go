@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -38,13 +39,27 @@ func TestFragmentsAreJoinedWhileTheStreamGoesOn(t *testing.T) {
 func TestRevisionBeyondOneResponseCancelsOnlyItsWatch(t *testing.T) {
 	x := newStreamTest(t)
 	large, other := x.watch(&pb.WatchCreateRequest{StartRevision: 1}), x.watch(&pb.WatchCreateRequest{StartRevision: 1})
-	large.planned = slices.Repeat([][]client.Revision{{4, 5, 5}}, 10)
+	large.planned = slices.Repeat([][]client.Revision{{4, 5, 5}}, 20)
 	large.deliver(4, 5)
 	<-x.deliveries.Ready()
 	x.expect("")
 	<-x.deliveries.Ready()
 	other.deliver(9, 7)
 	if x.expect("0 compacted at 6 1[7]@7"); len(x.joinSlot) > 0 {
+		t.Error("the slot is not released")
+	}
+}
+
+func TestRevisionBeyondTheBudgetIsJoinedInTheSlot(t *testing.T) {
+	x := newStreamTest(t)
+	large := x.watch(&pb.WatchCreateRequest{StartRevision: 1})
+	large.planned = append(slices.Repeat([][]client.Revision{{4, 5, 5}}, 14), []client.Revision{9, 5})
+	large.deliver(4, 5)
+	<-x.deliveries.Ready()
+	x.expect("")
+	<-x.deliveries.Ready()
+	x.expect("0[5" + strings.Repeat(" 5", 29) + "]@5")
+	if next := x.connection.NewReservation(); next.ReserveAnswer(12*watchResponseBytes) != nil {
 		t.Error("the slot is not released")
 	}
 }

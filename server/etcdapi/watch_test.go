@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -41,12 +42,13 @@ func (w *fakeWatcher) RequestProgressTo(r client.Revision) { w.wanted = r }
 func (w *fakeWatcher) Close()                              {}
 
 func watchReservation(budgetBytes int) *admission.EvictableReservation {
-	return admission.NewEvictingBudget(budgetBytes).NewReservation(new(admission.Connection), func(error) {})
+	connection := admission.NewBudget(0).WithSlot(12 * watchResponseBytes).Connection(context.Background())
+	return admission.NewEvictingBudget(budgetBytes).NewReservation(connection, func(error) {})
 }
 
 func newStreamTest(t *testing.T) *streamTest {
 	memory := watchReservation(watchBudgetBytesMax)
-	s, x := &Server{watchBudget: memory.Budget(), budget: admission.NewBudget(joinedFraction * watchResponseBytes * 4), joinSlot: make(chan struct{}, 1)}, &streamTest{t: t}
+	s, x := &Server{watchBudget: memory.Budget(), joinSlot: make(chan struct{}, 1)}, &streamTest{t: t}
 	s.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
 	x.watchStream = s.newWatchStream(authn.NewContext(t.Context(), authn.Trusted), memory, x)
 	x.known.Newest = 10

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"encoding/base64"
 	"net/http"
 
@@ -30,7 +31,7 @@ func (x *exchange) SendMsg(response any) error {
 	if c.decoded+c.text > uncountedBytesMax {
 		memory := x.gateway.newReservation(x.ctx)
 		defer memory.Close()
-		if memory.Reserve(c.decoded+c.text) != nil {
+		if memory.Reserve(c.decoded+c.text) != nil && !x.awaitCopy(response, c.decoded+c.text) {
 			return errNoMemory
 		}
 	}
@@ -43,6 +44,14 @@ func (x *exchange) SendMsg(response any) error {
 		return status.Errorf(codes.Unavailable, "the request was executed, but its response has no JSON: %v", err)
 	}
 	return x.write(text)
+}
+
+// awaitCopy waits until a response has room for further bytes beside the budget. It reports false if it never will.
+func (x *exchange) awaitCopy(response any, bytes int) bool {
+	large, ok := response.(interface {
+		AwaitCopy(ctx context.Context, bytes int) error
+	})
+	return ok && large.AwaitCopy(x.ctx, bytes) == nil
 }
 
 func (x *exchange) write(text []byte) error {

@@ -8,15 +8,18 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
-// A connection that holds at most modestBytes may overdraw the budget by overdraftBytes.
+// A connection that holds at most modestBytes may overdraw the budget by overdraftBytes. For a reservation of at most
+// smallBytes only others of that size count, so that a connection's lists do not have its gets and puts refused.
 const (
 	modestBytes    = 1 << 20
 	overdraftBytes = 32 << 20
+	smallBytes     = 128 << 10
 )
 
 // Budget bounds the memory of calls: their requests, what their handlers collect, and responses that have not left.
 type Budget struct {
 	bytesMax int
+	slot     answerSlot
 
 	mu          sync.Mutex // also of all connections and reservations
 	bytes       int
@@ -28,10 +31,12 @@ type Budget struct {
 type Connection struct {
 	Watches atomic.Int64 // of all its streams, which count them
 
-	budget *Budget
-	bytes  int
-	closed bool
-	scans  chan struct{} // has an element for each slot that is reserved
+	budget     *Budget
+	bytes      int
+	largeBytes int // of reservations above smallBytes; a part of bytes
+	closed     bool
+	scans      chan struct{} // has an element for each slot that is reserved
+	awaitsSlot chan struct{} // has an element while one of its calls is in the queue for the budget's slot
 }
 
 // Reservation is what one call or one message holds of a Budget. It must not be copied after its first use.
@@ -49,11 +54,14 @@ func NewBudget(bytesMax int) *Budget {
 // BytesMax returns the size of the budget.
 func (b *Budget) BytesMax() int { return b.bytesMax }
 
-// Usage returns the reserved bytes, and the number of open connections.
+// Usage returns the reserved bytes with those in the slot, and the number of open connections.
 func (b *Budget) Usage() (bytes, connections int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.bytes, len(b.connections)
+	if b.slot.holder != nil {
+		bytes = b.slot.holder.bytes
+	}
+	return b.bytes + bytes, len(b.connections)
 }
 
 // Connection returns the connection with which closed ends, always the same.
@@ -63,13 +71,16 @@ func (b *Budget) Connection(closed context.Context) *Connection {
 	if c := b.connections[closed]; c != nil {
 		return c
 	}
-	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots)}
+	c := &Connection{budget: b, scans: make(chan struct{}, scanSlots), awaitsSlot: make(chan struct{}, 1)}
 	b.connections[closed] = c
 	context.AfterFunc(closed, func() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.bytes -= c.bytes
 		c.closed = true
+		if b.slot.holder != nil && b.slot.holder.connection == c {
+			b.slot.freeLocked()
+		}
 		delete(b.connections, closed)
 	})
 	return c
@@ -81,14 +92,24 @@ func (c *Connection) NewReservation() Reservation { return Reservation{connectio
 // Connection returns the connection that r counts for.
 func (r *Reservation) Connection() *Connection { return r.connection }
 
-// Reserve adds bytes, or returns "too many requests".
+// Reserve adds bytes, or returns "too many requests". To the holder of the slot it returns ErrAnswerTooLarge instead.
 func (r *Reservation) Reserve(bytes int) error {
+	r.connection.budget.mu.Lock()
+	defer r.connection.budget.mu.Unlock()
+	return r.reserveLocked(bytes, 0)
+}
+
+// reserveLocked adds bytes if spare bytes more would fit.
+func (r *Reservation) reserveLocked(bytes, spare int) error {
 	c, b := r.connection, r.connection.budget
-	b.mu.Lock()
-	defer b.mu.Unlock()
 	held, free := c.bytes+bytes, b.bytesMax-b.bytes-bytes
-	fits := held <= free || held <= modestBytes && free+overdraftBytes >= 0
-	if !fits || r.closed || c.closed {
+	modest := held <= modestBytes || (r.bytes+bytes <= smallBytes && held-c.largeBytes <= modestBytes)
+	fits := held+2*spare <= free || (modest && free+overdraftBytes >= 0)
+	if b.slot.holder == r {
+		if r.bytes+bytes > b.slot.bytesMax {
+			return ErrAnswerTooLarge
+		}
+	} else if !fits || r.closed || c.closed {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
 	r.addLocked(bytes)
@@ -102,13 +123,20 @@ func (r *Reservation) Release(bytes int) {
 	r.addLocked(-min(bytes, r.bytes))
 }
 
-// Transfer moves up to bytes to an empty reservation of the same connection, and returns how many are missing.
-func (r *Reservation) Transfer(target *Reservation, bytes int) (missing int) {
+// Transfer moves up to bytes to an empty reservation of the same connection, and returns how many are missing. The slot
+// moves too, and r then holds nothing.
+func (r *Reservation) Transfer(target *Reservation, bytes int) (missing int, withSlot bool) {
 	r.connection.budget.mu.Lock()
 	defer r.connection.budget.mu.Unlock()
-	target.bytes = min(bytes, r.bytes)
-	r.bytes -= target.bytes
-	return bytes - target.bytes
+	moved := min(bytes, r.bytes)
+	r.addLocked(-moved)
+	if slot := &r.connection.budget.slot; slot.holder == r {
+		r.bytes = 0
+		slot.setHolderLocked(target)
+		withSlot = true
+	}
+	target.addLocked(moved)
+	return bytes - moved, withSlot
 }
 
 // Close releases all that r holds, for good. It may be called again.
@@ -117,12 +145,23 @@ func (r *Reservation) Close() {
 	defer r.connection.budget.mu.Unlock()
 	r.addLocked(-r.bytes)
 	r.closed = true
+	if slot := &r.connection.budget.slot; slot.holder == r {
+		slot.freeLocked()
+	}
 }
 
 func (r *Reservation) addLocked(bytes int) {
 	r.bytes += bytes
-	if c := r.connection; !c.closed {
-		c.bytes += bytes
-		c.budget.bytes += bytes
+	c := r.connection
+	if c.closed || c.budget.slot.holder == r {
+		return
+	}
+	c.bytes += bytes
+	c.budget.bytes += bytes
+	if before := r.bytes - bytes; before > smallBytes {
+		c.largeBytes -= before
+	}
+	if r.bytes > smallBytes {
+		c.largeBytes += r.bytes
 	}
 }

@@ -20,6 +20,12 @@
 // as much stays free as it then holds. One takes at most half of the budget, the next one half of the rest. Many greedy ones still
 // use it up, so a connection that holds little may overdraw the budget by a fixed amount.
 //
+// # Large answers (answer_slot.go)
+//
+// A refusal traps a client whose answer never fits, and which asks for the same again. So the budget has a slot beside it,
+// with a larger bound, for one answer at a time. A call may wait for that, because its holder needs nothing of the budget.
+// A holder whose client stops reading is given up if others wait.
+//
 // # Evicting (evicting_budget.go)
 //
 // Refusing fails for watches. An event has arrived before it can be counted, and a watch holds its memory as long as its client

@@ -61,6 +61,9 @@ func (r *EvictableReservation) Budget() *EvictingBudget { return r.budget }
 // Connection returns the connection that r counts for.
 func (r *EvictableReservation) Connection() *Connection { return r.connection }
 
+// Cancel ends the call of r, as an eviction does.
+func (r *EvictableReservation) Cancel(cause error) { r.cancel(cause) }
+
 // SetResumable notes that the call makes progress, so that its client should come back after an eviction.
 func (r *EvictableReservation) SetResumable() { r.resumable.Store(true) }
 

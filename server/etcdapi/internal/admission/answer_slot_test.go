@@ -1,0 +1,77 @@
+package admission
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestConnectionsGetTheSlotInTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBudget(8 << 20).WithSlot(16 << 20)
+		closed, disconnect := context.WithCancel(t.Context())
+		holder := b.Connection(closed).NewReservation()
+		if err := holder.ReserveAnswer(16 << 20); err != nil || holder.ReserveAnswer(1) != ErrAnswerTooLarge {
+			t.Fatalf("an answer of the slot's size: %v", err)
+		}
+		var order []string
+		for _, name := range []string{"a", "a", "a", "b"} {
+			r := b.Connection(map[string]context.Context{"a": t.Context(), "b": context.Background()}[name]).NewReservation()
+			go func() {
+				defer r.Close()
+				if r.ReserveAnswer(5<<20) == nil || r.AwaitSlot(t.Context()) != nil {
+					t.Error("an answer has not waited")
+				}
+				order = append(order, name)
+				time.Sleep(time.Second)
+			}()
+			synctest.Wait()
+		}
+		disconnect()
+		time.Sleep(time.Minute)
+		if bytes, _ := b.Usage(); fmt.Sprint(order) != "[a b a a]" || bytes != 0 {
+			t.Errorf("order %v, and %d bytes are left", order, bytes)
+		}
+	})
+}
+
+func TestAHolderIsGivenUpOnlyIfItStallsWhileOthersWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := NewBudget(0).WithSlot(1).Connection(t.Context())
+		holder, waiter := c.NewReservation(), c.NewReservation()
+		_ = holder.AwaitSlot(t.Context())
+		holder.ExpectProgress(holder.Close)
+		time.Sleep(5*stallTime + time.Second)
+		go func() { _ = waiter.AwaitSlot(t.Context()) }()
+		for range 5 {
+			holder.ExpectProgress(holder.Close)
+			time.Sleep(stallTime - time.Second)
+		}
+		if !holder.HasSlot() {
+			t.Fatal("the holder has lost the slot")
+		}
+		time.Sleep(2 * time.Second)
+		if !waiter.HasSlot() {
+			t.Error("the holder keeps the slot")
+		}
+	})
+}
+
+func TestListsLeaveRoomForTheRequestsOfTheirConnection(t *testing.T) {
+	b := NewBudget(256 << 20)
+	c := b.Connection(t.Context())
+	list, put, get := c.NewReservation(), c.NewReservation(), c.NewReservation()
+	for list.ReserveAnswer(1<<20) == nil {
+	}
+	if err := put.Reserve(14 << 20); err != nil {
+		t.Errorf("a large put beside a list: %v", err)
+	}
+	other := b.Connection(context.Background()).NewReservation()
+	for other.ReserveAnswer(1<<20) == nil {
+	}
+	if err := get.ReserveAnswer(smallBytes); err != nil {
+		t.Errorf("a get beside the lists of two connections: %v", err)
+	}
+}
