@@ -31,7 +31,7 @@ type Node struct {
 	// Live reports whether the node answers. A silent node keeps its replicas until it is dead.
 	Live bool
 	// Dead is set once the node has been silent for so long that its replicas are to be
-	// replaced. It is never set together with Live.
+	// replaced, or its store is known to be lost. It is never set together with Live.
 	Dead bool
 	// Silence is how long the node has not answered, for messages. 0: not known.
 	Silence time.Duration

@@ -75,7 +75,7 @@ func (s *server) addConsoleRoutes(mux *http.ServeMux, hosts []string) {
 func (s *server) describeNode(ctx context.Context) console.Node {
 	view, _ := s.node.Policy().View()
 	described := console.Node{ID: s.identity.Node, AuthEnabled: view.Policy().Enabled}
-	if err := s.health.ready(ctx); s.node.CutOff() {
+	if err := s.health.inContact(ctx); s.node.CutOff() {
 		described.CutOff = err
 	}
 	return described

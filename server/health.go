@@ -20,6 +20,8 @@ const (
 	// standingWait is how long a health check waits for the meta shard before it answers with what
 	// is known. Kubernetes gives a probe one second.
 	standingWait = 500 * time.Millisecond
+	// clusterWait is longer than it takes to join a cluster that runs.
+	clusterWait = 5 * time.Second
 	// watchInterval is the time between two checks for a caller of Watch.
 	watchInterval = time.Second
 )
@@ -29,13 +31,34 @@ const (
 type health struct {
 	node        atomic.Pointer[node.Node]        // nil: it has not started
 	initializer atomic.Pointer[node.Initializer] // nil: the store is not open yet, or not empty
+	waitsSince  atomic.Pointer[time.Time]        // for a cluster; nil without an initializer
 	stopping    atomic.Bool
 }
 
 var errStopping = errors.New("this node is stopping")
 
-// ready returns nil if clients should use this node, or an error that says why not.
+// ready returns nil if clients should use this node and another one may be stopped, or an error that says why not.
 func (h *health) ready(ctx context.Context) error {
+	if err := h.inContact(ctx); err != nil {
+		return err
+	}
+	return h.caughtUp(ctx)
+}
+
+// caughtUp returns an error while the node's replicas may be behind. A node that has found no majority or no cluster
+// for some seconds passes: it may wait for nodes that are started only after it has passed.
+func (h *health) caughtUp(context.Context) error {
+	if n := h.node.Load(); n != nil {
+		return n.CatchUp().Check()
+	}
+	if since := h.waitsSince.Load(); since != nil && time.Since(*since) >= clusterWait {
+		return nil
+	}
+	return h.started()
+}
+
+// inContact returns nil if the node can serve clients, or an error that says why not.
+func (h *health) inContact(ctx context.Context) error {
 	if err := h.serving(); err != nil {
 		return err
 	}

@@ -43,6 +43,17 @@ func TestANodeThatWaitsIsLiveAndNotReady(t *testing.T) {
 	}
 }
 
+// A supervisor that starts nodes in order needs a probe that passes on the first one.
+func TestANodeWithoutAClusterHasNothingToCatchUpWith(t *testing.T) {
+	var h health
+	for waited, passes := range map[time.Duration]bool{0: false, clusterWait: true} {
+		h.waitsSince.Store(new(time.Now().Add(-waited)))
+		if err := h.caughtUp(t.Context()); (err == nil) != passes || h.ready(t.Context()) == nil {
+			t.Errorf("after %v: %v", waited, err)
+		}
+	}
+}
+
 // getHTTP returns code 0 if the port does not answer.
 func getHTTP(url string, secure *tls.Config) (code int, body string, err error) {
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}, Timeout: 20 * time.Second}

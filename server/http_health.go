@@ -4,6 +4,7 @@ package server
 // identity, and show nothing of keys or users.
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -27,8 +28,8 @@ func (h *health) addRoutes(mux *http.ServeMux) {
 	ready := []check{
 		{"data_corruption", passes}, // a node that cannot read its store ends
 		{"serializable_read", func(context.Context) error { return h.serving() }},
-		{"linearizable_read", h.ready},
-		{"non_learner", passes}, // replicas are learners, nodes are not
+		{"linearizable_read", h.inContact},
+		{"non_learner", h.caughtUp}, // as of a learner, no majority can count on a node that is behind
 	}
 	mux.Handle("GET /livez", answerChecks(live...))
 	mux.Handle("GET /readyz", answerChecks(ready...))
@@ -53,7 +54,7 @@ func answerChecks(checks ...check) http.Handler {
 				continue
 			}
 			if err := c.run(r.Context()); err != nil {
-				failure = err
+				failure = cmp.Or(failure, err)
 				fmt.Fprintf(&list, "[-]%s failed: %v\n", c.name, err)
 			} else {
 				fmt.Fprintf(&list, "[+]%s ok\n", c.name)

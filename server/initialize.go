@@ -42,6 +42,7 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	port := &lentListener{boundedListener: s.listener}
 	defer port.takeBack()
 	s.health.initializer.Store(waiting.Initializer)
+	s.health.waitsSince.Store(new(time.Now()))
 	defer s.refuseOnEtcdPort()()
 	signals := newStopSignals()
 	rpc, control := waiting.newRPC(s.security)

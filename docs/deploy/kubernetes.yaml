@@ -44,7 +44,7 @@ metadata:
 spec:
   serviceName: kiloraft
   replicas: 3
-  podManagementPolicy: Parallel # the first start needs all of them
+  podManagementPolicy: Parallel # no node is ready without a majority, and the first start needs all
   selector:
     matchLabels: {app: kiloraft}
   template:
@@ -90,11 +90,11 @@ spec:
           ports:
             - {name: kiloraft, containerPort: 7400}
             - {name: http, containerPort: 7401}
-          livenessProbe:
+          livenessProbe: # passes while the node catches up or is cut off
             httpGet: {path: /livez, port: http, scheme: HTTPS}
             periodSeconds: 10
             failureThreshold: 6
-          readinessProbe:
+          readinessProbe: # passes when the node has caught up, so that the next one may be stopped
             httpGet: {path: /readyz, port: http, scheme: HTTPS}
             periodSeconds: 5
           resources:

@@ -97,3 +97,6 @@ func Truncate(s string, widthMax int) string {
 		start, rest, state = start+len(character), next, newState
 	}
 }
+
+// IsCatchingUp reports whether a node says that its replicas are behind. One of an earlier release never does.
+func IsCatchingUp(n *pb.NodeInfo) bool { return n.GetGauges()["catching_up"] > 0 }

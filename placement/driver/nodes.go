@@ -132,7 +132,18 @@ func (d *Driver) addListedNodes() {
 // isDead reports whether a node's replicas are to be replaced. No node is dead until the setting
 // for that is known.
 func (d *Driver) isDead(n *nodeState, now time.Duration) bool {
-	return !n.isLive(now) && d.tuning.DeadAfter > 0 && n.silence > d.tuning.DeadAfter
+	return !n.isLive(now) && d.tuning.DeadAfter > 0 && (n.silence > d.tuning.DeadAfter || d.nodes.hasSuccessor(n, now))
+}
+
+// hasSuccessor reports whether a node's store was replaced: a new one has joined at its address, and answers.
+func (t *nodeTable) hasSuccessor(n *nodeState, now time.Duration) bool {
+	for _, other := range t.byID { //order-free: a disjunction
+		r := &other.record
+		if r.Address == n.record.Address && r.ID > n.record.ID && r.Incarnation == 1 && other.isLive(now) {
+			return r.Address != ""
+		}
+	}
+	return false
 }
 
 // slowFor returns how long the other live nodes have found a node slow; 0 if it is not.

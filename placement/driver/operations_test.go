@@ -660,3 +660,21 @@ func TestImpossibleOperationsFail(t *testing.T) {
 		t.Error(fmt.Sprint("not steady: ", w.checkVoters(3)))
 	}
 }
+
+// Nobody waits for a store that is known to be lost. A node that has merely moved to the address proves nothing.
+func TestAReplacedStoreIsDeadAtOnce(t *testing.T) {
+	w, _ := newTunedCluster(t, 3, 6, Tuning{DeadAfter: time.Hour})
+	register := func(id shard.NodeID, incarnation uint64) {
+		w.kv.Put(router.NodeKey(id), router.AppendNodeRecord(nil, &router.NodeRecord{ID: id, Address: "c:1", Incarnation: incarnation}))
+	}
+	register(3, 1)
+	w.kill(3)
+	w.join(4)
+	register(4, 2)
+	w.env.Advance(time.Minute)
+	if voters, _ := w.replicasOn(3); voters == 0 {
+		t.Fatal("the replicas of a silent node were replaced")
+	}
+	register(4, 1)
+	w.until(time.Minute, "rebuilt", func() bool { _, all := w.replicasOn(3); return all == 0 })
+}

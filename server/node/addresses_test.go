@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -23,7 +24,7 @@ func TestDecommissionedNodesAreForgotten(t *testing.T) {
 	}
 	var stopped error
 	stops := 0
-	n := &Node{addresses: book, log: slog.New(slog.DiscardHandler)}
+	n := &Node{cfg: Config{Env: routertest.NewEnv(1)}, addresses: book, log: slog.New(slog.DiscardHandler)}
 	n.cfg.Identity = storage.Identity{Node: 2}
 	n.cfg.Stop = func(why error) { stopped = why; stops++ }
 	if !n.applyNodeRecords(0, []router.NodeRecord{{ID: 1, Address: "a:1"}, {ID: 2, Address: "b:1"}, {ID: 3, Address: "c:1", State: shard.Removed}}) {

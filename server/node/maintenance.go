@@ -55,7 +55,9 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.probeNodes)
 	n.queue.Submit(n.maintenance.settings.refresh)
 	n.queue.Submit(n.disks.check)
+	n.queue.Submit(n.catchUp.step)
 	n.handOverQueue.Submit(n.leaveLeadersIfStalled)
+	n.handOverQueue.Submit(n.watchStanding)
 	if n.cfg.ProcessorTime != nil {
 		n.queue.Submit(n.measureProcessors)
 	}

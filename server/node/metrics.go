@@ -59,6 +59,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"incoming_bytes", "Bytes of received raft messages that are not processed yet.", float64(host.IncomingBytes)},
 	}
 	all = append(all, n.replicaGauges()...)
+	all = append(all, n.catchUp.gauge())
 	all = append(all, n.watchGauges()...)
 	all = append(all, n.policyGauges()...)
 	all = append(all, n.quotaGauges()...)

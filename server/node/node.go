@@ -140,6 +140,7 @@ type Node struct {
 	paths            paths
 	maintenance      maintenance
 	standing         standing
+	catchUp          CatchUp
 	etcdURLs         etcdURLs
 	versions         versionFollower
 	policy           *PolicyCopy
@@ -161,6 +162,7 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
+	n.standing.contactAt, n.standing.contactSince, n.catchUp.node = n.started, n.started, n
 	n.etcdURLs.byNode = map[shard.NodeID][]string{}
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)

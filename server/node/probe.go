@@ -59,7 +59,8 @@ func (p *prober) datagram(kind byte, number uint64) []byte {
 type probedPeer struct {
 	answers []placement.Answer // since the last probe
 	delays  placement.Delays
-	heard   bool // an answer has arrived since the last probe, however late
+	heard   bool          // an answer has arrived since the last probe, however late
+	heardAt time.Duration // of the last answer
 }
 
 // silent reports whether a node has not answered since the last probe.
@@ -68,6 +69,17 @@ func (p *prober) silent(id shard.NodeID) bool {
 	defer p.mu.Unlock()
 	peer := p.peers[id]
 	return peer != nil && !peer.heard
+}
+
+// allHeardAt returns a time since which all other nodes have answered.
+func (p *prober) allHeardAt() time.Duration {
+	at := p.now()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, peer := range p.peers { //order-free: a minimum
+		at = min(at, peer.heardAt)
+	}
+	return at
 }
 
 // probe judges the answers since the last probe, and sends the next one to other nodes.
@@ -128,7 +140,7 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	if peer == nil {
 		return
 	}
-	peer.heard = true
+	peer.heard, peer.heardAt = true, now
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: time.Duration(binary.BigEndian.Uint64(datagram[9:])), OwnSync: p.lastSync})

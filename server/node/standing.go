@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -13,23 +15,31 @@ const (
 	// standingFresh is the age up to which RefreshStanding reads nothing. Anybody may ask for a
 	// node's health, so this bounds the reads that others can cause.
 	standingFresh = 100 * time.Millisecond
-	// cutOffAfter is the time without an answer of the meta shard after which a node is cut off.
-	// It is longer than addressesInterval and an election together.
-	cutOffAfter = 10 * time.Second
+	// cutOffAfter is the time without contact after which a node is cut off. It is longer than an election, and than the
+	// change of a path around a broken link.
+	cutOffAfter = 5 * time.Second
+	// doubtAfter is the silence of any other node after which this one asks the meta shard.
+	doubtAfter = placement.ProbeInterval * 3 / 2
 	// standingTimeout bounds one read.
 	standingTimeout = 5 * time.Second
 )
 
 // standing is what the meta shard last said about this node. The read is linearizable, so its
 // answer also proves that this node reaches the meta shard's leader, and that leader a majority.
+//
+// Such an answer is contact with the cluster. So are the answers of all other nodes to a probe, unless the meta shard
+// owes an answer. So a healthy node finds out within cutOffAfter that it is cut off, and sends nothing for that.
 type standing struct {
-	mu         sync.Mutex
-	answered   bool          // the meta shard has answered since the start
-	askedAt    time.Duration // when the last read that was answered began
-	registered bool
-	state      shard.NodeState // if registered
-	reading    bool
-	waiting    []func() // called at the end of the read
+	mu           sync.Mutex
+	contactAt    time.Duration // of the last contact, or of the start
+	contactSince time.Duration // since then the node has not been cut off or paused, and its disk has not hung
+	owed         bool          // a read has begun since the last answer
+	answered     bool          // the meta shard has answered since the start
+	askedAt      time.Duration // when the last read that was answered began
+	registered   bool
+	state        shard.NodeState // if registered
+	reading      bool
+	waiting      []func() // called at the end of the read
 }
 
 // learnStanding records an answer of the meta shard to a read that began at askedAt. record is
@@ -38,6 +48,8 @@ func (n *Node) learnStanding(askedAt time.Duration, record *router.NodeRecord) {
 	s := &n.standing
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.owed = false
+	s.noteContactLocked(n.cfg.Env.Now())
 	if s.answered && askedAt < s.askedAt {
 		return
 	}
@@ -45,6 +57,41 @@ func (n *Node) learnStanding(askedAt time.Duration, record *router.NodeRecord) {
 	if record != nil {
 		s.state = record.State
 	}
+}
+
+func (s *standing) noteContactLocked(at time.Duration) {
+	if at >= s.contactAt+cutOffAfter {
+		s.contactSince = at
+	}
+	s.contactAt = max(s.contactAt, at)
+}
+
+// contact returns since when the node has been in contact with the cluster, and whether that has ended.
+func (s *standing) contact(now time.Duration) (since time.Duration, cutOff bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.contactSince, now >= s.contactAt+cutOffAfter
+}
+
+// watchStanding asks the meta shard while there is a reason to doubt that it would answer, and is repeated. It runs on
+// the queue of hand-overs, which never waits for the disk.
+func (n *Node) watchStanding() {
+	s, now := &n.standing, n.cfg.Env.Now()
+	heardAt, stalled := n.prober.allHeardAt(), n.cfg.Engine.DiskStall() > 0
+	leader, _ := n.MetaLeader()
+	s.mu.Lock()
+	overdue := !s.answered || s.owed || now > s.askedAt+addressesInterval+doubtAfter
+	if !overdue && leader != 0 {
+		s.noteContactLocked(heardAt)
+	}
+	if stalled {
+		s.contactSince = now
+	}
+	s.mu.Unlock()
+	if overdue || leader == 0 || now > heardAt+doubtAfter {
+		n.RefreshStanding(func() {})
+	}
+	n.afterOn(n.handOverQueue, env.UntilNext(n.cfg.Env, placement.ProbeInterval), n.watchStanding)
 }
 
 // RefreshStanding asks the meta shard for this node's state, unless it has just done so. done is
@@ -59,7 +106,7 @@ func (n *Node) RefreshStanding(done func()) {
 	}
 	s.waiting = append(s.waiting, done)
 	begin := !s.reading
-	s.reading = true
+	s.reading, s.owed = true, true
 	s.mu.Unlock()
 	if begin {
 		n.router.Do(shard.Command{Kind: shard.KindGet, Key: router.NodeKey(n.cfg.Identity.Node)}, standingTimeout, func(res shard.Result, err error) {
@@ -92,7 +139,7 @@ func (n *Node) CutOff() bool {
 	s := &n.standing
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.answered || n.cfg.Env.Now() >= s.askedAt+cutOffAfter
+	return !s.answered || n.cfg.Env.Now() >= s.contactAt+cutOffAfter
 }
 
 // CheckStanding returns nil if clients should use this node. Otherwise the error says why not: the
@@ -104,8 +151,8 @@ func (n *Node) CheckStanding() error {
 	switch {
 	case !s.answered:
 		return fmt.Errorf("the meta shard has not answered since this node started %v ago", (now - n.started).Round(time.Second))
-	case now >= s.askedAt+cutOffAfter:
-		return fmt.Errorf("the meta shard has not answered for %v: this node is cut off, or the cluster has no majority", (now - s.askedAt).Round(time.Second))
+	case now >= s.contactAt+cutOffAfter:
+		return fmt.Errorf("the meta shard has not answered for %v: this node is cut off, or the cluster has no majority", (now - s.contactAt).Round(time.Second))
 	case !s.registered:
 		return fmt.Errorf("this node has not registered with the cluster yet")
 	case s.state != shard.Serving:

@@ -73,8 +73,11 @@ func TestStanding(t *testing.T) {
 
 	// An election is no reason to send clients elsewhere. A lost majority is.
 	cluster.Change(func() { cluster.Shards()[0].Leader = 0; cluster.Answer = nil })
-	env.Advance(time.Second)
-	check("")
+	n.RefreshStanding(func() {})
+	env.Advance(4 * time.Second)
+	if err := n.CheckStanding(); err != nil {
+		t.Errorf("during an election: %v", err)
+	}
 	check("cut off")
 	cluster.Change(func() { cluster.Shards()[0].Lead(1) })
 	check("not registered") // the cluster has no record of the node without Answer

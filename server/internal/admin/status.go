@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
@@ -49,7 +50,7 @@ func (v *clusterView) status() *pb.StatusResponse {
 		s.Problems = append(s.Problems, shardsHave(n)+" keys that a transaction without an outcome blocks; see `kiloraft doctor`")
 	}
 	s.Healthy = len(s.Joining) == 0 && len(different) == 0 && !badDisk && s.ShardsWithOldParts == 0 && s.Nodes > 0 && s.NodesLive == s.Nodes && s.UnderReplicated == 0 && s.Leaderless == 0 &&
-		s.ShardsWithoutRevisions == 0
+		s.ShardsWithoutRevisions == 0 && !slices.ContainsFunc(s.NodeInfos, describe.IsCatchingUp)
 	if s.Healthy && v.placement().GetPaused() {
 		s.Problems = append(s.Problems, "placement is paused: no automatic splits or merges, no replacement of dead nodes, no new voters, no rebalancing; run `kiloraft placement resume`")
 	}
@@ -192,6 +193,9 @@ func nodeProblems(n *pb.NodeInfo, p *pb.PlacementReport) (problems []string) {
 	if n.Live && n.SlowSeconds > 0 {
 		problems = append(problems, fmt.Sprintf("node %d has answered other nodes slowly for %s; its leaders move to faster nodes", n.Id, seconds(float64(n.SlowSeconds))))
 	}
+	if describe.IsCatchingUp(n) {
+		problems = append(problems, fmt.Sprintf("node %d is catching up; stop no other node until it is ready", n.Id))
+	}
 	if n.Gauges["set_aside_copies"] > 0 {
 		problems = append(problems, fmt.Sprintf("node %d has set aside what a recovery removed; see `kiloraft doctor`", n.Id))
 	}
@@ -216,6 +220,9 @@ func silentText(n *pb.PlacementNode, p *pb.PlacementReport) string {
 // outlook says what happens to the replicas of a silent node.
 func outlook(n *pb.PlacementNode, p *pb.PlacementReport) string {
 	left := p.DeadAfterSeconds - n.SilentSeconds
+	if n.Dead { // early, if its store was replaced
+		left = 0
+	}
 	switch {
 	case n.Replicas == 0 && left > 0:
 		return "it has no replicas, so nothing is missing"

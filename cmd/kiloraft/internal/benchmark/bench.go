@@ -213,7 +213,7 @@ func splitBenchKeys(ctx context.Context, cc *cli.Context, cluster *connection.Co
 	balanceCtx, stop := context.WithTimeout(ctx, connection.BalanceTimeout)
 	defer stop()
 	ready := func(s *kiloraftpb.StatusResponse) bool {
-		return connection.FullyReplicated(s) && connection.LeadersBalanced(s)
+		return connection.ShardsReplicated(s) && connection.LeadersBalanced(s)
 	}
 	_, _ = cluster.WaitForStatus(balanceCtx, ready, nil) // nothing else depends on it
 	return ctx.Err()

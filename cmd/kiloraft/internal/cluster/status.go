@@ -95,13 +95,14 @@ func statusCommand(cc *cli.Context) *cobra.Command {
 		Use:   "status",
 		Short: "Show the cluster's health on one screen",
 		Long: "Show the cluster's health on one screen: what is wrong, since when, what to do, and up to when the backup can restore it. " +
-			"With --wait, wait until the nodes of the --join list have joined, and every shard has a leader and placement.replicas caught-up voters, or as many as there are live nodes. " +
+			"With --wait, wait until the nodes of the --join list have joined, all nodes are live and have caught up, " +
+			"and every shard serves and has placement.replicas voters, or as many as there are nodes. " +
 			"The exit code is 1 if a shard cannot serve. `kiloraft doctor` finds more problems.",
 		Example: `  kiloraft status
   kiloraft status --wait --timeout 1m`,
 		Args: cli.NoArguments,
 	}
-	wait := cmd.Flags().Bool("wait", false, "wait until all shards are served and replicated, or for --timeout if that is given")
+	wait := cmd.Flags().Bool("wait", false, "wait until all nodes are live and all shards are served and replicated, or for --timeout if that is given")
 	cmd.RunE = cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 		if *wait {
 			return waitAndPrintStatus(ctx, cc, c)

@@ -4,33 +4,42 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // BalanceTimeout is how long a command waits for the leaders to spread over the nodes.
 const BalanceTimeout = 5 * time.Second
 
-// LeadersBalanced reports whether the numbers of shards that the nodes lead differ by 1 at most, or by a
+// LeadersBalanced reports whether the numbers of shards that the live nodes lead differ by 1 at most, or by a
 // tenth.
 func LeadersBalanced(s *kiloraftpb.StatusResponse) bool {
-	var least, most uint64
-	for i, n := range s.GetNodeInfos() {
-		if i == 0 || n.GetLeaders() < least {
-			least = n.GetLeaders()
+	least, most := uint64(math.MaxUint64), uint64(0)
+	for _, n := range s.GetNodeInfos() {
+		if n.GetLive() {
+			least, most = min(least, n.GetLeaders()), max(most, n.GetLeaders())
 		}
-		most = max(most, n.GetLeaders())
 	}
-	return most-least <= max(1, most/10)
+	return most-min(least, most) <= max(1, most/10)
 }
 
-// FullyReplicated reports whether all shards that a new cluster was asked for exist, no node is
-// still joining, and every shard has a leader, and as many caught-up voters as the live nodes allow.
+// FullyReplicated reports whether a node may be stopped: all nodes are live and have caught up, and all shards are
+// replicated and serve. A node that is gone for good counts until it is decommissioned.
 func FullyReplicated(s *kiloraftpb.StatusResponse) bool {
+	return ShardsReplicated(s) && s.GetNodesLive() == s.GetNodes() && s.GetShardsWithoutRevisions() == 0 &&
+		!slices.ContainsFunc(s.GetNodeInfos(), describe.IsCatchingUp)
+}
+
+// ShardsReplicated reports whether all shards that a new cluster was asked for exist, no node is
+// still joining, and every shard has a leader, and as many caught-up voters as the live nodes allow.
+func ShardsReplicated(s *kiloraftpb.StatusResponse) bool {
 	return s.GetShards() > 0 && len(s.GetJoining()) == 0 && s.GetInitialShards() == 0 && s.GetLeaderless() == 0 && s.GetUnderReplicated() == 0
 }
 
@@ -93,6 +102,16 @@ func deniesCaller(err error) bool {
 func ReplicationText(s *kiloraftpb.StatusResponse) string {
 	text := fmt.Sprintf("%d of %d nodes are live, %d of %d shards have no leader, %d have too few caught-up voters",
 		s.GetNodesLive(), s.GetNodes(), s.GetLeaderless(), s.GetShards(), s.GetUnderReplicated())
+	if n := s.GetShardsWithoutRevisions(); n > 0 {
+		text += fmt.Sprintf(", %d get no revisions", n)
+	}
+	for _, n := range s.GetNodeInfos() {
+		if describe.IsCatchingUp(n) {
+			text += fmt.Sprintf(", node %d is catching up", n.GetId())
+		} else if n.GetDead() {
+			text += fmt.Sprintf(", node %d is dead (start it, or decommission it)", n.GetId())
+		}
+	}
 	if joining := s.GetJoining(); len(joining) > 0 {
 		text += ", not joined yet: " + strings.Join(joining, ", ")
 	}

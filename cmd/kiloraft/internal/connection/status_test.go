@@ -25,3 +25,30 @@ func TestWaitingSaysWhyThereIsNoStatus(t *testing.T) {
 		t.Errorf("%v, after %v", err, reason)
 	}
 }
+
+func TestFullyReplicated(t *testing.T) {
+	type status = kiloraftpb.StatusResponse
+	for says, change := range map[string]func(*status){
+		"2 of 3 nodes are live": func(s *status) { s.NodesLive, s.NodeInfos[2] = 2, &kiloraftpb.NodeInfo{Id: 3} },
+		"node 3 is dead (start it, or decommission it)": func(s *status) {
+			s.NodesLive, s.NodeInfos[2] = 2, &kiloraftpb.NodeInfo{Id: 3, Dead: true}
+		},
+		"2 get no revisions":    func(s *status) { s.ShardsWithoutRevisions = 2 },
+		"node 3 is catching up": func(s *status) { s.NodeInfos[2].Gauges = map[string]float64{"catching_up": 1} },
+	} {
+		s := &status{Shards: 9, Nodes: 3, NodesLive: 3}
+		for id := range uint64(3) {
+			s.NodeInfos = append(s.NodeInfos, &kiloraftpb.NodeInfo{Id: id + 1, Live: true, Leaders: 3})
+		}
+		if !FullyReplicated(s) {
+			t.Fatalf("%v", s)
+		}
+		change(s)
+		if text := ReplicationText(s); FullyReplicated(s) || !strings.Contains(text, says) {
+			t.Errorf("%s: %s", says, text)
+		}
+		if !ShardsReplicated(s) || !LeadersBalanced(s) {
+			t.Errorf("%s: a benchmark waits", says)
+		}
+	}
+}

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/driver"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// lagRound is a report on shard 2, which has replicas on nodes 1 to 3. Node 1 leads it, and node 3 is judged.
+type lagRound struct {
+	ms                  int
+	term, commit, match uint64 // term 0: there is no leader
+	want                string
+}
+
+func TestLags(t *testing.T) {
+	const behind, waits, replaces = "catching up in 1 shard", "waits for a leader", "replaces a lost store"
+	for name, c := range map[string]struct {
+		role   shard.Role
+		lost   []shard.NodeID
+		rounds []lagRound
+	}{
+		"a quiet shard":   {rounds: []lagRound{{0, 1, 9, 9, ""}}},
+		"one large entry": {rounds: []lagRound{{0, 1, 9, 8, behind}, {60_000, 1, 9, 8, behind}, {61_000, 1, 9, 9, ""}}},
+		"steady writes": {rounds: []lagRound{{0, 1, 1000, 10, behind}, {500, 1, 2000, 1100, ""},
+			{5500, 1, 9000, 8000, ""}}},
+		"an old target does not count": {rounds: []lagRound{{0, 1, 100, 10, behind}, {1000, 1, 200, 20, behind},
+			{2000, 1, 300, 150, behind}, {3000, 1, 400, 300, ""}}},
+		"it falls behind": {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 1, 50, 9, ""}, {7000, 1, 70, 9, ""},
+			{10_000, 1, 90, 9, behind}, {11_000, 1, 95, 90, ""}}},
+		"a new leader": {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 2, 10, 0, ""}, {10_000, 2, 10, 0, behind}}},
+		"a new leader while it is behind": {rounds: []lagRound{{20_000, 1, 9, 1, behind}, {21_000, 0, 0, 0, waits},
+			{22_000, 2, 10, 0, behind}}},
+		"no leader at the start":      {rounds: []lagRound{{0, 0, 0, 0, waits}, {9000, 0, 0, 0, waits}, {10_000, 0, 0, 0, ""}}},
+		"no leader any more":          {rounds: []lagRound{{0, 1, 9, 1, behind}, {9000, 0, 0, 0, waits}, {10_000, 0, 0, 0, ""}}},
+		"an election later":           {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 0, 0, 0, ""}}},
+		"a learner":                   {role: shard.Learner, rounds: []lagRound{{0, 1, 9, 0, ""}}},
+		"a lost store":                {role: shard.Learner, lost: []shard.NodeID{2}, rounds: []lagRound{{0, 1, 9, 9, replaces}}},
+		"a lost store without voters": {lost: []shard.NodeID{7}, rounds: []lagRound{{0, 1, 9, 9, ""}}},
+	} {
+		l := lags{self: 3}
+		d := shard.Descriptor{ID: 2, Replicas: []shard.Replica{{ID: 1, Node: 1, Role: shard.Voter},
+			{ID: 2, Node: 2, Role: shard.Voter}, {ID: 3, Node: 3, Role: max(c.role, shard.Voter)}}}
+		for _, r := range c.rounds {
+			reports := []driver.Report{{Replicas: []driver.ReplicaReport{{Descriptor: d, Term: r.term, Leading: r.term > 0,
+				Commit: r.commit, Progress: []placement.Progress{{Replica: 3, Match: r.match}}}}}}
+			err := l.judge(time.Duration(r.ms)*time.Millisecond, reports, []shard.ID{2}, c.lost)
+			if (err == nil) != (r.want == "") || (err != nil && !strings.Contains(err.Error(), r.want)) {
+				t.Errorf("%s: %+v: %v", name, r, err)
+			}
+		}
+	}
+}
