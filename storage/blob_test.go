@@ -324,6 +324,24 @@ func TestExcisedValuesAreFreed(t *testing.T) {
 	}
 }
 
+func TestDiskBytesHaveTheWALAndOldBlobFiles(t *testing.T) {
+	e := openSeparating(t, Config{})
+	check := func(when string) {
+		t.Helper()
+		if s := e.Stats(); s.DiskBytes < max(100*largeValueBytes, s.TableBytes) {
+			t.Errorf("%s: %+v", when, s)
+		}
+	}
+	putLarge(t, e, 100, 1, 1)
+	check("in the WAL")
+	mustCompact(t, e)
+	for range 2 { // the first start leaves a WAL behind
+		closeEngine(t, e)
+		e = open(t, Config{FS: e.cfg.FS})
+	}
+	check("after a restart")
+}
+
 func TestCopyHasItsBlobFiles(t *testing.T) {
 	e := openSeparating(t, Config{})
 	putLarge(t, e, 100, 1, 1)

@@ -34,7 +34,7 @@ func (e *Engine) Stats() Stats {
 		WALBytes:         m.WAL.BytesWritten,
 		Commits:          e.commits.Load(),
 		Records:          e.records.Load(),
-		DiskBytes:        int64(m.DiskSpaceUsage()),
+		DiskBytes:        diskBytes(m),
 		TableBytes:       tableBytes(m),
 		BlobBytes:        int64(m.BlobFiles.LiveSize),
 		BlobGarbageBytes: int64(float64(m.BlobFiles.LiveSize) * blobGarbage(m)),
@@ -57,6 +57,13 @@ func (e *Engine) WALSyncs() (count uint64, total time.Duration) {
 		total = time.Duration(read.GetHistogram().GetSampleSum()) // Pebble's histogram is in nanoseconds
 	}
 	return e.fs.syncs.Load(), total
+}
+
+// diskBytes is Pebble's DiskSpaceUsage with two corrections. That has only the blob files that were written since the
+// engine was opened, and it has the current WAL with the size at which the file was opened.
+func diskBytes(m *pebble.Metrics) int64 {
+	blobs := m.BlobFiles.LiveSize - m.BlobFiles.Local.LiveSize // right also if the latter has fallen below 0
+	return int64(m.DiskSpaceUsage() + blobs + m.WAL.Size - min(m.WAL.Size, m.WAL.PhysicalSize))
 }
 
 func tableBytes(m *pebble.Metrics) (n int64) {
