@@ -30,7 +30,7 @@
 // fit or if its node does not answer, and Send returns false. Raft sends again what still
 // matters. A broken connection loses what was on its way; the host is told (PeerUnreachable), so
 // leaders probe again instead of assuming delivery. Both sides send signs of life, and a side that
-// hears nothing for 15 seconds ends the connection (tcp_conn.go).
+// hears nothing for 15 seconds in which it has run ends the connection (tcp_conn.go).
 //
 // # Snapshots
 //
@@ -70,6 +70,7 @@
 //     tcp_versions.go).
 //
 // A handshake that a later one has overtaken is refused, too, but is no error (tcp_refuse.go).
+// After a reply that was overtaken, the node connects again at once.
 //
 // Otherwise a newer incarnation replaces the connections and streams of the older ones. A newer connection for
 // messages of the same process replaces the older one.

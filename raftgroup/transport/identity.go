@@ -167,14 +167,17 @@ func (s *peerIdentities) admit(node shard.NodeID, incarnation, process uint64, p
 
 // isLater reports whether an incarnation is above all that are known of node.
 func (s *peerIdentities) isLater(node shard.NodeID, incarnation uint64) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.newest[node].incarnation < incarnation
+	return s.newestOf(node) < incarnation
 }
 
 // isNewest reports whether no newer incarnation of node is known.
 func (s *peerIdentities) isNewest(node shard.NodeID, incarnation uint64) bool {
+	return s.newestOf(node) <= incarnation
+}
+
+// newestOf returns the newest incarnation that is known of node, or 0.
+func (s *peerIdentities) newestOf(node shard.NodeID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.newest[node].incarnation <= incarnation
+	return s.newest[node].incarnation
 }

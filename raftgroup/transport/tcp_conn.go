@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -17,6 +18,9 @@ import (
 // hangs, both send a frame without content from time to time: the client by its writer's timer, the
 // server when something has arrived. A side that reads nothing for silenceMax gives up. Each read
 // counts, not only whole frames: a large frame may take longer than that on a slow network.
+//
+// A pause of this process is no silence of the other one, but lets a deadline pass all the same. So
+// silenceMax is divided into several waits, and they begin anew when one has ended late.
 type peerConn struct {
 	net.Conn
 	frames *api.FrameReader
@@ -27,6 +31,12 @@ type peerConn struct {
 	answered   time.Time
 	renewed    time.Time // when the deadline for reading was set
 }
+
+const (
+	silentWaits = 3
+	// pauseMin is how late a wait ends if this process was paused. A busy one is late by less.
+	pauseMin = time.Second
+)
 
 var errSilent = errors.New("the other node is silent")
 
@@ -48,18 +58,38 @@ func (c *peerConn) watch(silenceMax time.Duration, answers bool) error {
 
 // Read implements io.Reader for the frame reader.
 func (c *peerConn) Read(b []byte) (int, error) {
-	if c.silenceMax > 0 {
-		c.keepAlive(time.Now())
+	if c.silenceMax == 0 {
+		return c.Conn.Read(b)
 	}
-	return c.Conn.Read(b)
+	c.keepAlive(time.Now())
+	for left := silentWaits; ; {
+		n, err := c.Conn.Read(b)
+		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n, err
+		}
+		now := time.Now()
+		left--
+		if now.Sub(c.renewed) > c.silenceMax/silentWaits+pauseMin {
+			left = silentWaits
+		}
+		if left == 0 {
+			return 0, err
+		}
+		c.renew(now)
+	}
+}
+
+// renew begins a wait.
+func (c *peerConn) renew(now time.Time) {
+	c.renewed = now
+	_ = c.SetReadDeadline(now.Add(c.silenceMax / silentWaits))
 }
 
 // keepAlive moves the deadline for reading, though not at every read, and sends a sign of life if
 // one is due. If either fails, so does the next read.
 func (c *peerConn) keepAlive(now time.Time) {
 	if now.Sub(c.renewed) > c.silenceMax/16 {
-		c.renewed = now
-		_ = c.SetReadDeadline(now.Add(c.silenceMax))
+		c.renew(now)
 	}
 	if c.answers && now.Sub(c.answered) >= aliveInterval(c.silenceMax) {
 		c.answered = now

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"os"
 	"strings"
@@ -21,6 +22,7 @@ import (
 type pipes struct {
 	nodes  map[shard.NodeID]*TCP
 	hosts  map[shard.NodeID]*hosttest.Recorder
+	log    lockedLog      // of both
 	accept func(net.Conn) // takes the server's side of each connection; as a rule node 2 does
 }
 
@@ -30,6 +32,7 @@ func inPipes(t *testing.T, test func(t *testing.T, p *pipes)) {
 		p := &pipes{nodes: map[shard.NodeID]*TCP{}, hosts: map[shard.NodeID]*hosttest.Recorder{}}
 		for node := shard.NodeID(1); node <= 2; node++ {
 			tr, err := NewTCP(Config{Cluster: testCluster, Node: node, Incarnation: 1, Dial: p.dial,
+				Logger:      slog.New(slog.NewTextHandler(&p.log, nil)),
 				Addresses:   func(shard.NodeID) string { return "pipe" },
 				DialOptions: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}})
 			if err != nil {
@@ -171,5 +174,86 @@ func TestSilenceIsNamed(t *testing.T) {
 	}
 	if _, err := conn.Receive(1); !errors.Is(err, errSilent) || !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Error(err)
+	}
+}
+
+// pausedReader is a connection of a process that is paused during its first read.
+type pausedReader struct {
+	net.Conn
+	pause time.Duration
+}
+
+func (c *pausedReader) Read(b []byte) (int, error) {
+	time.Sleep(c.pause)
+	c.pause = 0
+	return c.Conn.Read(b)
+}
+
+// A server answers only when something has arrived, so its next sign of life comes some time after the pause.
+func TestOwnPauseIsNoSilence(t *testing.T) {
+	const silenceMax = 15 * time.Second
+	for _, pause := range []time.Duration{silenceMax - time.Second, silenceMax + time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			client, server := net.Pipe()
+			defer client.Close()
+			conn := newPeerConn(&pausedReader{client, pause})
+			if err := conn.watch(silenceMax, false); err != nil {
+				t.Fatal(err)
+			}
+			answer := time.AfterFunc(pause+2*aliveInterval(silenceMax), func() {
+				_ = newPeerConn(server).Send([]byte{frameAlive}, nil)
+			})
+			defer answer.Stop()
+			if _, err := conn.Receive(1); err != nil {
+				t.Errorf("after a pause of %v: %v", pause, err)
+			}
+		})
+	}
+}
+
+func TestOwnPauseFailsNoHandshake(t *testing.T) {
+	inPipes(t, func(t *testing.T, p *pipes) {
+		p.accept = func(server net.Conn) {
+			p.accept = p.nodes[2].ServeConn
+			time.Sleep(time.Minute) // on the goroutine that connects
+			_ = server.Close()
+		}
+		hosttest.Send(p.nodes[1], 2, "x")
+		time.Sleep(2 * time.Minute)
+		if got, log := p.hosts[2].Received[1], p.log.String(); len(got) != 1 || log != "" {
+			t.Errorf("received %q, log %q", got, log)
+		}
+	})
+}
+
+// A reply of an earlier incarnation is an error only if the later one was known before the request.
+func TestLateReplyIsNoError(t *testing.T) {
+	for _, stays := range []bool{false, true} {
+		inPipes(t, func(t *testing.T, p *pipes) {
+			replies := 0
+			p.accept = func(server net.Conn) {
+				reply := handshakeReply{Cluster: testCluster, Node: 2, Incarnation: 1}
+				if replies++; replies > 1 && !stays {
+					reply.Incarnation = 2
+				}
+				go func() {
+					conn := newPeerConn(server)
+					_, err := conn.Receive(handshakeBytesMax)
+					if _, refused := p.nodes[1].identities.admit(2, 2, 0, nil); refused != nil {
+						t.Error(refused)
+					}
+					_ = conn.Send(appendHandshakeReply(nil, &reply), nil)
+					for err == nil {
+						_, err = conn.Receive(1 << 20)
+					}
+				}()
+			}
+			hosttest.Send(p.nodes[1], 2, "x")
+			synctest.Wait()
+			log, sent := p.log.String(), p.nodes[1].Stats().MessagesSent == 1
+			if strings.Contains(log, StaleIncarnation.String()) != stays || sent == stays {
+				t.Errorf("the earlier incarnation stays: %v; sent: %v; log %q", stays, sent, log)
+			}
+		})
 	}
 }

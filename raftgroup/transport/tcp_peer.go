@@ -121,6 +121,7 @@ func (p *peer) supersede(incarnation uint64) {
 
 var (
 	errSuperseded  = errors.New("a newer incarnation of the node has connected")
+	errOutdated    = errors.New("the node has restarted during the handshake, or this one was paused")
 	errNoAnswer    = errors.New("no answer in time")
 	errNoReply     = errors.New("the other node ended the connection before it replied; perhaps it runs another version of Kiloraft")
 	errStreamEnded = errors.New("the other node ended the connection")
@@ -189,6 +190,9 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 	ctx, cancel := context.WithCancelCause(p.ctx)
 	defer cancel(nil)
 	conn, server, err := p.connect(ctx, address)
+	if errors.Is(err, errOutdated) {
+		conn, server, err = p.connect(ctx, address)
+	}
 	if errors.Is(err, errNameVersions) {
 		conn, server, err = p.connect(ctx, address)
 	}
@@ -228,8 +232,22 @@ func (p *peer) connectAndSend() (lived time.Duration, err error) {
 // reasonTimeout is how long a connection that cannot be written is still read.
 const reasonTimeout = time.Second
 
-// connect connects to the node and exchanges handshakes, within HandshakeTimeout.
+// connect connects to the node and exchanges handshakes. It returns errOutdated for a failure that says nothing about
+// the node as it is now: a reply, like a request (tcp_refuse.go), may be read after the next incarnation has connected.
 func (p *peer) connect(ctx context.Context, address string) (*peerConn, handshakeReply, error) {
+	began, known := time.Now(), p.transport.identities.newestOf(p.node)
+	conn, server, err := p.dial(ctx, address)
+	refused, ok := errors.AsType[*RefusedError](err)
+	overtaken := ok && refused.Reason == StaleIncarnation && !p.transport.identities.isNewest(p.node, known)
+	paused := errors.Is(err, errNoAnswer) && time.Since(began) > p.transport.cfg.HandshakeTimeout+pauseMin
+	if overtaken || paused {
+		err = errOutdated
+	}
+	return conn, server, err
+}
+
+// dial is one attempt of connect, within HandshakeTimeout.
+func (p *peer) dial(ctx context.Context, address string) (*peerConn, handshakeReply, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, p.transport.cfg.HandshakeTimeout, errNoAnswer)
 	defer cancel()
 	raw, err := p.transport.cfg.Dial(ctx, address)
