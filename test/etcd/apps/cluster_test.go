@@ -124,10 +124,10 @@ func startWithCertificates(t *testing.T, names ...string) cluster {
 	return c
 }
 
-// shortTokenTTL lets a test see whether a program logs in again. etcd's default tokens do not expire while they are used.
+// shortTokenTTL lets a test see that a program works for longer than its first token's time to live.
 const shortTokenTTL = 5 * time.Second
 
-// shortenTokens makes the tokens of later logins expire after shortTokenTTL.
+// shortenTokens makes the tokens of later logins expire once a node has not seen them in use for shortTokenTTL.
 func (c cluster) shortenTokens() {
 	c.Helper()
 	if c.users && !isControl() {
@@ -135,7 +135,8 @@ func (c cluster) shortenTokens() {
 	}
 }
 
-// outliveTokens returns when the short tokens of earlier logins have expired.
+// outliveTokens returns when earlier logins are older than shortTokenTTL. That forces no new login: a node goes on
+// accepting a token that is in use there, as by an open watch.
 func (c cluster) outliveTokens() {
 	if c.users {
 		time.Sleep(shortTokenTTL + time.Second)
