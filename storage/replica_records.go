@@ -203,6 +203,9 @@ func (b *Batch) PutInitialReplica(replica shard.ReplicaID, s *ReplicaState) {
 	b.putCommit(id, commitState{Replica: replica, Commit: index})
 }
 
+// IsInitial reports whether a replica has applied nothing since PutInitialReplica.
+func (s *ReplicaState) IsInitial() bool { return s.Applied <= firstIndex }
+
 // PutTombstone stages the replica tombstone of a shard.
 func (b *Batch) PutTombstone(id shard.ID, t Tombstone) {
 	b.set(recordKey(id, tombstoneRecord), appendTombstone(nil, t))

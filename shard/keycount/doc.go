@@ -34,7 +34,7 @@
 // # Sizes
 //
 // A segment also has a sample of the sizes of its keys, which follows every write (sample.go). [Index.Outline] returns the keys and
-// the estimated bytes of each segment, for package usage.
+// the estimated bytes of each segment, for package usage. [Index.Total] returns their sums, by which shards are placed.
 //
 // # Duties of the caller
 //

@@ -106,6 +106,9 @@ func (m *model) check(t *rapid.T) {
 			}
 		}
 	}
+	if keys, _, ok := m.index.Total(); ok && keys != m.data.count(span(0, m.end), m.last) {
+		t.Fatalf("%d keys in total, want %d", keys, m.data.count(span(0, m.end), m.last))
+	}
 	held := 0
 	for i := range m.index.segments {
 		held += m.index.segments[i].bytes()

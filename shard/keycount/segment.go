@@ -38,6 +38,7 @@ type segment struct {
 	floor   shard.Revision
 	changes []change // in order; all that are above floor
 	sizes   *sample  // of the latest state
+	size    uint64   // the estimate of sizes for keys; 0 if either has changed since it was computed
 }
 
 func (s *segment) fixedBytes() int { return segmentBytes + len(s.start) }
@@ -60,7 +61,7 @@ func (s *segment) weight() int { return s.keys + len(s.changes) }
 
 // record adds a change. If the budget has no room for it, older ones give way.
 func (s *segment) record(c change, budget *Budget) {
-	s.keys += c.delta()
+	s.keys, s.size = s.keys+c.delta(), 0
 	if n := len(s.changes); n == cap(s.changes) {
 		if more := max(n/2, changesMin); budget.takeForChanges(more * changeBytes) {
 			s.changes = append(make([]change, 0, n+more), s.changes...)
@@ -115,4 +116,5 @@ func (s *segment) absorb(next *segment, budget *Budget) {
 	slices.Sort(s.changes)
 	budget.release(before - s.bytes())
 	s.sizes.absorb(next.sizes, budget)
+	s.size = 0
 }

@@ -25,6 +25,7 @@ func (x *Index) RecordSize(key []byte, size int) {
 	if i := x.findChanged(key); i >= 0 && x.segments[i].built {
 		s := x.segments[i].sizes
 		s.set(e, x.budget)
+		x.segments[i].size = 0
 		if s.hashMax() > x.hashMax.Load() {
 			x.hashMax.Store(s.hashMax())
 		}
@@ -41,6 +42,24 @@ func (x *Index) updateHashMax() {
 		hash = math.MaxUint32
 	}
 	x.hashMax.Store(hash)
+}
+
+// Total returns the keys of the latest state, and about their bytes. ok is false unless all segments are built. It reads
+// the samples of only those segments that were written since the last call.
+func (x *Index) Total() (keys, bytes uint64, ok bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for i := range x.segments {
+		s := &x.segments[i]
+		if !s.built {
+			return 0, 0, false
+		}
+		if s.size == 0 && s.keys > 0 {
+			s.size, _ = s.sizes.estimate(s.keys)
+		}
+		keys, bytes = keys+uint64(max(s.keys, 0)), bytes+s.size
+	}
+	return keys, bytes, len(x.segments) > 0
 }
 
 // Outline is Count with a piece for each segment, which it appends. The bytes are estimated from the latest state. It stops once

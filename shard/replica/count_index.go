@@ -6,6 +6,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard/keycount"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -48,7 +49,8 @@ type countState struct {
 
 // indexIfLarge gives the replica an index if enough was written to it. It runs on the group's turn.
 func (r *Replica) indexIfLarge() {
-	if r.machine.State().Versions >= r.store.cfg.Counts.indexedKeysMin() {
+	s := r.machine.State()
+	if s.Versions >= r.store.cfg.Counts.indexedKeysMin() || s.Bytes >= maintenance.IndexedBytesMin {
 		r.openCountIndex()
 	}
 }
@@ -81,6 +83,9 @@ func (r *Replica) closeCountIndex() {
 func (r *Replica) narrowCountIndex() {
 	if x := r.counts.index.Load(); x != nil {
 		x.Narrow(r.machine.State().Descriptor.Span.End)
+		if x.NeedsBuild() { // the size is only a guess until then
+			r.store.countBuilder.request(r)
+		}
 	}
 }
 
@@ -117,8 +122,7 @@ func (m stateMachine) recordCounts() {
 func (s *Store) UnindexedKeys() (keys uint64) {
 	for _, r := range s.countBuilder.unfinished() {
 		if x := r.counts.index.Load(); x != nil && x.Incomplete() {
-			n, _ := r.Estimate()
-			keys += n
+			keys += r.tracker.KeysMax()
 		}
 	}
 	return keys

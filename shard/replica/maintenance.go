@@ -120,6 +120,13 @@ func (r maintainedReplica) Status() maintenance.Status {
 	return s
 }
 
+func (r maintainedReplica) IndexedSize() (keys, bytes uint64, ok bool) {
+	if x := r.counts.index.Load(); x != nil {
+		keys, bytes, ok = x.Total()
+	}
+	return keys, bytes + keys, ok // the index leaves out the first byte of a key, which is its keyspace
+}
+
 func (r maintainedReplica) Propose(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool {
 	return r.proposeInternal(term, version, c, done)
 }

@@ -61,11 +61,11 @@ type mergedSize struct{ keys, bytes uint64 }
 
 // mergeCommitted is called after the operation that has absorbed right, before its batch is committed.
 func (m stateMachine) mergeCommitted(right *shard.Descriptor) {
-	m.closeCountIndex() // it has left's former span
 	if m.merged == nil {
 		m.merged = new(mergedSize)
 		m.merged.keys, m.merged.bytes = m.Estimate()
 	}
+	m.closeCountIndex() // it has left's former span
 	if r, ok := m.store.replicas.get(right.ID); ok {
 		keys, bytes := r.Estimate()
 		m.merged.keys, m.merged.bytes = m.merged.keys+keys, m.merged.bytes+bytes
@@ -75,7 +75,7 @@ func (m stateMachine) mergeCommitted(right *shard.Descriptor) {
 // mergePublished is called after a batch that has changed the descriptor, during the write of the seqlock.
 func (m stateMachine) mergePublished() {
 	if m.merged != nil {
-		m.tracker.Merged(m.merged.keys, m.merged.bytes)
+		m.tracker.SpanChanged(m.merged.keys, m.merged.bytes)
 		m.merged = nil
 	}
 }

@@ -159,7 +159,7 @@ func TestMergedShardHasTheKeysOfBoth(t *testing.T) {
 	}
 	estimated, _ := h.left.replica().Estimate()
 	h.left.replica().Count()
-	if counted, _ := h.left.replica().Estimate(); estimated != 3+4 || counted != 6 {
+	if counted, _ := h.left.replica().Estimate(); estimated != 6 || counted != 6 {
 		t.Errorf("estimated %d keys, and counted %d", estimated, counted)
 	}
 	h.checkIdle()

@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 )
 
 // Split splits the shard at the keys of q if this replica leads it. done is called exactly once,
@@ -74,6 +75,10 @@ func (p *splitProposals) propose(term uint64, splits []shard.Split, shares []flo
 		share := shares[len(shares)-1-i]
 		c := shard.Command{Kind: shard.KindSplit, Key: s.Key, Child: s.Child, ConfVersion: s.Epoch.ConfVersion, Mergeable: s.Mergeable,
 			ChildKeys: uint64(float64(keys) * share), ChildBytes: uint64(float64(bytes) * share)}
+		if p.r.counts.index.Load() != nil { // a share may be far too low, so the child needs an index, too
+			c.ChildKeys = max(c.ChildKeys, p.r.store.cfg.Counts.indexedKeysMin())
+			c.ChildBytes = max(c.ChildBytes, min(bytes, maintenance.IndexedBytesMin))
+		}
 		p.r.proposeInternal(term, s.Epoch.Version, &c, func(res raftgroup.Result, err error) {
 			if err == nil {
 				err = res.Err
@@ -103,7 +108,9 @@ func (p *splitProposals) ended(err error) {
 func (m stateMachine) childrenCreated() {
 	for _, child := range m.children {
 		m.store.reserveChildSpan(child)
-		m.tracker.ChildCreated(child)
+	}
+	if len(m.children) > 0 {
+		m.tracker.ChildrenCreated(m.children)
 	}
 	m.children = nil
 }

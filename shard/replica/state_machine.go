@@ -176,8 +176,8 @@ func (m stateMachine) InstallEnd(state *storage.ReplicaState) {
 		return
 	}
 	m.machine.Reset(state)
-	m.tracker.SnapshotInstalled()
 	m.publish()
+	m.tracker.SnapshotInstalled()
 	m.publishDescriptor()
 	m.store.releaseChildSpan(m.shardID)
 	m.endWrite()

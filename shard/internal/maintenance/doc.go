@@ -17,6 +17,11 @@
 // The GC threshold is published before anything below it is removed. All garbage of a key is removed together, or the
 // oldest first: a key's tombstone never before the versions that it hides.
 //
+// # Sizes
+//
+// A replica's size comes from its index of counts (package keycount). While that is being built, after a start, a
+// snapshot, a split or a merge, it is derived from the size before or from the engine's tables (size_estimate.go).
+//
 // # Where a shard is split
 //
 // A leader only suggests a key, which package splitkey finds. Placement decides, and calls replica.Replica.Split.
@@ -27,6 +32,7 @@
 //     processors are the bottleneck, and placement follows it only if that helps.
 //   - By size: a shard that is too large by its estimate is read once, in parts and at a bounded
 //     rate. That finds the key in the middle of its bytes, and corrects the estimate (size.go).
+//     This suggestion goes first.
 //
 // A suggested key is for one span, and is forgotten with the next split.
 //

@@ -118,8 +118,12 @@ type gcState struct {
 	estimate    atomic.Pointer[sizeEstimate]
 }
 
-// SnapshotInstalled makes the next GC run count the replica's garbage anew. It runs on the group's turn.
-func (t *Tracker) SnapshotInstalled() { t.gc.countsStale.Store(true) }
+// SnapshotInstalled drops the estimate of the replaced data, and makes the next GC run count the replica's garbage
+// anew. It runs on the group's turn, after the snapshot's state is published.
+func (t *Tracker) SnapshotInstalled() {
+	t.gc.countsStale.Store(true)
+	t.EstimateFromTables()
+}
 
 // schedule starts a run, or continues one that was paused.
 func (w *collector) schedule() {
@@ -329,7 +333,9 @@ func (w *collector) finish() {
 	s := &run.t.gc
 	s.ran, s.reached, s.versionsLeft, s.deleted = true, run.reached, run.versions, run.deleted
 	s.bytesLeft = run.bytes / max(run.keys, 1) * run.versions
-	s.estimate.Store(s.estimate.Load().updated(run.keys, run.bytes, &run.state))
+	if e := s.estimate.Load(); !s.countsStale.Load() { // else the run has counted parts of other data
+		s.estimate.CompareAndSwap(e, newSizeEstimate(run.keys, run.bytes, fromCount, &run.state))
+	}
 	s.removed += run.collected
 	s.reclaim = true
 	w.m.stats.gcRuns.Add(1)

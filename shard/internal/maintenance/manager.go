@@ -159,6 +159,7 @@ func (m *Manager) tick() {
 	m.collector.schedule()
 	m.reclaimer.tick()
 	m.measurer.startAny()
+	m.estimateMetaShard()
 	m.leaseSweeper.start()
 	m.cfg.Store.Tick()
 	m.checker.startDue()

@@ -102,7 +102,8 @@ type fakeReplica struct {
 	store        *testStore
 	status       Status
 	state        storage.ReplicaState
-	busy         bool // proposals are refused
+	indexedBytes uint64 // what IndexedSize returns; 0: there is no index
+	busy         bool   // proposals are refused
 	proposals    []func()
 	turnRequests []turnRequest
 }
@@ -129,6 +130,10 @@ func (r *fakeReplica) Status() Status {
 }
 
 func (r *fakeReplica) State() (storage.ReplicaState, bool) { return r.state, true }
+
+func (r *fakeReplica) IndexedSize() (keys, bytes uint64, ok bool) {
+	return 1, r.indexedBytes, r.indexedBytes > 0
+}
 
 func (r *fakeReplica) revisions() (threshold, last shard.Revision) {
 	return r.state.GCThreshold, r.state.LastRevision

@@ -11,104 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// sizeEstimate is the size of a replica as it was last counted, by a GC run or a measurement.
-// From it and from what was written since, Estimate derives the current size. It assumes
-// that the share of new keys among the writes is the same as between the last two counts.
-type sizeEstimate struct {
-	keys, bytes            uint64
-	versions, bytesWritten uint64 // written until then
-	summed                 bool   // by a merge, from estimates that may never have been counted
-
-	keysPerVersion float64 // keys added per version written, from 0 (only overwrites) to 1
-	bytesPerByte   float64 // bytes added per byte written, likewise
-}
-
-// updated returns the estimate after a count that began at state; e may be nil.
-func (e *sizeEstimate) updated(keys, bytes uint64, state *storage.ReplicaState) *sizeEstimate {
-	if e == nil {
-		e = new(sizeEstimate)
-	}
-	return &sizeEstimate{keys: keys, bytes: bytes, versions: state.Versions, bytesWritten: state.Bytes,
-		keysPerVersion: addedShare(e.keys, keys, e.versions, state.Versions),
-		bytesPerByte:   addedShare(e.bytes, bytes, e.bytesWritten, state.Bytes)}
-}
-
-// rebased is like updated, but keeps the shares of e. If e is nil, every write counts as a new key.
-func (e *sizeEstimate) rebased(keys, bytes uint64, state *storage.ReplicaState) *sizeEstimate {
-	next := &sizeEstimate{keys: keys, bytes: bytes, versions: state.Versions, bytesWritten: state.Bytes, keysPerVersion: 1, bytesPerByte: 1}
-	if e != nil {
-		next.keysPerVersion, next.bytesPerByte = e.keysPerVersion, e.bytesPerByte
-	}
-	return next
-}
-
-// addedShare returns the growth between two counts as a share of what was written in between.
-func addedShare(before, after, writtenBefore, writtenAfter uint64) float64 {
-	if after <= before || writtenAfter <= writtenBefore {
-		return 0
-	}
-	return min(1, float64(after-before)/float64(writtenAfter-writtenBefore))
-}
-
-// Estimate returns about how many keys the replica holds, and how many bytes of keys and
-// newest values. Until the replica was counted for the first time, every write counts as a new
-// key.
-func (t *Tracker) Estimate() (keys, bytes uint64) {
-	s, ok := t.replica.State()
-	e := t.gc.estimate.Load()
-	if !ok || e == nil {
-		return s.Versions, s.Bytes
-	}
-	grown := func(written, before uint64, share float64) uint64 {
-		if written <= before {
-			return 0
-		}
-		return uint64(float64(written-before) * share)
-	}
-	return e.keys + grown(s.Versions, e.versions, e.keysPerVersion), e.bytes + grown(s.Bytes, e.bytesWritten, e.bytesPerByte)
-}
-
-// Count replaces the estimate by a count if the shard is small and was written since the last one. A
-// person who has just written ten keys then sees ten. It reports whether it has read the disk for that.
-func (t *Tracker) Count() bool {
-	status := t.replica.Status()
-	state, initialized := t.replica.State()
-	e := t.gc.estimate.Load()
-	if !status.Stable || !initialized || t.shardID == shard.MetaID || e == nil && state.Versions == 0 || e != nil && (e.versions == state.Versions && !e.summed || e.keys > measurePartKeys) {
-		return false
-	}
-	v := t.m.openView()
-	var sketch splitkey.BySize
-	part, err := v.Sizes(storage.SizesOptions{Span: state.Descriptor.Span, KeysMax: measurePartKeys, BytesMax: measurePartBytes}, sketch.Add)
-	// After an error the estimate stays. Whoever reads the data next reports it.
-	if closeErr := v.Close(); err != nil || closeErr != nil || part.Resume != nil || t.changed(status.Sequence) {
-		return true
-	}
-	// What the counts say about the share of new keys among the writes stays as it is: the writes
-	// between two calls are too few for a guess on which a split depends.
-	t.gc.estimate.CompareAndSwap(e, e.rebased(sketch.Keys, sketch.Bytes, &state))
-	return true
-}
-
-// ChildCreated subtracts a child's keys and bytes from the parent's estimate, and makes the next GC run count the
-// parent's garbage anew. It runs on the group's turn: the state after the split is published, and the descriptor is not.
-func (t *Tracker) ChildCreated(child *storage.ReplicaState) {
-	keys, bytes := t.Estimate()
-	state, _ := t.replica.State()
-	t.gc.estimate.Store(t.gc.estimate.Load().rebased(keys-min(keys, child.Versions), bytes-min(bytes, child.Bytes), &state))
-	t.gc.countsStale.Store(true)
-}
-
-// Merged replaces the estimate by the sum of those of both shards, and makes the next GC run count the garbage anew. It runs on
-// the group's turn: the state after the merge is published, and the descriptor is not.
-func (t *Tracker) Merged(keys, bytes uint64) {
-	state, _ := t.replica.State()
-	e := t.gc.estimate.Load().rebased(keys, bytes, &state)
-	e.summed = true
-	t.gc.estimate.Store(e)
-	t.gc.countsStale.Store(true)
-}
-
 // tableBytesMin is the smallest size at which a shard's tables in the engine show how its bytes
 // are distributed. A smaller shard may have as many bytes in memtables.
 const tableBytesMin = 4 << 20
@@ -149,8 +51,8 @@ func (t *Tracker) ChildShares(keys [][]byte) ([]float64, error) {
 //
 // A shard is read in parts, at a bounded rate, each from a view of its own. Writes in the meantime
 // move the middle a little. A measurement counts what Estimate is about, keys with
-// their newest values, and corrects it. So a shard that only seemed too large, because the same
-// keys were written again and again, is measured once.
+// their newest values, and corrects it. So a shard without an index that only seemed too large, because
+// the same keys were written again and again, is not split.
 //
 // The engine's own estimate of the bytes between two keys would be cheaper. But it ignores
 // memtables, which may have most of a shard, and counts garbage and shadowed versions.
@@ -194,9 +96,13 @@ type measurement struct {
 type measuredSize struct {
 	version           uint64 // of the epoch
 	bytes, bytesBelow uint64 // in total, and below splitKey
+	outgrownAt        uint64 // the estimate above which it is repeated; an error of the index alone does not reach it
 	splitKey          []byte // in the middle of the bytes; nil if no key is good enough
 	refusal           string // why no key is good enough
 }
+
+// grown returns the size up to which a measurement of so many bytes holds.
+func grown(bytes uint64) uint64 { return bytes + bytes/8 }
 
 // SetSplitSize sets the bytes from which on a shard is measured, and a split is suggested; 0 or less: unlimited.
 func (m *Manager) SetSplitSize(bytes int64) {
@@ -235,7 +141,7 @@ func (t *Tracker) needsMeasurement(limit uint64) bool {
 	}
 	_, bytes := t.Estimate()
 	m := t.measured.Load()
-	return bytes > limit && (m == nil || m.version != status.Descriptor.Epoch.Version || bytes > m.bytes+m.bytes/8)
+	return bytes > limit && (m == nil || m.version != status.Descriptor.Epoch.Version || bytes > m.outgrownAt)
 }
 
 func (z *sizeMeasurer) submit() { z.m.cfg.DiskPool.Submit(z.measurePart) }
@@ -287,10 +193,11 @@ func (run *measurement) finish() {
 	t, k := run.t, &run.sketch
 	e := t.gc.estimate.Load()
 	if status := t.replica.Status(); !status.Stable || status.Descriptor.Epoch.Version != run.version ||
-		!t.gc.estimate.CompareAndSwap(e, e.updated(k.Keys, k.Bytes, &run.state)) {
+		!t.gc.estimate.CompareAndSwap(e, newSizeEstimate(k.Keys, k.Bytes, fromCount, &run.state)) {
 		return
 	}
-	m := &measuredSize{version: run.version, bytes: k.Bytes}
+	_, indexed, _ := t.replica.IndexedSize()
+	m := &measuredSize{version: run.version, bytes: k.Bytes, outgrownAt: grown(max(k.Bytes, indexed))}
 	m.splitKey, m.bytesBelow, m.refusal = k.SplitKey()
 	t.measured.Store(m)
 	t.m.cfg.Logger.Info("a shard was measured", "shard", uint64(t.shardID), "keys", k.Keys, "bytes", k.Bytes, "split_at", shard.AbbreviateKey(m.splitKey), "refusal", m.refusal)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // fill writes n keys with values of so many bytes.
@@ -77,13 +76,60 @@ func TestMeasurementCorrectsTheEstimate(t *testing.T) {
 	if keys, bytes := r.Estimate(); keys != 50 || bytes != 50*101 || r.SplitSuggestion(true).Reason != "" {
 		t.Errorf("%d keys, %d bytes, %+v", keys, bytes, r.SplitSuggestion(true))
 	}
-	first := r.measured.Load()
 	for range 20 {
 		r.fill(50, 94, "c")
-		h.env.Advance(2 * time.Second)
 	}
-	if r.measured.Load() != first {
-		t.Errorf("measured again: %+v", r.measured.Load())
+	if w := r.SplitSuggestion(true); w.Reason != "" {
+		t.Errorf("overwrites alone have led to %+v", w)
+	}
+	h.env.Advance(2 * time.Second)
+	r.fill(1000, 94, "d")
+	h.env.Advance(2 * time.Second)
+	if w := r.SplitSuggestion(true); len(w.Key) == 0 {
+		t.Errorf("a shard that has not grown between two measurements grows unnoticed: %+v", w)
+	}
+}
+
+// The bytes of the index have an error, which no measurement corrects.
+func TestErrorOfTheIndexIsMeasuredOnce(t *testing.T) {
+	h := newTestStore(t, longRetention)
+	h.SetSplitSize(64 << 10)
+	r := h.addShard(7, "\x02b", "\x02m")
+	r.indexedBytes = 100 << 10
+	r.fill(100, 94, "c")
+	h.env.Advance(2 * time.Second)
+	first := r.measured.Load()
+	r.fill(100, 94, "c")
+	h.env.Advance(2 * time.Second)
+	if w := r.SplitSuggestion(true); first == nil || r.measured.Load() != first || w.Reason != "" {
+		t.Errorf("measured %+v, then %+v; suggested %+v", first, r.measured.Load(), w)
+	}
+}
+
+// Placement may refuse a split by load for good.
+func TestLoadDoesNotHideSize(t *testing.T) {
+	h := newTestStore(t, longRetention)
+	h.SetSplitLoad(500)
+	h.SetSplitSize(64 << 10)
+	r := h.addShard(7, "\x02b", "\x02m")
+	for _, want := range []string{SplitByLoad, SplitBySize} {
+		r.fill(500, 94, "c"+want)
+		r.serveGets(windowLength*(windowsKept+2), 1000, evenly)
+		if w := r.SplitSuggestion(true); w.Reason != want || len(w.Key) == 0 {
+			t.Errorf("%+v, want a key by %s", w, want)
+		}
+	}
+}
+
+func TestMetaShardDoesNotGrowWithEveryWrite(t *testing.T) {
+	h := newTestStore(t, time.Second)
+	r := h.addShard(shard.MetaID, "\x01", "\x02")
+	for range 2 {
+		r.state.Versions, r.state.Bytes = r.state.Versions+1000, r.state.Bytes+2*IndexedBytesMin
+		h.runFor(time.Second)
+		if _, bytes := r.Estimate(); bytes >= IndexedBytesMin {
+			t.Errorf("%d bytes, and nothing is stored", bytes)
+		}
 	}
 }
 
@@ -188,12 +234,12 @@ func TestSplitAtTheEndOfAMeasurement(t *testing.T) {
 			}
 		}
 		r.status.Stable = published
-		r.gc.estimate.Store(&sizeEstimate{keys: 500, bytes: 50_500})
+		r.gc.estimate.Store(newSizeEstimate(500, 50_500, fromEstimates, &r.state))
 		if published {
 			r.state.Descriptor.Epoch.Version++
 		}
 		h.env.Drain()
-		if keys, _ := r.Estimate(); keys > 1500 || r.measured.Load() != nil { // versions since the estimate count
+		if keys, _ := r.Estimate(); keys != 500 || r.measured.Load() != nil {
 			t.Errorf("published %v: %d keys, %+v", published, keys, r.measured.Load())
 		}
 		if e := r.gc.estimate.Load(); e.keys != 500 {
@@ -302,21 +348,16 @@ func TestEstimate(t *testing.T) {
 	check("overwritten before the first run", 800, 0)
 	h.runFor(3 * time.Second)
 	check("collected", 400, 0)
-	r.overwrite(100, 100)
-	check("overwritten in part", 400, 50)
 	r.overwrite(400, 400)
 	h.runFor(3 * time.Second)
 	check("collected again", 400, 0)
-	r.overwrite(390, 390)
-	check("overwritten", 400, 0)
+	r.overwrite(600, 600)
+	check("after nothing but overwrites, writes still count", 1000, 0)
 	for i := range 10 {
 		r.delete(fmt.Sprintf("\x02b key %05d", i))
 	}
 	h.runFor(3 * time.Second)
-	check("some are removed", 390, 0)
-	if e := (*sizeEstimate)(nil).updated(0, 0, &storage.ReplicaState{}); e.keysPerVersion != 0 {
-		t.Errorf("%+v", e)
-	}
+	check("some are removed", 590, 0)
 }
 
 // BenchmarkMeasurement measures the time per key of 256 bytes.

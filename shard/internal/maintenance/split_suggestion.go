@@ -16,8 +16,8 @@ const (
 	SplitByLoad = "load"
 )
 
-// SplitSuggestion returns the leader's suggestion. One by load, if allowed, takes precedence over one by size: it is more
-// urgent, and the split divides the bytes too. A key that was found before the last split is ignored.
+// SplitSuggestion returns the leader's suggestion. One by size takes precedence: placement always follows it, while it
+// may refuse one by load for as long as the load lasts. A key that was found before the last split is ignored.
 func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
 	status := t.replica.Status()
 	if !status.canSuggestSplit() {
@@ -28,12 +28,12 @@ func (t *Tracker) SplitSuggestion(byLoad bool) SplitSuggestion {
 	if l := t.load.report.Load(); byLoad && l != nil && l.version == version && (l.splitKey != nil || l.refusal != "") {
 		load = SplitSuggestion{Key: l.splitKey, Reason: SplitByLoad, Refusal: l.refusal}
 	}
-	if m := t.measured.Load(); m != nil && m.version == version && limit != 0 {
+	if m := t.measured.Load(); m != nil && m.version == version && limit != 0 && grown(m.bytes) > limit {
 		if _, bytes := t.Estimate(); bytes > limit {
 			size = SplitSuggestion{Key: m.splitKey, Reason: SplitBySize, Refusal: m.refusal}
 		}
 	}
-	if len(load.Key) > 0 || load.Reason != "" && len(size.Key) == 0 {
+	if len(size.Key) == 0 && load.Reason != "" {
 		return load
 	}
 	return size

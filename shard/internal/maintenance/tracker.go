@@ -16,6 +16,8 @@ type Replica interface {
 	Status() Status
 	// State returns the last published state; ok is false while the replica is not initialized.
 	State() (s storage.ReplicaState, ok bool)
+	// IndexedSize returns the keys and about the bytes by the index of counts; ok is false unless that is complete.
+	IndexedSize() (keys, bytes uint64, ok bool)
 	// Propose proposes a command of the leader itself, for one term and one version of the epoch. It reports whether
 	// the group has taken the proposal. done is called exactly once, on the group's turn or before the call returns.
 	Propose(term, version uint64, c *shard.Command, done func(raftgroup.Result, error)) bool
