@@ -12,8 +12,11 @@
 //   - operators: splits, moves, leadership transfers, drains; merges, and borders that placement may merge (merges.go);
 //   - the continuous backup: its owner and its standby are killed, stopped and paused (backup.go).
 //
-// Finally everything is healed. The run passes if all of this holds:
+// Then everything is healed, and lasting faults follow one at a time (faults_lasting.go): a link of the meta shard's leader is
+// cut in one direction or both, or a node is cut off, hung or dead. The run passes if all of this holds:
 //
+//   - while such a fault lasts, every other node serves puts and watch events of all key ranges, lists, revokes and expiries
+//     of leases; so do both ends of a cut link. A node that is cut off is not ready, and ends its watches;
 //   - every key's history is linearizable, revisions are unique and follow real time, and reads at
 //     a revision are repeatable (package sim contains the checks);
 //   - the sum of 200 accounts in many shards, between which clients transfer money, is the same in

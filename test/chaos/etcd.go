@@ -5,6 +5,7 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"time"
 
@@ -18,13 +19,17 @@ import (
 	"github.com/kiloraft/kiloraft/test/sim"
 )
 
-func openEtcdClient(c *cluster) (*clientv3.Client, error) {
+func (c *cluster) clientTLS() (*tls.Config, error) {
 	own := c.certs + "/client." + chaosClient
-	tls, err := transport.TLSInfo{CertFile: own + ".crt", KeyFile: own + ".key", TrustedCAFile: c.certs + "/ca.crt"}.ClientConfig()
+	return transport.TLSInfo{CertFile: own + ".crt", KeyFile: own + ".key", TrustedCAFile: c.certs + "/ca.crt"}.ClientConfig()
+}
+
+func openEtcdClient(c *cluster, endpoints ...string) (*clientv3.Client, error) {
+	config, err := c.clientTLS()
 	if err != nil {
 		return nil, err
 	}
-	return clientv3.New(clientv3.Config{Endpoints: c.endpoints(), TLS: tls, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: opTimeout, Logger: zap.NewNop()})
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, TLS: config, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: opTimeout, Logger: zap.NewNop()})
 }
 
 // etcdWorker implements registers with etcd's API.

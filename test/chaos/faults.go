@@ -12,7 +12,7 @@ import (
 )
 
 // fault is a kind of fault. To add one, add a value to processFaults, networkFaults,
-// operatorActions or mergeActions.
+// lastingFaults, operatorActions or mergeActions.
 type fault struct {
 	kind string
 	// durationMin and durationMax bound the time between injecting and healing.
@@ -24,8 +24,10 @@ type fault struct {
 	// inject injects the fault and describes it. All its random choices come from rnd. heal ends
 	// the fault; it is nil if there is nothing to heal. errBusy means that no suitable node is
 	// free. Any other error fails the run.
-	inject func(nem *nemesis, rnd *rand.Rand) (what string, heal func() error, err error)
+	inject injector
 }
+
+type injector func(nem *nemesis, rnd *rand.Rand) (what string, heal func() error, err error)
 
 var errBusy = errors.New("all nodes have other faults")
 

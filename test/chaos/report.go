@@ -73,7 +73,7 @@ func (r *report) table() {
 
 // kinds returns all kinds of faults, in the order of the tables.
 func kinds() (names []string) {
-	for _, f := range slices.Concat(processFaults, networkFaults, operatorActions, mergeActions) {
+	for _, f := range slices.Concat(processFaults, networkFaults, lastingFaults, operatorActions, mergeActions) {
 		if !slices.Contains(names, f.kind) {
 			names = append(names, f.kind)
 		}

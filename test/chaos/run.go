@@ -161,6 +161,9 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	healed := time.Now()
 	err = c.awaitHealthy(ctx, healTimeout)
 	r.healing = time.Since(healed)
+	if err == nil {
+		err = (&nemesis{cluster: c, ctx: ctx, availability: a, kinds: cfg.kinds, logf: fs.logf}).injectLasting(cfg)
+	}
 	a.finish(time.Now())
 	wl.stop()
 	r.workload, r.availability = wl, a
@@ -170,7 +173,7 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	case err != nil:
 		return fmt.Errorf("the cluster does not recover: %w", err)
 	}
-	fs.logf("the cluster is healthy after %v; everything is read and compared", r.healing.Round(10*time.Millisecond))
+	fs.logf("the cluster is healthy; everything is read and compared")
 	checkCtx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	return check(checkCtx, c, wl, r)

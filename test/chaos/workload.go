@@ -70,7 +70,7 @@ type slot struct {
 
 // openWorkload opens the client libraries.
 func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64, started time.Time) (*workload, error) {
-	etcd, err := openEtcdClient(c)
+	etcd, err := openEtcdClient(c, c.endpoints()...)
 	if err != nil {
 		return nil, err
 	}
