@@ -57,6 +57,8 @@ type nodeInfo struct {
 	open             func(session shard.Session, stream uint64) (executor, error)
 	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
 	clientVersion clusterversion.Version
+	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
+	stuck func() bool
 	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
@@ -85,7 +87,8 @@ type clientStreams struct {
 func nodeInfoOf(n *node.Node, open func(session shard.Session, stream uint64) (executor, error)) *nodeInfo {
 	id := n.Identity()
 	return &nodeInfo{cluster: id.Cluster, node: id.Node, incarnation: id.Incarnation, newest: n.Store().NewestRevision,
-		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, clientVersion: clusterversion.Newest, refused: make(chan error, 1)}
+		addresses: n.Addresses, addressesVersion: n.AddressesVersion, open: open, clientVersion: clusterversion.Newest, refused: make(chan error, 1),
+		stuck: n.Stuck}
 }
 
 // trustedNodeInfo returns the nodeInfo for a node's stream, which may read and write the system keyspace.
@@ -163,7 +166,12 @@ func serveOperations(s frameStream, info *nodeInfo, stop *stopSignals) error {
 	ended := make(chan error, 2)
 	out := newResponseQueue(info, exec.PauseWatches)
 	defer out.close()
-	exec.OnNewestRevision(out.update)
+	exec.OnNewestRevision(func(newest shard.Revision) {
+		if info.stuck() {
+			info.refuse(shard.ErrUnavailable)
+		}
+		out.update(newest)
+	})
 	go func() { ended <- out.sendTo(s) }()
 	go func() { ended <- receiveRequests(s, func(q shard.Request) { exec.Execute(q, out.add) }) }()
 	for leave := stop.leave; ; leave = nil {
@@ -210,6 +218,9 @@ func acceptHandshake(s frameStream, info *nodeInfo) (executor, error) {
 		// The answer tells the client which node this is. The error ends the stream.
 		err := s.Send(shard.AppendServerHandshake(nil, info.handshake()), nil)
 		return nil, errors.Join(&shard.InvalidError{Field: "node", Reason: fmt.Sprintf("%d is not here; this is node %d", handshake.Node, self)}, err)
+	}
+	if info.stuck() {
+		return nil, shard.ErrUnavailable
 	}
 	exec, err := info.open(handshake.Session, handshake.Stream)
 	if err != nil {

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
@@ -63,15 +65,14 @@ func (f *hangingFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-func TestLeadersLeaveADiskThatHangs(t *testing.T) {
-	t.Parallel()
-	disk := &hangingFS{FS: vfs.Default}
+// startLeaderOn starts three nodes. The first has the disk, and leads all shards.
+func startLeaderOn(t *testing.T, disk vfs.FS) *grpc.ClientConn {
 	conn := startServerWith(t, 1, func(c *Config) { c.disk = disk })
 	ctx := t.Context()
 	for range 2 {
 		runServer(t, testConfig(t, addressOf(conn)))
 	}
-	cluster, kv := pb.NewClusterClient(conn), etcdClient(t, addressOf(conn))
+	cluster := pb.NewClusterClient(conn)
 	awaitStatus(t, cluster, "three voters", func(s *pb.StatusResponse) bool { return s.Healthy && s.Nodes == 3 })
 	admin := pb.NewAdminClient(conn)
 	if _, err := admin.SetSetting(ctx, &pb.SetSettingRequest{Name: "placement.paused", Value: "true"}); err != nil {
@@ -83,7 +84,14 @@ func TestLeadersLeaveADiskThatHangs(t *testing.T) {
 		}
 		return s.NodeInfos[0].Leaders == 2
 	})
+	return conn
+}
 
+func TestLeadersLeaveADiskThatHangs(t *testing.T) {
+	t.Parallel()
+	disk := &hangingFS{FS: vfs.Default}
+	conn := startLeaderOn(t, disk)
+	ctx, cluster, kv := t.Context(), pb.NewClusterClient(conn), etcdClient(t, addressOf(conn))
 	disk.hanging.Lock()
 	resume := sync.OnceFunc(disk.hanging.Unlock)
 	defer resume()
@@ -100,8 +108,44 @@ func TestLeadersLeaveADiskThatHangs(t *testing.T) {
 		return s.NodeInfos[0].Leaders == 0 && !s.Healthy && slices.ContainsFunc(s.Problems, func(p string) bool { return strings.Contains(p, "the disk of node 1 has been hanging") })
 	})
 	put(2)
+	if _, body, err := getHTTP("http://"+addressOf(conn)+"/readyz", nil); !strings.Contains(body, "disk of this node hangs") {
+		t.Errorf("/readyz: %q, %v", body, err)
+	}
 	resume()
 	put(3)
+}
+
+// A large write needs a new WAL, and all groups of the node wait for that. So it cannot hand its leaders over.
+func TestWatchesLeaveANodeThatIsStuck(t *testing.T) {
+	t.Parallel()
+	disk := &hangingFS{FS: vfs.Default}
+	conn := startLeaderOn(t, disk)
+	ctx, cancel := context.WithTimeout(t.Context(), 25*time.Second) // before the process ends
+	defer cancel()
+	nodes := succeed(pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})).NodeInfos
+	stuck, other := etcdClient(t, addressOf(conn)), etcdClient(t, nodes[1].Address)
+	watches := []clientv3.WatchChan{stuck.Watch(ctx, "key", clientv3.WithRev(1)), other.Watch(ctx, "key", clientv3.WithRev(1))}
+	expect := func(value string) {
+		t.Helper()
+		for _, err := other.Put(ctx, "key", value); err != nil && ctx.Err() == nil; {
+			_, err = other.Put(ctx, "key", value)
+		}
+		for i, w := range watches {
+			if r := <-w; len(r.Events) == 0 || string(r.Events[0].Kv.Value) != value {
+				t.Fatalf("the watch on node %d: %+v", i+1, r)
+			}
+		}
+	}
+	expect("before")
+	disk.hanging.Lock()
+	defer disk.hanging.Unlock()
+	for i := range 16 {
+		go func() { _, _ = stuck.Put(ctx, fmt.Sprint("large", i), strings.Repeat("x", 1<<20)) }()
+	}
+	awaitStatus(t, pb.NewClusterClient(other.ActiveConnection()), "others lead", func(s *pb.StatusResponse) bool {
+		return s.NodeInfos[1].Leaders+s.NodeInfos[2].Leaders == 2
+	})
+	expect("after")
 }
 
 // crowdedFS is a disk of 1,000 GiB that other files fill to 81 %.

@@ -31,6 +31,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
+		Partitioned:   s.node.Partitioned,
 
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,

@@ -23,6 +23,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
@@ -235,16 +237,23 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 	}
 	needy := open(withLeader)
 	r.monitor.tick(false)
-	expect(needy, rpctypes.ErrGRPCNoLeader)
 	expect(r.ask(withLeader, pb.KV_Range_FullMethodName, &pb.RangeRequest{}), rpctypes.ErrGRPCNoLeader)
 	open(r.ctx)
+	for range 4*time.Second/monitorTick - noLeaderTicks {
+		r.monitor.tick(false)
+	}
+	if err := errors.Join(needy.SendMsg(echoRequest(1)), needy.RecvMsg(&pb.WatchResponse{})); err != nil {
+		t.Fatalf("a slow election ends a watch: %v", err)
+	}
 
 	r.monitor.answered()
-	needy = open(withLeader)
-	for range cutOffTicks { // the node believes in a leader that does not answer
+	for range 5 * time.Second / monitorTick { // the node believes in a leader that does not answer
 		r.monitor.tick(true)
 	}
 	expect(needy, rpctypes.ErrGRPCNoLeader)
+	expect(plain, rpctypes.ErrGRPCTimeout)
+	plain = open(r.ctx) // a client that comes back has to wait
+	r.monitor.tick(true)
 	expect(plain, rpctypes.ErrGRPCTimeout)
 
 	r.monitor.answered()
@@ -252,6 +261,19 @@ func TestTheMonitorEndsStreams(t *testing.T) {
 	r.monitor.stop()
 	expect(plain, rpctypes.ErrGRPCStopped)
 	expect(r.ask(withLeader, pb.KV_Range_FullMethodName, &pb.RangeRequest{}), io.EOF) // calls under way are served
+}
+
+// There is a leader, so a watch with hasleader is resumed on another node.
+func TestAPartitionedNodeEndsStreams(t *testing.T) {
+	r := startCallRig(t)
+	r.cfg.Partitioned, r.cfg.Stopping = func() bool { return true }, t.Context().Done()
+	r.cfg.MetaLeader = func() (shard.NodeID, uint64) { return 1, 1 }
+	r.client = client.FromRouter(router.New(router.Config{Env: routertest.NewEnv(1)})) // it never answers
+	go r.Monitor()
+	stream := r.ask(clientv3.WithRequireLeader(r.ctx), pb.Watch_Watch_FullMethodName, echoRequest(1))
+	if err := finalStatus(stream); !errors.Is(err, rpctypes.ErrGRPCTimeout) {
+		t.Error(err)
+	}
 }
 
 func TestStatusOf(t *testing.T) {

@@ -52,5 +52,5 @@
 //
 // A call has only the deadline that its caller gives it. Each of its requests to the cluster ends after 7 s. So a long range or a
 // snapshot goes on while it makes progress, and ends with Unavailable when a majority is lost. Streams and waits for locks end when
-// the meta shard is silent, or the node stops (monitor.go).
+// the meta shard is silent, other leaders are out of reach, or the node stops (monitor.go).
 package etcdapi

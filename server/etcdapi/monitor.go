@@ -5,6 +5,11 @@ package etcdapi
 // Streams, Lock and Campaign may wait without a request to the cluster that could time out. So the monitor asks for the newest
 // revision on their behalf. An answer proves a leader with a majority. What the node believes of the leader is not enough: without
 // a replica of the meta shard it may be stale, and every transfer of leadership has a moment without one.
+//
+// etcd's client gives its watches up after "no leader", and kube-apiserver then lists everything again. After "request
+// timed out" it resumes them on its next endpoint. As in etcd, only calls with hasleader get the first, and new calls get
+// it earlier than open ones. A new call without hasleader is ended by the next tick, and not refused: a client that has
+// no other endpoint would ask again at once.
 
 import (
 	"context"
@@ -20,10 +25,11 @@ import (
 // Silence is counted in ticks, so a pause of the process is none.
 const (
 	monitorTick = 500 * time.Millisecond
-	// noLeaderTicks without an answer end the calls with hasleader, if the node knows no leader.
+	// noLeaderTicks without an answer refuse new calls with hasleader, if the node knows no leader.
 	noLeaderTicks = 6
-	// cutOffTicks without an answer end all calls that the monitor has.
-	cutOffTicks = 14
+	// cutOffTicks without an answer end all calls that the monitor has. They outlast an election, and the change of a
+	// path around a broken link.
+	cutOffTicks = 10
 )
 
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
@@ -39,9 +45,11 @@ type monitor struct {
 func (m *monitor) add(c *call) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	err := m.verdictLocked(c)
-	if err != nil {
-		return err
+	switch {
+	case m.stopsLocked(c):
+		return rpctypes.ErrGRPCStopped
+	case c.needsLeader && m.leaderlessLocked():
+		return rpctypes.ErrGRPCNoLeader
 	}
 	if m.calls[c] = time.Now(); m.stopping && c.keepsAlive() {
 		endKeepAlives(c, m.calls[c])
@@ -55,12 +63,14 @@ func (m *monitor) remove(c *call) {
 	delete(m.calls, c)
 }
 
-// verdictLocked returns the status with which a call ends now, or nil.
+func (m *monitor) stopsLocked(c *call) bool { return m.stopping && c.method.waits && !c.keepsAlive() }
+
+// verdictLocked returns the status with which an open call ends now, or nil.
 func (m *monitor) verdictLocked(c *call) error {
 	switch {
-	case m.stopping && c.method.waits && !c.keepsAlive():
+	case m.stopsLocked(c):
 		return rpctypes.ErrGRPCStopped
-	case c.needsLeader && m.leaderlessLocked():
+	case m.silentTicks >= cutOffTicks && c.needsLeader:
 		return rpctypes.ErrGRPCNoLeader
 	case m.silentTicks >= cutOffTicks:
 		return rpctypes.ErrGRPCTimeout
@@ -94,10 +104,21 @@ func (m *monitor) tick(leaderKnown bool) (ask bool) {
 	if len(m.calls) == 0 && leaderKnown && m.silentTicks == 0 {
 		return false
 	}
-	if m.silentTicks++; m.leaderlessLocked() {
+	if m.silentTicks++; m.silentTicks >= cutOffTicks {
 		m.endCallsLocked()
 	}
 	return true
+}
+
+// endWaits sends the streams and the waits for locks to other nodes. There is a leader, so hasleader changes nothing.
+func (m *monitor) endWaits() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for c := range m.calls {
+		if c.method.waits {
+			c.cancel(rpctypes.ErrGRPCTimeout)
+		}
+	}
 }
 
 func (m *monitor) answered() {
@@ -137,6 +158,9 @@ func (s *Server) Monitor() {
 			}
 		case <-ticker.C:
 			reported = s.reportMemory(reported)
+			if s.cfg.Partitioned != nil && s.cfg.Partitioned() {
+				s.monitor.endWaits()
+			}
 			if leader, _ := s.cfg.MetaLeader(); s.monitor.tick(leader != 0) && !asking {
 				asking = true
 				go func() {

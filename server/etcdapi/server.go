@@ -56,6 +56,9 @@ type Config struct {
 	KnownRevision func() client.Revision
 	// SpansShards reports whether [start, end) is known to lie in more than n shards. A nil end is unbounded. If it is nil, no range does.
 	SpansShards func(start, end []byte, n int) bool
+	// Partitioned, if it is not nil, reports whether the node has no path to leaders that other nodes reach. It does not
+	// block. The services find out by themselves that the meta shard does not answer.
+	Partitioned func() bool
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
 }

@@ -25,7 +25,7 @@
 // it leads the meta shard it runs the placement driver (placement.go), and completes the finalization
 // of an upgrade (finalize.go).
 //
-// It finds out whether it can serve (standing.go), and whether its replicas have caught up (catch_up.go).
+// It finds out whether it can serve (standing.go, partition.go), and whether its replicas have caught up (catch_up.go).
 //
 // It keeps a copy of the cluster's users and roles, against which callers are checked (policy_copy.go). Any node
 // changes them, and makes the others follow (policy_change.go). It keeps a copy of the limits, too (limits_copy.go).

@@ -141,6 +141,7 @@ type Node struct {
 	maintenance      maintenance
 	standing         standing
 	catchUp          CatchUp
+	partition        partition
 	etcdURLs         etcdURLs
 	versions         versionFollower
 	policy           *PolicyCopy
@@ -162,7 +163,8 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
-	n.standing.contactAt, n.standing.contactSince, n.catchUp.node = n.started, n.started, n
+	n.standing.contactAt, n.standing.contactSince = n.started, n.started
+	n.catchUp.node, n.partition.node = n, n
 	n.etcdURLs.byNode = map[shard.NodeID][]string{}
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)

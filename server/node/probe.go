@@ -82,6 +82,18 @@ func (p *prober) allHeardAt() time.Duration {
 	return at
 }
 
+// unheardSince returns the nodes that have not answered since a time, and the last answer of any of them.
+func (p *prober) unheardSince(at time.Duration) (nodes []shard.NodeID, lastHeardAt time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, peer := range p.peers { //order-free: a set and a maximum
+		if peer.heardAt < at {
+			nodes, lastHeardAt = append(nodes, id), max(lastHeardAt, peer.heardAt)
+		}
+	}
+	return nodes, lastHeardAt
+}
+
 // probe judges the answers since the last probe, and sends the next one to other nodes.
 func (p *prober) probe(nodes []shard.NodeID) {
 	now := p.now()

@@ -2,6 +2,7 @@ package node
 
 import (
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,6 +35,7 @@ type standing struct {
 	contactAt    time.Duration // of the last contact, or of the start
 	contactSince time.Duration // since then the node has not been cut off or paused, and its disk has not hung
 	owed         bool          // a read has begun since the last answer
+	stalled      bool          // the disk hangs
 	answered     bool          // the meta shard has answered since the start
 	askedAt      time.Duration // when the last read that was answered began
 	registered   bool
@@ -84,10 +86,15 @@ func (n *Node) watchStanding() {
 	if !overdue && leader != 0 {
 		s.noteContactLocked(heardAt)
 	}
-	if stalled {
+	if stalled || s.stalled {
 		s.contactSince = now
 	}
+	s.stalled = stalled
 	s.mu.Unlock()
+	n.partition.check(now, leader)
+	if stalled {
+		n.store.NotifyStreams() // they end if the node is Stuck
+	}
 	if overdue || leader == 0 || now > heardAt+doubtAfter {
 		n.RefreshStanding(func() {})
 	}
@@ -142,17 +149,31 @@ func (n *Node) CutOff() bool {
 	return !s.answered || n.cfg.Env.Now() >= s.contactAt+cutOffAfter
 }
 
+// Stuck reports whether the node's groups wait for a disk that hangs, so that no other node supports it. Other leaders
+// have been elected then, but the replicas here can neither step down nor name them.
+func (n *Node) Stuck() bool {
+	if n.cfg.Engine.DiskStall() == 0 {
+		return false
+	}
+	nodes := n.addresses.Nodes()
+	return len(nodes) > 1 && !slices.ContainsFunc(nodes, n.host.SupportedBy)
+}
+
 // CheckStanding returns nil if clients should use this node. Otherwise the error says why not: the
-// node is cut off from the meta shard, not registered, or about to leave.
+// node is cut off from the meta shard or from other leaders, not registered, or about to leave, or its disk hangs.
 func (n *Node) CheckStanding() error {
 	s, now := &n.standing, n.cfg.Env.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch {
+	switch unserved := n.partition.unserved.Load(); {
 	case !s.answered:
 		return fmt.Errorf("the meta shard has not answered since this node started %v ago", (now - n.started).Round(time.Second))
 	case now >= s.contactAt+cutOffAfter:
 		return fmt.Errorf("the meta shard has not answered for %v: this node is cut off, or the cluster has no majority", (now - s.contactAt).Round(time.Second))
+	case s.stalled:
+		return fmt.Errorf("the disk of this node hangs")
+	case unserved != 0:
+		return fmt.Errorf("this node has no path to node %d, which leads shards; see `kiloraft doctor`", unserved)
 	case !s.registered:
 		return fmt.Errorf("this node has not registered with the cluster yet")
 	case s.state != shard.Serving:

@@ -16,6 +16,7 @@ var readinessScenarios = addScripts(map[string]scripted{
 	"ReadyOnceCaughtUp":      {script: readyOnceCaughtUp, adjust: withProductionTimeouts},
 	"ReadyAfterAllRestart":   {script: readyAfterAllRestart, adjust: quietly(3)},
 	"UnreadyOnceCutOff":      {script: unreadyOnceCutOff, adjust: quietly(3)},
+	"UnreadyWithoutAPath":    {script: unreadyWithoutAPath, adjust: quietly(5)},
 	"ReadyThroughMinorFault": {script: readyThroughMinorFaults, adjust: quietly(3)},
 })
 
@@ -118,6 +119,31 @@ func unreadyOnceCutOff(s *Script) {
 	s.Require(a.node.CheckStanding() != nil, "a node is ready 5 s after it was cut off")
 	s.Require(events.closed > closed, "a watch has stayed with that node")
 	events.watch.Cancel(context.Canceled)
+	untilAllReady(s)
+}
+
+// unreadyWithoutAPath leaves a node only its link to the meta shard's leader, which reaches a shard's leader by a relay.
+func unreadyWithoutAPath(s *Script) {
+	s.Sleep(10 * time.Second)
+	leader, _, _ := untilAllReady(s)
+	var far *Node
+	s.Until("another node leads a shard", func() bool {
+		for _, n := range s.run.cluster.nodes {
+			if n != leader && n.node.Report(node.ReportQuery{LeadingOnly: true}).Node.Leaders > 0 {
+				far = n
+			}
+		}
+		return far != nil
+	})
+	lonely := s.otherNode(leader, far)
+	for _, n := range s.run.cluster.nodes {
+		if n != leader && n != lonely {
+			s.Partition(lonely.Name, n.Name, 12*time.Second)
+		}
+	}
+	s.Partition(leader.Name, far.Name, 12*time.Second)
+	requireReadyFor(s, 11*time.Second, leader)
+	s.Require(lonely.node.Partitioned() && lonely.node.CheckStanding() != nil, "a node without a path is ready")
 	untilAllReady(s)
 }
 
