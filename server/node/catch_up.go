@@ -150,11 +150,11 @@ type catchUpVerdict struct {
 // CatchUp returns what knows whether the node's replicas have caught up.
 func (n *Node) CatchUp() *CatchUp { return &n.catchUp }
 
-// Check returns an error while the node is behind. A node that is cut off has nobody to catch up with, and is not. It
-// is safe for concurrent use.
+// Check returns an error while the node is behind. A node that is cut off or alone has nobody to catch up with, and is
+// not. It is safe for concurrent use.
 func (c *CatchUp) Check() error {
 	switch since, cutOff := c.node.standing.contact(c.node.cfg.Env.Now()); {
-	case cutOff:
+	case cutOff || len(c.node.addresses.Nodes()) == 1:
 		return nil
 	case c.verdict.Load() == nil || c.verdict.Load().since != since:
 		return errNotCompared
