@@ -40,6 +40,10 @@ type Config struct {
 	// not block. Default: none does.
 	Covers func(id shard.ID, key []byte) bool
 
+	// Spares reports whether a leader sends no entries to its member on a node (spare.go). The other voters must be a
+	// majority. It must not block. Default: no member is spared.
+	Spares func(id shard.ID, node shard.NodeID) bool
+
 	// Nodes returns the nodes of the cluster, as far as this one knows them. A replica without a
 	// leader asks them whether it was removed. It must not block. Default: only the nodes of the
 	// shard's members are asked.

@@ -102,7 +102,7 @@
 //   - settled.go: how an idle leader is confirmed without a turn
 //   - replicas.go, membership.go, joint.go, commit_by_vote.go, followers.go, transfer.go,
 //     removal.go, inquiry.go, apply_split.go, merge.go: what placement asks for
-//   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go: followers that
-//     lag behind
+//   - snapshot_send.go, snapshot_receive.go, snapshot_install.go, truncate.go, spare.go: followers
+//     that lag behind
 //   - message.go, send.go, receive.go: bytes between nodes
 package raftgroup

@@ -169,7 +169,7 @@ func (g *Group) send(m *raftpb.Message, promised uint64) bool {
 	if m.Type == raftpb.MsgApp {
 		startKey = g.probeKey()
 	}
-	if node == 0 || !g.host.sendMessage(node, g.shard, startKey, m, promised) {
+	if node == 0 || g.withholds(m) || !g.host.sendMessage(node, g.shard, startKey, m, promised) {
 		g.host.stats.messagesDropped.Add(1)
 		return false
 	}

@@ -131,7 +131,7 @@ func (g *Group) isQuiet() bool {
 		case r.id == g.replica:
 		default:
 			_, supported := g.host.support.supportedBy(r.node)
-			quiet = quiet && (!supported || pr.Match == commit && pr.State == tracker.StateReplicate)
+			quiet = quiet && (!supported || (pr.Match == commit && pr.State == tracker.StateReplicate) || g.spares(r.id))
 		}
 	})
 	return quiet

@@ -118,8 +118,9 @@ func (g *Group) stepMessages(mail *mail) {
 		if !g.mayAnswer(&m.msg) {
 			continue
 		}
-		// An error means that the sender is not a member here.
-		_ = g.raft.Step(m.msg)
+		if !g.ignores(&m.msg) {
+			_ = g.raft.Step(m.msg) // an error means that the sender is not a member here
+		}
 		g.promiseTo(&m.msg, m.node, m.epoch)
 		g.heardPromise(&m.msg, m.promised)
 		g.learnCommitted(&m.msg)

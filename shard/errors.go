@@ -198,11 +198,13 @@ func (e *NotReadyError) Error() string {
 
 // DiskFullError: a write that stores a value is refused, because the disk of a node with a replica
 // of the shard is full. This attempt did nothing. Delete data, enlarge the disk or add a node, and
-// write again once the node has free space. Reads and deletes are served in the meantime.
+// write again once the node has free space. Reads and deletes are served in the meantime, and
+// small updates while half of the disk's reserve is left.
 type DiskFullError struct{ Node NodeID }
 
 func (e *DiskFullError) Error() string {
-	return fmt.Sprintf("the disk of node %d is full: reads and deletes still work, writes resume when it has free space; delete data, enlarge the disk or add a node (`kiloraft doctor` shows what takes the space)", e.Node)
+	return fmt.Sprintf("the disk of node %d is full: reads and deletes still work, and small updates while its reserve lasts; "+
+		"other writes resume when it has free space; delete data, enlarge the disk or add a node (`kiloraft doctor` shows what takes the space)", e.Node)
 }
 
 // InternalError is an unexpected failure of the server. A write may have taken effect.

@@ -138,7 +138,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full, and its shards refuse values."
+          summary: "The disk of {{ $labels.instance }} is full, and its shards go on without it or refuse new keys."
           runbook: docs/operating/alerts.md#kiloraftdiskisfull
 
       - alert: KiloraftDiskIsLowOnSpace

@@ -108,6 +108,7 @@ var All = []Entry{
 		Changes: []string{
 			// One line for each change.
 			"format 2 of the record of full prefixes, with the end of each one's reserve",
+			"a node may say that its full disk has room for updates",
 			"the setting placement.replicas; a node's record may say that shards shrink for its decommission",
 		},
 	},

@@ -81,7 +81,7 @@ var settings = []Setting{
 	{Name: PlacementDeadAfter, Kind: SettingDuration, Default: int64(5 * time.Minute), Min: int64(5 * time.Second), Max: int64(30 * day),
 		Doc: "silence after which a node is declared dead and its replicas are replaced"},
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,
-		Doc: "disk usage in percent from which on a node gets no replicas, and its shards accept deletes but no values"},
+		Doc: "disk usage in percent from which on a node gets no replicas, and its shards go on without it or refuse new keys"},
 	{Name: PlacementLowSpace, Kind: SettingInteger, Default: 80, Min: 1, Max: 100,
 		Doc: "disk usage in percent from which on replicas go to other nodes if they can, and kv.retention is shortened"},
 	{Name: PlacementMovesMax, Kind: SettingInteger, Default: 8, Min: 1, Max: 1000,

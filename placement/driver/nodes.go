@@ -43,17 +43,18 @@ func (t *nodeTable) get(id shard.NodeID) *nodeState {
 
 // nodeState is what the driver knows of a node.
 type nodeState struct {
-	record    router.NodeRecord // without an ID until it was read
-	stateSeq  uint64            // eventSeq when the record's state last changed
-	fullSeq   uint64            // eventSeq of the last full poll that it answered
-	everSeen  bool              // by this driver
-	lastSeen  time.Duration     // when it last answered
-	silence   time.Duration
-	empty     bool   // it answered the last full poll and had no replica
-	removing  bool   // its removal is being recorded
-	stopping  bool   // until its first report after the next start
-	indexing  bool   // in its last report
-	idleSince uint64 // of its last report
+	record     router.NodeRecord // without an ID until it was read
+	stateSeq   uint64            // eventSeq when the record's state last changed
+	fullSeq    uint64            // eventSeq of the last full poll that it answered
+	everSeen   bool              // by this driver
+	lastSeen   time.Duration     // when it last answered
+	silence    time.Duration
+	empty      bool          // it answered the last full poll and had no replica
+	removing   bool          // its removal is being recorded
+	stopping   bool          // until its first report after the next start
+	stoppingAt time.Duration // when stopping was set
+	indexing   bool          // in its last report
+	idleSince  uint64        // of its last report
 
 	capacity, available, storeBytes uint64 // of its last report
 	processors                      placement.Processors
@@ -63,6 +64,13 @@ type nodeState struct {
 
 func (n *nodeState) isLive(now time.Duration) bool {
 	return n.everSeen && now <= n.lastSeen+liveTimeout
+}
+
+func (n *nodeState) setStopping(stopping bool, now time.Duration) {
+	if !n.stopping {
+		n.stoppingAt = now
+	}
+	n.stopping = stopping
 }
 
 // isExpected reports whether the node is to answer polls. The record of a decommissioned node stays forever.
@@ -85,8 +93,9 @@ func (d *Driver) nodeAnswered(r *Report, now time.Duration) {
 		d.nodes.joinedAt = now
 	}
 	n.lastSeen, n.everSeen, n.silence, n.empty = now, true, 0, r.ReplicaCount == 0
-	d.poll.idle = d.poll.idle && r.IdleSince != 0 && r.IdleSince == n.idleSince && len(r.SlowPeers) == 0
-	n.stopping, n.indexing, n.idleSince = r.Stopping, r.Indexing, r.IdleSince
+	d.poll.idle = d.poll.idle && r.IdleSince != 0 && r.IdleSince == n.idleSince && !r.Stopping && len(r.SlowPeers) == 0
+	n.indexing, n.idleSince = r.Indexing, r.IdleSince
+	n.setStopping(r.Stopping, now)
 	n.capacity, n.available, n.storeBytes, n.slowPeers, n.processors = r.Capacity, r.Available, r.StoreBytes, r.SlowPeers, r.Processors
 }
 
@@ -96,7 +105,7 @@ func (d *Driver) nodeAnswered(r *Report, now time.Duration) {
 func (d *Driver) NodeStops(id shard.NodeID) {
 	d.queue.Submit(func() {
 		if d.leadership.term != 0 {
-			d.nodes.get(id).stopping = true
+			d.nodes.get(id).setStopping(true, d.env.Now())
 			d.decide()
 		}
 	})
@@ -172,6 +181,9 @@ func (d *Driver) viewNodes(now time.Duration) (nodes []placement.Node) {
 			Shrink: n.record.Shrink}
 		if n.loadMovedAt == 0 || now >= n.loadMovedAt+processorsGrace {
 			v.Processors = n.processors
+		}
+		if after := d.tuning.DeadAfter; after > 0 && n.stopping && n.isLive(now) && now > n.stoppingAt+after {
+			v.Dead, v.Silence = true, now-n.stoppingAt // it answers, but gets no entries: its disk is full
 		}
 		if v.State == shard.Removed {
 			v.Live, v.Dead = false, true

@@ -39,7 +39,8 @@ func checkDiskSpace(s *clusterState, n *pb.NodeInfo) *Finding {
 		Todo:  "delete data, add space, or add a node"}
 	if pressure >= 100 {
 		f.Severity = Critical
-		f.Doing = "its shards refuse values; reads and deletes work, and writes resume by themselves when there is free space"
+		f.Doing = "its shards go on without it if the other disks have space, and otherwise refuse values except small updates; " +
+			"reads and deletes work, and all resumes by itself when there is free space"
 	}
 	return f
 }
@@ -55,7 +56,7 @@ func (s *clusterState) crowdedDisk(n *pb.NodeInfo) *Finding {
 	return &Finding{Severity: Note,
 		What:  fmt.Sprintf("only %s of its disk of %s are free, and its store takes %s", words.Size(n.GetAvailableBytes()), words.Size(capacity), words.Size(n.GetBytes())),
 		Doing: "replicas go to other nodes if these have space",
-		Todo:  "keep other files from filling the disk: on a full one its shards refuse values"}
+		Todo:  "keep other files from filling the disk: on a full one its replicas fall behind, or its shards refuse values"}
 }
 
 // usageText says what the store of a node consists of, and names its largest shards and keys.

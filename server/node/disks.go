@@ -6,10 +6,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/replica"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
@@ -18,8 +20,8 @@ import (
 // beside the free space has none (placement.Limits.StorePressure), and neither has a node that says nothing.
 // From the pressures each node derives what its leaders do:
 //
-//   - Writes that store values are refused for shards with a replica on a full disk. Without that
-//     all replicas of a shard would fill up, and nobody could delete anything any more.
+//   - A shard with a replica on a full disk goes on without it, or takes only small updates (replica.DiskGuard,
+//     disk_levels.go). Otherwise all its replicas would fill up, and nobody could delete anything any more.
 //   - The retention gets shorter as the highest pressure rises, down to retentionFullMax. It is the
 //     same for all shards, so that a scan over several shards has one limit.
 //   - The hold for a backup that is behind shrinks in the same way, down to nothing.
@@ -41,12 +43,16 @@ type disks struct {
 	// retention and backupHold are the settings. Those that apply may be shorter.
 	retention, backupHold time.Duration
 
-	own       atomic.Int32  // this node's pressure
-	fullSpace atomic.Int64  // that of limits
-	fullAt    time.Duration // when this node's disk was last full; 0: never
-	pressedAt time.Duration // when this node last had a pressure, or was started
-	sentAt    time.Duration // when own was last sent
-	peers     map[shard.NodeID]peerDisk
+	own         atomic.Int32                       // this node's pressure
+	fullSpace   atomic.Int64                       // that of limits
+	fullAt      time.Duration                      // when this node's disk was last full; 0: never
+	exhaustedAt time.Duration                      // likewise, with less than half of its reserve
+	state       int32                              // what this node says: its pressure, or diskFullWithRoom
+	spared      atomic.Bool                        // a shard goes on without this node
+	levels      map[shard.NodeID]replica.DiskLevel // that the store has
+	pressedAt   time.Duration                      // when this node last had a pressure, or was started
+	sentAt      time.Duration                      // when state was last sent
+	peers       map[shard.NodeID]peerDisk
 
 	lastFigures atomic.Pointer[diskFigures]
 }
@@ -60,12 +66,14 @@ type diskFigures struct {
 }
 
 type peerDisk struct {
-	pressure   int
+	state      int32
 	receivedAt time.Duration
 }
 
 const (
 	diskFull = 100 // the pressure of a full disk
+	// diskFullWithRoom is sent in place of diskFull while half of the reserve is left, from cluster version 8 on.
+	diskFullWithRoom = 101
 	// diskInterval is the time between two messages about a disk, and between two looks at it.
 	// Below diskNearBytes of free space the looks are diskIntervalNear apart.
 	diskInterval     = time.Second
@@ -150,13 +158,15 @@ func (d *disks) checked(pressure int32, capacity, available uint64) {
 		pressure = diskFull
 	}
 	d.own.Store(pressure)
+	said := d.state
+	d.state = d.stateOf(pressure, capacity, available, now)
 	d.node.store.SetDiskPressure(int(pressure))
 	if (pressure == diskFull) != (before == diskFull) {
 		d.logFull(capacity, available)
 	}
-	if d.isNews(pressure, before, now) {
+	if d.isNews(d.state, said, now) {
 		d.sentAt = now
-		d.send(pressure)
+		d.send(d.state)
 	}
 	d.apply()
 	interval := diskInterval
@@ -164,6 +174,18 @@ func (d *disks) checked(pressure int32, capacity, available uint64) {
 		interval = diskIntervalNear
 	}
 	n.periodically(interval, d.check)
+}
+
+// stateOf returns what this node says of its disk.
+func (d *disks) stateOf(pressure int32, capacity, available uint64, now time.Duration) int32 {
+	if d.limits.DiskPressure(capacity, 2*available) >= 1 {
+		d.exhaustedAt = now
+	}
+	exhausted := d.exhaustedAt > 0 && now-d.exhaustedAt < diskFreeAfter
+	if pressure == diskFull && !exhausted && d.node.cfg.Engine.Gate().IsActive(clusterversion.V8) {
+		return diskFullWithRoom
+	}
+	return pressure
 }
 
 // readPressure returns the pressure of an engine's disk, in percent.
@@ -177,10 +199,11 @@ func readPressure(e *storage.Engine, limits placement.Limits, capacity, availabl
 
 // leaveLeadersIfStalled transfers this node's leaders while its disk hangs, and repeats that. They can apply no
 // write, and nobody would take their place: the node still answers. A transfer needs nothing of the old leader's
-// disk. Meanwhile the node's reports say that it takes no leaders. It runs on the queue of hand-overs.
+// disk. Meanwhile the node's reports say that it takes no leaders. The same holds while shards spare its full disk.
+// It runs on the queue of hand-overs.
 func (n *Node) leaveLeadersIfStalled() {
 	again := func(int) { n.afterOn(n.handOverQueue, env.UntilNext(n.cfg.Env, diskInterval), n.leaveLeadersIfStalled) }
-	if n.stopping.Load() || n.cfg.Engine.DiskStall() == 0 {
+	if n.stopping.Load() || (n.cfg.Engine.DiskStall() == 0 && !n.disks.spared.Load()) {
 		again(0)
 		return
 	}
@@ -214,24 +237,24 @@ func (d *disks) send(pressure int32) {
 func (d *disks) logFull(capacity, available uint64) {
 	free := slog.String("free", placement.FreeSpaceText(capacity, available))
 	if d.own.Load() == diskFull {
-		d.node.log.Warn("the disk is full: shards with a replica on this node accept deletes, but no values", free, "free_bytes", available)
+		d.node.log.Warn("the disk is full: shards that need this node take no new keys", free, "free_bytes", available)
 		return
 	}
 	d.node.log.Info("the disk has free space again: writes are accepted", free)
 }
 
-// receive handles a datagram of another node: its kind and a uvarint with the pressure. It ignores a
+// receive handles a datagram of another node: its kind and a uvarint with its state. It ignores a
 // malformed one.
 func (d *disks) receive(source shard.NodeID, datagram []byte) {
 	r := codec.NewReader(datagram[1:])
-	pressure := r.Uvarint()
-	if r.Done() != nil || pressure > diskFull {
+	state := r.Uvarint()
+	if r.Done() != nil || state > diskFullWithRoom {
 		return
 	}
 	d.node.queue.Submit(func() {
-		before := d.peers[source].pressure
-		d.peers[source] = peerDisk{int(pressure), d.node.cfg.Env.Now()}
-		if int(pressure) != before {
+		before := d.peers[source].state
+		d.peers[source] = peerDisk{int32(state), d.node.cfg.Env.Now()}
+		if int32(state) != before {
 			d.apply()
 		}
 	})
@@ -240,22 +263,19 @@ func (d *disks) receive(source shard.NodeID, datagram []byte) {
 // apply derives from all pressures what this node's leaders do.
 func (d *disks) apply() {
 	now, highest := d.node.cfg.Env.Now(), int(d.own.Load())
-	var full []shard.NodeID
-	if highest == diskFull {
-		full = append(full, d.node.cfg.Identity.Node)
-	}
 	for _, peer := range sortedNodes(d.peers) {
 		p := d.peers[peer]
 		if now-p.receivedAt > diskSilence {
 			delete(d.peers, peer)
 			continue
 		}
-		highest = max(highest, p.pressure)
-		if p.pressure == diskFull {
-			full = append(full, peer)
-		}
+		highest = max(highest, min(int(p.state), diskFull))
 	}
-	d.node.store.SetFullNodes(full)
+	var levels map[shard.NodeID]replica.DiskLevel
+	if highest == diskFull {
+		levels = d.currentLevels()
+	}
+	d.setLevels(levels)
 	d.node.store.SetBackupHold(holdUnder(d.backupHold, highest))
 	d.node.store.SetRetention(retentionUnder(d.retention, highest))
 }

@@ -27,6 +27,12 @@ func TestFormatOfDatagrams(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfDiskWithRoom(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_disk_datagram", *update)
+	s.Bytes("a full disk with room for updates", diskDatagram(diskFullWithRoom))
+	s.Check()
+}
+
 func TestKindsOfDatagrams(t *testing.T) {
 	l := goldentest.NewList(t, "node_datagrams", *update)
 	l.Constants("declared kind", "datagramProbe")

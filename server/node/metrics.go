@@ -32,7 +32,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"available_bytes", "Free bytes on the disk that holds the store.", float64(engine.available)},
 		{"set_aside_copies", "Copies of the store from before a recovery removed replicas.", float64(engine.copies)},
 		{"set_aside_bytes", "Bytes of these copies. What the store still has in common with them takes no space of its own.", float64(engine.copyBytes)},
-		{"disk_pressure", "Percent of the way from placement.low_space to a full disk. At 100 writes are refused. 0 while the disk has room for the store once more.", float64(n.disks.own.Load())},
+		{"disk_pressure", "Percent of the way from placement.low_space to a full disk. At 100 it is full. 0 while the disk has room for the store once more.", float64(n.disks.own.Load())},
 		{"disk_stall_seconds", "How long a write or a sync has been hanging. 0: none for more than a few seconds. At 30 the process ends.", n.cfg.Engine.DiskStall().Seconds()},
 		{"retention_seconds", "How long old versions are kept now: kv.retention, or less while a disk is nearly full.", n.store.Retention().Seconds()},
 		{"table_bytes", "Bytes in tables and blob files: keys, values, old versions, raft logs, and deleted data that is not compacted yet.", float64(engine.TableBytes)},

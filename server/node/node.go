@@ -209,6 +209,7 @@ func New(cfg Config) (*Node, error) {
 	host, err := raftgroup.NewHost(raftgroup.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Transport: cfg.Transport,
 		Logger: cfg.Logger, NewMachine: n.newMachine, ReserveSpan: n.store.ReserveSpan, Pinned: n.store.Pinned, Covers: n.store.Covers, OnDatagram: n.receiveDatagram, Nodes: n.addresses.Nodes,
+		Spares:      n.store.Disks().Spares,
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax,

@@ -26,7 +26,7 @@
 //	execute.go:       Store.execute             decode the command
 //	permit.go:        Store.permit              check a client's command against its user's rights (rights.go)
 //	execute.go:       Store.admit               check leader, epoch, term and span
-//	write.go:         Store.write               take the budget, register on the stream
+//	write.go:         Store.write               check disks (full_disk.go), take the budget, register on the stream
 //	updates.go:       write.checkUpdates        only where space is short: refuse the puts that are no updates
 //	allocate.go:      revisionAllocator.add     wait for the next batch of writes
 //	allocate.go:      revisionAllocator.advance allocate revisions, check leases, read the keys

@@ -44,9 +44,6 @@ func (s *Store) execute(q *shard.Request, trusted bool, st *Stream, reply func(s
 		r, err = s.admit(&q.Target, &c)
 	}
 	if err == nil {
-		err = s.checkDisks(r, &c)
-	}
-	if err == nil {
 		reply, err = s.chargeRates(st, r.descriptor.Load().Span, &c, reply)
 	}
 	if err != nil {

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -49,6 +50,65 @@ func TestFullDiskRefusesValues(t *testing.T) {
 		if p := h.write(g, "\x02k", "after"); p.Err != nil {
 			t.Errorf("while the disks of %v are full: %v", others, p.Err)
 		}
+	}
+	h.checkIdle()
+}
+
+func TestWhichNodesAreSpared(t *testing.T) {
+	const silent, roomy, low, full, exhausted = 0, DiskRoomy, DiskLow, DiskFull, DiskExhausted
+	three := []shard.Role{shard.Voter, shard.Voter, shard.Voter}
+	joint := []shard.Role{shard.Voter, shard.Voter, shard.Outgoing, shard.Incoming}
+	for name, c := range map[string]struct {
+		roles  []shard.Role
+		levels []DiskLevel // the first is that of the node in question
+		want   bool
+	}{
+		"the others have no pressure":   {three, []DiskLevel{full, roomy, roomy}, true},
+		"another one is low":            {three, []DiskLevel{full, roomy, low}, false},
+		"exhausted, the others are low": {three, []DiskLevel{exhausted, low, low}, true},
+		"exhausted, another is full":    {three, []DiskLevel{exhausted, roomy, full}, false},
+		"another one is silent":         {three, []DiskLevel{exhausted, roomy, silent}, false},
+		"one of two voters":             {three[:2], []DiskLevel{full, roomy}, false},
+		"a learner":                     {[]shard.Role{shard.Learner, shard.Voter}, []DiskLevel{full, roomy}, true},
+		"a learner is no substitute":    {[]shard.Role{shard.Voter, shard.Voter, shard.Learner}, []DiskLevel{full, roomy, roomy}, false},
+		"both halves can do without":    {joint, []DiskLevel{full, roomy, roomy, roomy}, true},
+		"the outgoing half cannot":      {joint, []DiskLevel{full, roomy, silent, roomy}, false},
+		"the incoming half cannot":      {joint, []DiskLevel{full, roomy, roomy, silent}, false},
+	} {
+		d, levels := new(shard.Descriptor), make(diskLevels)
+		for i, role := range c.roles {
+			d.Replicas = append(d.Replicas, shard.Replica{Node: shard.NodeID(i + 1), Role: role})
+			levels[shard.NodeID(i+1)] = c.levels[i]
+		}
+		if got := levels.spares(d, 1); got != c.want {
+			t.Errorf("%s: spared: %v", name, got)
+		}
+	}
+}
+
+// Updates that do not grow a value leave old versions all the same.
+func TestUpdatesOnAFullDiskArePaced(t *testing.T) {
+	h, _, g := newTestShard(t)
+	value := string(make([]byte, updateBytesPerSecond/2))
+	h.write(g, "\x02k", value)
+	h.store.Disks().Set(map[shard.NodeID]DiskLevel{1: DiskFull})
+	update := func() error {
+		a := h.send(target(7), put("\x02k", value))
+		if h.env.Drain(); a.Err != nil {
+			return a.Err
+		}
+		g.apply(t)
+		return a.response(t).Err
+	}
+	if err := errors.Join(update(), update()); err != nil {
+		t.Fatal(err)
+	}
+	if err := update(); !errors.Is(err, shard.ErrBusy) {
+		t.Errorf("beyond the rate: %v", err)
+	}
+	h.env.Advance(time.Second)
+	if err := update(); err != nil {
+		t.Errorf("a second later: %v", err)
 	}
 	h.checkIdle()
 }

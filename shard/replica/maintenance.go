@@ -139,7 +139,7 @@ func (r maintainedReplica) RunOnTurn(run func(), abandoned func(error)) {
 type maintainedStore struct{ *Store }
 
 func (s maintainedStore) Trackers() []*maintenance.Tracker { return s.replicas.inOrder().trackers }
-func (s maintainedStore) AnyDiskFull() bool                { return s.fullNodes.Load() != nil }
+func (s maintainedStore) AnyDiskFull() bool                { return s.disks.levels.Load() != nil }
 
 func (s maintainedStore) Tick() {
 	s.trimCountIndexes()

@@ -35,8 +35,8 @@ type Store struct {
 	sweeper       sweeper
 	feeds         *feed.Hub
 
-	fullNodes     atomic.Pointer[[]shard.NodeID] // nil if no disk is full
-	quotaGuard    atomic.Pointer[quota.Guard]    // nil if no prefix is full
+	disks         DiskGuard
+	quotaGuard    atomic.Pointer[quota.Guard] // nil if no prefix is full
 	readBudget    budget
 	writeBudget   budget
 	restoreBudget budget // of rows, in place of writeBudget
@@ -68,6 +68,7 @@ func NewStore(cfg Config) *Store {
 	s.slow.init(&cfg)
 	s.transactions.init(s)
 	s.sweeper.store = s
+	s.disks.store = s
 	s.feeds = s.newHub()
 	s.openView = func() view { return cfg.Engine.NewView() }
 	s.timerQueue = cfg.Env.NewQueue("replica/maintenance")

@@ -4,24 +4,28 @@ import (
 	"errors"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/shard/quota"
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// A full prefix refuses new keys, but takes updates: puts to keys that have a value. Kubernetes deletes a pod by
-// updating it first, so a client that could only delete would never free any space.
+// A full prefix and a full disk refuse new keys, but take updates: puts to keys that have a value. Kubernetes deletes a
+// pod by updating it first, so a client that could only delete would never free any space.
 //
 // The leader reads the keys before the write enters its pipeline, and holds nothing. So a key may be deleted or
 // shrink before the put is applied. That does no harm: the put brings back no more than was there.
 //
 // Each leader checks the keys of its own shard. The other shards of a transaction check theirs when they prepare.
 
-// checkUpdates lets a write go on if all its puts are updates for which there is room.
-func (w *write) checkUpdates(c *shard.Command) {
+// checkUpdates lets a write go on if there is room for all its puts. fullNode names a replica's full disk, or is 0.
+func (w *write) checkUpdates(c *shard.Command, fullNode shard.NodeID) {
 	own, s := *c, w.r.store
 	s.previous.pool.Submit(func() {
 		v := s.openView()
-		err := w.checkPuts(v, &own)
+		err := w.checkPuts(v, &own, fullNode)
 		_ = v.Close() // it repeats the error of the last read
+		if err == nil && fullNode != 0 {
+			err = s.disks.payUpdate(len(w.command))
+		}
 		switch {
 		case err == nil:
 			w.begin(&own)
@@ -35,9 +39,9 @@ func (w *write) checkUpdates(c *shard.Command) {
 }
 
 // checkPuts checks both lists of a batch: which one is executed is not known before the batch is applied.
-func (w *write) checkPuts(v view, c *shard.Command) error {
+func (w *write) checkPuts(v view, c *shard.Command, fullNode shard.NodeID) error {
 	if c.Kind == shard.KindPut {
-		return w.checkPut(v, c.Key, c.Value)
+		return w.checkPut(v, c.Key, c.Value, fullNode)
 	}
 	span := w.r.descriptor.Load().Span
 	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
@@ -45,7 +49,7 @@ func (w *write) checkPuts(v view, c *shard.Command) error {
 			if o.Kind != shard.KindPut || !span.Contains(o.Key) {
 				continue
 			}
-			if err := w.checkPut(v, o.Key, o.Value); err != nil {
+			if err := w.checkPut(v, o.Key, o.Value, fullNode); err != nil {
 				return err
 			}
 		}
@@ -53,7 +57,7 @@ func (w *write) checkPuts(v view, c *shard.Command) error {
 	return nil
 }
 
-func (w *write) checkPut(v view, key, value []byte) error {
+func (w *write) checkPut(v view, key, value []byte, fullNode shard.NodeID) error {
 	s := w.r.store
 	old, found, err := v.Row(key, shard.MaxRevision)
 	if err != nil {
@@ -62,7 +66,11 @@ func (w *write) checkPut(v view, key, value []byte) error {
 		}
 		return shard.ErrUnavailable
 	}
-	return s.quotaGuard.Load().CheckPut(key, found, len(value)-len(old.Value))
+	growth := len(value) - len(old.Value)
+	if fullNode != 0 && (!found || growth > quota.GrowthMax) {
+		return &shard.DiskFullError{Node: fullNode}
+	}
+	return s.quotaGuard.Load().CheckPut(key, found, growth)
 }
 
 func (w *write) refuse(err error) {

@@ -66,6 +66,11 @@ func newWrite() any {
 
 // write accepts a write, and begins it if there is room for its puts.
 func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream, reply func(shard.Response)) {
+	fullNode, err := s.disks.check(r, c)
+	if err != nil {
+		s.refuse(q.ID, c, err, reply)
+		return
+	}
 	w := s.acceptWrite(r, q, c, reply)
 	if w == nil {
 		s.refuse(q.ID, c, shard.ErrBusy, reply)
@@ -75,8 +80,8 @@ func (s *Store) write(r *Replica, q *shard.Request, c *shard.Command, st *Stream
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
-	if s.quotaGuard.Load().Check(c) != nil {
-		w.checkUpdates(c)
+	if fullNode != 0 || s.quotaGuard.Load().Check(c) != nil {
+		w.checkUpdates(c, fullNode)
 		return
 	}
 	w.begin(c)

@@ -15,7 +15,7 @@ import (
 
 // TestFullDisk fills the disk of one node of three while it receives a snapshot, and while it
 // ingests one. The snapshot is refused and the node goes on. An ingest that cannot create its files
-// ends the process. Until the disk has free space its shard accepts deletes, but no values. After
+// ends the process. Until the disk has free space the others go on without it. After
 // that the node catches up.
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
@@ -36,10 +36,10 @@ func TestFullDisk(t *testing.T) {
 	small.waitLog("a snapshot cannot be written, and is refused")
 	small.waitLog("the disk is nearly full: ")
 	c.waitFor(20*time.Second, "the files of the refused snapshot are removed", func() bool { return len(small.incomingSnapshots()) == 0 })
-	c.waitRefused(fmt.Sprintf("the disk of node %d is full", c.nodeID(small)))
+	small.waitLog("they go on without this one")
+	c.mustRun(nil, "kv", "put", "snapshot", "refused")
 	c.mustRun(nil, "kv", "del", "deleted")
 	disk.removeBallast()
-	c.waitAccepted("snapshot", "refused")
 
 	// During an ingest. The same process receives the snapshot, now that there is space. The
 	// SST with the data exists then, and the next file that the ingest needs cannot be created.

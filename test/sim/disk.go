@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
@@ -20,13 +21,14 @@ import (
 // nemesis syncs stores at random moments, which keeps some prefix of what was committed.
 type Disk struct {
 	mem  *vfs.MemFS
-	fs   *diskFS      // of the current incarnation
-	full *atomic.Bool // it reports that it is nearly full
+	fs   *diskFS        // of the current incarnation
+	full *atomic.Bool   // it reports that it is nearly full
+	free *atomic.Uint64 // the free bytes that it reports otherwise; 0: all
 }
 
 // NewDisk returns an empty disk.
 func NewDisk() *Disk {
-	d := &Disk{full: new(atomic.Bool)}
+	d := &Disk{full: new(atomic.Bool), free: new(atomic.Uint64)}
 	d.replace(vfs.NewCrashableMem())
 	return d
 }
@@ -35,7 +37,7 @@ func (d *Disk) replace(mem *vfs.MemFS) {
 	if d.fs != nil {
 		d.fs.fault.Store(nil)
 	}
-	d.mem, d.fs = mem, &diskFS{FS: mem, full: d.full}
+	d.mem, d.fs = mem, &diskFS{FS: mem, full: d.full, free: d.free}
 }
 
 // FS returns the file system of the current incarnation.
@@ -93,6 +95,7 @@ type diskFS struct {
 	vfs.FS
 	fault atomic.Pointer[diskFault]
 	full  *atomic.Bool
+	free  *atomic.Uint64
 }
 
 const (
@@ -109,7 +112,7 @@ func (d *diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	if d.full.Load() {
 		return vfs.DiskUsage{AvailBytes: fullDiskBytes, TotalBytes: diskBytes}, nil
 	}
-	return vfs.DiskUsage{AvailBytes: diskBytes, TotalBytes: diskBytes}, nil
+	return vfs.DiskUsage{AvailBytes: cmp.Or(d.free.Load(), diskBytes), TotalBytes: diskBytes}, nil
 }
 
 // Unwrap implements vfs.FS.

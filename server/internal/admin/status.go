@@ -282,7 +282,7 @@ func diskProblems(nodes []*pb.NodeInfo) (problems []string, unhealthy bool) {
 		}
 		effect := "old versions are kept for a shorter time"
 		if pressure >= 100 {
-			unhealthy, effect = true, "its shards refuse values until it has more; reads and deletes work"
+			unhealthy, effect = true, "until it has more its shards go on without it, or refuse values except small updates"
 		}
 		problems = append(problems, fmt.Sprintf("node %d has only %s: %s; `kiloraft doctor` shows what takes the space",
 			n.Id, placement.FreeSpaceText(n.CapacityBytes, n.AvailableBytes), effect))

@@ -252,7 +252,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: kiloraft, instance: n1}
             exp_annotations:
-              summary: 'The disk of n1 is full, and its shards refuse values.'
+              summary: 'The disk of n1 is full, and its shards go on without it or refuse new keys.'
               runbook: docs/operating/alerts.md#kiloraftdiskisfull
 
   - name: disks fill; one slowly, and one is still nearly empty

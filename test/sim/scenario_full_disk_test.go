@@ -1,0 +1,139 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var fullDiskScenarios = addScripts(map[string]scripted{
+	"UpdatesOnFullDisks": {script: updatesOnFullDisks, adjust: noLoad},
+	"OneFullDisk":        {script: oneFullDisk, adjust: noLoad},
+	"FullDiskIsReplaced": {script: fullDiskIsReplaced, adjust: func(cfg *Config) { noLoad(cfg); cfg.Nodes = 4 }},
+	"FullDiskInUpgrade": {script: fullDiskInUpgrade, adjust: func(cfg *Config) {
+		noLoad(cfg)
+		cfg.Binaries = []clusterversion.Version{clusterversion.V7}
+	}},
+})
+
+func TestFullDiskScenarios(t *testing.T) { runScripts(t, fullDiskScenarios) }
+
+// The free bytes of a disk at each level. Its reserve is 4 GiB.
+const (
+	roomyBytes     = 0
+	reserveBytes   = 3 << 30
+	exhaustedBytes = 1 << 30
+)
+
+// diskUser has the key 0, and tries what full disks let it do.
+type diskUser struct{ tenant }
+
+func newDiskUser(s *Script) *diskUser {
+	x := &diskUser{tenant{upgrade: upgrade{s, s.run.cluster, &s.run.checker.versions}}}
+	s.untilRegistered()
+	x.grow(1)
+	return x
+}
+
+// setFree returns when all nodes have followed.
+func (x *diskUser) setFree(bytes ...uint64) {
+	for i, free := range bytes {
+		x.nodes[i].disk.free.Store(free)
+	}
+	x.Sleep(8 * time.Second)
+}
+
+func (x *diskUser) takes(key []byte, size int) bool {
+	err := x.do(shard.Command{Kind: shard.KindPut, Key: key, Value: fmt.Appendf(nil, "%-*s", size, x.value())})
+	x.Require(err == nil || errors.As(err, new(*shard.DiskFullError)), "a put fails: %v", err)
+	return err == nil
+}
+
+func (x *diskUser) expect(when string, newKeys, updates bool) {
+	x.keys++
+	x.Require(x.takes(tenantKey(x.keys), 0) == newKeys, "%s: new keys are taken: %v", when, !newKeys)
+	x.Require(x.takes(tenantKey(0), 8<<10) == newKeys, "%s: large updates are taken: %v", when, !newKeys)
+	x.Require(x.takes(tenantKey(0), 100) == updates, "%s: small updates are taken: %v", when, !updates)
+	err := x.do(shard.Command{Kind: shard.KindDelete, Key: tenantKey(x.keys)})
+	x.Require(err == nil, "%s: a delete fails: %v", when, err)
+}
+
+// lag returns the number of entries that a node lacks in the shard of the keys.
+func (x *diskUser) lag(n *Node) uint64 {
+	x.Sleep(time.Second)
+	id := x.descriptorOf(tenantKey(0)).ID
+	leader, _ := x.replica(x.Leader(id), id)
+	follower, _ := x.replica(n, id)
+	return leader.Group().Status().Applied - follower.Group().Status().Applied
+}
+
+// updatesOnFullDisks: where all disks are short of space, updates go on within the reserve, and no node is left behind.
+func updatesOnFullDisks(s *Script) {
+	x := newDiskUser(s)
+	x.setFree(reserveBytes, reserveBytes, reserveBytes)
+	x.expect("all disks are full", false, true)
+	x.setFree(reserveBytes, exhaustedBytes, reserveBytes)
+	x.expect("one is exhausted", false, false)
+	x.Require(x.lag(x.nodes[1]) == 0, "an exhausted disk gets no deletes, though all are full")
+	x.setFree(reserveBytes, reserveBytes, roomyBytes)
+	x.expect("two are full", false, true)
+	x.setFree(roomyBytes, roomyBytes, roomyBytes)
+	x.expect("all have space", true, true)
+}
+
+// oneFullDisk: the others go on, and write nothing to it. They turn to it again when they need it.
+func oneFullDisk(s *Script) {
+	x := newDiskUser(s)
+	full, other := x.nodes[0], x.nodes[1]
+	x.setPaused("true")
+	x.leadAll(full)
+	x.setFree(reserveBytes)
+	x.expect("one disk is full", true, true)
+	x.Require(x.lag(full) >= 4, "a full disk gets entries")
+	x.digestsPaused = true
+	x.Until("all groups sleep", func() bool {
+		return !slices.ContainsFunc(x.nodes, func(n *Node) bool { return n.node.Host().IdleSince() == 0 })
+	})
+	x.setFree(roomyBytes)
+	x.Require(x.lag(full) == 0, "a node with space does not catch up")
+	x.digestsPaused = false
+
+	x.setFree(reserveBytes)
+	x.expect("it is full again", true, true)
+	other.Crash(false, 0)
+	x.Sleep(reactionMax)
+	x.expect("another node is down", false, true)
+	other.Start()
+	x.Sleep(reactionMax)
+	x.expect("that node is back", true, true)
+	x.setFree(roomyBytes)
+}
+
+// fullDiskIsReplaced: shards do not stay short of a replica where another node has room for it.
+func fullDiskIsReplaced(s *Script) {
+	x := newDiskUser(s)
+	full := x.Leader(x.descriptorOf(tenantKey(0)).ID)
+	x.setSetting(catalog.PlacementDeadAfter, "5s")
+	full.disk.free.Store(exhaustedBytes)
+	x.Until("the node has no replicas", func() bool { return len(full.node.Store().Replicas()) == 0 })
+	x.expect("the replicas have moved", true, true)
+	full.disk.free.Store(roomyBytes)
+}
+
+// fullDiskInUpgrade: a full disk refuses all values until the finalization.
+func fullDiskInUpgrade(s *Script) {
+	x := newDiskUser(s)
+	x.roll(newBinary, x.nodes...)
+	x.setFree(reserveBytes)
+	x.expect("before the finalization", false, false)
+	x.finalize()
+	x.setFree(reserveBytes)
+	x.expect("after it", true, true)
+	x.setFree(roomyBytes)
+}
