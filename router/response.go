@@ -158,12 +158,20 @@ func (r *Router) failed(q *Request, err error) {
 // readFaultsMax bounds the retries of a read after errors for which leavesOpen is true.
 const readFaultsMax = 4
 
-// notLeader follows a hint at once if it leads somewhere new. Otherwise it tries another
-// replica after a backoff.
+// successorBackoffs is how often a leader that knows no successor is asked again. After a transfer it knows one within
+// milliseconds. Another replica may be on a dead node, and finding that out takes seconds.
+const successorBackoffs = 4
+
+// notLeader follows a hint at once if it leads somewhere new. Otherwise it tries again after a backoff.
 func (r *Router) notLeader(q *Request, e *shard.NotLeaderError) {
 	q.anyReplica = false // a replica lags; the leader does not
 	hint := Leader{Replica: e.Leader.Replica, Node: e.Leader.Node}
-	if route, ok := r.routes.Shard(q.target.Shard); ok && hint.Node != 0 && hint.Replica == 0 {
+	route, known := r.routes.Shard(q.target.Shard)
+	if known && hint.Node == 0 && route.Leader.Replica == q.target.Replica && q.backoffs < successorBackoffs {
+		r.backOff(q, routeBackoff)
+		return
+	}
+	if known && hint.Node != 0 && hint.Replica == 0 {
 		m, _ := route.Descriptor.ReplicaOn(hint.Node)
 		hint.Replica = m.ID
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -252,8 +253,25 @@ func TestWithoutAHintTheNextReplicaIsTried(t *testing.T) {
 	if p.took < time.Millisecond || p.took > 200*time.Millisecond {
 		t.Errorf("took %v", p.took)
 	}
-	if s := w.router.Stats(); s.RetriesNotLeader < 1 || s.RetriesNotLeader > 4 {
+	if s := w.router.Stats(); s.RetriesNotLeader < 1 || s.RetriesNotLeader > 4+4 { // the old leader is asked again
 		t.Errorf("%d refusals", s.RetriesNotLeader)
+	}
+}
+
+// During a transfer nobody knows a leader for a moment. The third replica is on a dead node, which the router has not noticed.
+func TestATransferDoesNotWaitForADeadNode(t *testing.T) {
+	for _, dead := range []int{0, 1} {
+		w := newWarmHarness(t, 1)
+		s := w.shardOf("a")
+		others := slices.DeleteFunc(slices.Clone(s.Descriptor.Replicas), func(r shard.Replica) bool { return r.ID == s.Leader })
+		w.net.Silent[fmt.Sprintf("node-%d", others[dead].Node)] = true
+		w.cluster.Change(func() { s.Leader = 0 })
+		p := w.do(put("a", "v"), 0)
+		w.env.Advance(10 * time.Millisecond)
+		w.cluster.Change(func() { s.Lead(others[1-dead].ID) })
+		if p.ok(); p.took > 100*time.Millisecond {
+			t.Errorf("took %v", p.took)
+		}
 	}
 }
 
