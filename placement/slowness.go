@@ -28,6 +28,8 @@ const (
 	// SlowDelay is how much longer than the fastest recent answer a slow one takes. The distance
 	// between nodes does not count that way.
 	SlowDelay = 250 * time.Millisecond
+	// distanceMax is the longest delay that a distance explains. A longer one is slow even if all answers take as long.
+	distanceMax = 500 * time.Millisecond
 	// SlowSync is how long a sync of a slow disk takes at least. It also takes slowSyncFactor times as long
 	// as one of the node that judges: a load that saturates all disks makes no node slow.
 	SlowSync       = 50 * time.Millisecond
@@ -65,7 +67,7 @@ func (d *Delays) Add(a Answer, now time.Duration) {
 	fastest := slices.MinFunc(judged, func(a, b Answer) int { return cmp.Compare(a.Delay, b.Delay) })
 	slow := 0
 	for _, one := range judged {
-		if one.Delay > fastest.Delay+SlowDelay || one.Sync > max(SlowSync, slowSyncFactor*one.OwnSync) {
+		if one.Delay > min(fastest.Delay+SlowDelay, distanceMax) || one.Sync > max(SlowSync, slowSyncFactor*one.OwnSync) {
 			slow++
 		}
 	}

@@ -26,6 +26,7 @@ func TestDelays(t *testing.T) {
 		{"fast", well, well, 0, false, false},
 		{"far away", every(1, 400*ms, 400*ms), well, 0, false, false},
 		{"far away, and then slower for a moment", every(1, 300*ms, 300*ms), every(100, 700*ms, 300*ms), time.Minute, false, false},
+		{"always slower than any distance", every(1, 600*ms, 600*ms), well, 0, true, true},
 		{"every third answer is slow", every(3, 800*ms, ms), well, 0, true, true},
 		{"every eighth answer is slow", every(8, 800*ms, ms), well, 0, false, false},
 		{"well for half a minute", every(3, 800*ms, ms), well, 30 * time.Second, true, true},

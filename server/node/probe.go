@@ -35,19 +35,27 @@ type prober struct {
 	valid  uint64                       // answers to earlier probes do not count
 	peers  map[shard.NodeID]*probedPeer
 
-	syncs     uint64        // of the WAL, until the last probe
-	syncTotal time.Duration // of these
-	sync      time.Duration // mean between the last two probes; 0 if there was no sync
-	lastSync  time.Duration // the last mean that was not 0
+	syncs       uint64        // of the WAL, until the last probe
+	syncTotal   time.Duration // of these
+	sync        time.Duration // mean between the last two probes; 0 if there was no sync
+	syncRepeats int           // further probes for which sync stays, if no other ends
+	lastSync    time.Duration // the last mean that was not 0
 }
 
 // synced notes the number of all syncs of the WAL so far, and their time. It is called before each probe.
+// A sync that took several intervals counts for as many probes. Otherwise the slowest disks would seem idle most of the time.
 func (p *prober) synced(count uint64, total time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.sync = 0; count > p.syncs {
+	switch {
+	case count > p.syncs:
 		p.sync = (total - p.syncTotal) / time.Duration(count-p.syncs)
 		p.syncs, p.syncTotal, p.lastSync = count, total, p.sync
+		p.syncRepeats = min(int(p.sync/placement.ProbeInterval), probesPending) - 1
+	case p.syncRepeats > 0:
+		p.syncRepeats--
+	default:
+		p.sync = 0
 	}
 }
 

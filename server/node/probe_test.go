@@ -119,3 +119,19 @@ func TestProberFindsSlowDisk(t *testing.T) {
 		}
 	}
 }
+
+// TestProberFindsVerySlowDisk: between most probes no sync ends. One such sync alone does not make a disk slow.
+func TestProberFindsVerySlowDisk(t *testing.T) {
+	const sync = 5 * time.Second
+	for syncs, want := range map[uint64][]uint64{1: nil, 4: {3}} {
+		c := newProbedNodes()
+		for passed := time.Duration(0); passed < 5*sync; passed += placement.ProbeInterval {
+			ended := min(uint64(passed/sync), syncs)
+			c.probers[3].synced(ended, time.Duration(ended)*sync)
+			c.run(placement.ProbeInterval, func() bool { return false })
+		}
+		if got := c.found(1); !slices.Equal(got, want) {
+			t.Errorf("after %d syncs of %v, %v are slow", syncs, sync, got)
+		}
+	}
+}
