@@ -37,11 +37,12 @@ type Group struct {
 	held        uint64     // the last result of heldByAll
 	leadership  Leadership // as last reported to the machine
 
-	promise promise
-	standAt uint64 // the group's clock at which this replica campaigns; 0: it does not
-	terms   leadershipTerms
-	scratch []memberPromise // reused by hasLease
-	sleep   sleepState
+	promise       promise
+	standAt       uint64 // the group's clock at which this replica campaigns; 0: it does not
+	earlierCommit uint64 // the commit index when noteLags last looked
+	terms         leadershipTerms
+	scratch       []memberPromise // reused by hasLease
+	sleep         sleepState
 
 	replicas          knownReplicas
 	proposals         proposals

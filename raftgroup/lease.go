@@ -25,9 +25,13 @@ import (
 //
 // A deposed leader may be unable to campaign, and its node keeps the promises of the others alive. So
 // whoever led and hears of no leader releases all members, with every election timeout.
+//
+// So does the node of a leader that hears nobody, or gets every answer too late. Clients do not reach that
+// leader. It steps down soon after the support of a majority has run out (stepDownIfUnsupported).
 type leadershipTerms struct {
 	led          uint64 // the last term in which this replica has sent something as a leader
 	leaderless   uint64 // ticks since this replica has known a leader
+	unsupported  uint64 // ticks for which this leader's node has lacked the support of a majority
 	released     uint64 // the last term that was released
 	transferTerm uint64 // the last term in which a transfer began
 }
@@ -157,6 +161,27 @@ func (g *Group) sendRelease() {
 func (g *Group) released(leader shard.ReplicaID, term uint64) {
 	if p := g.promise; p.term != 0 && p.leader == leader && (p.term <= term || planted.On(planted.EarlierReleaseTaken)) {
 		g.endPromise()
+		g.standInTurn(leader, standPause) // the replica that has led stands first, and wins if it hears the others
+	}
+}
+
+// stepDownIfUnsupported is called with every tick of a leader. It waits for longer than the time between two requests
+// for support. raft's own check of the quorum takes up to two election timeouts, and is content with late answers.
+func (g *Group) stepDownIfUnsupported() {
+	var voters quorum
+	for _, r := range g.replicas.all {
+		if r.role.staysVoter() {
+			voters.add(!g.host.support.hasRunOut(r.node))
+		}
+	}
+	t, cfg := &g.terms, &g.host.cfg
+	t.unsupported++
+	if voters.complete() {
+		t.unsupported = 0
+	}
+	if t.unsupported > uint64(max(cfg.ElectionTicks/2, int(cfg.SupportDuration/supportRequests/cfg.Tick))) {
+		t.unsupported = 0
+		g.leaveTerm()
 	}
 }
 

@@ -127,6 +127,18 @@ func (g *Group) campaign() error {
 // standPause is the time between two replicas that stand for election when support has ended, in ticks.
 const standPause = 5
 
+// standInTurn lets the replica stand after some ticks, and after the other followers of a leader that have smaller IDs.
+func (g *Group) standInTurn(leader shard.ReplicaID, ticks uint64) {
+	for _, r := range g.replicas.all {
+		if r.id != leader && r.id < g.replica && r.role.votes() {
+			ticks += standPause
+		}
+	}
+	if !planted.On(planted.NobodyStands) {
+		g.standAt = g.clock + 1 + ticks
+	}
+}
+
 // tickFollower is called with every tick of a replica that does not lead.
 //
 // While a promise is in force nobody is to be elected, and raft gets no ticks. When it ends, the leader's
@@ -137,15 +149,7 @@ func (g *Group) tickFollower() {
 		return
 	}
 	if p := g.promise; p.term != 0 {
-		rank := uint64(0)
-		for _, r := range g.replicas.all {
-			if r.id != p.leader && r.id < g.replica && r.role.votes() {
-				rank++
-			}
-		}
-		if !planted.On(planted.NobodyStands) {
-			g.standAt = g.clock + 1 + standPause*rank
-		}
+		g.standInTurn(p.leader, 0)
 		g.endPromise()
 	}
 	if g.standAt != 0 && g.clock >= g.standAt {

@@ -22,6 +22,7 @@ type knownReplica struct {
 	node      shard.NodeID
 	role      role
 	lastHeard uint64 // the group's clock at its last message, or when it became a member
+	laggedAt  uint64 // the group's clock when this leader last found it behind for long (transfer.go); 0: never
 
 	// What this leader knows of the member's promise (promise.go).
 	promisedTerm, promisedEpoch uint64

@@ -279,6 +279,12 @@ func (s *nodeSupport) supportedAt(node shard.NodeID, now time.Duration) (epoch u
 	return r.epoch, r.epoch != 0 && now < r.until
 }
 
+// hasRunOut reports whether a node has supported this one, and does not now.
+func (s *nodeSupport) hasRunOut(node shard.NodeID) bool {
+	epoch, ok := s.supportedBy(node)
+	return epoch != 0 && !ok
+}
+
 // tick is called with every tick of the host. It wakes the groups whose leader's node has lost the
 // support of this one.
 func (s *nodeSupport) tick() {

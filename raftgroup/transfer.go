@@ -3,7 +3,9 @@ package raftgroup
 import (
 	"fmt"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -38,7 +40,7 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		done(fmt.Errorf("a transfer to replica %d is under way: %w", g.transfer.target, shard.ErrDropped))
 	case g.mayHoldChange(term):
 		done(fmt.Errorf("a membership change may be unapplied: %w", shard.ErrDropped))
-	case !g.followers().mayLead(target):
+	case !g.followers().mayLead(target) || g.lags(p):
 		// Writes would wait an election timeout for it in vain.
 		done(&shard.NotReadyError{Shard: g.shard, Reason: fmt.Sprintf("replica %d is not caught up or was not heard from lately; it cannot lead now", target)})
 	default:
@@ -48,6 +50,29 @@ func (g *Group) startTransfer(target shard.ReplicaID, done func(error)) {
 		g.status.stale = true
 		g.raft.TransferLeader(uint64(target))
 	}
+}
+
+// lagTicks is the time within which a follower acknowledges what is committed, unless it lags.
+const lagTicks = 5
+
+// noteLags is called with every tick of a leader. A transfer stops all writes until its target has acknowledged the last
+// entry. A follower with a slow disk takes seconds for that, however few entries it lacks.
+func (g *Group) noteLags() {
+	if g.clock%lagTicks != 0 {
+		return
+	}
+	g.raft.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if r := g.replicas.find(shard.ReplicaID(id)); r != nil && pr.Match > 0 && pr.Match < g.earlierCommit {
+			r.laggedAt = g.clock
+		}
+	})
+	g.earlierCommit = g.raft.BasicStatus().Commit
+}
+
+// lags reports whether a follower lacks committed entries, and has lagged within the last election timeout.
+func (g *Group) lags(r *knownReplica) bool {
+	lately := r.laggedAt != 0 && g.clock-r.laggedAt <= uint64(g.host.cfg.ElectionTicks)
+	return lately && g.raft.progress(r.id).Match < g.raft.BasicStatus().Commit
 }
 
 // keepTakeOver is called after a message was stepped. raft ignores the order to take over while a committed membership change

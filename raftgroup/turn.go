@@ -142,6 +142,8 @@ func (g *Group) stepTicks(ticks int) {
 			}
 			g.standAt = 0 // it was elected before its turn
 			g.raft.Tick()
+			g.noteLags()
+			g.stepDownIfUnsupported()
 		} else {
 			g.tickFollower()
 		}
