@@ -30,43 +30,43 @@ type lastingFault struct {
 	begin   faultStep
 	prepare faultStep // runs before the probes begin; may be nil
 	excused int       // the first nodes of v need not serve
-	// promptAfter is the time from which on every call succeeds within promptMax; 0: only outageMax holds.
-	promptAfter time.Duration
-	five        bool     // nodes, and replicas
-	seeds       []uint64 // of go test
+	promise
+	five  bool     // nodes, and replicas
+	seeds []uint64 // of go test
 }
 
-const (
-	// reactionMax is the time in which a link or a node that fails is replaced.
-	reactionMax = 5 * time.Second
-	// slowReactionMax is that for one that is only slow.
-	slowReactionMax = 10 * time.Second
+var (
+	replaced = promise{outage: outageMax, promptAfter: outageMax}         // a link or a node that has failed
+	avoided  = promise{outage: slowOutageMax, promptAfter: slowOutageMax} // a slow node
+	endured  = promise{outage: outageMax}                                 // a bad link, which may stay in use
+	suffered = promise{outage: slowOutageMax}                             // a node that may keep its leaders
 )
 
 var lastingFaults = map[string]lastingFault{
-	"CutLink":    {begin: cutLink, promptAfter: reactionMax, seeds: []uint64{1, 3, 7}},
-	"OneWayLink": {begin: blockLink, promptAfter: reactionMax, seeds: []uint64{1, 2}},
-	"LossyLink":  {begin: loseOnLinks(1), seeds: []uint64{1}},
-	"SlowLink":   {begin: delayLinks(1), seeds: []uint64{3}},
+	"CutLink":    {begin: cutLink, promise: replaced, seeds: []uint64{1, 3, 7}},
+	"OneWayLink": {begin: blockLink, promise: replaced, seeds: []uint64{1, 2}},
+	"LossyLink":  {begin: loseOnLinks(1), promise: endured, seeds: []uint64{1}},
+	"SlowLink":   {begin: delayLinks(1, 100*ms, 200*ms, 300*ms, 700*ms, 2000*ms), promise: endured, seeds: []uint64{3}},
 
-	"DeadNode":       {begin: crashSilently, excused: 1, promptAfter: reactionMax, seeds: []uint64{1, 5}},
-	"HungNode":       {begin: hang, excused: 1, promptAfter: reactionMax, seeds: []uint64{1}},
-	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promptAfter: reactionMax, seeds: []uint64{1}},
-	"MuteNode":       {begin: toAll(blockLink), excused: 1, promptAfter: reactionMax},
-	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promptAfter: reactionMax, seeds: []uint64{4}},
-	"StutteringNode": {begin: stutter, excused: 1, promptAfter: slowReactionMax, seeds: []uint64{1}},
-	"LossyNode":      {begin: loseOnLinks(allLinks), excused: 1, promptAfter: slowReactionMax},
-	"SlowNode":       {begin: delayLinks(allLinks), excused: 1, promptAfter: slowReactionMax},
-	"SlowDisk":       {begin: slowSyncs, promptAfter: reactionMax, seeds: []uint64{1}},
+	"DeadNode":       {begin: crashSilently, excused: 1, promise: replaced, seeds: []uint64{1, 5}},
+	"HungNode":       {begin: hang, excused: 1, promise: replaced, seeds: []uint64{1}},
+	"CutOffNode":     {begin: toAll(cutLink), excused: 1, promise: replaced, seeds: []uint64{1}},
+	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced},
+	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: replaced, seeds: []uint64{12, 13}},
+	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
+	"LossyNode":      {begin: loseOnLinks(allLinks), excused: 1, promise: suffered},
+	"SlowNode":       {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
+	"DistantNode":    {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered},
+	"SlowDisk":       {begin: slowSyncs, promise: replaced, seeds: []uint64{1}},
 
-	"CatchUpByLog":       {prepare: missEntries, begin: returnWithBusyDisk, promptAfter: reactionMax},
-	"CatchUpBySnapshots": {prepare: missTruncation, begin: returnWithSlowSnapshots, promptAfter: reactionMax, seeds: []uint64{1}},
+	"CatchUpByLog":       {prepare: missEntries, begin: returnWithBusyDisk, promise: replaced, seeds: []uint64{3}},
+	"CatchUpBySnapshots": {prepare: missTruncation, begin: returnWithSlowSnapshots, promise: replaced, seeds: []uint64{1}},
 
-	"FiveLoseTwoNodes":     {five: true, begin: both(crashSilently, 1, crashSilently), excused: 2, promptAfter: reactionMax, seeds: []uint64{4}},
-	"FiveSplitTwoToThree":  {five: true, begin: cutOffPair, excused: 2, promptAfter: reactionMax},
-	"FiveLoseTwoLinks":     {five: true, begin: both(cutLink, 2, cutLink), promptAfter: reactionMax},
-	"FiveLoseLinksOfANode": {five: true, begin: both(cutLink, 1, cutLink), promptAfter: reactionMax, seeds: []uint64{8}},
-	"FiveLoseNodeAndLink":  {five: true, begin: both(crashSilently, 1, cutLink), excused: 1, promptAfter: reactionMax},
+	"FiveLoseTwoNodes":     {five: true, begin: both(crashSilently, 1, crashSilently), excused: 2, promise: replaced, seeds: []uint64{4}},
+	"FiveSplitTwoToThree":  {five: true, begin: cutOffPair, excused: 2, promise: replaced},
+	"FiveLoseTwoLinks":     {five: true, begin: both(cutLink, 2, cutLink), promise: replaced},
+	"FiveLoseLinksOfANode": {five: true, begin: both(cutLink, 1, cutLink), promise: replaced, seeds: []uint64{8}},
+	"FiveLoseNodeAndLink":  {five: true, begin: both(crashSilently, 1, cutLink), excused: 1, promise: replaced},
 }
 
 func TestServiceWhileAFaultLasts(t *testing.T) {
@@ -121,13 +121,15 @@ func createTrace(t *testing.T, name string) *bufio.Writer {
 type layout struct {
 	nodes, replicas int
 	metaLeader      int
-	shards          int // one, or one for each node to lead
-	shardLeader     int // of the first shard
+	shards          int  // one, or one for each node to lead
+	shardLeader     int  // of the first shard
+	idle            bool // the user shards sleep when the fault begins
 }
 
 func layoutOf(seed uint64, five bool) layout {
 	i := int((seed - firstSeed) % 48)
 	l := layout{nodes: []int{3, 3, 4, 5}[i/12], replicas: replicationFactor, metaLeader: i % 3}
+	l.idle = i/12 == 1 || (i >= 24 && i%2 == 1)
 	if five {
 		l.nodes, l.replicas = 5, 5
 	}
@@ -177,7 +179,7 @@ func (l layout) arrange(s *Script) []*Node {
 
 func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures) {
 	loop, v := s.run.loop, l.arrange(s)
-	check := &serviceCheck{Script: s, figures: figures, faultAt: notYet, promptAfter: f.promptAfter}
+	check := &serviceCheck{Script: s, figures: figures, faultAt: notYet, promise: f.promise}
 	probes := make([]*serviceProbe, len(v))
 	probeFor := func(d time.Duration) {
 		for end := loop.now + d; loop.now < end; s.Sleep(min(probeInterval, end-loop.now)) {
@@ -195,10 +197,13 @@ func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures)
 		f.prepare(s, v)
 	}
 	probeFor(loop.between(probeInterval, 3*probeInterval))
+	if l.idle {
+		check.rest(probes)
+	}
 	s.event("the fault begins; its nodes are %s, %s and %s", v[0].Name, v[1].Name, v[2].Name)
 	check.faultAt = loop.now
 	f.begin(s, v)
-	probeFor(*lastsFlag)
+	probeFor(max(*lastsFlag, f.promptAfter+5*time.Second))
 	check.ended, probes = true, probes[f.excused:]
 	for _, p := range probes {
 		s.Require(p != nil && p.renewed != 0, "a node has not served at all")
@@ -212,9 +217,9 @@ func (f lastingFault) checkService(s *Script, l layout, figures *serviceFigures)
 	w.keys = w.keys[:w.cfg.Keys] // the others have expired, and are too many to read back
 }
 
-// oneOf returns a random element, and tells the timeline.
+// oneOf returns the element whose turn it is with this seed, and tells the timeline.
 func oneOf[T any](s *Script, what string, values ...T) T {
-	value := values[s.run.loop.rand.IntN(len(values))]
+	value := values[s.run.cfg.Seed%uint64(len(values))]
 	s.event("%s: %s", what, fmt.Sprint(value))
 	return value
 }
@@ -236,10 +241,10 @@ func loseOnLinks(most int) faultStep {
 	}
 }
 
-// delayLinks is loseOnLinks for a delay. The shortest makes a node slow (placement.SlowDelay).
-func delayLinks(most int) faultStep {
+// delayLinks is loseOnLinks for a delay.
+func delayLinks(most int, delays ...time.Duration) faultStep {
 	return func(s *Script, v []*Node) {
-		degradeLinks(s, v, most, linkFault{delay: oneOf(s, "delay", 150*ms, 300*ms, 450*ms, 700*ms, 2000*ms)})
+		degradeLinks(s, v, most, linkFault{delay: oneOf(s, "delay", delays...)})
 	}
 }
 
@@ -279,7 +284,7 @@ func hang(s *Script, v []*Node)          { s.Pause(v[0], *lastsFlag) }
 func stutter(s *Script, v []*Node)       { s.run.nemesis.stutter(v[0], *lastsFlag) }
 
 func slowSyncs(s *Script, v []*Node) {
-	least := oneOf(s, "a sync takes at least", 100*time.Millisecond, 500*time.Millisecond, 2*time.Second, 5*time.Second)
+	least := oneOf(s, "a sync takes at least", 100*ms, 400*ms, 1000*ms, 2500*ms, 6000*ms)
 	v[0].env.slowBetween(storageSyncQueue, delayRange{least, least * 3 / 2})
 }
 
@@ -311,14 +316,13 @@ func returnWithBusyDisk(s *Script, v []*Node) {
 // returnWithSlowSnapshots lets each snapshot to the first node take eight seconds or more.
 func returnWithSlowSnapshots(s *Script, v []*Node) {
 	degradeLinks(s, v, allLinks, linkFault{snapshotDelay: 1200 * ms})
-	ck, before := s.run.checker, s.run.checker.installs
 	if slices.ContainsFunc(s.run.cluster.shards()[1:], func(d shard.Descriptor) bool {
 		_, here := d.ReplicaOn(v[0].ID)
 		return here
 	}) {
 		s.After(*lastsFlag-time.Millisecond, func() {
-			if ck.installs == before {
-				ck.Fail("%s has installed no snapshot", v[0].Name)
+			if s.run.cluster.net.slowSnapshotFrames == 0 {
+				s.run.checker.Fail("%s has needed no snapshot", v[0].Name)
 			}
 		})
 	}

@@ -89,6 +89,7 @@ func (n *Network) peerFrameLag(source, target string, snapshot bool) time.Durati
 	case n.linkFaults == nil:
 		return 0
 	case snapshot:
+		n.slowSnapshotFrames++
 		return n.exchangeLag(1, source, target) + n.linkFaults[direction].snapshotDelay
 	}
 	f := n.peerFlows[direction]

@@ -27,6 +27,7 @@ type Network struct {
 	eventsRefusedPerMille int
 	// Responses of subscriptions that are of cluster version 4, and answers for their bundles.
 	bundleResponses, bundleAnswers int
+	slowSnapshotFrames             int // sent while there are linkFaults
 }
 
 // NetworkFaults are the faults of frames between nodes, in parts per thousand. Streams of clients

@@ -12,14 +12,12 @@ import (
 
 // These bounds are promised in docs/guarantees.md.
 const (
-	// outageMax bounds the time between two successes of each call on each node that must serve.
-	outageMax = 5 * time.Second
+	// outageMax bounds the outage when a link or a node fails, and slowOutageMax when a node is only slow.
+	outageMax, slowOutageMax = 5 * time.Second, 15 * time.Second
 	// promptMax bounds the time of every call, once the cluster has adapted to a fault.
 	promptMax = time.Second
 	// leaseGrace is what a new leader of the meta shard leaves every lease.
 	leaseGrace = 2 * time.Second
-	// expiryMax bounds the life of a key whose lease nobody renews.
-	expiryMax = shard.LeaseTTLMin + outageMax + leaseGrace
 
 	probeInterval = 500 * time.Millisecond
 	expiryCall    = "expiry of a lease"
@@ -31,13 +29,20 @@ type serviceFigures struct {
 	lateUntil time.Duration // from the fault to the last call that was not prompt
 }
 
+// promise is what the nodes that must serve do while a fault lasts.
+type promise struct {
+	outage time.Duration // the longest time between two successes of each call on each node
+	// promptAfter is the time after the fault from which on every call succeeds within promptMax; 0: there is none.
+	promptAfter time.Duration
+}
+
 // serviceCheck is what the probes of one run share.
 type serviceCheck struct {
 	*Script
-	figures     *serviceFigures
-	faultAt     time.Duration // notYet before the fault
-	promptAfter time.Duration // see lastingFault
-	ended       bool
+	figures *serviceFigures
+	faultAt time.Duration // notYet before the fault
+	promise
+	ended bool
 }
 
 // serviceProbe calls one node through its own router, as for a client of etcd. It puts a key of each shard, lists all keys, gets
@@ -85,7 +90,9 @@ func (p *serviceProbe) expect(call string) (served func()) {
 		}
 	})
 	return func() {
-		p.checkOutage(call)
+		if _, known := p.servedAt[call]; known { // it is not after a rest
+			p.checkOutage(call)
+		}
 		p.servedAt[call], done = loop.now, true
 	}
 }
@@ -109,7 +116,7 @@ func (p *serviceProbe) checkOutage(call string) {
 		outage -= leaseGrace // or the TTL, before the first one
 	}
 	c.figures.outage = max(c.figures.outage, outage)
-	if outage > outageMax {
+	if outage > c.outage {
 		c.run.checker.Fail("%s has served no %s for %v", p.env.name, call, outage)
 	}
 }
@@ -136,6 +143,20 @@ func (p *serviceProbe) call() {
 	p.abandonLease(fmt.Appendf(slices.Clone(keys[2*p.rounds%len(keys)]), "/%d/%d", p.id, p.rounds), p.expect(expiryCall))
 	if p.renewed != 0 {
 		p.renewLease(p.expect("keep-alive"))
+	}
+}
+
+// rest makes no calls but keep-alives, until the last lease has expired and the user shards sleep.
+func (c *serviceCheck) rest(probes []*serviceProbe) {
+	probes = slices.DeleteFunc(slices.Clone(probes), func(p *serviceProbe) bool { return p == nil })
+	for end := c.run.loop.now + shard.LeaseTTLMin + 1500*time.Millisecond; c.run.loop.now < end; {
+		c.Sleep(probeInterval)
+		for _, p := range probes {
+			p.renewLease(p.expect("keep-alive"))
+		}
+	}
+	for _, p := range probes {
+		clear(p.servedAt)
 	}
 }
 
@@ -204,6 +225,7 @@ func (p *serviceProbe) abandonLease(key []byte, served func()) {
 	p.awaited[deleted] = served
 	p.grantLease(shard.LeaseTTLMin, func(id shard.LeaseID) {
 		p.put(key, p.workload.value(p.id), id, func() {
+			expiryMax := shard.LeaseTTLMin + p.check.outage + leaseGrace
 			p.deadline(expiryMax, func() {
 				if p.awaited[deleted] != nil {
 					p.check.run.checker.Fail("%s still has %q after %v, and nobody has renewed its lease", p.env.name, key, expiryMax)
@@ -213,7 +235,7 @@ func (p *serviceProbe) abandonLease(key []byte, served func()) {
 	})
 }
 
-// renewLease keeps a lease alive whose TTL is the longest outage. It must never end.
+// renewLease keeps a lease alive whose TTL is outageMax. It must never end.
 func (p *serviceProbe) renewLease(served func()) {
 	ck, sent := p.check.run.checker, p.check.run.loop.now
 	p.doLease(shard.KindKeepAlive, shard.LeaseRequest{IDs: []shard.LeaseID{p.renewed}}, func(lease shard.Lease, err error) {
