@@ -109,7 +109,7 @@ func (s *Scenario) someVersion(n *Node, id shard.ID) (key []byte, newest storage
 		return nil, newest, false
 	}
 	versions, err := v.Versions(rows[0].Key, 1)
-	if err != nil || len(versions) == 0 {
+	if err != nil || len(versions) == 0 || versions[0].Header.Marker { // a marker has no value of its own
 		return nil, newest, false
 	}
 	return rows[0].Key, versions[0], true
