@@ -20,7 +20,8 @@
 //	interface             simulated by
 //	env.Env               Loop and Env: a seeded event loop with simulated time (loop.go)
 //	vfs.FS                Disk: drops unsynced data in a crash, fails, flips bits (disk.go)
-//	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go)
+//	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go, link_faults.go)
+//	links.Dialer          relays: paths through a third node (relays.go)
 //	router.Dialer         Dialer: streams of clients that stall and break (dialer.go)
 //
 // A run has five phases. The nodes start; clients work while the Nemesis injects random faults,
@@ -54,7 +55,8 @@
 //   - Large deletes: the model deletes all keys at the decision, and the steps of the sweeps write
 //     exactly those tombstones (check_sweep.go).
 //   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
-//   - Service: puts, lists, watch events and ends of leases go on while a fault lasts (availability_test.go).
+//   - Service: puts, lists, watch events and ends of leases go on while a fault lasts (availability_test.go,
+//     service_probe_test.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,

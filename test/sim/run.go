@@ -43,7 +43,9 @@ type Config struct {
 
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
-	Raft   *node.RaftConfig // nil: random
+	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
+	FiveReplicas bool
+	Raft         *node.RaftConfig // nil: random
 
 	// Scenario replaces the random faults. It is called once, when the clients start, and
 	// schedules what is to happen.

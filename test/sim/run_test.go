@@ -60,7 +60,7 @@ func TestSameSeedSameRun(t *testing.T) {
 		var reports [2]Report
 		var traces [2]bytes.Buffer
 		for i := range reports {
-			cfg := config(t, seed)
+			cfg := randomConfig(t, seed)
 			cfg.TraceTo = &traces[i]
 			reports[i] = runSeed(t, cfg)
 		}

@@ -87,7 +87,8 @@ func (c *Cluster) replication() placement.Limits {
 // raiseReplicas gives five replicas to half of the runs with random faults that have a node to spare then. The setting
 // needs the newest binaries.
 func (r *run) raiseReplicas() {
-	if len(r.cluster.nodes) > 5 && r.cfg.Seed%2 == 0 && r.cfg.Binaries == nil && !r.nemesis.faults.Has(UpgradeNodes) {
+	wanted := r.cfg.FiveReplicas || (len(r.cluster.nodes) > 5 && r.cfg.Seed%2 == 0)
+	if wanted && r.cfg.Binaries == nil && !r.nemesis.faults.Has(UpgradeNodes) {
 		r.cluster.setReplicas(5)
 	}
 }

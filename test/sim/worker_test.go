@@ -59,13 +59,25 @@ func TestWorker(t *testing.T) {
 	}
 }
 
-// seedsWithoutPolicy are the first seeds, which TestSeeds and the planted bugs use. One in four later ones changes users and roles.
-const seedsWithoutPolicy = 60
+// plainSeeds are the first seeds, which TestSeeds and the planted bugs use.
+const plainSeeds = 60
+
+// randomConfig returns the configuration of a seed with random faults. The later seeds have further features. Their numbers choose
+// these, since a random choice would change the runs of all seeds.
+func randomConfig(t *testing.T, seed uint64) Config {
+	cfg := config(t, seed)
+	if seed > plainSeeds {
+		cfg.Policy, cfg.Relays = seed%4 == 0, seed%3 != 0
+		if seed%7 == 0 {
+			cfg.Nodes, cfg.FiveReplicas = 5, true
+		}
+	}
+	return cfg
+}
 
 func runJob(t *testing.T, j *job) (r result, err error) {
 	plant(j.Bug)
-	cfg := config(t, j.Seed)
-	cfg.Policy = j.Seed > seedsWithoutPolicy && j.Seed%4 == 0
+	cfg := randomConfig(t, j.Seed)
 	if j.Scenario != "" {
 		cfg = scenarioConfig(t, j.Seed, j.Scenario)
 	}
