@@ -36,7 +36,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,
 		OnMemory:    s.cfg.OnCallMemory,
-		Admit:       s.security.gate().admit,
+		Identify:    s.security.gate().admit,
 
 		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,

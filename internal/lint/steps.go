@@ -92,13 +92,10 @@ func StaleAdapters(m *Module) []Finding {
 	return found
 }
 
-// simulatedNetwork is test support, but runs in the simulation.
-const simulatedNetwork = "raftgroup/transport/transporttest"
-
-// eachStepFile visits the production files of all packages below server/node, and of simulatedNetwork.
+// eachStepFile visits the production files of all packages below server/node.
 func (m *Module) eachStepFile(visit func(*Package, *File)) {
 	for _, p := range m.Packages {
-		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) && p.Path != simulatedNetwork {
+		if !consistsOfSteps(ownerOf(p.Path)) || isTestSupport(p.Path) {
 			continue
 		}
 		for _, f := range p.Files {

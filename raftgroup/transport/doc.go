@@ -1,5 +1,5 @@
 // Package transport carries raft messages and snapshots between nodes. It implements
-// raftgroup.Transport over TCP. Package transporttest implements it in memory.
+// raftgroup.Transport over TCP (NewTCP), and in memory for tests and the simulation (NewNetwork).
 //
 // # Use
 //

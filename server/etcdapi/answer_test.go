@@ -107,7 +107,7 @@ type largeKV struct {
 }
 
 func newLargeKV() largeKV {
-	s := New(Config{Admit: admitAll, Log: slog.New(slog.DiscardHandler)})
+	s := New(Config{Identify: admitAll, Log: slog.New(slog.DiscardHandler)})
 	s.budget = admission.NewBudget(2 << 20).WithSlot(8 << 20)
 	return largeKV{Server: s}
 }

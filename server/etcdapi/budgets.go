@@ -2,12 +2,12 @@ package etcdapi
 
 import (
 	"context"
+	"net"
 
 	"google.golang.org/grpc/peer"
 
 	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
-	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 const (
@@ -40,10 +40,18 @@ func (c *Config) answerBytes() (answer, page int) {
 	return answer, min(page, answer/4*3)
 }
 
-// connectionOf returns authn.Connection.Closed for a call. All connections of another kind count as one.
+// Connection is the local address of a connection that tells of its end. A listener provides it, so that each connection has its
+// own share of the budget.
+type Connection interface {
+	net.Addr
+	// Closed returns a context that ends with the connection, always the same.
+	Closed() context.Context
+}
+
+// connectionOf returns Connection.Closed for a call. All connections of another kind count as one.
 func connectionOf(ctx context.Context) context.Context {
 	if p, ok := peer.FromContext(ctx); ok {
-		if c, ok := p.LocalAddr.(authn.Connection); ok {
+		if c, ok := p.LocalAddr.(Connection); ok {
 			return c.Closed()
 		}
 	}

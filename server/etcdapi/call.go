@@ -169,8 +169,8 @@ func (c *call) checkError(err error) error {
 // serveCall serves a call, and returns its status.
 func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*call, grpc.ServerStream) error) error {
 	ctx := stream.Context()
-	caller, err := s.cfg.Admit(ctx, m.name)
-	if refusesEachWatch(m.name, err) {
+	caller, err := s.cfg.Identify(ctx, m.name)
+	if refusesEachWatch(m.name, err) && s.cfg.Authenticator != nil {
 		caller, handle = s.cfg.Authenticator.Unidentified(ctx), s.refuseWatches
 	} else if err != nil {
 		return statusOf(err)

@@ -63,7 +63,7 @@ func admitAll(context.Context, string) (authn.Caller, error) { return authn.Trus
 
 func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	r := &callRig{Server: New(Config{Admit: admitAll}), t: t, ctx: ctx}
+	r := &callRig{Server: New(Config{Identify: admitAll}), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
 	rpc := grpc.NewServer(api.ServerOptions()...)
 	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)

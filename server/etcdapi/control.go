@@ -45,7 +45,7 @@ type Control struct {
 // NewControl returns a Control that adds services to rpc.
 func NewControl(rpc grpc.ServiceRegistrar, cfg ControlConfig) *Control {
 	c := &Control{cfg: cfg, privileged: admission.NewBudget(controlBudgetBytes)}
-	s := &Server{cfg: Config{Admit: cfg.Admit}, control: c, budget: admission.NewBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
+	s := &Server{cfg: Config{Identify: cfg.Admit}, control: c, budget: admission.NewBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
 	c.registrar = registrar{Server: s, rpc: rpc, guest: true}
 	return c
 }

@@ -65,7 +65,7 @@ func revokedWhilePlanning(t *testing.T, q *pb.TxnRequest) (later int64, err erro
 	defer c.Close()
 
 	s := New(Config{Client: c, MetaLeader: func() (shard.NodeID, uint64) { return 1, 1 },
-		Admit: func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }})
+		Identify: func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }})
 	rpc := grpc.NewServer()
 	defer rpc.Stop()
 	pb.RegisterKVServer(registrar{Server: s, rpc: rpc}, newKVService(s))

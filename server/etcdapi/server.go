@@ -38,8 +38,11 @@ type Config struct {
 	BytesMax int64
 	// OnMemory, if it is not nil, is told how much of the budget calls hold, in steps of 16 MiB and at most twice a second.
 	OnMemory func(bytes int64)
-	// Admit returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
-	Admit func(ctx context.Context, method string) (authn.Caller, error)
+	// Identify returns the caller if it may call a method. Interceptors do not see the unary calls of this package.
+	Identify func(ctx context.Context, method string) (authn.Caller, error)
+	// Admit is for a server without users. It applies if Identify is nil, and returns an error unless the caller may call a method.
+	// Whom it admits has all rights. Authenticator and Policy are nil then, and the Auth service says that authentication is off.
+	Admit func(ctx context.Context, method string) error
 	// Authenticator and Policy serve the Auth service. Snapshots have the policy, too.
 	Authenticator *authn.Authenticator
 	Policy        Policy
@@ -82,6 +85,9 @@ type Server struct {
 
 // New returns the services of a node.
 func New(cfg Config) *Server {
+	if cfg.Identify == nil {
+		cfg.Identify = identifyBy(cfg.Admit)
+	}
 	calls, watches := cfg.budgetBytes()
 	answer, page := cfg.answerBytes()
 	return &Server{
@@ -101,7 +107,7 @@ func (s *Server) Register(rpc grpc.ServiceRegistrar) {
 	pb.RegisterKVServer(rpc, kv)
 	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
 	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
-	pb.RegisterAuthServer(rpc, &authService{Server: s})
+	pb.RegisterAuthServer(rpc, s.newAuthService())
 	pb.RegisterWatchServer(rpc, watchService{Server: s})
 	pb.RegisterLeaseServer(rpc, leaseService{Server: s})
 	concurrencypb.RegisterLockServer(rpc, lockService{Server: s, kv: kv})

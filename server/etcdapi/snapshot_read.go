@@ -58,11 +58,13 @@ func (r *snapshotReader) read(ctx context.Context) (err error) {
 
 // readLeasesAndUsers is called after the last revision is chosen. So a lease that a key names is listed, unless it has ended.
 func (r *snapshotReader) readLeasesAndUsers(ctx context.Context) error {
-	view, err := await.Result(ctx, r.policy.Read)
-	if err != nil {
-		return err
+	if r.policy != nil {
+		view, err := await.Result(ctx, r.policy.Read)
+		if err != nil {
+			return err
+		}
+		r.writer.SetAuth(toSnapshotAuth(view.Policy()))
 	}
-	r.writer.SetAuth(toSnapshotAuth(view.Policy()))
 	for l, err := range r.client.Leases(ctx) {
 		if err == nil && !l.Ending {
 			err = r.writer.AddLease(int64(l.ID), int64((l.TTL+time.Second-1)/time.Second))

@@ -14,7 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// refusesEachWatch reports whether an error of Config.Admit is told by responses, and not by the status of the call.
+// refusesEachWatch reports whether an error of Config.Identify is told by responses, and not by the status of the call.
 func refusesEachWatch(method string, err error) bool {
 	return err != nil && method == pb.Watch_Watch_FullMethodName && (errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) ||
 		errors.Is(err, rpctypes.ErrGRPCUserEmpty) || errors.Is(err, rpctypes.ErrGRPCPermissionDenied))
@@ -33,7 +33,7 @@ func (s *Server) refuseWatches(c *call, raw grpc.ServerStream) error {
 			case q.GetCreateRequest() == nil:
 				continue
 			}
-			_, refusal := s.cfg.Admit(c, c.method.name)
+			_, refusal := s.cfg.Identify(c, c.method.name)
 			switch {
 			case refusal == nil: // the client opens another stream
 				return authn.ErrRightsChanged

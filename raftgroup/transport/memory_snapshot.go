@@ -1,4 +1,4 @@
-package transporttest
+package transport
 
 import (
 	"errors"
@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
-	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -16,9 +15,9 @@ import (
 type frameKind int
 
 const (
-	frameSnapshotHeader frameKind = iota
-	frameSnapshotChunk
-	frameSnapshotEnd
+	transferHeader frameKind = iota
+	transferChunk
+	transferEnd
 )
 
 // transfer is a snapshot that is sent in memory. Sender and receiver take turns, each in
@@ -120,15 +119,15 @@ func (tr *transfer) begin() {
 	}
 	n.mu.Unlock()
 	tr.snapshot = s
-	if len(s.Header) > transport.SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), transport.SnapshotChunkBytesMax))
+	if len(s.Header) > SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a snapshot's header has %d bytes, the limit is %d", len(s.Header), SnapshotChunkBytesMax))
 		return
 	}
 	prefix := []byte{0, 0} // as long as over TCP; the second byte says that the snapshot is large
 	if s.Large {
 		prefix[1] = 1
 	}
-	tr.send(frameSnapshotHeader, append(prefix, s.Header...))
+	tr.send(transferHeader, append(prefix, s.Header...))
 }
 
 func (tr *transfer) leavePeer() {
@@ -269,8 +268,8 @@ func (tr *transfer) finish(err error) {
 // the rates demand. A step of the sender.
 func (tr *transfer) send(kind frameKind, part []byte) {
 	n := tr.from.network
-	if kind == frameSnapshotChunk && len(part) > transport.SnapshotChunkBytesMax {
-		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), transport.SnapshotChunkBytesMax))
+	if kind == transferChunk && len(part) > SnapshotChunkBytesMax {
+		tr.fail(fmt.Errorf("a part of a snapshot has %d bytes, the limit is %d", len(part), SnapshotChunkBytesMax))
 		return
 	}
 	f := n.outcome(Delivery{From: tr.from.node, To: tr.to.node, Bytes: len(part), Snapshot: true})
@@ -280,11 +279,11 @@ func (tr *transfer) send(kind frameKind, part []byte) {
 	}
 	tr.from.count(&tr.from.stats.SnapshotBytesSent, len(part))
 	part = slices.Clone(part)
-	if bit := f.FlipBit - 1; bit >= 0 && kind == frameSnapshotChunk {
+	if bit := f.FlipBit - 1; bit >= 0 && kind == transferChunk {
 		part[bit/8] ^= 1 << (bit % 8)
 	}
 	delay := f.Delay
-	if kind == frameSnapshotChunk {
+	if kind == transferChunk {
 		if tr.snapshot.Large {
 			delay += max(tr.from.sendPacer.Reserve(n.env.Now(), len(part)), tr.to.receivePacer.Reserve(n.env.Now(), len(part)))
 		} else {
@@ -317,7 +316,7 @@ func (tr *transfer) receive(kind frameKind, part []byte) {
 	tr.to.count(&tr.to.stats.SnapshotBytesRead, len(part))
 	var err error
 	switch kind {
-	case frameSnapshotHeader:
+	case transferHeader:
 		header, large := part[2:], part[1] == 1
 		if tr.sink, err = receiver.ReceiveSnapshot(tr.from.node, header, large); err != nil {
 			tr.sink = nil
@@ -326,9 +325,9 @@ func (tr *transfer) receive(kind frameKind, part []byte) {
 			tr.from.queue.Submit(tr.postpone)
 			return
 		}
-	case frameSnapshotChunk:
+	case transferChunk:
 		err = tr.sink.Add(part)
-	case frameSnapshotEnd:
+	case transferEnd:
 		sink := tr.sink
 		tr.sink = nil
 		if err = sink.Finish(); err == nil {
@@ -355,7 +354,7 @@ func (tr *transfer) next(answered frameKind) {
 	if tr.over() {
 		return
 	}
-	if answered == frameSnapshotEnd {
+	if answered == transferEnd {
 		n := tr.from.network
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -365,9 +364,9 @@ func (tr *transfer) next(answered frameKind) {
 	chunk, err := tr.snapshot.Chunks.Next()
 	switch err {
 	case nil:
-		tr.send(frameSnapshotChunk, chunk)
+		tr.send(transferChunk, chunk)
 	case io.EOF:
-		tr.send(frameSnapshotEnd, nil)
+		tr.send(transferEnd, nil)
 	default:
 		tr.fail(fmt.Errorf("reading the snapshot: %w", err))
 	}
