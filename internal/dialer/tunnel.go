@@ -28,7 +28,8 @@ type TunnelEvents struct {
 }
 
 // Tunnel is a connection to a node that another node relays (api.RelayMethod). Close, or the end of its
-// context, ends the calls that wait. So does a deadline that passes: unlike a socket's, it ends the tunnel for good.
+// context, ends the calls that wait. A read deadline is like a socket's. A write deadline that passes ends the
+// tunnel for good.
 type Tunnel struct {
 	stream *api.RawStream
 	ctx    context.Context
@@ -37,11 +38,19 @@ type Tunnel struct {
 	target api.RelayTarget
 	dialed atomic.Bool
 
-	reading sync.Mutex
-	unread  []byte // of the last frame
-	writing sync.Mutex
+	reading   sync.Mutex
+	unread    []byte // of the last frame
+	receiving bool   // a goroutine waits for the next frame, and sends it to received
+	received  chan receivedFrame
+	writing   sync.Mutex
 
 	readDeadline, writeDeadline *time.Timer
+	readBy                      atomic.Pointer[time.Time] // when readDeadline fires; nil or zero: never
+}
+
+type receivedFrame struct {
+	frame []byte
+	err   error
 }
 
 // tunnelFrames recycles the buffers of sent frames.
@@ -64,7 +73,8 @@ func OpenTunnel(ctx context.Context, relay grpc.ClientConnInterface, target api.
 	}
 	expire := func() { cancel(os.ErrDeadlineExceeded) }
 	return &Tunnel{stream: stream, ctx: ctx, cancel: cancel, events: events, target: target,
-		readDeadline: time.AfterFunc(never, expire), writeDeadline: time.AfterFunc(never, expire)}, nil
+		received: make(chan receivedFrame, 1), readDeadline: time.NewTimer(never),
+		writeDeadline: time.AfterFunc(never, expire)}, nil
 }
 
 // DialOption makes a gRPC client use the tunnel as its only connection. The client's target is still the
@@ -83,7 +93,7 @@ func (t *Tunnel) Read(p []byte) (int, error) {
 	t.reading.Lock()
 	defer t.reading.Unlock()
 	for len(t.unread) == 0 {
-		frame, err := t.stream.Receive(api.RelayFrameBytesMax)
+		frame, err := t.receive()
 		switch {
 		case err != nil:
 			return 0, t.reason(err)
@@ -99,6 +109,27 @@ func (t *Tunnel) Read(p []byte) (int, error) {
 	n := copy(p, t.unread)
 	t.unread = t.unread[n:]
 	return n, nil
+}
+
+// receive returns the next frame. A stream has no deadline but its end, so a wait that is given up goes on for the next call.
+func (t *Tunnel) receive() ([]byte, error) {
+	if at := t.readBy.Load(); at != nil && !at.IsZero() && time.Until(*at) <= 0 {
+		return nil, os.ErrDeadlineExceeded
+	}
+	if !t.receiving {
+		t.receiving = true
+		go func() {
+			frame, err := t.stream.Receive(api.RelayFrameBytesMax)
+			t.received <- receivedFrame{frame, err}
+		}()
+	}
+	select {
+	case r := <-t.received:
+		t.receiving = false
+		return r.frame, r.err
+	case <-t.readDeadline.C:
+		return nil, os.ErrDeadlineExceeded
+	}
 }
 
 // Write implements net.Conn.
@@ -147,7 +178,10 @@ func (t *Tunnel) SetDeadline(at time.Time) error {
 }
 
 // SetReadDeadline implements net.Conn.
-func (t *Tunnel) SetReadDeadline(at time.Time) error { return setDeadline(t.readDeadline, at) }
+func (t *Tunnel) SetReadDeadline(at time.Time) error {
+	t.readBy.Store(&at)
+	return setDeadline(t.readDeadline, at)
+}
 
 // SetWriteDeadline implements net.Conn.
 func (t *Tunnel) SetWriteDeadline(at time.Time) error { return setDeadline(t.writeDeadline, at) }
