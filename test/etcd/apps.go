@@ -26,6 +26,7 @@ var apps = []suite{
 	app("python-etcd3", "TestPythonEtcd3", debian{packages: []string{"python3-etcd3"}}),
 	app("node-etcd3", "TestNodeEtcd3", npm{spec: "etcd3@1.1.2"}),
 	app("kubeadm", "TestKubeadm", kubernetes),
+	app("kubernetes-faults", "TestKubernetesThroughFaults", kubernetes),
 	app("patroni", "TestPatroni", debian{packages: []string{"patroni", "python3-etcd", "postgresql"}, command: "patroni"}),
 	app("vault", "TestVault", conda{spec: "vault=2.0.1", command: "vault"}),
 	app("coredns", "TestCoreDNS", conda{spec: "coredns=1.8.4", command: "coredns"}),
