@@ -21,8 +21,11 @@ import (
 const (
 	// serveAfter is the time from which on calls count. Until then a leader may serve by promises from before the fault.
 	serveAfter = 3 * time.Second
-	// serveTimeout is no measure of speed: the clients keep a small machine busy.
+	// serveTimeout is no measure of speed: the machine may be busy.
 	serveTimeout = 45 * time.Second
+	// Probes and clients must not overload a small machine, where a handshake through a relay would then time out. The end of
+	// a lease asks every shard, and the proxies share a process with the clients.
+	probeInterval, lastingThink = time.Second, 300 * time.Millisecond
 	// A run has one lasting fault, and another for each lastingEvery of its duration.
 	lastingEvery = 15 * time.Second
 )
@@ -106,7 +109,7 @@ func (nem *nemesis) checkService(h harm) (err error) {
 		if err != nil {
 			return err
 		}
-		probes[i] = probe.Start(client, probe.Prefixes(keyRanges))
+		probes[i] = probe.Start(client, probe.Prefixes(keyRanges), probeInterval)
 		defer probes[i].Stop()
 	}
 	for i, p := range probes {

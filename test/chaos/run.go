@@ -162,6 +162,7 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	err = c.awaitHealthy(ctx, healTimeout)
 	r.healing = time.Since(healed)
 	if err == nil {
+		wl.slowed.Store(true)
 		err = (&nemesis{cluster: c, ctx: ctx, availability: a, kinds: cfg.kinds, logf: fs.logf}).injectLasting(cfg)
 	}
 	a.finish(time.Now())

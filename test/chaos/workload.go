@@ -49,6 +49,7 @@ type workload struct {
 	working       sync.WaitGroup
 	stopped       atomic.Bool
 	suspended     atomic.Bool // writers wait between their operations
+	slowed        atomic.Bool // they pause for up to lastingThink
 	slots         [keyRanges][slots]slot
 	revisionReads revisionReads
 	bank          bank
@@ -164,7 +165,11 @@ type keyClient interface {
 }
 
 func (w *worker) pause() {
-	time.Sleep(time.Duration(w.rnd.Int64N(int64(think))))
+	longest := think
+	if w.slowed.Load() {
+		longest = lastingThink
+	}
+	time.Sleep(time.Duration(w.rnd.Int64N(int64(longest))))
 	for w.suspended.Load() {
 		time.Sleep(think)
 	}

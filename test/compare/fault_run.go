@@ -16,7 +16,8 @@ import (
 
 const (
 	// faultShards gives each of five nodes a shard to lead.
-	faultShards = 6
+	faultShards   = 6
+	probeInterval = 250 * time.Millisecond
 	// A node serves at the end of a fault if each call has begun and succeeded there in the last servingWindow.
 	servingWindow = 6 * time.Second
 )
@@ -164,7 +165,7 @@ func (r *faultRun) startProbes(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.probes = append(r.probes, probe.Start(client, probe.Prefixes(faultShards)))
+		r.probes = append(r.probes, probe.Start(client, probe.Prefixes(faultShards), probeInterval))
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// Interval is the time between two calls of a kind. So it is also the outage of a node that serves all the time.
-	Interval = 250 * time.Millisecond
+	// pollInterval is the time between two looks at something that is awaited.
+	pollInterval = 250 * time.Millisecond
 	// callTimeout is that of etcdctl. An event that is older does not count either.
 	callTimeout = 5 * time.Second
 	// leaseTTL is the shortest of both stores. expiryTimeout allows for a new leader, which begins the time to live again.
@@ -41,7 +41,8 @@ func Prefixes(shards int) (prefixes []string) {
 }
 
 // Start starts a Probe, which writes keys that begin with one of the sorted prefixes and "probe". Stop closes the client.
-func Start(client *clientv3.Client, prefixes []string) *Probe {
+// The interval between its calls is also the outage of a node that serves all the time.
+func Start(client *clientv3.Client, prefixes []string, interval time.Duration) *Probe {
 	ctx, stop := context.WithCancel(context.Background())
 	p := &Probe{record: newRecord(len(prefixes)), client: client, stop: stop}
 	for _, prefix := range prefixes {
@@ -51,7 +52,7 @@ func Start(client *clientv3.Client, prefixes []string) *Probe {
 	p.running.Go(func() {
 		for round := 0; ctx.Err() == nil; round++ {
 			p.beginCalls(ctx, p.keys[round%len(p.keys)])
-			sleep(ctx, Interval)
+			sleep(ctx, interval)
 		}
 	})
 	return p
@@ -71,7 +72,7 @@ func (p *Probe) Await(ctx context.Context, since time.Time) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		sleep(ctx, Interval/2)
+		sleep(ctx, pollInterval)
 	}
 }
 
@@ -140,7 +141,7 @@ func (p *Probe) awaitExpiry(ctx context.Context, prefix string) error {
 	if err != nil {
 		return err
 	}
-	for sleep(ctx, leaseTTL); ctx.Err() == nil; sleep(ctx, Interval) {
+	for sleep(ctx, leaseTTL); ctx.Err() == nil; sleep(ctx, pollInterval) {
 		read, cancel := context.WithTimeout(ctx, callTimeout)
 		answer, err := p.client.Get(read, key)
 		cancel()
@@ -153,7 +154,7 @@ func (p *Probe) awaitExpiry(ctx context.Context, prefix string) error {
 
 // watch follows the keys with one watch. If the node ends it, another one continues.
 func (p *Probe) watch(ctx context.Context) {
-	for next := int64(0); ctx.Err() == nil; sleep(ctx, Interval) {
+	for next := int64(0); ctx.Err() == nil; sleep(ctx, pollInterval) {
 		for answer := range p.client.Watch(ctx, p.keys[0], p.allKeys(), clientv3.WithRev(next)) {
 			next = max(next, answer.CompactRevision)
 			for _, event := range answer.Events {
