@@ -7,9 +7,9 @@ package etcdapi
 // a replica of the meta shard it may be stale, and every transfer of leadership has a moment without one.
 //
 // etcd's client gives its watches up after "no leader", and kube-apiserver then lists everything again. After "request
-// timed out" it resumes them on its next endpoint. As in etcd, only calls with hasleader get the first, and new calls get
-// it earlier than open ones. A new call without hasleader is ended by the next tick, and not refused: a client that has
-// no other endpoint would ask again at once.
+// timed out" it resumes them on its next endpoint. As in etcd, only calls with hasleader get the first, and new calls
+// get it earlier than open ones. A new call without hasleader is ended by the next tick, and not refused: a client that
+// has no other endpoint would ask again at once.
 
 import (
 	"context"

@@ -177,8 +177,8 @@ func (c *CatchUp) step() {
 	(*driverCluster)(n).Reports(nil, func(reports []driver.Report) { n.queue.Submit(func() { c.endRound(reports) }) })
 }
 
-// isDue reports whether a node that has caught up looks again. It need not while all its replicas sleep. The pause grows
-// with the cluster, so that no node is asked more than once a second.
+// isDue reports whether a node that has caught up looks again. It need not while all its replicas sleep. The pause
+// grows with the cluster, so that no node is asked more than once a second.
 func (c *CatchUp) isDue(now time.Duration) bool {
 	n := c.node
 	if c.lags.complete && c.idleSince != 0 && c.idleSince == n.host.IdleSince() {

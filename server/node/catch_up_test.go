@@ -35,19 +35,23 @@ func TestLags(t *testing.T) {
 		"a new leader": {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 2, 10, 0, ""}, {10_000, 2, 10, 0, behind}}},
 		"a new leader while it is behind": {rounds: []lagRound{{20_000, 1, 9, 1, behind}, {21_000, 0, 0, 0, waits},
 			{22_000, 2, 10, 0, behind}}},
-		"no leader at the start":      {rounds: []lagRound{{0, 0, 0, 0, waits}, {9000, 0, 0, 0, waits}, {10_000, 0, 0, 0, ""}}},
-		"no leader any more":          {rounds: []lagRound{{0, 1, 9, 1, behind}, {9000, 0, 0, 0, waits}, {10_000, 0, 0, 0, ""}}},
-		"an election later":           {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 0, 0, 0, ""}}},
-		"a learner":                   {role: shard.Learner, rounds: []lagRound{{0, 1, 9, 0, ""}}},
-		"a lost store":                {role: shard.Learner, lost: []shard.NodeID{2}, rounds: []lagRound{{0, 1, 9, 9, replaces}}},
+		"no leader at the start": {rounds: []lagRound{{0, 0, 0, 0, waits}, {9000, 0, 0, 0, waits},
+			{10_000, 0, 0, 0, ""}}},
+		"no leader any more": {rounds: []lagRound{{0, 1, 9, 1, behind}, {9000, 0, 0, 0, waits},
+			{10_000, 0, 0, 0, ""}}},
+		"an election later": {rounds: []lagRound{{0, 1, 9, 9, ""}, {5000, 0, 0, 0, ""}}},
+		"a learner":         {role: shard.Learner, rounds: []lagRound{{0, 1, 9, 0, ""}}},
+		"a lost store": {role: shard.Learner, lost: []shard.NodeID{2},
+			rounds: []lagRound{{0, 1, 9, 9, replaces}}},
 		"a lost store without voters": {lost: []shard.NodeID{7}, rounds: []lagRound{{0, 1, 9, 9, ""}}},
 	} {
 		l := lags{self: 3}
 		d := shard.Descriptor{ID: 2, Replicas: []shard.Replica{{ID: 1, Node: 1, Role: shard.Voter},
 			{ID: 2, Node: 2, Role: shard.Voter}, {ID: 3, Node: 3, Role: max(c.role, shard.Voter)}}}
 		for _, r := range c.rounds {
-			reports := []driver.Report{{Replicas: []driver.ReplicaReport{{Descriptor: d, Term: r.term, Leading: r.term > 0,
-				Commit: r.commit, Progress: []placement.Progress{{Replica: 3, Match: r.match}}}}}}
+			reports := []driver.Report{{Replicas: []driver.ReplicaReport{{Descriptor: d, Term: r.term,
+				Leading: r.term > 0, Commit: r.commit,
+				Progress: []placement.Progress{{Replica: 3, Match: r.match}}}}}}
 			err := l.judge(time.Duration(r.ms)*time.Millisecond, reports, []shard.ID{2}, c.lost)
 			if (err == nil) != (r.want == "") || (err != nil && !strings.Contains(err.Error(), r.want)) {
 				t.Errorf("%s: %+v: %v", name, r, err)

@@ -122,7 +122,7 @@ func unreadyOnceCutOff(s *Script) {
 	untilAllReady(s)
 }
 
-// unreadyWithoutAPath leaves a node only its link to the meta shard's leader, which reaches a shard's leader by a relay.
+// unreadyWithoutAPath leaves a node only its link to the meta shard's leader, which reaches another leader by a relay.
 func unreadyWithoutAPath(s *Script) {
 	s.Sleep(10 * time.Second)
 	leader, _, _ := untilAllReady(s)
