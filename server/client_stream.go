@@ -10,6 +10,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -58,7 +59,8 @@ type nodeInfo struct {
 	// clientVersion is the newest cluster version of the stream's client. Other nodes know what the active version sends.
 	clientVersion clusterversion.Version
 	// stuck is node.Node.Stuck. The streams of such a node end, so that requests and watches go to other replicas.
-	stuck func() bool
+	stuck    func() bool
+	refusals *refusals.Log // nil unless the stream is a client's
 	// refused ends the stream: its caller has lost a right, or is a node whose binary has become too old.
 	refused chan error
 }
@@ -281,6 +283,7 @@ func (r *responseQueue) add(p shard.Response) {
 		p = shard.Response{ID: p.ID, Err: unreadError(&p)}
 	}
 	if p.Err != nil {
+		r.info.refusals.Add(refusals.KindOf(p.Err), "")
 		p.Err = shard.ErrorFor(r.info.clientVersion, p.Err)
 	}
 	before := len(r.frame)

@@ -30,7 +30,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 		return stream, err
 	})
 	defer caller.OnLoss(info.refuse)()
-	info.clientVersion = api.ClientVersion(ctx)
+	info.clientVersion, info.refusals = api.ClientVersion(ctx), o.node.Refusals()
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
 }
 

@@ -38,6 +38,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		OnMemory:    s.cfg.OnCallMemory,
 		Identify:    s.security.gate().admit,
 
+		Refusals:      s.node.Refusals(),
 		Rates:         s.node.Rates(),
 		Authenticator: s.security.authenticator,
 		Policy:        restoreGuard{s.node.Policy(), s.node.Catalog()},

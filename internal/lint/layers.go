@@ -12,7 +12,7 @@ var layers = [][]string{
 	{"internal/words"},
 	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
-	{"internal/limits", "internal/links"},
+	{"internal/limits", "internal/links", "internal/refusals"},
 	{"internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade", "internal/backupstatus", "internal/limitstatus"},

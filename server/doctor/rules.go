@@ -32,6 +32,7 @@ var rules = []rule{
 	wholeCluster(checkShortRetention),
 	checkBackup,
 	checkLimits,
+	checkRefusals,
 	eachLiveNode(checkSetAside),
 	eachLiveNode(checkCertificates),
 	eachLiveNode(checkEtcdCertificate),

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -200,6 +201,10 @@ func TestChecks(t *testing.T) {
 		{"replicas that a recovery has removed", func(f *clusterState) {
 			node(f, 2).Gauges["set_aside_copies"], node(f, 2).Gauges["set_aside_bytes"] = 1, 3<<30
 		}, []string{"warning node 2|up to 3.0 GiB|debug restore"}},
+		{"refusals that recur", func(f *clusterState) {
+			node(f, 2).RecurringRefusals = []*pb.RecurringRefusal{
+				{Kind: uint32(refusals.AnswerTooLarge), Count: 7, Seconds: 70, Method: "/etcdserverpb.KV/Range"}, {Kind: 99, Count: 5}}
+		}, []string{"warning node 2|answer is too large|7 calls, the last one KV/Range|(for 1m 10s)|raise --memory", "note node 2|newer"}},
 		{"a broken link", func(f *clusterState) {
 			node(f, 1).BrokenLinks = []*pb.BrokenLink{{Node: 3}}
 			node(f, 3).BrokenLinks = []*pb.BrokenLink{{Node: 1, Relay: 2, Seconds: 70}}

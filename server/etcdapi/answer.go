@@ -13,6 +13,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
+
+	"github.com/kiloraft/kiloraft/internal/refusals"
+	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
 // progressBytes is how much of an answer in the slot its client must read to show progress.
@@ -50,22 +53,24 @@ func (s *Server) isPageFull(ctx context.Context) bool {
 	return ok && c.collects && c.answerBytes > s.pageBytesMax
 }
 
-// disconnector returns a function that closes the connection of a call. Nothing else makes gRPC drop a response that
-// its client does not read.
-func (s *Server) disconnector(ctx context.Context) func() {
-	return func() {
-		if p, ok := peer.FromContext(ctx); ok {
-			if connection, ok := p.LocalAddr.(io.Closer); ok {
-				s.cfg.Log.Warn("closing a connection that does not read a large answer while others wait", "client", p.Addr)
-				_ = connection.Close()
-			}
+// disconnect closes the connection of a call. Nothing else makes gRPC drop a response that its client does not read.
+func (c *call) disconnect() {
+	noteRefusal(c, refusals.UnreadAnswer)
+	if p, ok := peer.FromContext(c); ok {
+		if connection, ok := p.LocalAddr.(io.Closer); ok {
+			c.server.cfg.Log.Warn("closing a connection that does not read a large answer while others wait", "client", p.Addr)
+			_ = connection.Close()
 		}
 	}
 }
 
 // AwaitCopy is admission.Reservation.AwaitCopy, for a transport that translates the response.
 func (r *encodedResponse) AwaitCopy(ctx context.Context, bytes int) error {
-	return r.memory.AwaitCopy(ctx, bytes)
+	err := r.memory.AwaitCopy(ctx, bytes)
+	if err == admission.ErrAnswerTooLarge {
+		noteRefusal(r.call, refusals.AnswerTooLarge)
+	}
+	return err
 }
 
 // chunks divides a response that holds the slot. gRPC frees each chunk when it has written it, which shows progress.
@@ -74,7 +79,7 @@ func (r *encodedResponse) chunks() (chunks mem.BufferSlice) {
 		n := min(len(rest), progressBytes)
 		chunks, rest = append(chunks, responseChunk{rest[:n], r}), rest[n:]
 	}
-	r.memory.ExpectProgress(r.disconnect)
+	r.memory.ExpectProgress(r.call.disconnect)
 	return chunks
 }
 
@@ -90,5 +95,5 @@ func (c responseChunk) Ref() { c.response.Ref() }
 // Free implements mem.Buffer.
 func (c responseChunk) Free() {
 	c.response.Free()
-	c.response.memory.ExpectProgress(c.response.disconnect)
+	c.response.memory.ExpectProgress(c.response.call.disconnect)
 }

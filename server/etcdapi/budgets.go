@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 )
 
@@ -82,8 +83,11 @@ func (s *Server) reserve(ctx context.Context, bytes int) error {
 		return c.memory.Reserve(bytes)
 	}
 	err := c.memory.ReserveAnswer(bytes)
-	if err == nil {
+	switch err {
+	case nil:
 		c.answerBytes += bytes
+	case admission.ErrAnswerTooLarge:
+		noteRefusal(c, refusals.AnswerTooLarge)
 	}
 	return err
 }

@@ -48,6 +48,7 @@ type method struct {
 	lasting              bool // see lastingMethods
 	guest                bool // not of etcd; see guest.go
 	ofAuth               bool // of the Auth service, whose handlers check the caller against the policy that they read
+	ofKV                 bool // of the KV service
 	requestBytesMax      int
 	ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
 }
@@ -68,6 +69,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		m := &method{name: "/" + d.ServiceName + "/" + desc.StreamName, unary: !desc.ClientStreams && !desc.ServerStreams, clientStreams: desc.ClientStreams, guest: r.guest}
 		m.requestBytesMax = r.requestBytesMax(m.name)
 		m.ofAuth = d.ServiceName == pb.Auth_ServiceDesc.ServiceName
+		m.ofKV = d.ServiceName == pb.KV_ServiceDesc.ServiceName
 		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
 		m.lasting = slices.Contains(lastingMethods, m.name)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
@@ -197,6 +199,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 		bytes = unaryCallBytes
 	}
 	if err := c.memory.Reserve(bytes); err != nil {
+		c.noteError(err)
 		return err
 	}
 	defer c.memory.Close()
@@ -211,7 +214,10 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	if m.waits {
 		defer caller.OnLoss(c.cancel)()
 	}
-	switch err := c.checkError(s.finishRefusal(c, handle(c, stream))); {
+	if err = handle(c, stream); err != nil {
+		c.noteError(err)
+	}
+	switch err := c.checkError(s.finishRefusal(c, err)); {
 	case err == nil || m.guest:
 		return err
 	case ctx.Err() != nil:

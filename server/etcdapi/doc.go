@@ -25,6 +25,7 @@
 //	                those of a caller who is no user
 //	message.go      encodes the response, which counts until it has left
 //	errors.go       gives an error etcd's code and text
+//	refusals.go     notes the calls that a limit has refused, for `kiloraft doctor`
 //	metrics.go      reports the calls by method and code
 //
 // JSON calls take the same path: package server/internal/gateway is a second transport for the handlers.

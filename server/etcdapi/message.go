@@ -186,14 +186,10 @@ func (c *call) send(stream grpc.ServerStream, response proto.Message) error {
 		size += tailed.tailSize()
 	}
 	c.chargeResponse(response, size)
-	out := &encodedResponse{memory: c.memory.Connection().NewReservation()}
+	out := &encodedResponse{call: c, memory: c.memory.Connection().NewReservation()}
 	missing := size + queuedBytes
 	if source := c.memoryOf(response); source != nil {
-		var withSlot bool
-		missing, withSlot = source.Transfer(&out.memory, missing)
-		if withSlot {
-			out.disconnect = c.server.disconnector(c)
-		}
+		missing, out.inSlot = source.Transfer(&out.memory, missing)
 	}
 	if missing > 0 && out.memory.Reserve(missing) != nil {
 		out.memory.Close()
@@ -228,7 +224,8 @@ type encodedResponse struct {
 	mem.SliceBuffer
 	references atomic.Int32
 	memory     admission.Reservation
-	disconnect func() // nil unless it holds the slot
+	inSlot     bool // it was collected in the slot for a large answer
+	call       *call
 }
 
 // Ref implements mem.Buffer.
@@ -253,7 +250,7 @@ func (c responseCodec) Marshal(message any) (mem.BufferSlice, error) {
 		return c.CodecV2.Marshal(message)
 	}
 	buffers := mem.BufferSlice{r}
-	if r.disconnect != nil {
+	if r.inSlot {
 		buffers = r.chunks()
 	}
 	buffers.Ref()

@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -48,6 +49,8 @@ type Config struct {
 	Policy        Policy
 	// Rates has the buckets that calls draw from. If it is nil, nothing is limited.
 	Rates *ratelimit.Limiter
+	// Refusals is told of the calls that a limit refuses. It may be nil.
+	Refusals *refusals.Log
 	// RequestedCompaction returns the newest revision up to which a client or an import has asked to compact. If it is nil, they have
 	// asked for every compaction.
 	RequestedCompaction func(ctx context.Context) (client.Revision, error)

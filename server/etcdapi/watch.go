@@ -22,6 +22,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -243,6 +244,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
 	case n > int64(s.watchBudget.BytesMax()/budgetBytesPerWatch):
+		noteRefusal(s.ctx, refusals.TooManyWatches)
 		return nil, rpctypes.ErrTooManyRequests
 	}
 	start, end := keys.bounds()
@@ -353,6 +355,7 @@ func (s *watchStream) deliver(d delivery) {
 	switch {
 	case s.watches[w.id] != w:
 	case isTooLarge:
+		noteRefusal(s.ctx, refusals.AnswerTooLarge)
 		s.cancelBecause(w, tooLarge.revision+1, tooLarge.Error())
 	case isCompacted:
 		if s.refresh() {

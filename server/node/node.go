@@ -12,6 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/links"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/raftgroup"
@@ -147,6 +148,7 @@ type Node struct {
 	policy           *PolicyCopy
 	limits           *LimitsCopy
 	rates            *ratelimit.Limiter
+	refusals         *refusals.Log
 	disks            disks
 	quotas           quotas
 	processors       processors
@@ -158,6 +160,7 @@ type Node struct {
 // cluster as soon as the meta shard answers.
 func New(cfg Config) (*Node, error) {
 	n := &Node{cfg: cfg, log: cfg.Logger, started: cfg.Env.Now(), queue: cfg.Env.NewQueue("node"), addresses: cfg.Addresses}
+	n.refusals = refusals.NewLog(cfg.Env.Now)
 	n.diskQueue, n.handOverQueue = cfg.Env.NewQueue("disk"), cfg.Env.NewQueue("hand-over")
 	self := storage.NodeAddress{Address: cfg.Advertise, Incarnation: cfg.Identity.Incarnation}
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {

@@ -188,6 +188,7 @@ func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 		UptimeSeconds: (n.cfg.Env.Now() - n.started).Seconds(), ClusterVersions: api.FromClusterVersions(n.ClusterVersions()),
 		RefusedStores: n.refusedStores(), BrokenLinks: n.paths.describe(n.cfg.Env.Now()),
 	}
+	info.RecurringRefusals = describeRefusals(n.refusals)
 	info.CapacityBytes, info.AvailableBytes = engine.capacity, engine.available
 	if p := n.processors.current(); p.Count > 0 {
 		info.Processors = &pb.Processors{Count: p.Count, Used: p.Used, Idle: p.Idle, IdlestWorker: p.IdlestWorker}

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// errUnread has a code after which etcd's clients resume their watches.
-var errUnread = status.Error(codes.Unavailable, "the node has no memory for the unread events of this stream; watch again after the last revision received")
+// ErrUnread has a code after which etcd's clients resume their watches.
+var ErrUnread = status.Error(codes.Unavailable, "the node has no memory for the unread events of this stream; watch again after the last revision received")
 
 // ErrRevisionTooLarge is the one refusal after which etcd's clients give up their watches. They would meet it again.
 var ErrRevisionTooLarge = status.Error(codes.ResourceExhausted, "the events of one revision are too large for the node's memory; read the keys again and watch from there, or raise --memory")
@@ -116,7 +116,7 @@ func (r *EvictableReservation) Close() {
 func (r *EvictableReservation) evictLocked() {
 	cause := rpctypes.ErrGRPCRequestTooManyRequests
 	if r.resumable.Load() {
-		cause = errUnread
+		cause = ErrUnread
 	}
 	r.closeLocked(cause)
 	go r.cancel(cause) // takes long with many watches, and the caller may be the router

@@ -19,7 +19,7 @@ func TestTheLargestCallOfTheLargestConnectionIsEvicted(t *testing.T) {
 		want   error
 	}{
 		{small, 20, nil}, {medium, 21, nil}, {large, 22, nil}, {other, 37, nil}, {large, 0, nil},
-		{other, 1, nil}, {large, -22, errUnread}, {medium, 0, nil},
+		{other, 1, nil}, {large, -22, ErrUnread}, {medium, 0, nil},
 		{small, 22, rpctypes.ErrGRPCRequestTooManyRequests},
 	} {
 		if err := step.memory.Reserve(step.bytes); err != step.want {
@@ -30,7 +30,7 @@ func TestTheLargestCallOfTheLargestConnectionIsEvicted(t *testing.T) {
 	for _, r := range []*EvictableReservation{other, small, medium, large} {
 		r.Close()
 	}
-	if cause := context.Cause(largeCall); cause != errUnread || b.bytes != 0 || len(b.reservations) != 0 {
+	if cause := context.Cause(largeCall); cause != ErrUnread || b.bytes != 0 || len(b.reservations) != 0 {
 		t.Errorf("the call ends with %v; %d bytes and %d reservations are left", cause, b.bytes, len(b.reservations))
 	}
 }

@@ -1,0 +1,17 @@
+package node
+
+import (
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/refusals"
+)
+
+// Refusals returns the log in which the node's services note what they refuse their clients.
+func (n *Node) Refusals() *refusals.Log { return n.refusals }
+
+func describeRefusals(log *refusals.Log) (described []*pb.RecurringRefusal) {
+	for _, s := range log.Recurring() {
+		described = append(described,
+			&pb.RecurringRefusal{Kind: uint32(s.Kind), Count: s.Count, Seconds: uint64(s.Duration.Seconds()), Method: s.Method})
+	}
+	return described
+}
