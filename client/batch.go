@@ -101,7 +101,8 @@ func DeleteAllOp(start, end []byte) BatchOp {
 //
 // There are at most shard.BatchOpsMax compares and operations. No list writes a key twice. A batch reads
 // at most shard.PageRowsMax rows of ranges and shard.PageBytesMax bytes; over several shards both lists count. Its
-// keys may lie in up to shard.TransactionShardsMax shards, or in any number if it deletes a range.
+// keys may lie in any number of shards. Unless it deletes a range, a batch with a scan has at most
+// shard.TransactionShardsMax, and so has every batch before cluster version 8.
 type BatchRequest struct {
 	Compares   []Compare
 	Then, Else []BatchOp

@@ -15,7 +15,7 @@ const (
 	PageBytesMax           = 4 << 20 // keys and values in one page of a scan
 	PageRowsMax            = 10_000  // rows in one page of a scan
 	BatchOpsMax            = 1000    // compares and operations in one batch
-	TransactionShardsMax   = 64      // shards of one batch
+	TransactionShardsMax   = 64      // shards of a batch that scans; of any batch before cluster version 8
 	DeleteRangeMax         = 1000    // keys that one KindDeleteRange deletes
 	DeleteRangeVersionsMax = 50_000  // keys with values in the ranges of one write; a retry adds newer versions
 	AllocateMax            = 1 << 20 // revisions in one allocation

@@ -23,7 +23,7 @@ const (
 	KindSweep Kind = 47
 )
 
-// DecisionBytesMax bounds the keys of Transaction.Parts in a large delete, which TransactionShardsMax does not apply to.
+// DecisionBytesMax bounds the keys of Transaction.Parts where TransactionShardsMax does not apply.
 const DecisionBytesMax = 4 << 20
 
 // DeletesAll reports whether a batch, or a share of one, has an operation of KindDeleteAll in either list.

@@ -112,7 +112,7 @@ func (s *Store) readBatch(q *shard.Request, c *shard.Command, reply func(shard.R
 			return
 		}
 		at := first - 1
-		e := &evaluation{store: s, batch: &batch, at: at, shardsMax: shard.TransactionShardsMax}
+		e := &evaluation{store: s, batch: &batch, at: at, shardsMax: shardsMax(s.gate, &batch)}
 		e.run(func(all []shard.ShareResult, err error) {
 			if err != nil {
 				finish(shard.Response{Err: err})

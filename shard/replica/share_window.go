@@ -2,7 +2,7 @@ package replica
 
 import "sync/atomic"
 
-// sharesInFlightMax bounds the shares of one batch that were sent and have no answer. Only a large delete has more.
+// sharesInFlightMax bounds the shares of one batch that were sent and have no answer.
 const sharesInFlightMax = 256
 
 // shareWindow says when the shares of a batch are sent. It is safe for concurrent use.

@@ -457,7 +457,7 @@ func (t *transaction) ended(err error) {
 // returned.
 func (t *transaction) readEarlier(revision shard.Revision) {
 	t.endParts()
-	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shard.TransactionShardsMax}
+	e := &evaluation{store: t.w.r.store, batch: &t.batch, at: revision - 1, shardsMax: shardsMax(t.w.r.store.gate, &t.batch)}
 	if t.large {
 		e.batch, e.shardsMax = &shard.Command{Kind: shard.KindBatch, Compares: t.batch.Compares}, math.MaxInt
 	}

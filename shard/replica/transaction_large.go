@@ -2,27 +2,40 @@ package replica
 
 // A batch with a KindDeleteAll is large. Its coordinator differs from that of other transactions (transaction.go):
 //
-//   - It coordinates also within one shard, and for any number of shards.
+//   - It coordinates also within one shard, and for ranges in any number of shards.
 //   - It decides also if the compares fail. The caller reads its results at the revision before the decision.
 //   - It needs nothing of a share's result but whether the compares hold.
 
 import (
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-var errDecisionTooLarge = shard.InputBatch.Invalidf("has keys in so many shards that their borders take more than 4 MiB; delete smaller ranges")
+var errDecisionTooLarge = shard.InputBatch.Invalidf("has keys in so many shards that their borders take more than 4 MiB; use smaller ranges")
+
+// shardsMax returns in how many shards a batch may lie, unless it is large. Only operations on ranges have a bound: each
+// shard may answer a scan with a full page, and the refusal of a delete makes its client send a large batch.
+func shardsMax(gate *clusterversion.Gate, batch *shard.Command) int {
+	onRange := func(o shard.BatchOp) bool { return o.End != nil }
+	if !gate.IsActive(clusterversion.V8) || slices.ContainsFunc(batch.Then, onRange) || slices.ContainsFunc(batch.Else, onRange) {
+		return shard.TransactionShardsMax
+	}
+	return math.MaxInt
+}
 
 // checkShards refuses an attempt with too many other shards.
 func (t *transaction) checkShards(spans []shard.Span) error {
-	if !t.large {
-		if len(spans) >= shard.TransactionShardsMax {
-			return errTooManyShards
-		}
+	if len(spans) < shard.TransactionShardsMax {
 		return nil
+	}
+	if !t.large && len(spans) >= shardsMax(t.w.r.store.gate, &t.batch) {
+		return errTooManyShards
 	}
 	size := 0
 	for _, span := range spans {
