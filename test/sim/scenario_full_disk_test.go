@@ -107,10 +107,10 @@ func oneFullDisk(s *Script) {
 	x.setFree(reserveBytes)
 	x.expect("it is full again", true, true)
 	other.Crash(false, 0)
-	x.Sleep(reactionMax)
+	x.Sleep(outageMax)
 	x.expect("another node is down", false, true)
 	other.Start()
-	x.Sleep(reactionMax)
+	x.Sleep(outageMax)
 	x.expect("that node is back", true, true)
 	x.setFree(roomyBytes)
 }
