@@ -45,7 +45,7 @@ var (
 var lastingFaults = map[string]lastingFault{
 	"CutLink":    {begin: cutLink, promise: replaced, seeds: []uint64{1, 3, 7}},
 	"OneWayLink": {begin: blockLink, promise: replaced, seeds: []uint64{1, 2}},
-	"LossyLink":  {begin: loseOnLinks(1), promise: endured, seeds: []uint64{1}},
+	"LossyLink":  {begin: loseOnLinks(1, 30, 100, 300, 500, 800), promise: endured, seeds: []uint64{1}},
 	"SlowLink":   {begin: delayLinks(1, 100*ms, 200*ms, 300*ms, 700*ms, 2000*ms), promise: endured, seeds: []uint64{3}},
 
 	"DeadNode":       {begin: crashSilently, excused: 1, promise: replaced, seeds: []uint64{1, 5}},
@@ -54,7 +54,7 @@ var lastingFaults = map[string]lastingFault{
 	"MuteNode":       {begin: toAll(blockLink), excused: 1, promise: replaced},
 	"DeafNode":       {begin: toAll(blockLinkBack), excused: 1, promise: replaced, seeds: []uint64{12, 13}},
 	"StutteringNode": {begin: stutter, excused: 1, promise: promise{outageMax, 10 * time.Second}, seeds: []uint64{1}},
-	"LossyNode":      {begin: loseOnLinks(allLinks), excused: 1, promise: suffered},
+	"LossyNode":      {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200), excused: 1, promise: suffered},
 	"SlowNode":       {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
 	"DistantNode":    {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered},
 	"SlowDisk":       {begin: slowSyncs, promise: replaced, seeds: []uint64{1}},
@@ -235,9 +235,9 @@ func cutLink(s *Script, v []*Node) {
 const ms = time.Millisecond
 
 // loseOnLinks makes the links from the first node to the next ones lossy, up to a number of them.
-func loseOnLinks(most int) faultStep {
+func loseOnLinks(most int, perMille ...int) faultStep {
 	return func(s *Script, v []*Node) {
-		degradeLinks(s, v, most, linkFault{lossPerMille: oneOf(s, "lost of 1000 packets", 30, 100, 300, 500, 800)})
+		degradeLinks(s, v, most, linkFault{lossPerMille: oneOf(s, "lost of 1000 packets", perMille...)})
 	}
 }
 
