@@ -31,6 +31,9 @@ const (
 	exhaustedBytes = 1 << 30
 )
 
+// fillDisk is a lasting fault.
+func fillDisk(_ *Script, v []*Node) { v[0].disk.full.Store(true) }
+
 // diskUser has the key 0, and tries what full disks let it do.
 type diskUser struct{ tenant }
 
