@@ -35,7 +35,8 @@ func (v *clusterView) localities() (all []string) {
 }
 
 // spareVotes returns by how many the live and caught-up voters of a shard exceed a majority, without those in the
-// locality lost; "": none is lost. A joint configuration needs two majorities.
+// locality lost; "": none is lost. A joint configuration needs two majorities. A node that takes no leaders does not
+// count: it stops, or its disk hangs or is full.
 func (v *clusterView) spareVotes(sh *pb.ShardInfo, lost string) int {
 	leader := leaderReport(sh)
 	spare := math.MaxInt
@@ -46,7 +47,8 @@ func (v *clusterView) spareVotes(sh *pb.ShardInfo, lost string) int {
 				continue
 			}
 			voters++
-			if r := v.reports[m.Node]; r != nil && isCaughtUp(leader, m) && !isWithin(r.Node.GetLocality(), lost) {
+			r := v.reports[m.Node]
+			if r != nil && !r.Stopping && isCaughtUp(leader, m) && !isWithin(r.Node.GetLocality(), lost) {
 				votes++
 			}
 		}

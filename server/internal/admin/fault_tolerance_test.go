@@ -40,6 +40,8 @@ func TestWhatMayFail(t *testing.T) {
 	five := func(silent ...uint64) *clusterView { return newView(5, nil, silent, 1, 2, 3, 4, 5) }
 	lagging := three()
 	lagging.reports[1].Replicas[0].Progress[2].Snapshot = true
+	spared := three()
+	spared.reports[2].Stopping = true
 	joint := five() // from {1, 2, 3} to all five
 	withRoles(joint, shard.Voter, shard.Voter, shard.Voter, shard.Incoming, shard.Incoming)
 	for _, c := range []struct {
@@ -57,6 +59,7 @@ func TestWhatMayFail(t *testing.T) {
 		{"five voters", five(), 2, nil},
 		{"five voters, one silent", five(4), 1, nil},
 		{"a voter that lags", lagging, 0, nil},
+		{"a voter with a full disk", spared, 0, nil},
 		{"a joint configuration", joint, 1, nil},
 		{"no leader", five(1), 0, nil},
 		{"three zones", withLocalities(three(), "zone=a", "zone=ab", "zone=c"), 1, []string{"zone=a", "zone=ab", "zone=c"}},
