@@ -7,7 +7,7 @@
 //
 //	guard := quota.NewGuard(set, full)   // on every node
 //	err := guard.Check(command)          // on a shard's leader, before it proposes a write
-//	err = guard.CheckPut(key, true, n)   // after an error, for each put that turns out to be an update
+//	err = guard.CheckPut(key, …)         // after an error, for each put that turns out to be an update
 //
 // # Counts
 //
@@ -35,7 +35,7 @@
 //
 // A full prefix refuses new keys. Updates go on, because some clients must update a key before they can delete it. They add no key,
 // but may add bytes. So a prefix at its quota of bytes has a reserve (reserve.go). An update may grow a value by [GrowthMax] until
-// the counts reach the end of the reserve, and by nothing after that.
+// the counts reach the end of the reserve, and after that only up to the next multiple of 128 bytes.
 //
 // # Quotas are soft
 //

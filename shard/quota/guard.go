@@ -92,14 +92,14 @@ func (g *Guard) Check(c *shard.Command) error {
 	}
 	switch c.Kind {
 	case shard.KindPut:
-		return g.CheckPut(c.Key, false, 0)
+		return g.CheckPut(c.Key, false, 0, 0)
 	case shard.KindBatch, shard.KindPrepare:
 		for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
 			for i := range ops {
 				if ops[i].Kind != shard.KindPut {
 					continue
 				}
-				if err := g.CheckPut(ops[i].Key, false, 0); err != nil {
+				if err := g.CheckPut(ops[i].Key, false, 0, 0); err != nil {
 					return err
 				}
 			}
@@ -108,9 +108,9 @@ func (g *Guard) Check(c *shard.Command) error {
 	return nil
 }
 
-// CheckPut returns an error if a prefix refuses a put. An update is a put to a key that has a value, and growth is the number of
-// bytes by which the new value is longer.
-func (g *Guard) CheckPut(key []byte, update bool, growth int) error {
+// CheckPut returns an error if a prefix refuses a put. An update is a put to a key that has a value. The
+// sizes are those of its old and its new value.
+func (g *Guard) CheckPut(key []byte, update bool, oldBytes, newBytes int) error {
 	if g == nil {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (g *Guard) CheckPut(key []byte, update bool, growth int) error {
 	if i == len(g.refusals) || !g.refusals[i].span.Contains(key) {
 		return nil
 	}
-	outer := &g.refusals[i]
+	outer, growth := &g.refusals[i], growthOf(oldBytes, newBytes)
 	if !update || growth > outer.growthMax {
 		return outer.err
 	}

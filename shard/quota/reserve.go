@@ -10,11 +10,22 @@ import (
 const (
 	// GrowthMax is the number of bytes by which one update may grow a value while it draws on a reserve.
 	GrowthMax = 4 << 10
+	// blockBytes is the unit in which growth is seen. The length of a timestamp varies, so a lease of Kubernetes that
+	// could never regain a byte would soon be stuck.
+	blockBytes = 128
 	// reserveMin is the reserve of a small quota of bytes. That of others is a tenth.
 	reserveMin = 64 << 10
 	// settleTime is the time in which all leaders stop the writes that have filled a prefix.
 	settleTime = time.Second
 )
+
+// growthOf returns the bytes by which a value grows, or 0 if it needs no further block.
+func growthOf(oldBytes, newBytes int) int {
+	if newBytes <= (oldBytes+blockBytes-1)/blockBytes*blockBytes {
+		return 0
+	}
+	return newBytes - oldBytes
+}
 
 // growthMax returns the number of bytes by which an update may grow a value of the prefix.
 func (f Full) growthMax(l limits.Limit) int {

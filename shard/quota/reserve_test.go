@@ -13,6 +13,7 @@ func bytesQuota(prefix string, keys, bytes uint64) limits.Limit {
 }
 
 func TestUpdatesOfFullPrefixes(t *testing.T) {
+	const old = 3*blockBytes - 20
 	set := newSet(t, keysQuota("k/", 1), bytesQuota("k/open/", 0, 100), bytesQuota("k/spent/", 1, 100))
 	g := NewGuard(set, []Full{{"k/", Use{9, 999}, 0}, {"k/open/", Use{1, 199}, 200}, {"k/spent/", Use{1, 200}, 200}})
 	for _, c := range []struct {
@@ -24,12 +25,12 @@ func TestUpdatesOfFullPrefixes(t *testing.T) {
 		{key: "k/z", growth: 1 << 20},
 		{key: "k/open/a", growth: GrowthMax},
 		{"k/open/a", GrowthMax + 1, shard.QuotaError{Prefix: "k/open/", Bytes: 100}},
-		{key: "k/spent/a", growth: 0},
+		{key: "k/spent/a", growth: 20},
 		{key: "k/spent/a", growth: -1},
-		{"k/spent/a", 1, shard.QuotaError{Prefix: "k/spent/", Bytes: 100}},
+		{"k/spent/a", 21, shard.QuotaError{Prefix: "k/spent/", Bytes: 100}},
 	} {
 		var got shard.QuotaError
-		if err := g.CheckPut(shard.UserKey([]byte(c.key)), true, c.growth); err != nil {
+		if err := g.CheckPut(shard.UserKey([]byte(c.key)), true, old, old+c.growth); err != nil {
 			got = *err.(*shard.QuotaError)
 		}
 		if got != c.want {

@@ -66,11 +66,10 @@ func (w *write) checkPut(v view, key, value []byte, fullNode shard.NodeID) error
 		}
 		return shard.ErrUnavailable
 	}
-	growth := len(value) - len(old.Value)
-	if fullNode != 0 && (!found || growth > quota.GrowthMax) {
+	if fullNode != 0 && (!found || len(value)-len(old.Value) > quota.GrowthMax) {
 		return &shard.DiskFullError{Node: fullNode}
 	}
-	return s.quotaGuard.Load().CheckPut(key, found, growth)
+	return s.quotaGuard.Load().CheckPut(key, found, len(old.Value), len(value))
 }
 
 func (w *write) refuse(err error) {
