@@ -57,7 +57,7 @@ var lastingFaults = map[string]lastingFault{
 	"LossyNode":      {begin: loseOnLinks(allLinks, 10, 30, 60, 100, 200), excused: 1, promise: suffered},
 	"SlowNode":       {begin: delayLinks(allLinks, 300*ms, 450*ms, 600*ms, 750*ms, 1000*ms, 1400*ms, 2500*ms), excused: 1, promise: avoided, seeds: []uint64{4}},
 	"DistantNode":    {begin: delayLinks(allLinks, 50*ms, 150*ms, 240*ms), excused: 1, promise: suffered},
-	"FullDisk":       {begin: fillDisk, promptAfter: reactionMax, seeds: []uint64{1}},
+	"FullDisk":       {begin: fillDisk, promise: replaced, seeds: []uint64{1}},
 	"SlowDisk":       {begin: slowSyncs, promise: replaced, seeds: []uint64{1}},
 
 	"CatchUpByLog":       {prepare: missEntries, begin: returnWithBusyDisk, promise: replaced, seeds: []uint64{3}},
