@@ -107,6 +107,9 @@ func (o *clientStreams) Stream(s *api.RawStream) error {
 	case err == nil && caller.IsNode():
 		err = o.serveNode(s)
 	case err == nil:
+		if err := o.node.Founding().Err(); err != nil {
+			return err // at once: the client connects again by itself, and would take a wait for silence
+		}
 		err = o.serveClient(s, caller)
 	case isNoUser(err):
 		err = o.serveNobody(s, caller)

@@ -31,6 +31,7 @@ type gate struct {
 	secure        bool
 	authenticator *authn.Authenticator
 	refusals      *certs.Refusals
+	hold          *foundingHold
 }
 
 // clientRequestBytesMax bounds a request to the node's own services that clients may send. The largest one has a key.
@@ -89,7 +90,12 @@ func (g *gate) options() []grpc.ServerOption {
 
 // admit returns the caller of ctx if it may call a method. Its errors are statuses, or a shard.DeniedError.
 func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
-	return g.admitBy(ctx, method, ruleOf(method))
+	r := ruleOf(method)
+	caller, err := g.admitBy(ctx, method, r)
+	if err == nil {
+		err = g.hold.waitIn(ctx, method, r)
+	}
+	return caller, err
 }
 
 // admitBy is admit under a rule. what is the RPC or the route.

@@ -62,6 +62,9 @@ func (h *health) inContact(ctx context.Context) error {
 	if err := h.serving(); err != nil {
 		return err
 	}
+	if err := h.node.Load().Founding().Err(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, standingWait)
 	defer cancel()
 	// Without an answer in time, CheckStanding judges by the last one.

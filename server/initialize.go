@@ -94,7 +94,8 @@ func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResp
 
 func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.InitResponse, error) {
 	id, err := await.Result(ctx, func(done func(storage.Identity, error)) {
-		u.InitAt(int(q.Shards), clusterversion.Version(q.ClusterVersion), done)
+		version := clusterversion.Version(q.ClusterVersion)
+		u.InitWith(node.InitOptions{Shards: int(q.Shards), Version: version, Replicas: int(q.Replicas)}, done)
 	})
 	if err != nil {
 		return nil, api.Status(err)

@@ -114,7 +114,7 @@ func (p *peerClient) Join(member, advertise string, token uint64, timeout time.D
 			return node.Membership{}, err
 		}
 		m := node.Membership{Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes),
-			Minimum: api.ToClusterVersion(r.MinimumClusterVersion)}
+			Minimum: api.ToClusterVersion(r.MinimumClusterVersion), Founding: r.Founding}
 		m.Active = min(api.ToClusterVersion(r.ActiveClusterVersion), m.Minimum)
 		if m.Cluster, err = api.ToClusterID(r.ClusterId); err == nil && m.Node == 0 {
 			err = &shard.InvalidError{Field: "answer", Reason: "has no node ID"}

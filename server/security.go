@@ -22,6 +22,7 @@ type security struct {
 	refusals      *certs.Refusals
 	authenticator *authn.Authenticator
 	log           *slog.Logger
+	hold          foundingHold
 }
 
 // openSecurity loads the node's certificates. They must be valid for the advertised address.
@@ -76,7 +77,7 @@ func (s *security) serverOptions() []grpc.ServerOption {
 }
 
 func (s *security) gate() *gate {
-	return &gate{secure: s.secure(), authenticator: s.authenticator, refusals: s.refusals}
+	return &gate{secure: s.secure(), authenticator: s.authenticator, refusals: s.refusals, hold: &s.hold}
 }
 
 // grpcPort and httpPort wrap a listener so that it returns connections after their handshake. On

@@ -207,6 +207,7 @@ func (s *server) refused(by shard.NodeID, why *transport.RefusedError) {
 func (s *server) serve(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	s.security.authenticator.Follow(s.node.Policy())
+	s.security.hold.founding.Store(s.node.Founding())
 	s.etcd = s.newEtcdAPI()
 	if s.etcdPort != nil {
 		s.etcdPort.rpc = newEtcdRPC(refuseOtherService)

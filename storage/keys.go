@@ -32,6 +32,7 @@ const (
 	markRecord          byte = 'm'
 	policyCopyRecord    byte = 'p'
 	limitsCopyRecord    byte = 'q'
+	foundingRecord      byte = 'f'
 
 	replicaRecords byte = 'r'
 
@@ -72,6 +73,8 @@ func lineageKey() []byte { return []byte{localPrefix, storeRecords, lineageRecor
 func policyCopyKey() []byte { return []byte{localPrefix, storeRecords, policyCopyRecord, sentinel} }
 
 func limitsCopyKey() []byte { return []byte{localPrefix, storeRecords, limitsCopyRecord, sentinel} }
+
+func foundingKey() []byte { return []byte{localPrefix, storeRecords, foundingRecord, sentinel} }
 
 func markKey(node shard.NodeID) []byte {
 	return append(binary.BigEndian.AppendUint64([]byte{localPrefix, storeRecords, markRecord}, uint64(node)), sentinel)

@@ -524,6 +524,7 @@ type InitRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Shards         uint32                 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`                                       // the shards that divide the keys at first
 	ClusterVersion uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // 0: the newest that all founding nodes support
+	Replicas       uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`                                   // the setting placement.replicas; 0: no value. Nodes before cluster version 8 ignore it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -568,6 +569,13 @@ func (x *InitRequest) GetShards() uint32 {
 func (x *InitRequest) GetClusterVersion() uint32 {
 	if x != nil {
 		return x.ClusterVersion
+	}
+	return 0
+}
+
+func (x *InitRequest) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
 	}
 	return 0
 }
@@ -6326,6 +6334,7 @@ type JoinResponse struct {
 	Nodes                 []*NodeAddress         `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	MinimumClusterVersion uint32                 `protobuf:"varint,5,opt,name=minimum_cluster_version,json=minimumClusterVersion,proto3" json:"minimum_cluster_version,omitempty"` // 0: version 1
 	ActiveClusterVersion  uint32                 `protobuf:"varint,6,opt,name=active_cluster_version,json=activeClusterVersion,proto3" json:"active_cluster_version,omitempty"`
+	Founding              bool                   `protobuf:"varint,7,opt,name=founding,proto3" json:"founding,omitempty"` // the new node serves no client until the cluster is replicated; cluster version 8
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -6393,6 +6402,13 @@ func (x *JoinResponse) GetActiveClusterVersion() uint32 {
 		return x.ActiveClusterVersion
 	}
 	return 0
+}
+
+func (x *JoinResponse) GetFounding() bool {
+	if x != nil {
+		return x.Founding
+	}
+	return false
 }
 
 type NodeReportRequest struct {
@@ -10816,10 +10832,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\rUninitialized\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x1b\n" +
-	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"N\n" +
+	"\twaits_for\x18\x03 \x01(\tR\bwaitsFor\"j\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x01(\rR\x06shards\x12'\n" +
-	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"o\n" +
+	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\x12\x1a\n" +
+	"\breplicas\x18\x03 \x01(\rR\breplicas\"o\n" +
 	"\fInitResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -11333,14 +11350,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\"=\n" +
 	"\vJoinRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\x04R\x05token\"\xe4\x01\n" +
+	"\x05token\x18\x02 \x01(\x04R\x05token\"\x80\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12.\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x18.kiloraft.v1.NodeAddressR\x05nodes\x126\n" +
 	"\x17minimum_cluster_version\x18\x05 \x01(\rR\x15minimumClusterVersion\x124\n" +
-	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\"\x89\x03\n" +
+	"\x16active_cluster_version\x18\x06 \x01(\rR\x14activeClusterVersion\x12\x1a\n" +
+	"\bfounding\x18\a \x01(\bR\bfounding\"\x89\x03\n" +
 	"\x11NodeReportRequest\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\bR\breplicas\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x1c\n" +

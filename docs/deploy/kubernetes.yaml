@@ -58,6 +58,12 @@ spec:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
                 matchLabels: {app: kiloraft}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway # DoNotSchedule if every machine has a zone
+          labelSelector:
+            matchLabels: {app: kiloraft}
       automountServiceAccountToken: false
       securityContext:
         runAsUser: 1000
@@ -78,6 +84,8 @@ spec:
           env:
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: ZONE # Kubernetes gives a pod its machine's zone from 1.35 on; before, this is empty
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
           args:
             - start
             - --store=/data/store
@@ -86,6 +94,7 @@ spec:
             - --http=0.0.0.0:7401
             - --advertise=$(POD_NAME).kiloraft:7400
             - --join=kiloraft-0.kiloraft:7400,kiloraft-1.kiloraft:7400,kiloraft-2.kiloraft:7400
+            - --locality=zone=$(ZONE)
             - --memory=1GiB
           ports:
             - {name: kiloraft, containerPort: 7400}

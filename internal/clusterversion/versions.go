@@ -112,6 +112,7 @@ var All = []Entry{
 			"format 2 of the record of full prefixes, with the end of each one's reserve",
 			"a node may say that its full disk has room for updates",
 			"the setting placement.replicas; a node's record may say that shards shrink for its decommission",
+			"a cluster that a list founds waits for its voters: a record of the meta shard, and a flag in each store",
 		},
 	},
 }

@@ -78,3 +78,11 @@ func TestAcceptedOperationsAndCounters(t *testing.T) {
 	l.Extension("counter", encodeCounter(1), goldentest.ErrorOf(decodeCounter))
 	l.Check()
 }
+
+func TestFormatOfInitialVoters(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_initial_voters", *update)
+	r := InitialVotersRecord(5)
+	s.Bytes("key", r.Key)
+	s.Bytes("five voters", r.Value)
+	s.Check()
+}

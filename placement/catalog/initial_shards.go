@@ -15,19 +15,24 @@ func InitialShardsRecord(users int) Record {
 // InitialShards returns the number of user shards that the cluster was asked for, or 0 once it has
 // them.
 func (c *Catalog) InitialShards(done func(users int, err error)) {
-	r := &request{c: c, what: "reading the number of initial shards", end: func(err error) { done(0, err) }}
+	c.readInitial(initialShards, "reading the number of initial shards", done)
+}
+
+// readInitial reads a number that a cluster was founded with, or 0 if its record is gone.
+func (c *Catalog) readInitial(name, what string, done func(int, error)) {
+	r := &request{c: c, what: what, end: func(err error) { done(0, err) }}
 	r.run(func() {
-		r.get(counterKey(initialShards), func(value []byte) {
+		r.get(counterKey(name), func(value []byte) {
 			if value == nil {
 				done(0, nil)
 				return
 			}
-			users, err := decodeCounter(value)
+			number, err := decodeCounter(value)
 			if err != nil {
 				r.failed(err)
 				return
 			}
-			done(int(min(users, InitialShardsMax)), nil)
+			done(int(min(number, InitialShardsMax)), nil)
 		})
 	})
 }

@@ -46,7 +46,8 @@ func (n *Node) admitBinary(newest clusterversion.Version, done func(Membership, 
 				return
 			}
 			n.after(newNodeStartTime, n.driver.PollNow) // a young cluster has single replicas until placement has seen its nodes
-			done(Membership{Cluster: n.cfg.Identity.Cluster, Node: id, Nodes: n.addresses.All(), Minimum: cluster.Minimum, Active: cluster.Active}, nil)
+			done(Membership{Cluster: n.cfg.Identity.Cluster, Node: id, Nodes: n.addresses.All(),
+				Minimum: cluster.Minimum, Active: cluster.Active, Founding: n.founding.Err() != nil}, nil)
 		})
 	})
 }

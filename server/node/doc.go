@@ -20,6 +20,8 @@
 //
 // # What a node does by itself
 //
+// A cluster that a list of addresses has founded serves only once it is replicated (founding.go).
+//
 // It registers with the cluster and keeps its address book up to date (maintenance.go).
 // It follows the cluster's settings (settings.go) and the cluster version (cluster_version.go). While
 // it leads the meta shard it runs the placement driver (placement.go), and completes the finalization

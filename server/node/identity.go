@@ -24,7 +24,15 @@ const firstNode shard.NodeID = 1
 // initialShards, placement splits them when other nodes have replicas. A crash leaves either nothing or a
 // whole cluster. done is called once the batch is durable.
 func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initialShards int, done func(storage.Identity)) error {
-	descriptors, err := catalog.FoundingDescriptors(firstNode, initialShards)
+	return bootstrap(e, environment, advertise, InitOptions{Shards: initialShards}, done)
+}
+
+func bootstrap(e *storage.Engine, environment env.Env, advertise string, o InitOptions, done func(storage.Identity)) error {
+	descriptors, err := catalog.FoundingDescriptors(firstNode, o.Shards)
+	if err != nil {
+		return err
+	}
+	records, err := o.records(len(descriptors) - 1)
 	if err != nil {
 		return err
 	}
@@ -37,12 +45,11 @@ func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initial
 	}
 	// The record has incarnation 0: the node registers itself later, like any other.
 	first := router.NodeRecord{ID: firstNode, Address: advertise}
-	for _, r := range catalog.BootstrapRecords(first, descriptors) {
+	for _, r := range append(catalog.BootstrapRecords(first, descriptors), records...) {
 		b.PutUnversioned(r.Key, r.Value)
 	}
-	if users := len(descriptors) - 1; users < initialShards {
-		r := catalog.InitialShardsRecord(initialShards)
-		b.PutUnversioned(r.Key, r.Value)
+	if o.voters > 0 {
+		b.PutFounding()
 	}
 	b.PutUnversioned(revision.RecordKey(), revision.InitialRecord().Encode())
 	return e.CommitSync(b, 0, func() { done(id) })
@@ -51,10 +58,17 @@ func Bootstrap(e *storage.Engine, environment env.Env, advertise string, initial
 // Adopt gives an empty store the node ID that an existing cluster allocated, and the
 // addresses of the cluster's nodes. done is called once both are durable.
 func Adopt(e *storage.Engine, cluster shard.ClusterID, self shard.NodeID, nodes map[shard.NodeID]storage.NodeAddress, done func(storage.Identity)) error {
-	id := storage.Identity{Cluster: cluster, Node: self, Incarnation: 1}
+	return adopt(e, &Membership{Cluster: cluster, Node: self, Nodes: nodes}, done)
+}
+
+func adopt(e *storage.Engine, m *Membership, done func(storage.Identity)) error {
+	id := storage.Identity{Cluster: m.Cluster, Node: m.Node, Incarnation: 1}
 	b := e.NewBatch()
 	b.PutIdentity(id)
-	for n, address := range nodes { //order-free: each address is a record of its own
+	if m.Founding {
+		b.PutFounding()
+	}
+	for n, address := range m.Nodes { //order-free: each address is a record of its own
 		b.PutAddress(n, address)
 	}
 	return e.CommitSync(b, 0, func() { done(id) })

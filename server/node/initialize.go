@@ -21,7 +21,8 @@ import (
 //   - An address of --join leads to a cluster. The node joins that cluster.
 //   - The --join list has at least three addresses, the node's own included. Each leads to a node of
 //     its own, which answers that its store is empty and that it has the same list. Then the node
-//     with the lowest address founds a cluster, and the others find it there.
+//     with the lowest address founds a cluster, and the others find it there. It serves once it is
+//     replicated (Founding).
 //   - Somebody runs `kiloraft init` against this node.
 //
 // Invariant: starts alone never found a second cluster. A supervisor repeats them after a disk was
@@ -90,6 +91,8 @@ type Membership struct {
 	Nodes   map[shard.NodeID]storage.NodeAddress
 
 	Minimum, Active clusterversion.Version
+	// Founding says that the member does not serve clients yet, so the new node must not either.
+	Founding bool
 }
 
 const (
@@ -108,9 +111,8 @@ type introduced struct {
 }
 
 type initRequest struct {
-	shards  int
-	version clusterversion.Version // 0: the newest that all founders support
-	done    func(storage.Identity, error)
+	InitOptions
+	done func(storage.Identity, error)
 }
 
 // NewInitializer returns an Initializer that waits since now. Its methods are safe for concurrent
@@ -141,8 +143,13 @@ func (i *Initializer) Init(shards int, done func(storage.Identity, error)) { i.I
 
 // InitAt is Init at a cluster version. 0 is the newest one that all nodes of --join support.
 func (i *Initializer) InitAt(shards int, version clusterversion.Version, done func(storage.Identity, error)) {
+	i.InitWith(InitOptions{Shards: shards, Version: version}, done)
+}
+
+// InitWith is Init with all options. It returns an InvalidError if one is out of bounds.
+func (i *Initializer) InitWith(o InitOptions, done func(storage.Identity, error)) {
 	i.queue.Submit(func() {
-		i.requests = append(i.requests, initRequest{shards, version, done})
+		i.requests = append(i.requests, initRequest{o, done})
 		if i.ended {
 			i.refuseRequests(hasCluster)
 		}
@@ -191,7 +198,8 @@ func (i *Initializer) decide() {
 	case d.err != nil:
 		i.end(storage.Identity{}, d.err)
 	case d.found:
-		i.bootstrap(initRequest{shards: 1, done: func(storage.Identity, error) {}})
+		version, _ := i.foundingVersion(0) // only a requested version is refused
+		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), func(storage.Identity, error) {}})
 	case len(d.members) > 0:
 		i.join(d.members)
 	default:
@@ -227,19 +235,22 @@ func (i *Initializer) wait(reason string, err error) {
 }
 
 func (i *Initializer) bootstrap(r initRequest) {
-	version, err := i.foundingVersion(r.version)
+	version, err := i.foundingVersion(r.Version)
 	if err == nil {
-		err = Bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.shards, func(id storage.Identity) {
+		err = r.checkAt(version)
+	}
+	if err == nil {
+		err = bootstrap(i.cfg.Engine, i.cfg.Env, i.cfg.Advertise, r.InitOptions, func(id storage.Identity) {
 			i.raise(version, version, func(err error) {
 				if err == nil {
-					i.cfg.Logger.Info("founded a cluster", "cluster", id.Cluster, "shards", r.shards, "version", version)
+					i.cfg.Logger.Info("founded a cluster", "cluster", id.Cluster, "shards", r.Shards, "version", version)
 				}
 				r.done(id, err)
 				i.end(id, err)
 			})
 		})
 	}
-	if err != nil { // nothing was written: the number of shards or the version is out of bounds
+	if err != nil { // nothing was written: an option is out of bounds
 		r.done(storage.Identity{}, err)
 		i.busy = false
 		i.ask()
@@ -306,7 +317,7 @@ func (i *Initializer) adopt(member string, m *Membership) {
 	if planted.On(planted.JoinerAtNewest) {
 		m.Minimum = i.cfg.Engine.Gate().State().Newest
 	}
-	err := Adopt(i.cfg.Engine, m.Cluster, m.Node, m.Nodes, func(id storage.Identity) {
+	err := adopt(i.cfg.Engine, m, func(id storage.Identity) {
 		i.raise(m.Minimum, m.Active, func(err error) {
 			i.cfg.Logger.Info("joined a cluster", "cluster", id.Cluster, "node", id.Node, "through", member)
 			i.end(id, err)

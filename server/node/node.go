@@ -145,6 +145,7 @@ type Node struct {
 	partition        partition
 	etcdURLs         etcdURLs
 	versions         versionFollower
+	founding         *Founding
 	policy           *PolicyCopy
 	limits           *LimitsCopy
 	rates            *ratelimit.Limiter
@@ -180,6 +181,9 @@ func New(cfg Config) (*Node, error) {
 	n.addresses.OnChange(n.router.AddNodeAddresses)
 	n.maintenance.catalog = catalog.New(n.router, cfg.Env, n.queue)
 	var err error
+	if n.founding, err = newFounding(n); err != nil {
+		return nil, err
+	}
 	if n.policy, err = newPolicyCopy(n); err != nil {
 		return nil, err
 	}
@@ -291,6 +295,9 @@ func (n *Node) Close() {
 
 // Identity returns the node's identity in the cluster.
 func (n *Node) Identity() storage.Identity { return n.cfg.Identity }
+
+// Founding returns what says whether a new cluster may serve clients.
+func (n *Node) Founding() *Founding { return n.founding }
 
 // Store returns the replicas of this node, which execute the requests of client streams.
 func (n *Node) Store() *replica.Store { return n.store }

@@ -63,6 +63,22 @@ func TestInitCreatesOneCluster(t *testing.T) {
 	expectFailure(t, run(t, "", "init", "--endpoints", alone.address), 1, "may have a cluster")
 }
 
+// An operator's shell names a user also after a disaster, when there is no cluster to log in to.
+func TestInitWithAUserAndReplicas(t *testing.T) {
+	p := newCluster(t).addNode(freePorts(t, 2), "--insecure")
+	p.start()
+	expectFailure(t, run(t, "", "init", "--endpoints", p.address, "--replicas", "4"), 2, "3, 5 or 7")
+	expectFailure(t, run(t, "", "init", "--endpoints", p.address, "--replicas", "5", "--cluster-version", "7"), 1, "version 8")
+	if r := run(t, "", "init", "--endpoints", p.address, "--user", "root:pw", "--replicas", "5"); r.Code != 0 {
+		t.Fatalf("%+v", r)
+	}
+	var status struct{ Replicas int }
+	decodeJSON(t, run(t, "", "status", "--wait", "--endpoints", p.address, "-o", "json").Stdout, &status)
+	if status.Replicas != 5 {
+		t.Errorf("the cluster keeps %d replicas", status.Replicas)
+	}
+}
+
 // TestOneCommandLineForAllNodes starts three nodes with equal --join lists, their own addresses
 // included, as a StatefulSet does. They create one cluster. Then the first node loses its disk, and
 // the same command line joins it to that cluster.

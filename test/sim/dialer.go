@@ -379,6 +379,8 @@ func (s *serverStream) receiveHandshake(frame []byte) {
 	}
 	if s.client.trusted {
 		s.release, err = s.node.node.AdmitNodeStream(s.client.dialer.binary, s.cutOff)
+	} else {
+		err = s.node.node.Founding().Err()
 	}
 	if err == nil {
 		s.replicaStream, err = s.node.store().OpenStream(h.Session, h.Stream, s.client.trusted)

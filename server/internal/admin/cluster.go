@@ -19,6 +19,9 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 	}
 	v.joining = v.findJoining(joinAnswers(), slices.Contains(s.cfg.Join, s.cfg.Advertise))
 	r := v.status()
+	if err := s.cfg.Founding(); err != nil {
+		r.Healthy, r.Problems = false, append(r.Problems, err.Error())
+	}
 	view, _ := s.cfg.Node.Policy().View()
 	r.AuthEnabled = view.Policy().Enabled
 	if !v.metaSilent {

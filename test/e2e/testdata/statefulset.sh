@@ -36,6 +36,7 @@ for i in 0 1 2; do
   arguments=()
   for a in "$@"; do
     a=${a//'$(POD_NAME)'/kiloraft-$i}
+    a=${a//'$(ZONE)'/${i#0}} # the first machine has no zone
     a=${a/=\/data/=$dir/data$i}
     arguments+=("${a/=\/certs/=$dir/certs}")
   done

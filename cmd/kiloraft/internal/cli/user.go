@@ -21,6 +21,7 @@ var userFlags = []string{"user", "password", "password-file"}
 // user is that user.
 type user struct {
 	text, password, passwordFile string // of userFlags
+	ignored                      bool
 
 	name  string       // "": none, or Login has not run yet
 	login *login.Login // likewise
@@ -48,9 +49,12 @@ func (f secretFlag) Set(s string) error {
 // UserName returns the user as whom the command calls, or "". It is known after Target or Login.
 func (cc *Context) UserName() string { return cc.user.name }
 
+// IgnoreUser makes the command call without a user, whatever flags and variables say.
+func (cc *Context) IgnoreUser() { cc.user = user{ignored: true} }
+
 // Login returns the login of --user, or nil without that flag. The first call may ask for the password.
 func (cc *Context) Login() (*login.Login, error) {
-	if cc.user.login != nil {
+	if cc.user.login != nil || cc.user.ignored {
 		return cc.user.login, nil
 	}
 	u := cc.user

@@ -20,7 +20,7 @@ const maxInitialShards = catalog.InitialShardsMax
 
 func initCommand(cc *cli.Context) *cobra.Command {
 	shards := 1
-	var version uint32
+	var version, replicas uint32
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster",
@@ -31,6 +31,8 @@ func initCommand(cc *cli.Context) *cobra.Command {
 		Example: `  kiloraft init
   kiloraft init --endpoints 127.0.0.1:7400 --shards 8`,
 		Args: cli.NoArguments,
+		// A new cluster has no users, and a node without a cluster refuses logins.
+		PreRun: func(*cobra.Command, []string) { cc.IgnoreUser() },
 		RunE: cc.WaitOnCluster(func(ctx context.Context, c *connection.Conn, _ []string) error {
 			switch {
 			case len(c.Endpoints) != 1:
@@ -41,7 +43,11 @@ func initCommand(cc *cli.Context) *cobra.Command {
 			if err := checkFoundingVersion(ctx, c, version); err != nil {
 				return err
 			}
-			r, err := createCluster(ctx, c, &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version})
+			if err := checkFoundingReplicas(ctx, c, replicas); err != nil {
+				return err
+			}
+			request := &kiloraftpb.InitRequest{Shards: uint32(shards), ClusterVersion: version, Replicas: replicas}
+			r, err := createCluster(ctx, c, request)
 			if err != nil {
 				return err
 			}
@@ -60,6 +66,7 @@ func initCommand(cc *cli.Context) *cobra.Command {
 		}),
 	}
 	cmd.Flags().IntVar(&shards, "shards", 1, "divide the keys into `N` shards at first")
+	cmd.Flags().Uint32Var(&replicas, "replicas", 0, "keep `N` replicas of each shard: 3, 5 or 7 (default 3)")
 	cmd.Flags().Uint32Var(&version, "cluster-version", 0, "begin at cluster version `N`, so that older binaries can join (default: the newest that the node supports)")
 	return cmd
 }
@@ -74,13 +81,35 @@ func checkFoundingVersion(ctx context.Context, c *connection.Conn, number uint32
 	if _, known := clusterversion.Lookup(version); !known || version > clusterversion.Newest {
 		return cli.Usagef("--cluster-version: it is %d, and this program supports 1 to %s", version, clusterversion.Newest.Describe())
 	}
-	info, err := connection.CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InfoResponse, error) {
-		return kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{}, grpc.WaitForReady(true))
-	})
-	if newest := api.ToClusterVersion(info.GetNewestClusterVersion()); err == nil && newest < version {
+	newest, err := newestVersionOfNode(ctx, c)
+	if err == nil && newest < version {
 		return fmt.Errorf("--cluster-version: it is %d, and the node supports cluster versions up to %s; start it with a newer binary", version, newest.Describe())
 	}
 	return err
+}
+
+// checkFoundingReplicas refuses a number of replicas that is not allowed, or that the node would ignore.
+func checkFoundingReplicas(ctx context.Context, c *connection.Conn, replicas uint32) error {
+	if replicas == 0 {
+		return nil
+	}
+	if _, err := catalog.ReplicasRecord(int(replicas)); err != nil {
+		return cli.Usagef("--replicas: it is %d and must be 3, 5 or 7", replicas)
+	}
+	newest, err := newestVersionOfNode(ctx, c)
+	if err == nil && newest < clusterversion.V8 {
+		return fmt.Errorf("--replicas needs cluster version 8, and the node supports up to %s; start it with a newer binary",
+			newest.Describe())
+	}
+	return err
+}
+
+// newestVersionOfNode returns the newest cluster version of the node, as soon as that accepts connections.
+func newestVersionOfNode(ctx context.Context, c *connection.Conn) (clusterversion.Version, error) {
+	info, err := connection.CallAnyEndpoint(ctx, c, func(ctx context.Context, conn *grpc.ClientConn) (*kiloraftpb.InfoResponse, error) {
+		return kiloraftpb.NewClusterClient(conn).Info(ctx, &kiloraftpb.InfoRequest{}, grpc.WaitForReady(true))
+	})
+	return api.ToClusterVersion(info.GetNewestClusterVersion()), err
 }
 
 // hasShards reports whether a new cluster has the user shards that it was asked for, and all are

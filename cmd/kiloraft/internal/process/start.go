@@ -2,6 +2,7 @@ package process
 
 import (
 	"context"
+	"log/slog"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -44,7 +45,7 @@ func startCommand(cc *cli.Context, runServer func(context.Context, server.Config
 				return err
 			}
 			var err error
-			if c.Locality, err = shard.ParseLocality(strings.Trim(input.Clean(locality), ", ")); err != nil {
+			if c.Locality, err = parseLocality(locality, cc.Logger(level)); err != nil {
 				return cli.Usagef("--locality: %v", err)
 			}
 			c.HTTPOptional = !cmd.Flags().Changed("http") // another node on this machine may have the default
@@ -123,4 +124,15 @@ func checkInsecure(c *server.Config, flag string, addresses ...string) error {
 		}
 	}
 	return nil
+}
+
+// parseLocality reads --locality. A single tier without a value is no locality: a manifest fills in "zone=$(ZONE)" also
+// on machines that have no zone.
+func parseLocality(text string, log *slog.Logger) (shard.Locality, error) {
+	text = strings.Trim(input.Clean(text), ", ")
+	if key, value, found := strings.Cut(text, "="); found && key != "" && value == "" {
+		log.Warn("--locality has no value, so placement does not know where this node is", "locality", text)
+		return "", nil
+	}
+	return shard.ParseLocality(text)
 }
