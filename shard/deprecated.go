@@ -51,3 +51,36 @@ type Greeting = ServerHandshake
 //
 // Deprecated: use ClientHandshake.
 type Hello = ClientHandshake
+
+// Deprecated: use AppendServerHandshake.
+func AppendGreeting(b []byte, h ServerHandshake) []byte { return AppendServerHandshake(b, h) }
+
+// Deprecated: use AppendClientHandshake.
+func AppendHello(b []byte, h ClientHandshake) []byte { return AppendClientHandshake(b, h) }
+
+// Deprecated: use DecodeServerHandshake.
+func DecodeGreeting(b []byte) (ServerHandshake, error) { return DecodeServerHandshake(b) }
+
+// Deprecated: use DecodeClientHandshake.
+func DecodeHello(b []byte) (ClientHandshake, error) { return DecodeClientHandshake(b) }
+
+// Deprecated: use RoutingKey.
+func (c *Command) Anchor() []byte { return c.RoutingKey() }
+
+// Deprecated: use IsJoint.
+func (d *Descriptor) Joint() bool { return d.IsJoint() }
+
+// Deprecated: use SpanError.
+func (d *Descriptor) Parted() error { return d.SpanError() }
+
+// Deprecated: use WasRemoved.
+func (d *Descriptor) Removed(id ReplicaID) bool { return d.WasRemoved(id) }
+
+// Deprecated: use IsRange.
+func (k Kind) Spans() bool { return k.IsRange() }
+
+// Deprecated: use IsInternal.
+func (k Kind) Upkeep() bool { return k.IsInternal() }
+
+// Deprecated: use IsWrite.
+func (k Kind) Write() bool { return k.IsWrite() }

@@ -27,6 +27,15 @@ func Root() (string, error) {
 	return strings.TrimSpace(string(out)), err
 }
 
+// Source returns the folder with a commit's files, which the caller must not change.
+func Source(commit string) (string, error) {
+	c, err := cacheOf(commit)
+	if err != nil {
+		return "", err
+	}
+	return c.source()
+}
+
 // Binary returns the path of a commit's kiloraft, built as its `make build` does.
 func Binary(commit string) (string, error) {
 	c, err := cacheOf(commit)
