@@ -347,7 +347,8 @@ func TestDeprecatedKVSharesTheBudgetOfEtcdsAPI(t *testing.T) {
 		}
 	}
 	expectError(t, "a get beyond the budget", refusal, codes.ResourceExhausted, shard.ErrBusy)
-	if _, err := etcdpb.NewKVClient(slow).Range(c.ctx, &etcdpb.RangeRequest{Key: []byte("k")}); status.Code(err) != codes.ResourceExhausted {
+	large := &etcdpb.PutRequest{Key: []byte("k"), Value: make([]byte, shard.ValueBytesMax)} // an answer would get the slot
+	if _, err := etcdpb.NewKVClient(slow).Put(c.ctx, large); status.Code(err) != codes.ResourceExhausted {
 		t.Errorf("etcd's API on the same connection: %v", err)
 	}
 	if v, _ := c.value("k"); len(v) != shard.ValueBytesMax {
