@@ -35,8 +35,5 @@ func (s *server) newClusterRPC() *grpc.Server {
 	s.transport.RegisterWith(rpc)
 	s.health.registerWith(rpc, s.control, s.signals)
 	s.security.gate().checkTable(rpc)
-	if s.cfg.observe != nil {
-		s.cfg.observe(rpc)
-	}
 	return rpc
 }

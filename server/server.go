@@ -221,6 +221,9 @@ func (s *server) serve(ctx context.Context) error {
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
+	if s.cfg.observe != nil {
+		s.cfg.observe(rpc)
+	}
 	all.Go(func() error {
 		s.etcd.Monitor()
 		return nil

@@ -129,7 +129,8 @@ func (t *trial) end(o outcome) {
 	case o == won && l.streak > 1 && l.peer.Silent && now-l.answerAt >= silenceMax && now-l.changedAt >= l.hold:
 		l.noteFailure(now)
 		c.use(l, l.path)
-		c.cfg.Logger.Warn("a node answers on new connections only, so those to it are made anew", "peer", l.peer.Node)
+		c.cfg.Logger.Warn("a node that was silent has answered on a new connection, so those to it are made anew",
+			"peer", l.peer.Node)
 	case o == unanswered && l.path.Relay != 0 && l.peer.Silent:
 		c.use(l, l.path.direct()) // nothing says any more that it is the link which fails
 	}

@@ -183,7 +183,8 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 	})
 }
 
-// TestGreedyEtcdClient asks a small node for 40 GB on 1,000 streams, and reads nothing. Other clients work before and meanwhile.
+// TestGreedyEtcdClient asks a small node for 40 GB on 1,000 streams, and reads nothing. Its calls wait for
+// memory until the node closes its connection. Other clients work before and meanwhile.
 func TestGreedyEtcdClient(t *testing.T) {
 	t.Parallel()
 	const objects, objectBytes, streams = 10_000, 4 << 10, 1000
@@ -205,13 +206,13 @@ func TestGreedyEtcdClient(t *testing.T) {
 	callers.Wait()
 
 	greedy := node.plainConnection()
-	var answered, refused atomic.Int64
+	var answered, ended atomic.Int64
 	for range streams {
 		stream := beginCall(ctx, t, greedy, etcdpb.KV_Range_FullMethodName, &etcdpb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 		callers.Go(func() {
 			defer answered.Add(1)
-			if header, _ := stream.Header(); header == nil && status.Code(stream.RecvMsg(&emptypb.Empty{})) == codes.ResourceExhausted {
-				refused.Add(1)
+			if header, _ := stream.Header(); header == nil && status.Code(stream.RecvMsg(&emptypb.Empty{})) == codes.Unavailable {
+				ended.Add(1)
 			}
 		})
 	}
@@ -226,16 +227,14 @@ func TestGreedyEtcdClient(t *testing.T) {
 	}
 	callers.Wait()
 	heapMax := node.metric("go_memstats_heap_sys_bytes") // never shrinks
-	t.Logf("%d calls were refused; heap at most %.0f MiB; the slowest put and get of another client took %v", refused.Load(), heapMax/(1<<20), slowest)
-	if refused.Load() < streams*9/10 || heapMax > 768<<20 {
-		t.Error("too few were refused, or the heap is too large")
+	t.Logf("%d calls were ended; heap at most %.0f MiB; the slowest put and get of another client took %v", ended.Load(), heapMax/(1<<20), slowest)
+	if ended.Load() < streams*9/10 || heapMax > 768<<20 {
+		t.Error("too few were ended, or the heap is too large")
 	}
 	if r, err := other.Get(ctx, "/pods/", clientv3.WithPrefix()); err != nil || len(r.Kvs) != objects {
 		t.Errorf("another client's list: %v", err)
 	}
-	if n := node.metric(`kiloraft_etcd_requests_total{code="ResourceExhausted",method="etcdserverpb.KV/Range"}`); n != float64(refused.Load()) {
-		t.Errorf("the metrics count %v refusals", n)
-	}
+	node.waitLog("closing a connection that does not read")
 	_ = greedy.Close()
 	c.waitFor(time.Minute, "all memory is returned", func() bool { return node.metric("kiloraft_etcd_memory_bytes") == 0 })
 }

@@ -21,6 +21,9 @@ func (s *Service) Status(ctx context.Context, q *pb.StatusRequest) (*pb.StatusRe
 	r := v.status()
 	if err := s.cfg.Founding(); err != nil {
 		r.Healthy, r.Problems = false, append(r.Problems, err.Error())
+		if len(r.Joining) == 0 { // so that `status --wait` goes on waiting
+			r.Joining = []string{s.cfg.Advertise}
+		}
 	}
 	view, _ := s.cfg.Node.Policy().View()
 	r.AuthEnabled = view.Policy().Enabled
