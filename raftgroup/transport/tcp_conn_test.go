@@ -220,6 +220,7 @@ func TestOwnPauseFailsNoHandshake(t *testing.T) {
 		}
 		hosttest.Send(p.nodes[1], 2, "x")
 		time.Sleep(2 * time.Minute)
+		synctest.Wait()
 		if got, log := p.hosts[2].Received[1], p.log.String(); len(got) != 1 || log != "" {
 			t.Errorf("received %q, log %q", got, log)
 		}
