@@ -64,11 +64,13 @@ sim-availability: ## check the service while each lasting fault lasts, with SEED
 	$(GO) test -count=1 -timeout 0 -v ./test/sim -run '^TestServiceWhileAFaultLasts$$/$(FAULT)' -sim.start=$(START) \
 		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
 
+PLANTED := -tags planted -overlay bin/planted/overlay.json
 PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
-	$(GO) test -tags planted -count=1 -run '^TestPlantedBugs' $(PLANTED_PACKAGES)
-	@$(GO) test -tags planted -c -o bin/sim-planted.test ./test/sim
+	$(GO) run ./internal/planted/overlay bin/planted
+	$(GO) test $(PLANTED) -count=1 -run '^TestPlantedBugs' $(PLANTED_PACKAGES)
+	@$(GO) test $(PLANTED) -c -o bin/sim-planted.test ./test/sim
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)' $(if $(REMEMBER),-sim.remember=test/sim/testdata/planted_seeds.txt)
 
 chaos: build ## run real processes with faults for DURATION (60s), chosen by SEED, on NODES (5) nodes
@@ -120,7 +122,7 @@ lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	bin/staticcheck -tags releases ./...
 	@GO=$(GO) internal/tools/lint-modules $(CURDIR)/bin/staticcheck
-	$(GO) test -count=1 ./internal/lint/...
+	$(GO) test -count=1 ./internal/lint/... ./internal/planted/...
 
 generate: ## reproduce the generated code with pinned tools, and the reference pages
 	$(GO) generate ./...

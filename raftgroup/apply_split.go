@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -58,7 +57,7 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 	switch {
 	case initialized || found && child.replica < m.ID || h.reservedChildren[d.ID]:
 		return fmt.Errorf("%w: shard %d, which shard %d splits off, has a replica here already", shard.ErrMalformed, d.ID, w.group.shard)
-	case (lowest > m.ID || found && child.replica > m.ID) && !planted.On(planted.SplitIgnoresTombstone):
+	case lowest > m.ID || found && child.replica > m.ID:
 		b.DeleteSpan(d.Span)
 		return nil
 	}
@@ -68,7 +67,7 @@ func (w *applyWork) stageChild(b *storage.Batch, state *storage.ReplicaState) er
 			return err
 		}
 	}
-	h.reservedChildren[d.ID] = !planted.On(planted.ChildIDNotReserved)
+	h.reservedChildren[d.ID] = true
 	b.PutChildReplica(m.ID, state)
 	w.children = append(w.children, splitChild{id: d.ID, replica: m.ID, group: child})
 	return nil

@@ -4,7 +4,6 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,7 +32,7 @@ import (
 
 // tellCommitted adds the applied position to a vote message. raft uses neither field there.
 func (g *Group) tellCommitted(m *raftpb.Message) {
-	if isVote(m.Type) && !planted.On(planted.CommitNotTold) {
+	if isVote(m.Type) {
 		m.Commit, m.RejectHint = g.applied.Index, g.applied.Term
 	}
 }

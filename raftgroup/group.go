@@ -6,7 +6,6 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -194,7 +193,7 @@ func (g *Group) publishLeadership() {
 	current := Leadership{Term: st.Term, Leader: id, Node: g.replicas.nodeOf(id),
 		// Before it has applied an entry of its own term, a leader's state may be older than
 		// what its predecessor acknowledged.
-		Leading: st.RaftState == raft.StateLeader && (g.applied.Term == st.Term || planted.On(planted.ReadBeforeOwnTerm))}
+		Leading: st.RaftState == raft.StateLeader && g.applied.Term == st.Term}
 	if current != g.leadership {
 		g.leadership = current
 		g.machine.LeaderChanged(current)

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -53,7 +52,7 @@ type memberPromise struct {
 // lease.
 func (g *Group) appendPromises(promises []memberPromise) []memberPromise {
 	term, leads := g.raft.leads()
-	if !leads || g.stopped != nil || g.applied.Term != term || g.terms.transferTerm == term && !planted.On(planted.LeaseAfterTransfer) {
+	if !leads || g.stopped != nil || g.applied.Term != term || g.terms.transferTerm == term {
 		return promises
 	}
 	for i := range g.replicas.all {
@@ -81,7 +80,7 @@ func (s *nodeSupport) hasQuorum(promises []memberPromise, now time.Duration) boo
 			outgoing.add(promised)
 		}
 	}
-	return incoming.complete() && (outgoing.complete() || planted.On(planted.LeaseByOneHalf))
+	return incoming.complete() && outgoing.complete()
 }
 
 // quorum counts the voters of one half of a configuration.
@@ -116,7 +115,7 @@ func (g *Group) heardPromise(m *raftpb.Message, epoch uint64) {
 // noteLeading is called before a message leaves. Whoever takes an append or a heartbeat promises to vote for
 // nobody but its sender, even if that was elected and deposed in this very turn.
 func (g *Group) noteLeading(m *raftpb.Message) {
-	if (m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat) && !planted.On(planted.LeadershipNotedByTick) {
+	if m.Type == raftpb.MsgApp || m.Type == raftpb.MsgHeartbeat {
 		g.terms.led = max(g.terms.led, m.Term)
 	}
 }
@@ -132,8 +131,8 @@ func (g *Group) releaseIfLeaderless() (campaigned bool) {
 	}
 	t.leaderless++
 	first := t.released != t.led && t.leaderless > uint64(cfg.HeartbeatTicks)
-	again := t.leaderless%uint64(cfg.ElectionTicks) == 0 && !planted.On(planted.ReleasedOnce)
-	if !first && !again || planted.On(planted.NoRelease) {
+	again := t.leaderless%uint64(cfg.ElectionTicks) == 0
+	if !first && !again {
 		return false
 	}
 	g.sendRelease()
@@ -159,7 +158,7 @@ func (g *Group) sendRelease() {
 
 // released ends the promise to a replica that does not lead any more, in the given term and all before.
 func (g *Group) released(leader shard.ReplicaID, term uint64) {
-	if p := g.promise; p.term != 0 && p.leader == leader && (p.term <= term || planted.On(planted.EarlierReleaseTaken)) {
+	if p := g.promise; p.term != 0 && p.leader == leader && p.term <= term {
 		g.endPromise()
 		g.standInTurn(leader, standPause) // the replica that has led stands first, and wins if it hears the others
 	}
@@ -192,7 +191,7 @@ func (g *Group) stepDownIfUnsupported() {
 // at the end of this turn, and would bind them again.
 func (g *Group) leaveTerm() {
 	term, leads := g.raft.leads()
-	if !leads || planted.On(planted.NoTermAfterTransfer) {
+	if !leads {
 		return
 	}
 	for _, r := range g.replicas.all {

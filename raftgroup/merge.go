@@ -3,7 +3,6 @@ package raftgroup
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -38,7 +37,7 @@ func (g *Group) isFrozen() bool {
 // isPinned reports whether a replica must not be erased yet. It has stopped, so the node cannot become ready for a merge of it
 // any more. Until the host is loaded, its left neighbour may only be in the store.
 func (g *Group) isPinned() bool {
-	return g.isFrozen() && (!g.host.loaded.Load() || g.host.cfg.Pinned(g.shard)) && !planted.On(planted.PinnedErased)
+	return g.isFrozen() && (!g.host.loaded.Load() || g.host.cfg.Pinned(g.shard))
 }
 
 // releaseAbsorbed lets the replica with a frozen descriptor erase itself; right may be nil. The left replica has published its

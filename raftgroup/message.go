@@ -7,7 +7,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -108,8 +107,6 @@ func mayTravel(t raftpb.MessageType) bool {
 		raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgSnap,
 		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgTimeoutNow:
 		return true
-	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
-		return planted.On(planted.ReadIndexBySuccessor)
 	}
 	return false
 }

@@ -1,12 +1,9 @@
 package raftgroup
 
 import (
-	"slices"
-
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -42,9 +39,7 @@ func (g *Group) bound() bool {
 func (g *Group) endPromise() {
 	g.promise = promise{}
 	g.wakeUp()
-	if !planted.On(planted.LeaderNotForgotten) {
-		_ = g.raft.ForgetLeader() // an error is returned by leaders alone
-	}
+	_ = g.raft.ForgetLeader() // an error is returned by leaders alone
 }
 
 // transferContext marks the vote requests of a replica that its leader has ordered to take over. raft
@@ -73,9 +68,8 @@ func (g *Group) mayAnswer(m *raftpb.Message) bool {
 	if _, leads := g.raft.leads(); leads || p.term == 0 {
 		return true
 	}
-	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term && !planted.On(planted.LaterEntryIgnored))
-	broken := planted.On(planted.VoteInSpiteOfPromise) || planted.On(planted.LearnerKeepsNoPromise) && !slices.Contains(g.replicas.voters(), g.replica)
-	if !over && g.bound() && !broken {
+	over := m.Term > p.term && (isForced(m) || m.LogTerm > p.term)
+	if !over && g.bound() {
 		return false
 	}
 	g.endPromise()
@@ -134,9 +128,7 @@ func (g *Group) standInTurn(leader shard.ReplicaID, ticks uint64) {
 			ticks += standPause
 		}
 	}
-	if !planted.On(planted.NobodyStands) {
-		g.standAt = g.clock + 1 + ticks
-	}
+	g.standAt = g.clock + 1 + ticks
 }
 
 // tickFollower is called with every tick of a replica that does not lead.

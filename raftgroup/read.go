@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,7 +71,7 @@ func (q *reads) requestIndex() {
 	}
 	g := q.g
 	term, leads := g.raft.leads()
-	if !leads && !planted.On(planted.ReadIndexBySuccessor) {
+	if !leads {
 		q.abandon(g.notLeader())
 		return
 	}
@@ -81,16 +80,13 @@ func (q *reads) requestIndex() {
 	}
 	if len(q.waiting) > 0 && g.hasLease() {
 		b := readBatch{term: term, index: g.raft.BasicStatus().Commit, reads: q.waiting}
-		if planted.On(planted.ReadWithoutCommitIndex) {
-			b.index = 0
-		}
 		q.confirmed = append(q.confirmed, b)
 		q.waiting = nil
 		return
 	}
 	// Until an entry of the term is applied the reads wait: the commit index that raft would
 	// return may be below entries that were acknowledged.
-	if q.inFlight != nil || len(q.waiting) == 0 || g.applied.Term != term && !planted.On(planted.ReadBeforeOwnTerm) {
+	if q.inFlight != nil || len(q.waiting) == 0 || g.applied.Term != term {
 		return
 	}
 	b := &readBatch{context: q.newContext(), term: term, requestedAt: g.clock, reads: q.waiting}
@@ -151,9 +147,9 @@ func (q *reads) deliver() {
 	n := 0
 	for _, b := range q.confirmed {
 		switch {
-		case (!leads || b.term != term) && !planted.On(planted.ReadIndexBySuccessor):
+		case !leads || b.term != term:
 			q.handBack(b.reads, g.notLeader())
-		case g.applied.Index >= b.index && (g.applied.Term == term || planted.On(planted.ReadBeforeOwnTerm)):
+		case g.applied.Index >= b.index && g.applied.Term == term:
 			q.handBack(b.reads, nil)
 		default:
 			q.confirmed[n] = b

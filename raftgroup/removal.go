@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -111,9 +110,6 @@ func (r *removal) notify(id shard.ReplicaID, node shard.NodeID, nextAllowed shar
 }
 
 func (h *Host) notifyRemoved(id shard.ID, r shard.Replica, nextAllowed shard.ReplicaID) {
-	if planted.On(planted.RemovalNotAnnounced) {
-		return
-	}
 	h.stats.removalNotices.Add(1)
 	h.transport.Send(r.Node, removalBytesMax, func(frame []byte) []byte {
 		return appendRemovalNotice(frame, id, r.ID, nextAllowed)

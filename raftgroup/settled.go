@@ -3,8 +3,6 @@ package raftgroup
 import (
 	"slices"
 	"sync/atomic"
-
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // A leader is settled while it has a lease (lease.go) and has applied its whole log. A read would then be confirmed on
@@ -35,7 +33,7 @@ func (g *Group) IsSettled(term uint64) bool {
 		return false
 	}
 	// An epoch of support that lasts now has lasted since its promise was made.
-	return g.host.support.hasQuorum(l.promises, g.host.env.Now()) || planted.On(planted.SettledWithoutLease)
+	return g.host.support.hasQuorum(l.promises, g.host.env.Now())
 }
 
 // unsettle is called before a turn changes anything.
@@ -46,7 +44,7 @@ func (g *Group) settle() {
 	if !g.leadership.Leading || g.stopped != nil {
 		return
 	}
-	if last, _ := g.log.LastIndex(); last != g.applied.Index && !planted.On(planted.SettledWithUnappliedEntries) {
+	if last, _ := g.log.LastIndex(); last != g.applied.Index {
 		return
 	}
 	if g.scratch = g.appendPromises(g.scratch[:0]); len(g.scratch) == 0 {

@@ -9,7 +9,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -94,8 +93,6 @@ func (g *Group) sleepIfIdle() {
 		}
 	case !g.isQuiet():
 		s.round = nil
-	case planted.On(planted.SleepWithoutRound):
-		g.fallAsleep()
 	case s.round == nil || g.clock-s.roundAt > uint64(g.host.cfg.ElectionTicks):
 		s.round, s.roundAt = g.reads.newContext(), g.clock
 		g.raft.ReadIndex(s.round) // sends heartbeats at once, and a lone voter none
@@ -107,7 +104,7 @@ func (g *Group) sleepIfIdle() {
 // more wakes at the end of the turn: a leader that was deposed has to release its followers, which may sleep, too.
 func (g *Group) mayRest() bool {
 	_, leads := g.raft.leads()
-	return leads || g.bound() || planted.On(planted.FollowerSleepsUnsupported) && g.raft.BasicStatus().Lead != 0
+	return leads || g.bound()
 }
 
 // hasWork reports whether anything is under way that counts time by the group's clock.
@@ -290,7 +287,7 @@ func (s *sleepers) wake(nodes []shard.NodeID) {
 // that are awake inquire by themselves (inquiry.go).
 func (s *sleepers) inquire() {
 	s.requests++
-	if s.requests%sleeperAsksRequests != 0 || planted.On(planted.SleeperNeverAsks) {
+	if s.requests%sleeperAsksRequests != 0 {
 		return
 	}
 	groups := s.h.sortedGroups()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -102,7 +101,7 @@ func (s *nodeSupport) load() error {
 	if err != nil {
 		return err
 	}
-	if longest > 0 && !planted.On(planted.NoSilenceAfterStart) {
+	if longest > 0 {
 		s.silentUntil = s.h.env.Now() + longest
 	}
 	if longest >= s.duration {
@@ -183,21 +182,18 @@ func (s *nodeSupport) grant(node shard.NodeID, incarnation uint64) (epoch uint64
 	}
 	now := s.h.env.Now()
 	g := s.granted[node]
-	if g != nil && incarnation < g.incarnation && !planted.On(planted.EarlierIncarnationHeard) {
+	if g != nil && incarnation < g.incarnation {
 		return 0, false
 	}
-	if g == nil || g.incarnation != incarnation || !s.lastsLocked(g, now) && !planted.On(planted.EndedEpochExtended) {
+	if g == nil || g.incarnation != incarnation || !s.lastsLocked(g, now) {
 		if g != nil && !g.announced {
 			s.h.sleepers.supportChanged(node)
 		}
 		s.epochs++
 		g = &grant{incarnation: incarnation, epoch: s.h.cfg.Incarnation*epochsPerIncarnation + s.epochs}
-		if planted.On(planted.EpochsNumberedAnew) {
-			g.epoch = s.epochs
-		}
 		s.granted[node] = g
 	}
-	g.until, g.ended = now+s.duration, false // it has not ended, except with the planted bug
+	g.until = now + s.duration
 	return g.epoch, true
 }
 
@@ -238,22 +234,16 @@ func (s *nodeSupport) answered(node shard.NodeID, m supportMessage) {
 	s.mu.Lock()
 	// The clock is read under the lock. If a leader has found before that the old support has ended, so does this step.
 	now, sent := s.h.env.Now(), time.Duration(m.sentAt)
-	if planted.On(planted.SupportCountedFromAnswer) {
-		sent = now
-	}
 	old := s.received[node]
 	if m.incarnation != s.h.cfg.Incarnation || sent > now || sent <= old.sentAt {
 		s.mu.Unlock()
 		return
 	}
 	until := sent + time.Duration(m.duration)*supportMargin/100
-	if planted.On(planted.NoMarginForDrift) {
-		until = sent + time.Duration(m.duration)
-	}
 	s.received[node] = support{epoch: m.epoch, sentAt: sent, until: until}
 	s.mu.Unlock()
 	isNew, returns := old.epoch != m.epoch, old.until <= now
-	if isNew && !planted.On(planted.NewEpochUnnoticed) || !isNew && returns && !planted.On(planted.ReturnOfSupportUnnoticed) {
+	if isNew || returns {
 		s.h.sleepers.supportChanged(node)
 	}
 }
@@ -289,9 +279,6 @@ func (s *nodeSupport) hasRunOut(node shard.NodeID) bool {
 // support of this one.
 func (s *nodeSupport) tick() {
 	now := s.h.env.Now()
-	if planted.On(planted.EndOfSupportUnnoticed) {
-		return
-	}
 	var ended []shard.NodeID
 	s.mu.Lock()
 	for node, g := range s.granted { //order-free: sleepers sorts them

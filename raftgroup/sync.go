@@ -1,12 +1,10 @@
 package raftgroup
 
 import (
-	"slices"
 	"sync"
 
 	"go.etcd.io/raft/v3/raftpb"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -116,11 +114,7 @@ func (w *syncWaiter) release() {
 		if shard.ReplicaID(w.responses[i].To) == g.replica {
 			own = true
 		} else {
-			promised := w.promise.promisedIn(&w.responses[i])
-			if promised != 0 && planted.On(planted.AnswerStampedLate) {
-				promised = g.host.support.epochOf(w.promise.node)
-			}
-			g.send(&w.responses[i], promised)
+			g.send(&w.responses[i], w.promise.promisedIn(&w.responses[i]))
 		}
 	}
 	if !own {
@@ -142,9 +136,6 @@ func (r *round) commitAppends() bool {
 	var next *syncRequest
 	for _, w := range r.waiters {
 		switch s := &w.group.syncs; {
-		case w.snapshot == nil && (planted.On(planted.NoFsyncBeforeAck) ||
-			planted.On(planted.VoteBeforeEarlierSync) && !slices.Contains(r.writers, w.group)):
-			w.release()
 		case s.unsynced:
 			if next == nil {
 				next = &syncRequest{host: r.worker.host, waiters: make([]syncWaiter, 0, len(r.waiters))}

@@ -1,9 +1,6 @@
 package raftgroup
 
-import (
-	"github.com/kiloraft/kiloraft/internal/planted"
-	"github.com/kiloraft/kiloraft/shard"
-)
+import "github.com/kiloraft/kiloraft/shard"
 
 // turn processes the group's mail and takes at most one Ready. The order matters. Responses
 // from this replica's storage are the oldest mail, so they are first. Messages are stepped
@@ -73,9 +70,7 @@ func (g *Group) turnStopped() {
 	} else if !g.removal.erased.Load() {
 		g.clock += uint64(g.mailbox.takeTicks())
 		g.removal.inquire()
-		if !planted.On(planted.StoppedLeaderKeepsPromises) {
-			g.releaseIfLeaderless()
-		}
+		g.releaseIfLeaderless()
 	}
 	g.discardMail()
 }
@@ -136,10 +131,7 @@ func (g *Group) stepTicks(ticks int) {
 	}
 	for range ticks {
 		g.clock++
-		if term, leads := g.raft.leads(); leads {
-			if planted.On(planted.LeadershipNotedByTick) {
-				g.terms.led = term
-			}
+		if _, leads := g.raft.leads(); leads {
 			g.standAt = 0 // it was elected before its turn
 			g.raft.Tick()
 			g.noteLags()

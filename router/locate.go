@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -46,7 +45,7 @@ func (l *location) next() {
 		}
 		span := route.Descriptor.Span
 		// A merge may have become known since the span before was found. Its keys must not be located twice.
-		if n := len(l.spans); n > 0 && !planted.On(planted.SpansOverlap) {
+		if n := len(l.spans); n > 0 {
 			span.Start = shard.MaxKey(span.Start, l.spans[n-1].End)
 		}
 		l.spans = append(l.spans, span)

@@ -5,7 +5,6 @@ import (
 	"container/heap"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -73,12 +72,10 @@ func (s *subscription) resume(end []byte) {
 	w := s.watch
 	s.leave()
 	s.closed = max(s.closed, w.frontier)
-	if !planted.On(planted.UnclosedEventsKept) {
-		w.eventBytes -= s.openSize
-		w.openBytes -= s.openSize
-		clear(s.events[s.complete:])
-		s.events, s.openSize = s.events[:s.complete], 0
-	}
+	w.eventBytes -= s.openSize
+	w.openBytes -= s.openSize
+	clear(s.events[s.complete:])
+	s.events, s.openSize = s.events[:s.complete], 0
 	if bytes.Compare(end, s.span.End) < 0 {
 		child := w.subscribe(shard.Span{Start: end, End: s.span.End}, s.closed)
 		child.link(s, s.after)

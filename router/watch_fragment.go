@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -33,7 +32,7 @@ func (w *Watch) isDividing() bool { return w.divided.Revision > w.frontier }
 
 // isRepeated reports whether an event that has arrived was part of a fragment.
 func (w *Watch) isRepeated(e shard.Event) bool {
-	return e.Compare(w.divided) <= 0 && !planted.On(planted.FragmentRepeated)
+	return e.Compare(w.divided) <= 0
 }
 
 func (w *Watch) updateCrowded() {

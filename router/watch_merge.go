@@ -5,7 +5,6 @@ import (
 	"sort"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -44,7 +43,7 @@ func (m *merger) advance(closed shard.Revision) {
 	for len(m.heads) > 0 {
 		s := m.heads[0]
 		revision := s.events[0].Revision
-		if revision == m.frontier+1 && (revision > s.shared || planted.On(planted.TransactionTakenAsExclusive)) {
+		if revision == m.frontier+1 && revision > s.shared {
 			m.frontier++
 		}
 		if revision > m.frontier {

@@ -17,9 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -82,9 +80,6 @@ func (s *server) serveEtcdPort(all *errgroup.Group) {
 	p := s.etcdPort
 	p.control = s.security.gate().control(p.rpc, s.calls.countUnary)
 	s.health.registerWith(p.rpc, p.control, s.signals)
-	if planted.On(planted.PeerOnEtcdPort) {
-		pb.RegisterPeerServer(p.control, &peerService{node: s.node})
-	}
 	for _, socket := range p.sockets {
 		all.Go(func() error { return serveGRPC(p.rpc, s.etcdListener(socket, socket.boundedListener)) })
 	}

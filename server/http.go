@@ -17,12 +17,10 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
 )
@@ -102,10 +100,6 @@ func (s *server) serveJSON(w http.ResponseWriter, r *http.Request) {
 	if err := s.health.started(); err != nil {
 		gateway.Refuse(w, status.Error(codes.Unavailable, err.Error()))
 		return
-	}
-	if planted.On(planted.GatewayAsNode) {
-		p, _ := peer.FromContext(r.Context())
-		p.AuthInfo = certs.Info{Identity: certs.Identity{Role: certs.Node}}
 	}
 	s.gateway.ServeHTTP(w, r)
 }

@@ -19,6 +19,6 @@
 //	frame := shard.AppendRequest(shard.BeginRequests(nil), &shard.Request{ID: 1, Target: target, Command: command})
 //
 // The package has no goroutines and no state, and imports no other package of Kiloraft but
-// internal/codec, internal/clusterversion, internal/planted and internal/words. Every decoder refuses malformed input with
+// internal/codec, internal/clusterversion and internal/words. Every decoder refuses malformed input with
 // an error that wraps ErrMalformed. None panics, and none allocates more than a multiple of its input.
 package shard

@@ -7,7 +7,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -323,11 +322,7 @@ func AppendError(b []byte, err error) []byte {
 		known := wrongShard.Descriptors[:min(len(wrongShard.Descriptors), descriptorsPerErrorMax)]
 		b = codec.AppendUvarints(b, uint64(wrongShard.Shard), uint64(len(known)))
 		for i := range known {
-			descriptor := AppendDescriptor(nil, &known[i])
-			if planted.On(planted.NewDescriptorToClient) {
-				descriptor[0]++
-			}
-			b = codec.AppendBytes(b, descriptor)
+			b = codec.AppendBytes(b, AppendDescriptor(nil, &known[i]))
 			b = appendLeader(b, wrongShard.Leader(i))
 		}
 		return b

@@ -1,9 +1,6 @@
 package shard
 
-import (
-	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
-)
+import "github.com/kiloraft/kiloraft/internal/codec"
 
 // ChangeKind is the kind of a Change.
 type ChangeKind byte
@@ -76,11 +73,11 @@ func (m *MembershipChange) Apply(d *Descriptor) (Descriptor, error) {
 	refuse := func(reason string) (Descriptor, error) {
 		return Descriptor{}, &InvalidError{Field: "membership change", Reason: reason}
 	}
-	if m.Shard != d.ID || m.Epoch != d.Epoch && !planted.On(planted.EpochNotChecked) {
+	if m.Shard != d.ID || m.Epoch != d.Epoch {
 		return Descriptor{}, &WrongShardError{Shard: m.Shard, Descriptors: []Descriptor{*d}}
 	}
 	// A new member would meet the commit of the merge without the data of the other shard.
-	if phase := d.Merge.Phase; phase == MergeOpen && !planted.On(planted.MoveWhileOpen) || phase == MergeFrozen && !planted.On(planted.MoveWhileFrozen) {
+	if phase := d.Merge.Phase; phase == MergeOpen || phase == MergeFrozen {
 		return Descriptor{}, d.merging()
 	}
 	if len(m.Changes) == 0 {
@@ -111,7 +108,7 @@ func (m *MembershipChange) Apply(d *Descriptor) (Descriptor, error) {
 			next.Replicas = append(next.Replicas, Replica{ID: c.Replica, Node: c.Node, Role: Learner})
 			next.NextReplica++
 		case RemoveLearner:
-			if joint || !alone || i < 0 || next.Replicas[i].Role != Learner && !planted.On(planted.VoterRemovedAtOnce) {
+			if joint || !alone || i < 0 || next.Replicas[i].Role != Learner {
 				return refuse("removes a replica that is not a learner, or not alone, or while joint")
 			}
 			next.Replicas = append(next.Replicas[:i], next.Replicas[i+1:]...)

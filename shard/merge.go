@@ -13,8 +13,6 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
-
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // MergePhase is a shard's state in a merge.
@@ -68,7 +66,7 @@ func (d *Descriptor) IsFrozen() bool { return d.Merge.Phase == MergeFrozen }
 // The spans alone prove nothing: a late descriptor of a parent covers the start keys of its children. But its Version is lower than theirs.
 func (d *Descriptor) Absorbed(other *Descriptor) bool {
 	later := d.Epoch.Version > other.Epoch.Version && d.Epoch.ConfVersion > other.Epoch.ConfVersion
-	return d.ID != other.ID && d.Span.Contains(other.Span.Start) && (later || planted.On(planted.AbsorbedBySpan))
+	return d.ID != other.ID && d.Span.Contains(other.Span.Start) && later
 }
 
 // CheckMerge returns the reason why d cannot absorb right now, or nil. It is an InvalidError if the two are no neighbours in the
@@ -167,8 +165,7 @@ func (d *Descriptor) afterFreeze(m *MergeCommand) (Descriptor, error) {
 // descriptor of a recovered right must not pass GaveUp against the later children of left.
 func (d *Descriptor) afterCommit(m *MergeCommand) (Descriptor, error) {
 	right := &m.Right
-	open := d.Merge.Is(MergeOpen, m.ID) || d.Merge.Is(MergeAborted, m.ID) && planted.On(planted.CommitAfterAbort)
-	if !open {
+	if !d.Merge.Is(MergeOpen, m.ID) {
 		return Descriptor{}, d.changed()
 	}
 	frozen := right.Merge.Is(MergeFrozen, m.ID)
@@ -178,9 +175,6 @@ func (d *Descriptor) afterCommit(m *MergeCommand) (Descriptor, error) {
 	next := *d
 	next.Merge, next.Span.End = Merge{}, right.Span.End
 	next.Epoch = Epoch{Version: max(d.Epoch.Version, right.Epoch.Version) + 1, ConfVersion: max(d.Epoch.ConfVersion, right.Epoch.ConfVersion) + 1}
-	if planted.On(planted.VersionNotMax) {
-		next.Epoch.Version = d.Epoch.Version + 1
-	}
 	return next, nil
 }
 
@@ -194,8 +188,8 @@ func (d *Descriptor) afterPhase(id MergeID, phase MergePhase, next Merge) (Descr
 // afterThaw never refuses: afterwards the shard is not frozen for this merge, and never will be. A thaw that overtakes the freeze
 // ends the epoch which the freeze names.
 func (d *Descriptor) afterThaw(m *MergeCommand) Descriptor {
-	frozen := d.Merge.Is(MergeFrozen, m.ID) || d.IsFrozen() && planted.On(planted.ThawAnyMerge)
-	early := d.Merge.Phase == NoMerge && m.names(d) && !planted.On(planted.ThawNoFence)
+	frozen := d.Merge.Is(MergeFrozen, m.ID)
+	early := d.Merge.Phase == NoMerge && m.names(d)
 	if frozen || early {
 		return d.with(Merge{})
 	}

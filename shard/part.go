@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // Part is what an attempt of a transaction holds in a shard that does not decide it, or a sweep in any shard
@@ -52,7 +51,6 @@ func (p *Part) Blocks(c *Command) bool {
 // a single key in its ranges only if isDeleted holds for the key; see DeletesValue.
 func (p *Part) BlocksByValue(c *Command, isDeleted func(key []byte) bool) bool {
 	return c.anyKeys(func(r KeyRange, written bool) bool {
-		written = written && !planted.On(planted.PartReadsNotBlocked)
 		if written && slices.ContainsFunc(p.Prepare.Compares, func(x Compare) bool { return r.Overlaps(x.keys()) }) {
 			return true
 		}
@@ -76,9 +74,6 @@ func (c *Command) anyKeys(is func(r KeyRange, written bool) bool) bool {
 	case KindFindLeased:
 		return is(KeyRange{c.Start, c.End}, false)
 	case KindDeleteRange, KindScan, KindUsage:
-		if c.Kind == KindScan && planted.On(planted.ScanWaitsForPageOnly) {
-			return is(KeyRange{Start: c.Start}, false) // a page of one row
-		}
 		return is(KeyRange{c.Start, c.End}, c.Kind == KindDeleteRange)
 	}
 	for i := range c.Compares {

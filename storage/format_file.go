@@ -10,7 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // The format file is a small text file in the store's folder. It says that this is a
@@ -134,9 +133,6 @@ func writeFormatFile(fs vfs.FS, dir string, content formatFile) error {
 	}
 	if err := fs.Rename(temp, fs.PathJoin(dir, formatFileName)); err != nil {
 		return err
-	}
-	if planted.On(planted.ReportBeforeSync) && content.minimum > clusterversion.V1 {
-		return nil
 	}
 	return syncDirectory(fs, dir)
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -191,9 +190,6 @@ func (s *gcScan) collectKey(rev shard.Revision) error {
 		if same, rev, err = s.atCurrentKey(); err != nil {
 			return err
 		}
-	}
-	if shadowed && live == 0 && planted.On(planted.TombstoneCollectedFirst) {
-		s.truncate(first + 1)
 	}
 	s.garbage.Kept += kept
 	s.garbage.Deleted.Add(deleted)

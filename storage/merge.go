@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -83,18 +82,13 @@ func (i *Import) AbsorbRight(old *shard.Descriptor) (*shard.Descriptor, error) {
 		return nil, err
 	}
 	i.absorbed = &right.Descriptor
-	if planted.On(planted.EraseBeforeInstall) {
-		b := i.engine.NewBatch()
-		b.PutTombstone(i.absorbed.ID, mergedTombstone(i.absorbed))
-		err = i.engine.Commit(b)
-	}
-	return i.absorbed, err
+	return i.absorbed, nil
 }
 
 // replacedSpan returns what an installation over a replica with the span old replaces. The snapshot may end within the absorbed
 // replica's span, if the shard has split again.
 func (i *Import) replacedSpan(old shard.Span) shard.Span {
-	if i.absorbed != nil && !planted.On(planted.TakeOverLeaks) {
+	if i.absorbed != nil {
 		old.End = i.absorbed.Span.End
 	}
 	return old

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -44,12 +43,12 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 	b.delete(recordKey(id, collectedRecord))
 	b.deleteRange(transactionBounds(id))
 	b.deleteRange(recordKey(id, logRecords), recordKey(id, afterLogRecords))
-	if initialized && (!old.absorbs(&state.Descriptor) || planted.On(planted.AbsorbedDeletesData)) {
+	if initialized && !old.absorbs(&state.Descriptor) {
 		lower, upper := spanBounds(state.Descriptor.Span)
 		b.deleteRange(lower, upper)
 	}
 	// A higher tombstone is not a merged one: the merge proves nothing about the replicas of a later recovery.
-	if next > old.NextReplica && !planted.On(planted.TombstoneNotWritten) {
+	if next > old.NextReplica {
 		b.PutTombstone(id, Tombstone{NextReplica: next})
 	}
 	return nil

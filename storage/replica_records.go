@@ -8,7 +8,6 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -191,16 +190,12 @@ func (b *Batch) PutReplicaState(id shard.ID, s *ReplicaState) {
 // has no records of it.
 func (b *Batch) PutInitialReplica(replica shard.ReplicaID, s *ReplicaState) {
 	initial := *s
-	index, term := firstIndex, firstTerm
-	if planted.On(planted.UninitializedReplicaAppends) {
-		index, term = 0, 0
-	}
-	initial.Applied, initial.AppliedTerm = index, term
+	initial.Applied, initial.AppliedTerm = firstIndex, firstTerm
 	id := s.Descriptor.ID
 	b.PutReplicaState(id, &initial)
-	b.putAnchor(id, index, term)
+	b.putAnchor(id, firstIndex, firstTerm)
 	b.putVote(id, voteState{Replica: replica, Term: firstTerm})
-	b.putCommit(id, commitState{Replica: replica, Commit: index})
+	b.putCommit(id, commitState{Replica: replica, Commit: firstIndex})
 }
 
 // IsInitial reports whether a replica has applied nothing since PutInitialReplica.

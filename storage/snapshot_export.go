@@ -8,7 +8,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -98,9 +97,6 @@ func (s *Snapshot) Export(id shard.ID) (*Export, error) {
 	it, err := s.iterator(keyBounds{lower, upper})
 	if err != nil {
 		return nil, err
-	}
-	if planted.On(planted.SnapshotWithoutParts) {
-		state.Parts = nil
 	}
 	return &Export{state: state, transactions: state.transactionRecords(), collected: collected, it: it}, nil
 }

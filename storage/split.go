@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,9 +26,6 @@ func (b *Batch) PutChildReplica(replica shard.ReplicaID, s *ReplicaState) {
 	b.PutReplicaState(id, &initial)
 	b.putAnchor(id, firstIndex, firstTerm)
 	b.set(recordKey(id, childRecord), appendChildRecord(nil, replica))
-	if planted.On(planted.SplitOverwritesVote) {
-		b.putVote(id, voteState{Replica: replica, Term: firstTerm})
-	}
 }
 
 // DeleteSpan stages the deletion of all data of a span. No replica of this node covers it

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // TokenKeyBytes is the length of Policy.TokenKey.
@@ -58,8 +57,6 @@ func (v *View) CheckToken(token string, now uint64) (rights *Rights, expires uin
 func (v *View) sign(claims, passwordHash []byte) []byte {
 	mac := hmac.New(sha256.New, v.policy.TokenKey)
 	mac.Write(claims)
-	if !planted.On(planted.TokenOutlivesPassword) {
-		mac.Write(passwordHash)
-	}
+	mac.Write(passwordHash)
 	return mac.Sum(nil)
 }

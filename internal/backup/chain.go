@@ -13,7 +13,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -104,9 +103,6 @@ func (c *chain) resume(ctx context.Context, found *repository.Chain, counter uin
 		return c.breakIfDamaged(err)
 	}
 	position := found.Position()
-	if planted.On(planted.ResumeAtHighest) {
-		position = last.UpTo
-	}
 	switch {
 	case position == 0:
 		return c.broken("its events are gone")

@@ -20,7 +20,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -73,11 +72,6 @@ func (p *process) readRevision(ctx context.Context) (client.Revision, error) {
 
 // readTimestamp asks for the newest revision, and then reads the clock. So a write that begins after the time is above the revision.
 func (p *process) readTimestamp(ctx context.Context) (t repository.Timestamp, err error) {
-	if planted.On(planted.ClockReadFirst) {
-		t.Time = p.now()
-		t.Revision, err = p.readRevision(ctx)
-		return t, err
-	}
 	t.Revision, err = p.readRevision(ctx)
 	t.Time = p.now()
 	return t, err

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -211,9 +210,7 @@ func (f *fullCopy) readPage(ctx context.Context, options *client.ScanOptions) (p
 	options.PageBytes = turn.pageBytes
 	gone, isFirst := false, options.Revision == 0
 	err = f.chain.retry.do(ctx, "read the keys", func(ctx context.Context) (err error) {
-		if isFirst && planted.On(planted.RangeAtLatest) {
-			options.At = &options.Revision
-		} else if isFirst {
+		if isFirst {
 			at, err := f.chain.takeTimestamp(ctx)
 			if err != nil {
 				return err

@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -131,8 +130,6 @@ func (l *eventLog) next(ctx context.Context, w watch) (a watchAnswer) {
 		}
 	}
 	switch {
-	case errors.Is(a.err, client.ErrCompacted) && planted.On(planted.GapSkipped):
-		l.closed.Store(uint64(l.timestamps.reached(0)))
 	case errors.Is(a.err, client.ErrCompacted):
 		a.err = l.broken("the cluster has discarded events above revision %d before they were backed up", l.closedUpTo())
 	case a.err == nil && time.Since(l.answered) > stallIntervals*l.Tuning.Interval:
@@ -170,9 +167,6 @@ func (l *eventLog) take(ctx context.Context, a watchAnswer) error {
 	closed := max(l.closedUpTo(), a.closed)
 	l.closed.Store(uint64(closed))
 	l.timestamps.noteWatched(closed)
-	if planted.On(planted.CutUnclosed) {
-		closed = max(closed, l.timestamps.reached(0))
-	}
 	if l.last.Revision <= closed && l.isDue(closed) {
 		return l.handOver(ctx, closed)
 	}

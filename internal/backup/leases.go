@@ -12,7 +12,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -75,9 +74,6 @@ func (c *leaseCache) appendEnded(leases []repository.Lease, ids []client.LeaseID
 
 // leasesOf returns the leases that a file names. Those that have ended are as they were last seen, or left out.
 func (p *process) leasesOf(ctx context.Context, b *repository.Builder) ([]repository.Lease, error) {
-	if planted.On(planted.LeaseSinceListing) {
-		return nil, nil
-	}
 	var leases []repository.Lease
 	ids := b.Leases()
 	if len(ids) > fewLeases {

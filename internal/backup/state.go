@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -133,7 +132,7 @@ func (c *chain) listShards(ctx context.Context) (repository.Section, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s, found := findRecovered(c.state.lastShards(), shards); found && !planted.On(planted.RecoveryUnnoticed) {
+	if s, found := findRecovered(c.state.lastShards(), shards); found {
 		return nil, c.broken(`the shard that begins at "%s" was recovered, and may have lost writes`, client.FormatKey(s.Start))
 	}
 	c.state.mu.Lock()

@@ -9,7 +9,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -72,9 +71,6 @@ func Load(ctx context.Context, target Target, source Source, options Options) (R
 
 func (l *loader) runPhases(ctx context.Context) error {
 	for ; l.phase < finished; l.phase++ {
-		if planted.On(planted.EndedEarly) && l.phase > WritingKeys {
-			l.phase = Ending
-		}
 		err := l.enterPhase(ctx)
 		if err == nil {
 			err = l.runPhase(ctx)

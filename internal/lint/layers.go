@@ -10,7 +10,7 @@ import (
 // matching prefix.
 var layers = [][]string{
 	{"internal/words"},
-	{"internal/planted", "internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
+	{"internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
 	{"internal/limits", "internal/links", "internal/refusals"},
 	{"internal/ratelimit"},
@@ -52,6 +52,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/cputest":      {},
 	"internal/porttest":     {imports: []string{"internal/child"}, importers: []string{"test/releases", "internal/clustertest"}},
 	"internal/goldentest":   {imports: []string{"internal/clusterversion"}},
+	// Planted bugs are edits that an overlay applies. The product's source has none.
+	"internal/planted": {importers: []string{"test/sim"}},
 	// Programs that start nodes as their children.
 	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/chaos", "test/elastic", "test/compare"}},
 	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},

@@ -12,7 +12,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -191,9 +190,6 @@ func (w *batchWriter) commit(ctx context.Context, entries []entry) (held bool, e
 		}
 		request.Then[i] = client.PutOp(e.key, e.value)
 		request.Then[i].Lease = e.lease
-	}
-	if planted.On(planted.UndoOverwrites) {
-		request.Compares = nil
 	}
 	err = w.target.Repeat(ctx, func(ctx context.Context) error {
 		result, err := w.target.Client.Batch(ctx, request)

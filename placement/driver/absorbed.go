@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -74,7 +73,7 @@ func (d *Driver) dropAbsorbed(absorbed []*shardState) {
 // cleanDirectory removes the records of absorbed shards and tells their orphans, if that is due.
 func (d *Driver) cleanDirectory(now time.Duration) {
 	c, pauseMin := &d.cleaning, fullPollIntervalMin*time.Duration(d.shards.weight())
-	if c.inFlight || now < c.beganAt+max(c.pause, pauseMin) || !d.cluster.SupportsMerges() || planted.On(planted.DirectoryNotCleaned) {
+	if c.inFlight || now < c.beganAt+max(c.pause, pauseMin) || !d.cluster.SupportsMerges() {
 		return
 	}
 	version := d.cluster.RecordsVersion()

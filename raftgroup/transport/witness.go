@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -118,7 +117,7 @@ func (w *Witness) admit(node shard.NodeID, incarnation uint64, p *past) (*mark, 
 	if err != nil {
 		return nil, refuse(NotReady, "what this node knows of the store of node %d cannot be read: %v", node, err)
 	}
-	if refused := p.check(node, incarnation, m.current()); refused != nil && !planted.On(planted.OldStoreAdmitted) {
+	if refused := p.check(node, incarnation, m.current()); refused != nil {
 		return nil, refused
 	}
 	if incarnation != m.incarnation {

@@ -14,7 +14,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
@@ -55,7 +54,7 @@ func permits(rights *auth.Rights, request proto.Message) bool {
 		return true
 
 	case *concurrencypb.LockRequest:
-		return permitsQueue(rights, auth.ReadWrite, q.Name) || planted.On(planted.LockUnchecked)
+		return permitsQueue(rights, auth.ReadWrite, q.Name)
 	case *concurrencypb.CampaignRequest:
 		return permitsQueue(rights, auth.ReadWrite, q.Name)
 	case *concurrencypb.LeaderRequest:
@@ -81,7 +80,7 @@ func permits(rights *auth.Rights, request proto.Message) bool {
 
 // accessOfWrite returns the access that a put or a delete needs.
 func accessOfWrite(q interface{ GetPrevKv() bool }) auth.Access {
-	if q.GetPrevKv() && !planted.On(planted.EtcdPrevKV) {
+	if q.GetPrevKv() {
 		return auth.ReadWrite
 	}
 	return auth.Write
@@ -107,7 +106,7 @@ func permitsTxn(rights *auth.Rights, q *pb.TxnRequest) bool {
 			case *pb.RequestOp_RequestDeleteRange:
 				permitted = permits(rights, op.RequestDeleteRange)
 			case *pb.RequestOp_RequestTxn:
-				permitted = permitsTxn(rights, op.RequestTxn) || planted.On(planted.EtcdNestedTxn)
+				permitted = permitsTxn(rights, op.RequestTxn)
 			}
 			if !permitted {
 				return false
@@ -119,9 +118,6 @@ func permitsTxn(rights *auth.Rights, q *pb.TxnRequest) bool {
 
 // permitsWatch reports whether rights suffice to create a watch.
 func permitsWatch(rights *auth.Rights, q *pb.WatchCreateRequest) bool {
-	if string(q.RangeEnd) == "\x00" && planted.On(planted.OpenEndAsKey) {
-		return rights.AllowsKey(auth.Read, q.Key)
-	}
 	return permitsRange(rights, auth.Read, watchKey(q), q.RangeEnd)
 }
 

@@ -22,7 +22,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -126,9 +125,6 @@ func (c *call) decode(encoded []byte, request proto.Message) (held int, err erro
 	}
 	if (proto.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(encoded, request) != nil {
 		return held, errMalformed
-	}
-	if planted.On(planted.ChargedBeforeCheck) {
-		_ = c.chargeRequest(request)
 	}
 	if err := c.authorize(request); err != nil {
 		return held, err

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -74,7 +73,7 @@ func (n *Node) registerOnce() {
 // followVersion reads the record and acts on it, again and again. One round runs at a time.
 func (n *Node) followVersion() {
 	own := n.gate().State()
-	if !n.maintenance.registered || planted.On(planted.RecoveryLowersVersion) {
+	if !n.maintenance.registered {
 		own = clusterversion.Initial // a store that the cluster refuses must not finalize it
 	}
 	n.maintenance.catalog.RaiseClusterVersion(catalog.VersionRecord{Minimum: own.Minimum, Active: own.Active}, func(record catalog.VersionRecord, err error) {
@@ -119,7 +118,7 @@ func (n *Node) checkVersionRecord(record *catalog.VersionRecord) error {
 	switch {
 	case own.Newest < record.Minimum:
 		return &clusterversion.TooOldError{Newest: own.Newest, Minimum: record.Minimum}
-	case own.Minimum < record.Active && slices.Contains(record.Raised, n.cfg.Identity.Node) && !planted.On(planted.OldStoreAccepted):
+	case own.Minimum < record.Active && slices.Contains(record.Raised, n.cfg.Identity.Node):
 		return &clusterversion.OldStoreError{Minimum: own.Minimum, Active: record.Active}
 	}
 	return nil
@@ -153,9 +152,6 @@ func (n *Node) raiseTo(record *catalog.VersionRecord, next func()) {
 
 // refuseOlder ends all that nodes have open which the gate does not admit any more.
 func (n *Node) refuseOlder() {
-	if planted.On(planted.OldPeerKept) {
-		return
-	}
 	n.cfg.Transport.RefuseOlder()
 	own := n.gate().State()
 	n.versions.mu.Lock()

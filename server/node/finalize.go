@@ -11,7 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -71,9 +70,6 @@ func (n *Node) Finalize(o FinalizeOptions, done func(Finalization, error)) {
 					return
 				}
 				next := catalog.VersionRecord{Minimum: f.Target}
-				if planted.On(planted.ActivateAfterCheck) {
-					next.Active = f.Target
-				}
 				n.maintenance.catalog.RaiseClusterVersion(next, func(_ catalog.VersionRecord, err error) {
 					if err != nil {
 						err = fmt.Errorf("%w: %w", err, shard.ErrUndetermined)
@@ -149,7 +145,6 @@ func (n *Node) activate(record *catalog.VersionRecord, next func()) {
 		next()
 	}
 	n.listMembers(fail, func(members []member) {
-		members = planted.FirstList(planted.MembersNotReread, a, members)
 		members = slices.DeleteFunc(members, func(m member) bool { return slices.Contains(a.raised, m.id) })
 		if len(members) == 0 {
 			n.writeActive(fail)

@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -314,9 +313,6 @@ func (i *Initializer) join(members []string) {
 }
 
 func (i *Initializer) adopt(member string, m *Membership) {
-	if planted.On(planted.JoinerAtNewest) {
-		m.Minimum = i.cfg.Engine.Gate().State().Newest
-	}
 	err := adopt(i.cfg.Engine, m, func(id storage.Identity) {
 		i.raise(m.Minimum, m.Active, func(err error) {
 			i.cfg.Logger.Info("joined a cluster", "cluster", id.Cluster, "node", id.Node, "through", member)

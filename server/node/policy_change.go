@@ -23,7 +23,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -101,7 +100,7 @@ func (c *PolicyCopy) commitNext() {
 func (c *PolicyCopy) edit(p *policyChange, current *catalog.PolicyRecord) (*catalog.PolicyRecord, error) {
 	held := c.held.Load()
 	view, next := held.view, current.Policy.Clone()
-	if !current.HasPolicyOf(held.record) && !planted.On(planted.RevokedRootWrites) {
+	if !current.HasPolicyOf(held.record) {
 		view = auth.NewView(current.Policy)
 	}
 	if err := p.change(view, next); err != nil || next.Revision == current.Policy.Revision {
@@ -126,15 +125,11 @@ func (c *PolicyCopy) askBeforeEnabling(p *policyChange) {
 
 // spread calls done when no node holds a valid copy that is older than a record which the meta shard has committed.
 func (c *PolicyCopy) spread(record *catalog.PolicyRecord, done func(*auth.Policy, error)) {
-	wait := policyWait
-	if planted.On(planted.ReturnsEarly) {
-		wait = policyInterval
-	}
-	c.refreshMembers(wait, func(silence error) {
+	c.refreshMembers(policyWait, func(silence error) {
 		switch {
 		case !record.Policy.Enabled || record.Confirmed:
 			done(record.Policy, nil)
-		case silence != nil && !planted.On(planted.EnableSkipsNode):
+		case silence != nil:
 			done(nil, status.Errorf(codes.Unavailable,
 				"kiloraft: the change is made and authentication is on, but a node may still serve without it: %v, and enable authentication again", silence))
 		default:

@@ -32,7 +32,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -135,7 +134,7 @@ func (n *Node) Policy() *PolicyCopy { return n.policy }
 // the clock only while authentication is on.
 func (c *PolicyCopy) View() (v *auth.View, valid bool) {
 	h := c.held.Load()
-	return h.view, h.expires == never || c.latest() < h.expires || planted.On(planted.StaleServes)
+	return h.view, h.expires == never || c.latest() < h.expires
 }
 
 // Subscribe has f called whenever View has begun to return another view, or a valid one again. A change of the policy waits for f.
@@ -244,9 +243,6 @@ func (c *PolicyCopy) read() {
 	}
 	c.catalog.ReadPolicy(c.held.Load().record, policyReadTimeout, func(record *catalog.PolicyRecord, err error) {
 		if err == nil {
-			if planted.On(planted.LeaseFromAnswer) {
-				began = c.env.Now()
-			}
 			c.install(record, leaseEnd(record, began, member))
 			if member {
 				err = c.store(record)

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -16,9 +15,6 @@ func stagePolicyRecovery(e *storage.Engine, b *storage.Batch, get func(key []byt
 	copied, _, err := e.PolicyCopy()
 	if err != nil {
 		return err
-	}
-	if planted.On(planted.RecoverOpens) {
-		copied = nil
 	}
 	value, err := catalog.RecoveredPolicy(record, copied)
 	if err == nil && value != nil {

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -101,9 +100,7 @@ func (f *Feed) Publish(u Update) {
 		m.bytes += bytes
 		h.mailBytes += bytes
 	}
-	if !planted.On(planted.FloorNotRaised) {
-		m.floor = max(m.floor, u.Floor)
-	}
+	m.floor = max(m.floor, u.Floor)
 	m.closed, f.publishedBarriers = max(m.closed, u.Closed), u.Barriers
 	if !mayWait {
 		f.unlockAndWake()
@@ -163,9 +160,6 @@ func (f *Feed) takeMail() {
 	f.ring.dropUpTo(m.floor)
 	f.ring.add(m.events)
 	before, barriersChanged := f.closed, !slices.Equal(barriers, f.barriers)
-	if m.closed > f.closed && planted.On(planted.HoldAfterAdvance) {
-		f.advance(m.closed)
-	}
 	if barriersChanged {
 		f.setBarriers(barriers)
 	}
@@ -184,7 +178,7 @@ func (f *Feed) takeMail() {
 // thresholds.
 func (f *Feed) end(err error) {
 	for _, s := range f.subscriptions.all() {
-		if s.state == live && s.closed() < f.closed && !planted.On(planted.EndedWithoutClosing) {
+		if s.state == live && s.closed() < f.closed {
 			s.sendClosed()
 		}
 		s.end(err)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"container/list"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -168,7 +167,7 @@ func (s *subscription) wants(e *shard.Event) bool {
 // noteShared is called before the events of one revision are offered. They are not exclusive to the subscription if some lie outside its
 // span: after a merge its watch may have another subscription in this shard, which the client must wait for.
 func (s *subscription) noteShared(events []shard.Event) {
-	if n := len(events); n > 1 && !(s.span.Contains(events[0].Key) && s.span.Contains(events[n-1].Key)) && !planted.On(planted.ExclusiveBeyondSpan) {
+	if n := len(events); n > 1 && !(s.span.Contains(events[0].Key) && s.span.Contains(events[n-1].Key)) {
 		s.shared = max(s.shared, events[0].Revision)
 	}
 }
@@ -269,7 +268,7 @@ func (s *subscription) send() {
 // updateMembership is called for each response. It reports whether the subscription is a member of its bundle from then on.
 func (s *subscription) updateMembership() bool {
 	switch {
-	case s.state != live && !planted.On(planted.BundleKeepsStalled):
+	case s.state != live:
 		s.leave()
 	case s.member.bundle == nil:
 		s.join()

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -104,7 +103,7 @@ func (b *Build) Add(h *storage.KeyHistory) {
 
 // remember keeps a change for the end of the build. It reports false if there are too many.
 func (b *Build) remember(key []byte, c change) bool {
-	if b.Span.Contains(key) && !planted.On(planted.BuildForgetsChanges) {
+	if b.Span.Contains(key) {
 		b.pending = append(b.pending, pendingChange{bytes.Clone(key), c})
 		b.pendingBytes += pendingChangeBytes + len(key)
 	}

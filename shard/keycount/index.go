@@ -7,7 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -142,11 +141,10 @@ func (x *Index) Narrow(end []byte) {
 		return
 	}
 	x.truncate(i + 1)
-	if cut := &x.segments[i]; !planted.On(planted.SplitKeepsCutSegment) {
-		x.budget.release(cut.bytes() - cut.fixedBytes())
-		x.budget.releaseSample(cut.sizes)
-		*cut = segment{start: cut.start}
-	}
+	cut := &x.segments[i]
+	x.budget.release(cut.bytes() - cut.fixedBytes())
+	x.budget.releaseSample(cut.sizes)
+	*cut = segment{start: cut.start}
 }
 
 // Trim drops the changes up to the GC threshold, and with shed the older half of each long list. It merges small segments, and lets

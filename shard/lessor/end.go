@@ -10,7 +10,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -66,7 +65,7 @@ const (
 
 // beginEnd is called when the record that marks the lease as ending is applied.
 func (t *term) beginEnd(l *lease) {
-	if t.cfg.BeforeEnd != nil && !planted.On(planted.LeaseEndNotNoted) {
+	if t.cfg.BeforeEnd != nil {
 		t.cfg.BeforeEnd()
 	}
 	l.state = stateEnding

@@ -17,7 +17,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -84,7 +83,7 @@ func (l *lease) grantedBy(q *request) bool {
 
 // mayRevoke reports whether a revoke may go on. Otherwise the request has failed, or is served again when the keys are checked.
 func (t *term) mayRevoke(q *request, l *lease) bool {
-	if q.User == "" || q.User == l.owner || q.checked == l || planted.On(planted.ForeignRevoke) {
+	if q.User == "" || q.User == l.owner || q.checked == l {
 		return true
 	}
 	rights, err := t.rights(q)
@@ -121,7 +120,7 @@ func (t *term) checkWritable(q *request, l *lease, rights *auth.Rights, from sha
 // of its choice, a user would find a hidden key by bisection.
 func (t *term) checkReadable(q *request, p *page) error {
 	rights, err := t.rights(q)
-	if err != nil || planted.On(planted.LeaseKeysUnchecked) {
+	if err != nil {
 		return err
 	}
 	if !allowsAll(rights, auth.Read, q.From, p.next) || !allowsAll(rights, auth.Read, p.keys...) {

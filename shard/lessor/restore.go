@@ -13,7 +13,6 @@ package lessor
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -33,7 +32,7 @@ func (t *term) restorePhase() catalog.RestorePhase {
 func (t *term) mayLoad(before catalog.RestorePhase) bool {
 	phase := t.restorePhase()
 	imported := phase == catalog.RestoreLoading || phase == catalog.RestoreEnding
-	if phase != before && phase == catalog.RestoreFinished || imported && !planted.On(planted.LeaseEndsInRestore) {
+	if (phase != before && phase == catalog.RestoreFinished) || imported {
 		t.suspend() // a restore that has just finished may have written records that the read has missed
 	}
 	return !t.suspended

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -191,7 +190,7 @@ func (l *batchList) deleteLeased(o *shard.BatchOp, res *shard.Result) error {
 	if err != nil || v.rev == 0 {
 		return err
 	}
-	if v.header.Lease == o.Lease && v.rev <= o.Revision || planted.On(planted.BlindDelete) {
+	if v.header.Lease == o.Lease && v.rev <= o.Revision {
 		l.writes = append(l.writes, deleteValue(o.Key, v.rev))
 		*res = shard.Result{Revision: shard.OwnRevision, Count: 1}
 	}

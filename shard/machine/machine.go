@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -186,11 +185,7 @@ func (m *Machine) apply(b *storage.Batch, op []byte) (raftgroup.Result, error) {
 		// The GC threshold never falls. A late command changes nothing, and that is not an error:
 		// what it asks for is already true. Above the last revision the threshold would forbid
 		// reads of the latest state.
-		final := m.state.LastFinalRevision()
-		if planted.On(planted.GCThresholdPassesParts) {
-			final = m.state.LastRevision
-		}
-		m.state.GCThreshold = max(m.state.GCThreshold, min(c.Revision, final))
+		m.state.GCThreshold = max(m.state.GCThreshold, min(c.Revision, m.state.LastFinalRevision()))
 		return raftgroup.Result{}, nil
 	case shard.KindPrepare:
 		return m.prepare(b, &c)
@@ -231,10 +226,10 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	}
 	// The leader compared the epoch when it proposed, but a split may have got into the log
 	// before the operation. Applied here, it would write a key of another shard.
-	if h.EpochVersion != d.Epoch.Version && !planted.On(planted.EpochNotChecked) || !within {
+	if h.EpochVersion != d.Epoch.Version || !within {
 		return &shard.WrongShardError{Shard: d.ID, Descriptors: []shard.Descriptor{*d}}
 	}
-	if d.IsFrozen() && !planted.On(planted.FrozenWrites) {
+	if d.IsFrozen() {
 		return RefusalWhileFrozen(c.Kind)
 	}
 	if c.Kind == shard.KindComputeDigest || c.Kind == shard.KindCompareDigest || c.Kind == shard.KindSplit {
@@ -256,7 +251,7 @@ func (m *Machine) refuse(h *Header, c *shard.Command) error {
 	default:
 		return &shard.InvalidError{Field: "command", Reason: "is for unversioned keys"}
 	}
-	if h.Revision == 0 || h.Revision <= m.state.LastRevision && !planted.On(planted.StaleRevisionApplied) {
+	if h.Revision == 0 || h.Revision <= m.state.LastRevision {
 		return ErrStaleRevision
 	}
 	return nil
@@ -287,7 +282,7 @@ func (m *Machine) applyVersioned(b *storage.Batch, h *Header, c *shard.Command) 
 			return res, err
 		}
 	}
-	if len(m.state.Parts) > 0 && !planted.On(planted.PartsIgnoredAtApply) {
+	if len(m.state.Parts) > 0 {
 		if refusal, err := m.blocked(c); refusal != nil || err != nil {
 			return raftgroup.Result{Err: refusal}, err
 		}

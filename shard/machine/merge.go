@@ -15,7 +15,6 @@ package machine
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -93,9 +92,7 @@ func (m *Machine) applyMerge(c *shard.Command) raftgroup.Result {
 	case shard.KindBeginMerge, shard.KindFreeze:
 		// The watches of a shard without writes are closed only up to its last revision. They would resume below the other
 		// shard's GC threshold.
-		if !planted.On(planted.QuietWatchCompacted) {
-			s.LastRevision = max(s.LastRevision, c.Revision)
-		}
+		s.LastRevision = max(s.LastRevision, c.Revision)
 	case shard.KindCommitMerge:
 		m.absorb(&c.Merge.Frozen)
 		res.Absorbed = &c.Merge.Right
@@ -105,9 +102,7 @@ func (m *Machine) applyMerge(c *shard.Command) raftgroup.Result {
 
 func (m *Machine) absorb(right *shard.FrozenState) {
 	s := &m.state
-	if !planted.On(planted.LastNotMax) {
-		s.LastRevision = max(s.LastRevision, right.LastRevision)
-	}
+	s.LastRevision = max(s.LastRevision, right.LastRevision)
 	s.GCThreshold = max(s.GCThreshold, right.GCThreshold)
 	s.Versions, s.Bytes = s.Versions+right.Versions, s.Bytes+right.Bytes
 	if right.Fence.Compare(s.Fence) > 0 {
@@ -117,9 +112,7 @@ func (m *Machine) absorb(right *shard.FrozenState) {
 		s.Restore = right.Restore
 	}
 	// Left may have had right's keys before a split. What it remembers of them is out of date.
-	if !planted.On(planted.RecentKept) {
-		m.clearRecent()
-	}
+	m.clearRecent()
 }
 
 // FrozenState returns what the commit of a merge takes over from the state of right.

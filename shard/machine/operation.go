@@ -6,7 +6,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -60,7 +59,7 @@ func (h *Header) deadLease(held bool) bool {
 // AppendHeader appends the encoding of h to b. The bytes of the command follow it, as the
 // client encoded them.
 func AppendHeader(b []byte, h Header) []byte {
-	if h.ClusterVersion >= clusterversion.V2 || planted.On(planted.NewestEncoding) {
+	if h.ClusterVersion >= clusterversion.V2 {
 		b = codec.AppendUvarints(append(b, versionedOperationFormat), uint64(h.ClusterVersion))
 	} else {
 		b = append(b, operationFormat)
@@ -87,7 +86,7 @@ func readHeader(r *codec.Reader) Header {
 	case versionedOperationFormat:
 		// An operation of an unknown version would be applied differently than on other replicas.
 		h.ClusterVersion = clusterversion.FromNumber(r.Uvarint())
-		if _, known := clusterversion.Lookup(h.ClusterVersion); !known || h.ClusterVersion < clusterversion.V2 && !planted.On(planted.NewestEncoding) {
+		if _, known := clusterversion.Lookup(h.ClusterVersion); !known || h.ClusterVersion < clusterversion.V2 {
 			r.Fail("an operation of format %d with cluster version %d", format, h.ClusterVersion)
 		}
 	default:

@@ -25,7 +25,6 @@ package machine
 import (
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -62,7 +61,7 @@ func (m *Machine) restore(b *storage.Batch, c *shard.Command) raftgroup.Result {
 	switch {
 	case s.Restore.ID != c.Restore:
 		return m.refuseRestore("is not part of this restore")
-	case !s.Restoring() && !planted.On(planted.RestoreAfterEnd):
+	case !s.Restoring():
 		return m.refuseRestore("takes no more rows: the restore has ended")
 	}
 	for row := range rows.All() {
@@ -92,9 +91,7 @@ func (m *Machine) endRestore(c *shard.Command) raftgroup.Result {
 	}
 	if s.Restoring() {
 		s.LastRevision = s.Restore.Threshold + 1
-		if !planted.On(planted.ThresholdAtRestored) {
-			s.GCThreshold = s.Restore.Threshold
-		}
+		s.GCThreshold = s.Restore.Threshold
 	}
 	return m.shardEnd()
 }

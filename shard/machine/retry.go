@@ -3,7 +3,6 @@ package machine
 import (
 	"bytes"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,8 +24,6 @@ var (
 // why it cannot be found. If decided is false there was none, and the command is executed.
 func (m *Machine) earlierResult(h *Header, c *shard.Command) (res raftgroup.Result, decided bool, err error) {
 	switch {
-	case planted.On(planted.RetryWithoutLookup):
-		return raftgroup.Result{}, false, nil
 	case c.StartRevision >= h.Revision:
 		// The session cannot have known a revision that was allocated after it made the
 		// operation. The look-up would miss the operation's own versions.
@@ -122,7 +119,7 @@ func (m *Machine) wasWritten(c *shard.Command, e *effect, rev shard.Revision, ke
 // and none changes anything.
 func (m *Machine) writeMarker(b *storage.Batch, rev shard.Revision, c *shard.Command) error {
 	key := markerKey(c)
-	if key == nil || planted.On(planted.NoMarkerForNoOp) {
+	if key == nil {
 		return nil
 	}
 	v, err := m.valueVersionAt(key, shard.MaxRevision)

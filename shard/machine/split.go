@@ -3,7 +3,6 @@ package machine
 import (
 	"bytes"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -25,7 +24,7 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 	d := &m.state.Descriptor
 	s := SplitOf(d.ID, h, c)
 	parent, child, refusal := s.Apply(d)
-	if refusal == nil && (len(m.state.Parts) > 0 && !planted.On(planted.SplitWithParts) || len(m.state.Decisions) > 0 && !planted.On(planted.SplitWithDecisions)) {
+	if refusal == nil && (len(m.state.Parts) > 0 || len(m.state.Decisions) > 0) {
 		refusal = &shard.NotReadyError{Shard: d.ID, Reason: ReasonTransaction}
 	}
 	if refusal != nil {
@@ -35,16 +34,6 @@ func (m *Machine) split(h *Header, c *shard.Command) raftgroup.Result {
 		Versions: min(c.ChildKeys, m.state.Versions), Bytes: min(c.ChildBytes, m.state.Bytes), Fence: m.state.Fence, Restore: m.state.Restore}
 	if state.Restoring() {
 		state.Versions = max(state.Versions, min(m.state.Versions, 1)) // see cancelRestore
-	}
-	switch {
-	case planted.On(planted.ChildBelowLastRevision):
-		state.LastRevision = state.GCThreshold
-	case planted.On(planted.GCThresholdNotCopied):
-		state.GCThreshold = 0
-	case planted.On(planted.FenceNotCopied):
-		state.Fence = shard.AttemptID{}
-	case planted.On(planted.ChildNotRestoring):
-		state.Restore = shard.Restore{}
 	}
 	m.state.Descriptor = parent
 	return raftgroup.Result{Child: state}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -35,9 +34,6 @@ func (m *Machine) sweep(b *storage.Batch, c *shard.Command) (raftgroup.Result, e
 	p := m.state.Part(c.Transaction.Attempt)
 	if p == nil || !p.IsSweep() {
 		return raftgroup.Result{Err: ErrStaleStep}, nil
-	}
-	if planted.On(planted.CursorIgnored) {
-		p = p.WithCursor(c.Start)
 	}
 	if !bytes.Equal(c.Start, p.Cursor) {
 		return raftgroup.Result{Err: ErrStaleStep}, nil

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -39,7 +38,7 @@ func (m *Machine) blocked(c *shard.Command) (refusal, err error) {
 		blocks := p.BlocksByValue(c, func(key []byte) bool {
 			var v version
 			v, err = m.valueVersionAt(key, shard.MaxRevision)
-			byValue = p.DeletesValue(v.header.Lease, v.rev) && !planted.On(planted.LeasedKeyFree)
+			byValue = p.DeletesValue(v.header.Lease, v.rev)
 			return byValue || err != nil
 		})
 		switch {
@@ -70,15 +69,15 @@ func (m *Machine) prepare(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 	t, share := c.Transaction, *c
 	before := m.state.Part(t.Attempt)
 	// A merge may bring two shares of one attempt into the shard. The second is no repetition. Shares have no key in common.
-	if before != nil && !before.IsSweep() && !bytes.Equal(before.Prepare.RoutingKey(), c.RoutingKey()) && !planted.On(planted.SecondShareDropped) {
+	if before != nil && !before.IsSweep() && !bytes.Equal(before.Prepare.RoutingKey(), c.RoutingKey()) {
 		return raftgroup.Result{Err: shard.ErrSpansShards}, nil
 	}
-	if before != nil && !planted.On(planted.PrepareEvaluatedAnew) {
+	if before != nil {
 		// Its keys have not changed. But the GC threshold may have passed what a compare asks for.
 		share.Compares = nil
 	}
 	if before == nil {
-		if t.Retry && !planted.On(planted.PrepareWithoutLookup) {
+		if t.Retry {
 			whole := shard.Command{Kind: shard.KindBatch, Op: t.Op, StartRevision: t.StartRevision, Then: c.Then, Else: c.Else}
 			if refusal, err := m.carriedOut(&whole); refusal != nil || err != nil {
 				return raftgroup.Result{Err: refusal}, err
@@ -133,7 +132,7 @@ func (m *Machine) evaluateLists(c *shard.Command, at shard.Revision) (res shard.
 // that writes nothing is decided, too: only that proves that all parts existed at one time.
 func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgroup.Result, error) {
 	t := c.Transaction
-	if c.Retry && !planted.On(planted.DecideWithoutLookup) {
+	if c.Retry {
 		if c.StartRevision >= h.Revision {
 			return raftgroup.Result{Err: errStartRevision}, nil
 		}
@@ -141,10 +140,10 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 			return raftgroup.Result{Err: refusal}, err
 		}
 	}
-	if t.Attempt.Compare(m.state.Fence) <= 0 && !planted.On(planted.FenceIgnored) {
+	if t.Attempt.Compare(m.state.Fence) <= 0 {
 		return raftgroup.Result{Err: ErrFenced}, nil
 	}
-	if refusal, err := m.blocked(c); refusal != nil && !planted.On(planted.DecideIgnoresParts) || err != nil {
+	if refusal, err := m.blocked(c); refusal != nil || err != nil {
 		return raftgroup.Result{Err: refusal}, err
 	}
 	if max(c.NewestCompared(), t.Since) >= h.Revision {
@@ -168,7 +167,7 @@ func (m *Machine) decide(b *storage.Batch, h *Header, c *shard.Command) (raftgro
 	if err := m.writeAll(b, h.Revision, c.Op, l.writes); err != nil {
 		return raftgroup.Result{}, err
 	}
-	if l.written(c.RoutingKey()) == nil && !planted.On(planted.NoMarkerForDecision) {
+	if l.written(c.RoutingKey()) == nil {
 		// A later attempt finds the decision at the anchor. A sweep may replace the marker by a tombstone with the same ID.
 		if err := m.writeMarker(b, h.Revision, c); err != nil {
 			return raftgroup.Result{}, err
@@ -200,7 +199,7 @@ func (m *Machine) keepDecision(b *storage.Batch, d *shard.Decision, parts [][]by
 // for the part. But it is above all other versions of the part's keys, because the part has blocked them.
 func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result, error) {
 	p := m.state.Part(c.Transaction.Attempt)
-	if p == nil || p.IsSweep() && (c.Revision != 0 || !planted.On(planted.SweepAborted)) {
+	if p == nil || p.IsSweep() {
 		return raftgroup.Result{}, nil
 	}
 	m.removePart(b, p.Attempt())
@@ -221,9 +220,7 @@ func (m *Machine) resolve(b *storage.Batch, c *shard.Command) (raftgroup.Result,
 		}
 		// Also if nothing was written: an operation whose revision was allocated before must not slip
 		// in below what the transaction has read.
-		if !planted.On(planted.ResolveBelowLastRevision) && (len(l.writes) > 0 || !planted.On(planted.ResolveOfReadsForgotten)) {
-			m.state.LastRevision = max(m.state.LastRevision, c.Revision)
-		}
+		m.state.LastRevision = max(m.state.LastRevision, c.Revision)
 		m.beginSweep(b, p.Prepare.Transaction, ops, c.Revision)
 	}
 	return raftgroup.Result{}, nil

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -147,9 +146,6 @@ func (a *account) sum(askedAt time.Duration, tallies []Tally) (s sum) {
 func (a *account) update(askedAt time.Duration, tallies []Tally) Need {
 	s := a.sum(askedAt, tallies)
 	upperBound := s.counted.plus(s.written)
-	if planted.On(planted.FullByEstimate) {
-		s.counted, s.current = upperBound, upperBound
-	}
 	wasUrgent := a.urgent
 	if a.urgent = upperBound.Reaches(a.Limit); a.urgent && !wasUrgent {
 		a.urgentSince = askedAt

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -128,11 +127,7 @@ func (a *revisionAllocator) runBatch() bool {
 // advance runs the next stage. Each stage ends with one call of advance or endBatch, perhaps from another step.
 func (a *revisionAllocator) advance() {
 	a.stage++
-	stage := a.stage
-	if planted.On(planted.LeaseAtStart) && (stage == stageAllocate || stage == stageCheckLeases) {
-		stage = stageAllocate + stageCheckLeases - stage // the other one
-	}
-	switch stage {
+	switch a.stage {
 	case stageReadGuarded:
 		a.readGuarded()
 	case stageScreen:
@@ -146,7 +141,7 @@ func (a *revisionAllocator) advance() {
 	case stagePropose:
 		a.proposeBatch()
 	default:
-		panic(fmt.Sprintf("shard %d: a batch of writes is in stage %d", a.r.shardID, stage))
+		panic(fmt.Sprintf("shard %d: a batch of writes is in stage %d", a.r.shardID, a.stage))
 	}
 }
 
@@ -277,10 +272,7 @@ func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 func (a *revisionAllocator) awaitWrites(rd *read) {
 	a.mu.Lock()
 	leading := a.r.leadership.Load().Leading
-	wait := leading && a.lowest <= rd.command.Revision && !planted.On(planted.ReadAtRevisionSkipsWrites)
-	if planted.On(planted.ClosedDuringAllocation) && a.proposed == 0 || planted.On(planted.ClosedDuringWrites) && a.proposed != 0 {
-		wait = wait && rd.command.Kind != shard.KindWatch
-	}
+	wait := leading && a.lowest <= rd.command.Revision
 	if wait {
 		a.reads = append(a.reads, rd)
 	}

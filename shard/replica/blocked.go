@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -129,7 +128,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 	}
 	blocking := q.r.blockingParts(&c, w.holder)
 	wait := len(blocking) > 0
-	if c.Transaction != nil && !c.Transaction.Alone && !planted.On(planted.NobodyGivesWay) {
+	if c.Transaction != nil && !c.Transaction.Alone {
 		wait = wait && !slices.ContainsFunc(blocking, func(p *shard.Part) bool { return q.precedesLocked(p, c.Transaction) })
 	}
 	late := wait && !q.mayWaitLocked(&w.blockedUntil)
@@ -187,7 +186,7 @@ func (q *blockedQueue) count() int {
 // one that is blocked for the first time. The timer alone would miss an operation that is looking again when it fires.
 func (q *blockedQueue) mayWaitLocked(deadline *time.Duration) bool {
 	now := q.r.store.cfg.Env.Now()
-	if *deadline == 0 || planted.On(planted.WaitRestarted) {
+	if *deadline == 0 {
 		*deadline = now + blockedMax
 	}
 	if *deadline <= now {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
 )
@@ -17,7 +16,7 @@ func (s *Store) checkGate(c *shard.Command) error {
 	if s.cfg.CommandVersion != nil {
 		needed = s.cfg.CommandVersion(*c)
 	}
-	if needed == clusterversion.V1 || s.gate.IsActive(needed) || planted.On(planted.ClientPassesGate) {
+	if needed == clusterversion.V1 || s.gate.IsActive(needed) {
 		return nil
 	}
 	if minimum := s.gate.State().Minimum; needed > minimum {
@@ -30,10 +29,6 @@ func (s *Store) checkGate(c *shard.Command) error {
 // appendHeader appends the header of an operation that this node proposes. The active version never
 // falls, so it is at least the one that checkGate has seen.
 func (s *Store) appendHeader(b []byte, h machine.Header) []byte {
-	state := s.gate.State()
-	h.ClusterVersion = state.Active
-	if planted.On(planted.SentBeforeGate) {
-		h.ClusterVersion = state.Newest
-	}
+	h.ClusterVersion = s.gate.State().Active
 	return machine.AppendHeader(b, h)
 }

@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/internal/maintenance"
 	"github.com/kiloraft/kiloraft/shard/keycount"
@@ -98,9 +97,6 @@ func (m stateMachine) recordCounts() {
 	}
 	needsBuild := false
 	m.batch.VersionsSince(m.batchStart, func(key []byte, rev shard.Revision, h storage.VersionHeader, value []byte) {
-		if planted.On(planted.LatePartNotCounted) && rev <= shard.Revision(m.lastRevision.Load()) {
-			return
-		}
 		// Version 1 is a key's first value, or a tombstone that deletes a value. Markers have 0.
 		if h.Version == 1 && x.Record(key, rev, !h.Tombstone) {
 			needsBuild = true

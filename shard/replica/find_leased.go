@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -84,7 +83,7 @@ func (x searchedShard) compare(o searchedShard) int {
 
 func (f *leasedKeysSearch) closeShards() {
 	s, shards := f.store, f.shards()
-	if len(shards) == 0 || planted.On(planted.StaleScan) {
+	if len(shards) == 0 {
 		f.closed = shards
 		f.readKeys()
 		return

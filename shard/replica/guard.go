@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -44,7 +43,7 @@ const postponementsMax = 3
 // setGuard notes the compares of a guarded write. An attempt with the retry mark has to look for earlier attempts first, and may
 // have to leave a marker. Only the state machine does that.
 func (w *write) setGuard(c *shard.Command) {
-	if c.Retry && !planted.On(planted.RetryGuardedByLeader) {
+	if c.Retry {
 		return
 	}
 	if key := c.GuardedKey(); key != nil {
@@ -83,7 +82,7 @@ func (a *revisionAllocator) screen() {
 			written = w.key
 		case !w.guard.holds:
 			failing, w.state = append(failing, w), writeReading
-		case bytes.Equal(w.key, written) && !planted.On(planted.GuardIgnoresEarlierWrite):
+		case bytes.Equal(w.key, written):
 			behind, w.state = append(behind, w), writePostponed
 		default:
 			written = w.key

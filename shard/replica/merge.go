@@ -40,7 +40,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -191,9 +190,6 @@ func (m *mergeRun) freeze() {
 func (m *mergeRun) askAll() {
 	members := m.request.Right.Replicas // on the same nodes as left's
 	m.step, m.awaited = mergeAsking, len(members)
-	if planted.On(planted.MajorityReady) {
-		m.awaited = len(members)/2 + 1
-	}
 	for _, member := range members {
 		m.ask(member.Node, mergePauseMin)
 	}

@@ -5,7 +5,6 @@ package replica
 import (
 	"cmp"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -25,17 +24,11 @@ func (r *Replica) serveFreeze(q *shard.Request, c *shard.Command, reply func(sha
 		r.changeInFlight.Store(false)
 		reply(shard.Response{ID: id, Err: r.withAddress(err)})
 	})
-	if planted.On(planted.ThawByTimeout) {
-		thaw := shard.Command{Kind: shard.KindThaw, Key: r.descriptor.Load().Span.Start, Merge: c.Merge}
-		r.store.cfg.Env.AfterFunc(mergeTimeout, r.store.timerQueue, func() {
-			r.proposeInternal(target.Term, target.EpochVersion, &thaw, func(raftgroup.Result, error) {})
-		})
-	}
 }
 
 // checkFrozen refuses a command that a frozen shard does not serve. It saves the command the way to where that is decided.
 func checkFrozen(d *shard.Descriptor, c *shard.Command) error {
-	if !d.IsFrozen() || planted.On(planted.FrozenReads) && !c.Kind.IsWrite() || planted.On(planted.FrozenWrites) && c.Kind.IsWrite() {
+	if !d.IsFrozen() {
 		return nil
 	}
 	return machine.RefusalWhileFrozen(c.Kind)
@@ -45,7 +38,7 @@ func checkFrozen(d *shard.Descriptor, c *shard.Command) error {
 func (s *Store) serveMergeReady(id uint64, c *shard.MergeCommand, reply func(shard.Response)) {
 	_, ready := s.readyToMerge(c.ID, c.Right.ID)
 	answer := func() { reply(shard.Response{ID: id, Result: shard.Result{Found: ready}}) }
-	if !ready || planted.On(planted.ReadyUnsynced) {
+	if !ready {
 		answer()
 		return
 	}

@@ -3,7 +3,6 @@ package replica
 import (
 	"slices"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -13,9 +12,6 @@ var publicRecords = []shard.Span{router.DirectorySpan(), router.NodeSpan()}
 
 // permit refuses a command that the caller of an untrusted stream may not send. st may be nil.
 func (s *Store) permit(st *Stream, c *shard.Command) error {
-	if planted.On(planted.ChargedBeforeCheck) {
-		_, _ = s.chargeRates(st, shard.UserSpan(), c, nil)
-	}
 	err := permitClient(c)
 	if err == nil {
 		err = s.permitSession(c.Op.Session)
@@ -35,7 +31,7 @@ func permitClient(c *shard.Command) error {
 	switch {
 	case c.System() && c.Kind.IsWrite():
 		return &shard.InvalidError{Field: "key", Reason: "is in the system keyspace, which only nodes write"}
-	case readsPrivateRecords(c) && !planted.On(planted.SystemScan):
+	case readsPrivateRecords(c):
 		return &shard.DeniedError{Reason: "only nodes read the system keyspace, except for its records of shards and nodes"}
 	case c.Kind.Sender() != shard.SenderClient:
 		if c.Kind.IsAboutLeases() {

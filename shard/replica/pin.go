@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -40,7 +39,7 @@ func (s *Store) publishedDescriptor(id shard.ID) *shard.Descriptor {
 // absorbedBy returns the shard whose pinned replica the installation of a snapshot absorbs, or 0.
 func (s *Store) absorbedBy(snapshot *shard.Descriptor) shard.ID {
 	left := s.publishedDescriptor(snapshot.ID)
-	if left == nil || !storage.ProvesCommit(snapshot, left) || planted.On(planted.NoTakeOver) {
+	if left == nil || !storage.ProvesCommit(snapshot, left) {
 		return 0
 	}
 	if right := s.publishedDescriptor(left.Merge.Right); right == nil || !right.Merge.Is(shard.MergeFrozen, left.Merge.ID) {
@@ -55,14 +54,14 @@ func (s *Store) readyToMerge(id shard.MergeID, rightID shard.ID) (right storage.
 	g := &s.reservations
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if left, runs := s.runningState(id.Left); (!runs || !left.Descriptor.Merge.Is(shard.MergeOpen, id)) && !planted.On(planted.ReadyWithoutLeft) {
+	if left, runs := s.runningState(id.Left); !runs || !left.Descriptor.Merge.Is(shard.MergeOpen, id) {
 		return right, false
 	}
-	if _, reserved := g.snapshots[rightID]; reserved && !planted.On(planted.ReadyDuringSnapshot) {
+	if _, reserved := g.snapshots[rightID]; reserved {
 		return right, false
 	}
 	right, runs := s.runningState(rightID)
-	return right, runs && right.Descriptor.IsFrozen() && (right.Descriptor.Merge.ID == id || planted.On(planted.ReadyAnyFreeze))
+	return right, runs && right.Descriptor.IsFrozen() && right.Descriptor.Merge.ID == id
 }
 
 // runningState returns the published state of a shard's replica, if that is a member and has not stopped. A state is published

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -91,7 +90,7 @@ func (a *revisionAllocator) readPrevious() {
 	// Descending: before a seek forward Pebble tries a few steps, which rarely reach the key.
 	slices.SortStableFunc(a.byKey, func(a, b *write) int { return bytes.Compare(b.key, a.key) })
 	for i, w := range a.byKey {
-		if w.previous.known && (w.previous.applied == a.applied || planted.On(planted.PreviousKeptOverEntries)) {
+		if w.previous.known && w.previous.applied == a.applied {
 			continue
 		}
 		w.previous.known = false
@@ -198,7 +197,7 @@ func (a *revisionAllocator) setPrevious() {
 	for i, w := range a.byKey {
 		switch {
 		case !w.previous.known || a.restoring:
-		case a.followsSameKey(i) && !(w.isGuarded() && planted.On(planted.GuardIgnoresEarlierWrite)):
+		case a.followsSameKey(i):
 		case len(a.parts) > 0 && anyMayWrite(a.parts, w.key):
 		case w.isGuarded() && (!w.guard.holds || len(w.guard.then) > 1):
 		default:

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -134,7 +133,7 @@ func (rd *read) begin() bool {
 				rd.parts = &parts
 			}
 		}
-		if ok || planted.On(planted.ReadDuringInstall) {
+		if ok {
 			return true
 		}
 		r.seq.mu.Lock()
@@ -165,10 +164,7 @@ func (rd *read) lookInCache() bool {
 // serve answers the read from the cache or from v, or repeats it with a newer view.
 func (rd *read) serve(v view) {
 	r := rd.r
-	if planted.On(planted.PartsNotedAfterView) {
-		rd.parts = r.parts.Load()
-	}
-	if rd.parts != nil && rd.blockedIn(v) && (r.leadership.Load().Leading || !planted.On(planted.FollowersIgnoreParts)) {
+	if rd.parts != nil && rd.blockedIn(v) {
 		rd.waitForParts()
 		return
 	}
@@ -176,8 +172,7 @@ func (rd *read) serve(v view) {
 	// Only now is it known that descriptor and data belong together. A view that was opened
 	// during the installation of a snapshot may lack data without an error. One that was opened
 	// before a split may have a key that another shard has written since.
-	changed := r.seq.changed(rd.sequence) && !planted.On(planted.DescriptorNotRechecked) && !planted.On(planted.ReadDuringInstall)
-	if changed || err == errViewTooOld {
+	if r.seq.changed(rd.sequence) || err == errViewTooOld {
 		r.store.stats.readRetries.Add(1)
 		rd.retry()
 		return
@@ -200,7 +195,7 @@ func (rd *read) blockedBy(parts *[]*shard.Part, isDeleted func(p *shard.Part, ke
 		if p.IsSweep() && c.Kind == shard.KindFindLeased {
 			return false // the search leaves out what the sweep deletes
 		}
-		return (c.Revision == 0 && !planted.On(planted.ReadsIgnoreParts) || p.Last < c.Revision && !planted.On(planted.ReadsAtRevisionIgnoreParts)) &&
+		return (c.Revision == 0 || p.Last < c.Revision) &&
 			p.BlocksByValue(c, func(key []byte) bool { return isDeleted(p, key) })
 	})
 }
@@ -261,7 +256,7 @@ func (rd *read) evaluate(v view, d *shard.Descriptor) (shard.Result, error) {
 	if rd.r.restoring.Load() {
 		return shard.Result{}, shard.ErrRestoring
 	}
-	if d.IsFrozen() && !planted.On(planted.FrozenReads) {
+	if d.IsFrozen() {
 		return shard.Result{}, shard.ErrBusy
 	}
 	at, err := rd.revision()
@@ -327,7 +322,7 @@ func (rd *read) revision() (shard.Revision, error) {
 		return rd.lastRevision, nil
 	case !rd.confirmed && !rd.coveredBy(rd.lastRevision):
 		return 0, errViewTooOld
-	case at < threshold && !planted.On(planted.GCThresholdIgnoredByReads):
+	case at < threshold:
 		return 0, shard.ErrCompacted
 	}
 	return at, nil

@@ -1,9 +1,6 @@
 package replica
 
-import (
-	"github.com/kiloraft/kiloraft/internal/planted"
-	"github.com/kiloraft/kiloraft/shard"
-)
+import "github.com/kiloraft/kiloraft/shard"
 
 // A read at revision R returns for each key the newest version that is not above R. Repeated
 // anywhere and at any time, it returns the same. So it is served only from a view that has all
@@ -61,7 +58,7 @@ func (rd *read) readAtRevision() {
 		r.store.reads.add(rd)
 	case !r.leadership.Load().Leading:
 		rd.fail(r.notLeader())
-	case rev <= r.store.NewestRevision() || planted.On(planted.ReadAtRevisionNotKnown):
+	case rev <= r.store.NewestRevision():
 		r.allocator.awaitWrites(rd)
 	default:
 		r.store.cfg.Revisions.IsAllocated(rev, func(allocated bool, err error) {
@@ -99,15 +96,11 @@ func (s *Store) ReadStale(key []byte, done func(row shard.Row, at shard.Revision
 // coveredBy reports whether a view of a replica with this last revision has all that the read
 // may return.
 func (rd *read) coveredBy(last shard.Revision) bool {
-	return rd.command.Revision <= last || planted.On(planted.ReadFromViewBelow)
+	return rd.command.Revision <= last
 }
 
 // confirm lets the group confirm that the replica leads, and queues the read then.
 func (rd *read) confirm() {
-	if planted.On(planted.ClosedWithoutConfirming) && rd.command.Kind == shard.KindWatch {
-		rd.r.group.RunOnTurn(func() { rd.finish(shard.Response{}) }, rd.fail)
-		return
-	}
 	if err := rd.r.group.Read(rd); err != nil {
 		rd.fail(rd.r.withAddress(err))
 	}
@@ -116,11 +109,6 @@ func (rd *read) confirm() {
 // confirmAll confirms reads that have waited for writes of this leader.
 func confirmAll(reads []*read) {
 	for _, rd := range reads {
-		if planted.On(planted.ReadAtRevisionNotConfirmed) {
-			rd.confirmed = true
-			rd.r.store.reads.add(rd)
-			continue
-		}
 		rd.confirm()
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -163,7 +162,7 @@ func (x *resolver) look() {
 	}
 	x.forget = nil
 	for _, p := range s.Parts {
-		if p.IsSweep() && !planted.On(planted.SweepAborted) {
+		if p.IsSweep() {
 			continue // it has its outcome, and the decision may be forgotten
 		}
 		if now-x.seen[p.Attempt()] >= partAgeMin && !x.busy[p.Attempt()] {
@@ -195,7 +194,7 @@ func (x *resolver) endParts(d *shard.Decision) {
 		r.store.transactions.queue.Submit(func() {
 			left, failed = left-1, failed || err != nil
 			switch {
-			case left > 0 && !planted.On(planted.DecisionForgottenEarly):
+			case left > 0:
 			case failed:
 				delete(x.busy, d.Attempt) // the next look repeats it
 			default:

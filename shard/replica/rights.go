@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -66,9 +65,6 @@ func authorize(rights *auth.Rights, c *shard.Command) error {
 	case shard.KindPut, shard.KindDelete:
 		return requireKeys(rights, auth.Write, c.Key, nil)
 	case shard.KindDeleteRange:
-		if planted.On(planted.DeleteRangeUnread) {
-			return requireKeys(rights, auth.Write, c.Start, c.End)
-		}
 		return requireKeys(rights, auth.ReadWrite, c.Start, c.End) // Result.Resume is a key of the range
 	case shard.KindBatch:
 		return authorizeBatch(rights, c)
@@ -94,9 +90,6 @@ func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
 			if err := requireKeys(rights, accessOf(&ops[i]), ops[i].Key, ops[i].End); err != nil {
 				return err
 			}
-		}
-		if planted.On(planted.ElseUnchecked) {
-			break
 		}
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -35,7 +34,7 @@ type sessionKey struct {
 }
 
 func (st *Stream) key() sessionKey {
-	return sessionKey{st.session, st.trusted && !planted.On(planted.SessionTaken)}
+	return sessionKey{st.session, st.trusted}
 }
 
 // add registers a stream, and supersedes the older ones that it replaces.
@@ -50,7 +49,7 @@ func (x *sessions) add(st *Stream) error {
 	}
 	others = slices.DeleteFunc(others, func(older *Stream) bool {
 		yields := older.yieldsTo(st)
-		if yields && !planted.On(planted.StaleStreamNotDropped) {
+		if yields {
 			older.supersede()
 		}
 		return yields
@@ -71,7 +70,7 @@ func (st *Stream) yieldsTo(newer *Stream) bool {
 	if st.number >= newer.number {
 		return false
 	}
-	if st.user == newer.user || newer.rights().IsRoot() || st.caller != nil && !st.caller.Admitted() || planted.On(planted.SessionOfUserTaken) {
+	if st.user == newer.user || newer.rights().IsRoot() || st.caller != nil && !st.caller.Admitted() {
 		return true
 	}
 	st.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -30,7 +29,7 @@ func (s *Store) ReserveSpan(state *storage.ReplicaState) (release func(), err er
 	g := &s.reservations
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if s.Pinned(id) && !planted.On(planted.PinnedInstalls) {
+	if s.Pinned(id) {
 		return nil, fmt.Errorf("the replica of shard %d is frozen for a merge that may be committed: %w", id, shard.ErrBusy)
 	}
 	for other, taken := range g.snapshots { //order-free: any conflict refuses
@@ -65,7 +64,7 @@ func (s *Store) reserveChildSpan(child *storage.ReplicaState) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	r, here := s.replicas.get(d.ID)
-	if !here || r.descriptor.Load() != nil || planted.On(planted.ChildSpanNotReserved) {
+	if !here || r.descriptor.Load() != nil {
 		return
 	}
 	if m, ok := d.ReplicaOn(s.cfg.Node); !ok || m.ID != r.replicaID {

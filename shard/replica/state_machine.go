@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -159,9 +158,7 @@ func (m stateMachine) Published() {
 // InstallBegin is called before the installation of a snapshot changes any data.
 func (m stateMachine) InstallBegin() {
 	m.seq.beginWrite()
-	if !planted.On(planted.SnapshotKeepsCounts) {
-		m.closeCountIndex()
-	}
+	m.closeCountIndex()
 	if x := m.source.Load(); x != nil {
 		x.end(shard.ErrUnavailable) // a snapshot brings versions without events
 	}

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -165,9 +164,6 @@ func (x *sweeper) step(r *Replica) {
 		x.stepEnded(r, err)
 		x.makeRoom()
 		return
-	}
-	if planted.On(planted.FreedBeforeStep) && c.End != nil {
-		r.publishParts([]*shard.Part{p.WithCursor(c.End)})
 	}
 	x.propose(r, l.Term, &c, func() {
 		if rest := time.Duration(restFactor) * (x.store.cfg.Env.Now() - began); rest > 0 {

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -169,9 +168,7 @@ func (t *transaction) begin() {
 		t.again()
 		return
 	}
-	if t.attempt.IsZero() || !planted.On(planted.AttemptIDKept) {
-		t.attempt = s.transactions.nextAttempt()
-	}
+	t.attempt = s.transactions.nextAttempt()
 	if t.age.IsZero() {
 		t.age = ageOf(&t.batch, t.attempt)
 	}
@@ -446,7 +443,7 @@ func (t *transaction) endParts() {
 // ended is called when the caller is about to be answered.
 func (t *transaction) ended(err error) {
 	t.w.r.store.stats.transactionsRunning.Add(-1)
-	if err != nil && (!errors.Is(err, shard.ErrUndetermined) || planted.On(planted.PartsEndedUndetermined)) {
+	if err != nil && !errors.Is(err, shard.ErrUndetermined) {
 		t.endParts()
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/feed"
 	"github.com/kiloraft/kiloraft/storage"
@@ -141,9 +140,6 @@ func (x *feedSource) Stop() {
 func (x *feedSource) CloseUpTo(revision shard.Revision) {
 	// Under load the node knows the revisions of the next events already. Closing these, too, spares the next question.
 	newest := x.r.allocator.newestWithoutWait()
-	if planted.On(planted.SettledInSpiteOfWrites) {
-		newest = x.r.store.NewestRevision()
-	}
 	if revision <= newest && x.r.group.IsSettled(x.target.Term) && x.withoutParts.Load() {
 		x.feed.PublishClosed(newest)
 		return
@@ -225,7 +221,7 @@ func (x *feedSource) applying(kind shard.Kind) {
 func (x *feedSource) publish() {
 	s, confirmed := x.r.machine.State(), x.confirmed
 	for _, p := range x.parts {
-		if s.Part(p.Attempt()) != nil && !isLargeDelete(p) && !planted.On(planted.ClosedInSpiteOfParts) {
+		if s.Part(p.Attempt()) != nil && !isLargeDelete(p) {
 			confirmed = min(confirmed, p.Last)
 		}
 	}
@@ -241,7 +237,7 @@ func (x *feedSource) publish() {
 	x.feed.Publish(feed.Update{Events: x.events, Last: s.LastRevision, Closed: max(confirmed, final), Exclusive: !x.shared,
 		Barriers: x.barriers.update(s.Parts), Floor: x.barriers.floor})
 	x.events, x.shared = nil, false
-	x.withoutParts.Store(len(s.Parts) == 0 || planted.On(planted.SettledInSpiteOfParts))
+	x.withoutParts.Store(len(s.Parts) == 0)
 }
 
 // endIfOver ends the feed if the replica has another term or span, or is restoring or frozen, and reports whether it did.
@@ -249,7 +245,7 @@ func (x *feedSource) endIfOver() bool {
 	switch r, l, d := x.r, x.r.leadership.Load(), x.r.descriptor.Load(); {
 	case !l.Leading || l.Term != x.target.Term:
 		x.end(r.notLeader())
-	case d.Epoch.Version != x.target.EpochVersion && !planted.On(planted.ClosedAfterSplit):
+	case d.Epoch.Version != x.target.EpochVersion:
 		x.end(r.store.wrongShard(r.shardID, r, &shard.Command{Key: d.Span.End})) // names the child, too
 	case r.restoring.Load():
 		x.end(shard.ErrRestoring)

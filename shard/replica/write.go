@@ -4,7 +4,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -234,16 +233,9 @@ func (w *write) propose(now time.Duration) {
 	}
 	w.header = machine.Header{} // what the leader has found out holds for this revision only
 	w.proposal.Term = w.term
-	if planted.On(planted.ProposedInLaterTerm) {
-		w.proposal.Term = w.r.Leadership().Term
-	}
 	if err := w.r.group.Propose(&w.proposal); err != nil {
 		w.finish(shard.Response{Err: w.r.withAddress(err)})
 		return
-	}
-	if planted.On(planted.AckBeforeQuorum) && shard.Kind(w.command[0]) == shard.KindPut {
-		w.reply(shard.Response{ID: w.id, Result: shard.Result{Revision: rev}})
-		w.reply = func(shard.Response) {}
 	}
 }
 

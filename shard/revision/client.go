@@ -8,7 +8,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -239,9 +238,6 @@ func (c *Client) takeWaiting() {
 	}
 	c.callers = append(c.callers[:0], c.waiting[:i]...)
 	c.waiting = removeFirst(c.waiting, i)
-	if planted.On(planted.RevisionAllocatedAhead) {
-		total += 1000
-	}
 	c.total = total
 	c.newRequest()
 }
@@ -351,9 +347,6 @@ func (c *Client) finish(number uint64, first, leaseEnd shard.Revision, err error
 	callers, n := c.callers, c.total
 	c.callers = nil
 	if err == nil {
-		if planted.On(planted.RevisionAllocatedAhead) {
-			callers, c.waiting = append(callers, c.waiting...), nil
-		}
 		c.leaseEnds = leaseEnds{last: leaseEnd, asOf: first + shard.Revision(n) - 1}
 		c.allocated.Add(uint64(n))
 		c.newest.Store(uint64(first) + uint64(n) - 1)

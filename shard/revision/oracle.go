@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
@@ -150,7 +149,7 @@ func (o *Oracle) beginRound() {
 	if write {
 		o.write(meta, term, known, next)
 	}
-	if len(o.round) == 0 || planted.On(planted.AllocateWithoutConfirming) {
+	if len(o.round) == 0 {
 		o.endRound(term, term, nil)
 		return
 	}
@@ -224,7 +223,7 @@ func (o *Oracle) decide(c *call) bool {
 // used if this replica led in that very term when the leadership was confirmed, which was in
 // confirmedTerm.
 func (o *Oracle) endRound(term, confirmedTerm uint64, err error) {
-	if err == nil && confirmedTerm != term && !planted.On(planted.ReadIndexBySuccessor) {
+	if err == nil && confirmedTerm != term {
 		err = &shard.NotLeaderError{Shard: shard.MetaID}
 	}
 	for i := range o.round {
@@ -293,12 +292,8 @@ func (o *Oracle) written(term uint64, proposed, stored Record, err error) {
 		answered = o.adopt(stored, parked)
 	default:
 		// Any revision up to the bound may have been allocated.
-		if o.newest == 0 || !planted.On(planted.UpperBoundNotApplied) {
-			o.newest = stored.Bound
-		}
-		if !planted.On(planted.EarlierLeaseEndsForgotten) {
-			o.noteLeaseEndLocked()
-		}
+		o.newest = stored.Bound
+		o.noteLeaseEndLocked()
 		o.record, o.loaded, o.waiting = stored, true, append(parked, o.waiting...)
 	}
 	o.unlockAndBeginRound()

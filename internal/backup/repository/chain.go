@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -102,9 +101,7 @@ func (c *Chain) describe(name manifestName, rs ranges, problem error) FullBackup
 	for _, r := range rs {
 		f.Keys += r.Keys
 		f.Bytes += r.Bytes
-		if !planted.On(planted.RestoreInsideCopy) {
-			f.End = max(f.End, r.Revision)
-		}
+		f.End = max(f.End, r.Revision)
 		if f.Problem == nil {
 			f.Problem = c.checkListed(name.start, r)
 		}

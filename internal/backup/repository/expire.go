@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -161,9 +160,6 @@ func (c *Chain) readBack(ctx context.Context, f FullBackup) error {
 // While a cluster is idle, its full backups have the same start, and its timestamps the same revision. Then times decide.
 func (c *Chain) precedes(ctx context.Context, base FullBackup) (func(fileName) bool, error) {
 	start, ended := base.Start, base.name.time
-	if planted.On(planted.ExpireToEnd) {
-		start = base.End
-	}
 	replaced, err := c.replacedRanges(ctx, base)
 	if err != nil {
 		return nil, err

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/backup/repository/internal/scratch"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -140,9 +139,7 @@ func (f *fold) apply(b batch, after shard.Revision) error {
 		var lease Lease
 		if event.Lease != 0 {
 			f.leased[i] = true
-			if !planted.On(planted.LeaseSinceListing) {
-				lease = b.leases.find(event.Lease)
-			}
+			lease = b.leases.find(event.Lease)
 		}
 		f.head = appendRowHead(codec.AppendBytes(binary.AppendUvarint(f.head[:0], uint64(lease.TTL)), lease.Owner), event)
 		if err := f.store.Set(event.Key, f.head, event.Value); err != nil {

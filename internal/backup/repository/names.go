@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -42,9 +41,6 @@ func (id ChainID) created() instant {
 type fileID uint64
 
 func newFileID() fileID {
-	if planted.On(planted.SharedName) {
-		return 0
-	}
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // never fails
 	return fileID(binary.BigEndian.Uint64(b[:]))

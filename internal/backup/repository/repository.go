@@ -14,7 +14,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/repository/internal/envelope"
 	"github.com/kiloraft/kiloraft/internal/codec"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -114,7 +113,7 @@ func Create(ctx context.Context, l location.Location, key *Key, cluster shard.Cl
 
 // checkCluster fails with ErrForeign unless the repository belongs to the cluster.
 func (r *Repository) checkCluster(cluster shard.ClusterID) error {
-	if r.header.cluster == cluster || planted.On(planted.ForeignCluster) {
+	if r.header.cluster == cluster {
 		return nil
 	}
 	return refuse(ErrForeign, "the repository at %v belongs to another cluster: %v, not %v", r, r.header.cluster, cluster)

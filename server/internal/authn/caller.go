@@ -11,7 +11,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // ErrRightsChanged ends a call whose caller has lost a right. It is Unavailable because a write may have happened, and because clients
@@ -126,8 +125,6 @@ func (c Caller) Check(ctx context.Context) error {
 // follow moves the caller to a view that the node has installed, or returns ErrRightsChanged.
 func (c Caller) follow(view *auth.View) error {
 	switch {
-	case planted.On(planted.WatchSurvives):
-		return nil
 	case c.user == nil && view.Policy().Enabled:
 		return ErrRightsChanged
 	case c.user == nil:

@@ -13,7 +13,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // RoleHeader is the key of the metadata by which a node names its role on an InsecurePort.
@@ -116,10 +115,10 @@ func shownBy(ctx context.Context) Caller {
 			c.certificate, c.hasCertificate = certs.IdentityOf(chains[0][0]), true
 		}
 	}
-	if c.port.Kind != ClusterPort && !planted.On(planted.ForeignRole) {
+	if c.port.Kind != ClusterPort {
 		c.certificate.Role = certs.NoRole
 	}
-	if c.port.Kind == InsecurePort || planted.On(planted.RoleByHeader) && !c.hasCertificate {
+	if c.port.Kind == InsecurePort {
 		if roles := metadata.ValueFromIncomingContext(ctx, RoleHeader); len(roles) == 1 && roles[0] == string(certs.Node) {
 			c.certificate.Role = certs.Node
 		}
@@ -166,7 +165,7 @@ func (c Caller) hasTrustedRole() bool {
 
 // servedWhileOff reports whether the caller may use its port while authentication is off.
 func (c Caller) servedWhileOff() bool {
-	return c.hasCertificate || c.port.Kind == InsecurePort || c.port.AllowAnonymous || planted.On(planted.DisableOpens)
+	return c.hasCertificate || c.port.Kind == InsecurePort || c.port.AllowAnonymous
 }
 
 // tokenOf returns the token of a call, or "".

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
@@ -73,9 +72,6 @@ func hasTokenOf(ctx context.Context, view *auth.View, name string) bool {
 
 // verify returns nil if the password is right. lanes.go explains its buckets.
 func (a *Authenticator) verify(ctx context.Context, try attempt) error {
-	if planted.On(planted.CacheBeforeBucket) && a.passwords.lookUp(try.hash, try.password) == right {
-		return nil
-	}
 	ctx, cancel := context.WithTimeout(ctx, loginWaitMax)
 	defer cancel()
 	if !try.lane.guesses.take(ctx) {

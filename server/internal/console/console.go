@@ -12,7 +12,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
@@ -24,11 +23,10 @@ const (
 	apiPath = Path + "api/"
 )
 
-// The content security policy. base-uri and form-action do not follow default-src.
-const (
-	ownSourcesOnly = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
-	noHTMLOfText   = "; require-trusted-types-for 'script'"
-)
+// contentSecurityPolicy allows only the console's own sources, and no HTML that is made of text.
+// base-uri and form-action do not follow default-src.
+const contentSecurityPolicy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'"
 
 // Config is what the console of one port needs from its node. Its functions are called concurrently.
 type Config struct {
@@ -76,12 +74,8 @@ func New(cfg Config) http.Handler {
 // protecting adds the headers that all responses have.
 func protecting(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		policy := ownSourcesOnly + noHTMLOfText
-		if planted.On(planted.KeyAsHTML) {
-			policy = ownSourcesOnly
-		}
 		header := w.Header()
-		header.Set("Content-Security-Policy", policy)
+		header.Set("Content-Security-Policy", contentSecurityPolicy)
 		header.Set("X-Content-Type-Options", "nosniff")
 		header.Set("Cache-Control", "no-store")
 		header.Set("Cross-Origin-Resource-Policy", "same-origin")

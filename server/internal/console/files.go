@@ -8,8 +8,6 @@ import (
 	"path"
 	"strings"
 	"time"
-
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // contentTypes has the types of files, by extension. Package mime would ask the machine, and a browser runs no module of a wrong type.
@@ -34,9 +32,6 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 	if err != nil {
 		http.Error(w, "the console has no such page; it begins at "+Path, http.StatusNotFound)
 		return
-	}
-	if planted.On(planted.KeyAsHTML) {
-		content = bytes.ReplaceAll(content, []byte("document.createTextNode("), []byte("document.createRange().createContextualFragment("))
 	}
 	w.Header().Set("Content-Type", cmp.Or(contentTypes[path.Ext(name)], "text/plain; charset=utf-8"))
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))

@@ -16,8 +16,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-
-	"github.com/kiloraft/kiloraft/internal/planted"
 )
 
 // SameOrigin answers 403 to the requests that a page of another site has caused, and passes the others to h. hosts are the names
@@ -29,7 +27,7 @@ func SameOrigin(hosts []string, h http.Handler) http.Handler {
 		switch {
 		case len(origins) == 0:
 			h.ServeHTTP(w, r)
-		case (len(origins) > 1 || !strings.EqualFold(origins[0], originOf(r))) && !planted.On(planted.CrossSitePut):
+		case len(origins) > 1 || !strings.EqualFold(origins[0], originOf(r)):
 			http.Error(w, fmt.Sprintf("requests from pages of other sites are refused: the Origin is %+.200q", origins[0]), http.StatusForbidden)
 		default:
 			fromBrowsers.ServeHTTP(w, r)
@@ -44,7 +42,7 @@ func OwnHost(hosts []string, h http.Handler) http.Handler {
 		host := (&url.URL{Host: r.Host}).Hostname()
 		_, notIP := netip.ParseAddr(host)
 		named := slices.ContainsFunc(hosts, func(own string) bool { return strings.EqualFold(own, host) })
-		if r.TLS == nil && notIP != nil && !named && !planted.On(planted.ReboundHost) {
+		if r.TLS == nil && notIP != nil && !named {
 			http.Error(w, fmt.Sprintf("the host %+.200q is not one that this node advertises: use its IP address, or https", host), http.StatusForbidden)
 			return
 		}

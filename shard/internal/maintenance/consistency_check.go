@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -149,9 +148,6 @@ func (k *consistencyChecker) startDigest(t *Tracker, c machine.Check, applied ui
 	room := !k.closed && len(k.jobs) < digestsMax
 	if room {
 		view, upTo := k.m.cfg.Engine.NewSnapshot(), c.State.LastFinalRevision()
-		if planted.On(planted.DigestPassesParts) {
-			upTo = c.State.LastRevision
-		}
 		k.jobs = append(k.jobs, &digestJob{t: t, check: c, applied: applied, view: view,
 			digest: view.NewDigest(storage.DigestOptions{Span: c.State.Descriptor.Span, UpTo: upTo, GCThreshold: c.State.GCThreshold})})
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -259,7 +258,7 @@ func (w *collector) partOptions(run *gcRun, span shard.Span) storage.GarbageOpti
 // removeGarbage is the second half of a part. It runs on the group's turn.
 func (w *collector) removeGarbage() {
 	run := w.run
-	if run.t.changed(run.sequence) && !planted.On(planted.TombstoneCollectedFirst) {
+	if run.t.changed(run.sequence) {
 		w.partEnded(partDiscarded)
 		return
 	}

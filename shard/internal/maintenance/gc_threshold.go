@@ -4,7 +4,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -119,11 +118,8 @@ const watchHoldMax = time.Minute
 // and the backup begins a new chain if it returns later.
 func (t *Tracker) allowedByBackup(until time.Duration, compacted shard.Revision) shard.Revision {
 	position := shard.Revision(t.m.backupPosition.Load())
-	switch {
-	case position == 0:
+	if position == 0 {
 		return shard.MaxRevision
-	case planted.On(planted.HoldUnbounded):
-		return position
 	}
 	return max(position, t.history.revisionAt(until-t.m.BackupHold(), compacted))
 }
