@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
@@ -11,8 +12,10 @@ import (
 type Config struct {
 	Target     bulkload.Target
 	Repository *repository.Repository
-	// Goal is the revision or the time. Without them a restore that was interrupted resumes, and any other takes the newest revision.
-	Goal    repository.Goal
+	Goal       repository.Goal
+	// Ago is set if the goal's time was given as a distance from now. A restore that was interrupted resumes if it had
+	// the same distance, although that leads to a later time now.
+	Ago     time.Duration
 	Command string // that repeats the restore, without secrets; status shows it
 	TempDir string // for the events since the full backup; "": os.TempDir
 	DryRun  bool   // read and check everything, and change nothing

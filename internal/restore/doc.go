@@ -13,12 +13,13 @@
 //
 // # A prefix
 //
-// Prefix writes ordinary puts, so the keys get new revisions and watches see them. It is not atomic. From its first write to its
-// end the cluster has a record of it, which status and doctor show.
+// Prefix writes ordinary puts, so the keys get new revisions and watches see them. It is not atomic. From the choice of its
+// point to its end the cluster has a record of it, which status and doctor show.
 //
 // # Invariants
 //
-//   - An interrupted restore resumes at the revision that it began with, however the repository has grown (point.go).
+//   - An interrupted restore resumes at the revision that it began with, however the repository has grown, and whatever
+//     time "10m ago" is by then (point.go). Another request is refused, and leaves the record alone.
 //   - Prefix deletes nothing. It replaces only a value that it has seen, and only with Overwrite (prefix_batch.go).
 //   - Prefix grants no lease, and never writes a key without its lease.
 package restore

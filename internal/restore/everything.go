@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // EverythingOptions are what only a restore of everything takes.
@@ -38,7 +40,7 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	}
 	var earlier *identity
 	if record != nil {
-		if earlier = c.recorded(record.Identity); earlier == nil {
+		if earlier = c.recorded(record.Identity, record.Command); earlier == nil {
 			return Result{}, record.Admit("")
 		}
 		if record.Finished {
@@ -71,9 +73,19 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 }
 
 // repeated handles a restore into a cluster that an earlier one has filled. It succeeds if it has the same goal, as a job has that is
-// started again, or if its goal leads to the same revision.
+// started again, or if its goal leads to the same revision, unless the keys have changed since.
 func (c *Config) repeated(ctx context.Context, id *identity, record *bulkload.Record, o EverythingOptions) (Result, error) {
-	if !id.meets(c.Goal) || asksForNewest(c.Goal) && !id.newest {
+	listed, err := bulkload.Call(ctx, c.Target, c.Target.Cluster.ListShards, &pb.ListShardsRequest{})
+	if err != nil {
+		return Result{}, err
+	}
+	for _, s := range listed.Shards {
+		if s.Descriptor_.GetId() != uint64(shard.MetaID) && client.Revision(s.Revision) > record.FirstRevision+1 {
+			return Result{}, fmt.Errorf("%w: it was restored from %s, and has been written to since",
+				bulkload.ErrNotNew, record.Description)
+		}
+	}
+	if !c.repeats(id) {
 		_, wanted, err := c.plan(ctx, nil)
 		if err != nil {
 			return Result{}, err
@@ -110,7 +122,7 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 	}
 	result.Leases = len(plan.Leases)
 	source := bulkload.Source{
-		Identity: id.String(), Description: c.describe(id.Point), Command: c.Command, FirstRevision: result.FirstRevision,
+		Identity: id.String(), Description: c.describe(id.Point), Command: id.Command, FirstRevision: result.FirstRevision,
 		Borders: keptBorders(plan.Shards), Spans: spans, Keys: reader.Keys, Settings: plan.Settings, Limits: plan.Limits.Set, Policy: &plan.Policy.Policy,
 		Leases: func(ctx context.Context) (leases []bulkload.Lease, err error) {
 			saved, err := reader.Leases(ctx)

@@ -111,9 +111,6 @@ func TestRoundTrip(t *testing.T) {
 	if _, err := alice.Get(ctx, []byte("a/00000")); !errors.Is(err, client.ErrDenied) {
 		t.Errorf("alice reads another key: %v", err)
 	}
-	if err := alice.Revoke(ctx, lease.ID); err != nil || len(target.scan("alice/", 0)) > 0 {
-		t.Errorf("alice's key stays after she has revoked its lease: %v", err)
-	}
 
 	for _, goal := range []repository.Goal{{}, {Revision: revision}} {
 		if again := must(Everything(ctx, target.from(source.files, goal), EverythingOptions{})); !again.AlreadyDone || again.Point.Revision != revision || again.Keys != result.Keys {
@@ -122,6 +119,12 @@ func TestRoundTrip(t *testing.T) {
 	}
 	if _, err := Everything(ctx, target.from(source.files, repository.Goal{Revision: later}), EverythingOptions{}); !errors.Is(err, bulkload.ErrNotNew) {
 		t.Errorf("another revision after the end: %v", err)
+	}
+	if err := alice.Revoke(ctx, lease.ID); err != nil || len(target.scan("alice/", 0)) > 0 {
+		t.Errorf("alice's key stays after she has revoked its lease: %v", err)
+	}
+	if _, err := Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{}); !errors.Is(err, bulkload.ErrNotNew) {
+		t.Errorf("again, after a key was deleted: %v", err)
 	}
 }
 
@@ -146,6 +149,7 @@ func TestResumeKeepsTheTime(t *testing.T) {
 	first, kill := context.WithCancel(ctx)
 	defer kill()
 	killed := target.from(source.files, repository.Goal{Time: at})
+	killed.Ago = time.Minute
 	killed.Progress = func(p Progress) {
 		if p.Phase == bulkload.Splitting.String() {
 			kill()
@@ -154,7 +158,9 @@ func TestResumeKeepsTheTime(t *testing.T) {
 	if _, err := Everything(first, killed, EverythingOptions{}); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	if result := must(Everything(ctx, target.from(source.files, repository.Goal{}), EverythingOptions{})); !result.Time.Equal(at) || result.Revision != revision {
+	again := target.from(source.files, repository.Goal{Time: at.Add(time.Hour)})
+	again.Ago, again.Command = time.Minute, "restore a later time"
+	if result := must(Everything(ctx, again, EverythingOptions{})); !result.Time.Equal(at) || result.Revision != revision || result.Command != killed.Command {
 		t.Errorf("%+v, want revision %d at %v", result, revision, at)
 	}
 	for _, s := range must(target.info.ListSettings(ctx, &pb.ListSettingsRequest{})).Settings {

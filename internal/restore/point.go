@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,12 +10,16 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 )
 
+// ErrCannotResume wraps the reason for which the backup no longer has the point of an interrupted restore.
+var ErrCannotResume = errors.New("the interrupted restore cannot go on")
+
 // Point is the moment of a backup that is restored.
 type Point struct {
 	Chain    repository.ChainID
 	Revision client.Revision
 	Time     time.Time // see repository.Plan
 	Resumed  bool      // an earlier restore has chosen it
+	Command  string    // that continues the restore
 }
 
 // identity is what the cluster's record says about a restore, so that another process can make the same plan. Records keep its
@@ -24,20 +29,31 @@ type identity struct {
 	Point
 	goalTime time.Time // zero: the goal had none. Users and settings may change between two revisions.
 	newest   bool      // the goal had neither a revision nor a time
+	ago      time.Duration
+	scope    string // which keys are written by puts, and how; "": all in bulk, or the record is of 0.7.0 or earlier
 }
 
-const identityFormat = "backup %s %s %d %d %d %t"
+const (
+	identityFormat = "backup %s %s %d %d %d %t"
+	requestFormat  = " %d %q" // follows unless ago and scope are zero
+)
 
 func (id identity) String() string {
-	return fmt.Sprintf(identityFormat, id.cluster, id.Chain, id.Revision, unixNanos(id.Time), unixNanos(id.goalTime), id.newest)
+	text := fmt.Sprintf(identityFormat, id.cluster, id.Chain, id.Revision, unixNanos(id.Time), unixNanos(id.goalTime), id.newest)
+	if id.ago == 0 && id.scope == "" {
+		return text
+	}
+	return text + fmt.Sprintf(requestFormat, id.ago, id.scope)
 }
 
 // parseIdentity returns the identity of a restore from a repository, or nil if the text is that of anything else.
 func parseIdentity(text string, cluster string) *identity {
 	id := &identity{Point: Point{Resumed: true}}
 	var pointTime, goalTime int64
-	_, err := fmt.Sscanf(text, identityFormat, &id.cluster, &id.Chain, &id.Revision, &pointTime, &goalTime, &id.newest)
-	if id.Time, id.goalTime = fromUnixNanos(pointTime), fromUnixNanos(goalTime); err != nil || id.cluster != cluster || id.String() != text {
+	_, _ = fmt.Sscanf(text, identityFormat+requestFormat, // the comparison below finds what it has not read
+		&id.cluster, &id.Chain, &id.Revision, &pointTime, &goalTime, &id.newest, &id.ago, &id.scope)
+	id.Time, id.goalTime = fromUnixNanos(pointTime), fromUnixNanos(goalTime)
+	if id.cluster != cluster || id.String() != text {
 		return nil
 	}
 	return id
@@ -57,20 +73,29 @@ func fromUnixNanos(n int64) time.Time {
 	return time.Unix(0, n).UTC()
 }
 
-// meets reports whether a goal names this identity's point, or leaves it open. A nil identity meets none.
-func (id *identity) meets(goal repository.Goal) bool {
-	return id != nil && (goal.Chain == "" || goal.Chain == id.Chain) && (goal.Revision == 0 || goal.Revision == id.Revision) &&
-		(goal.Time.IsZero() || goal.Time.Equal(id.goalTime))
+// repeats reports whether the configured goal is the one that an earlier restore was given, or names its revision.
+func (c *Config) repeats(earlier *identity) bool {
+	switch goal := c.Goal; {
+	case earlier == nil, goal.Chain != "" && goal.Chain != earlier.Chain:
+		return false
+	case goal.Revision != 0:
+		return goal.Revision == earlier.Revision
+	case goal.Time.IsZero():
+		return earlier.newest
+	}
+	return c.Goal.Time.Equal(earlier.goalTime) || (c.Ago != 0 && c.Ago == earlier.ago)
 }
 
-func asksForNewest(goal repository.Goal) bool { return goal.Revision == 0 && goal.Time.IsZero() }
-
-// recorded returns the identity in a record's text if it belongs to the configured repository, or nil.
-func (c *Config) recorded(text string) *identity {
-	return parseIdentity(text, c.Repository.ClusterID().String())
+// recorded returns the identity in a record if it belongs to the configured repository, or nil.
+func (c *Config) recorded(text, command string) *identity {
+	id := parseIdentity(text, c.Repository.ClusterID().String())
+	if id != nil {
+		id.Command = command
+	}
+	return id
 }
 
-// plan returns the plan for the goal. That is the plan of an earlier restore if the goal leaves it open, or leads to its revision.
+// plan returns the plan for the goal. That is the plan of an earlier restore if the goal repeats it, or leads to its revision.
 // earlier may be nil.
 func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan, identity, error) {
 	c.Progress(Progress{Phase: phaseListing})
@@ -78,21 +103,32 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 	if err != nil {
 		return nil, identity{}, err
 	}
-	if !earlier.meets(c.Goal) {
+	if !c.repeats(earlier) {
 		plan, err := survey.Plan(ctx, c.Goal)
 		if err != nil {
 			return nil, identity{}, err
 		}
-		if !earlier.meets(repository.Goal{Chain: plan.Chain, Revision: plan.Revision}) {
-			point := Point{Chain: plan.Chain, Revision: plan.Revision, Time: plan.Time}
-			return plan, identity{cluster: c.Repository.ClusterID().String(), Point: point, goalTime: c.Goal.Time, newest: asksForNewest(c.Goal)}, nil
+		if earlier == nil || plan.Chain != earlier.Chain || plan.Revision != earlier.Revision {
+			return plan, c.identityOf(plan), nil
 		}
 	}
-	plan, err := earlier.planAgain(ctx, survey)
-	if err != nil {
-		err = fmt.Errorf("the interrupted restore of revision %d cannot go on: %w", earlier.Revision, err)
+	id := *earlier
+	if c.Ago == 0 { // or else the command has the time that the distance leads to now
+		id.Command = c.Command
 	}
-	return plan, *earlier, err
+	plan, err := id.planAgain(ctx, survey)
+	if errors.Is(err, repository.ErrOutsideWindows) || errors.Is(err, repository.ErrNothingRestorable) {
+		err = fmt.Errorf("%w: %w", ErrCannotResume, err)
+	}
+	return plan, id, err
+}
+
+func (c *Config) identityOf(plan *repository.Plan) identity {
+	return identity{
+		cluster:  c.Repository.ClusterID().String(),
+		Point:    Point{Chain: plan.Chain, Revision: plan.Revision, Time: plan.Time, Command: c.Command},
+		goalTime: c.Goal.Time, newest: c.Goal.Revision == 0 && c.Goal.Time.IsZero(), ago: c.Ago,
+	}
 }
 
 func (id *identity) planAgain(ctx context.Context, survey *repository.Survey) (*repository.Plan, error) {

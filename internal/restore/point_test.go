@@ -17,6 +17,10 @@ func TestIdentityKeepsItsText(t *testing.T) {
 	if got := parseIdentity(sampleIdentity, "c1"); got == nil || *got != want {
 		t.Errorf("%+v", got)
 	}
+	want.ago, want.scope = time.Second, "prefix 00 true"
+	if got := parseIdentity(sampleIdentity+` 1000000000 "prefix 00 true"`, "c1"); got == nil || *got != want {
+		t.Errorf("%+v", got)
+	}
 	for text, cluster := range map[string]string{sampleIdentity: "c2", sampleIdentity + " more": "c1", "etcd c1 1204": "c1", "": ""} {
 		if got := parseIdentity(text, cluster); got != nil {
 			t.Errorf("%q for %q: %+v", text, cluster, got)

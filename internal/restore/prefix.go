@@ -3,6 +3,7 @@ package restore
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"iter"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -38,6 +40,12 @@ func (o PrefixOptions) target() []byte {
 	return o.As
 }
 
+// scope tells apart the restores that have one target. A prefix may be too long for a record's identity.
+func (o PrefixOptions) scope() string {
+	sum := sha256.Sum256(o.Prefix)
+	return fmt.Sprintf("prefix %x %t", sum[:8], o.Overwrite)
+}
+
 // PrefixResult describes a restore of a prefix, also one that has failed.
 type PrefixResult struct {
 	Point
@@ -59,7 +67,8 @@ type prefixRestore struct {
 }
 
 // Prefix puts the keys of a prefix back into a cluster, which need not be the backup's. A repetition finishes one that was
-// interrupted. Its errors are ErrKeyLength, a bulkload.OtherLoadError, those of bulkload.Target.Repeat, and those of package repository.
+// interrupted. Its errors are ErrKeyLength, ErrCannotResume, an UnfinishedError, a bulkload.OtherLoadError, those of
+// bulkload.Target.Repeat, and those of package repository.
 func Prefix(ctx context.Context, c Config, o PrefixOptions) (PrefixResult, error) {
 	p := &prefixRestore{Config: c.withDefaults(), options: o}
 	err := p.run(ctx)
@@ -74,14 +83,25 @@ func (p *prefixRestore) run(ctx context.Context) error {
 	if p.record, err = readPrefixRecord(ctx, p.Target, p.options.target()); err != nil {
 		return err
 	}
-	plan, id, err := p.plan(ctx, p.recorded(p.record.identity()))
+	plan, point, err := p.record.plan(ctx, &p.Config, p.options.scope())
 	if err != nil {
 		return err
 	}
-	p.result.Point = id.Point
-	p.record.describe(id.String(), p.describe(id.Point), p.Command)
-	p.announce(plan, id.Point)
+	p.result.Point = point
+	if !p.DryRun {
+		if err := p.record.begin(ctx); err != nil {
+			return err
+		}
+	}
+	p.announce(plan, point)
+	err = p.write(ctx, plan, foreignLeases)
+	if p.DryRun {
+		return err
+	}
+	return p.record.end(ctx, err, p.result.TargetChanged || point.Resumed)
+}
 
+func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreignLeases bool) error {
 	reader, spans, err := p.open(ctx, plan, p.options.Prefix, client.PrefixEnd(p.options.Prefix))
 	if err != nil {
 		return err
@@ -98,7 +118,7 @@ func (p *prefixRestore) run(ctx context.Context) error {
 	if foreignLeases && p.result.LeaseEnded > 0 {
 		p.Warn(fmt.Sprintf("warning: the backup is of another cluster, whose leases this one does not have; left out: %s with a lease", words.Plural(p.result.LeaseEnded, "key")))
 	}
-	return p.record.remove(ctx)
+	return nil
 }
 
 // inspect refuses a cluster that does not serve. It reports whether the IDs of the backup's leases are foreign to the cluster: they
@@ -110,7 +130,7 @@ func (p *prefixRestore) inspect(ctx context.Context) (foreignLeases bool, err er
 		return false, err
 	case load != nil && !load.Finished:
 		return false, &bulkload.OtherLoadError{Record: *load}
-	case load != nil && p.recorded(load.Identity) != nil:
+	case load != nil && p.recorded(load.Identity, "") != nil:
 		return false, nil
 	}
 	return p.Target.Client.Cluster() != p.Repository.ClusterID(), nil

@@ -44,9 +44,10 @@ func (s *site) unfinished() []*pb.PrefixRestore {
 
 // beforeFirstWrite makes a restore call f when it has compared its first batch, and has not written it.
 func (s *site) beforeFirstWrite(c Config, f func()) Config {
-	once := sync.OnceFunc(f)
+	once, planned := sync.OnceFunc(f), false
+	c.Planned = func(Point) { planned = true }
 	c.Target.Admin = pb.NewAdminClient(hookedConn{s.Conn(), func(method string) {
-		if method == "PutPrefixRestore" {
+		if planned && method == "PutPrefixRestore" {
 			once()
 		}
 	}})

@@ -53,7 +53,10 @@ func (f *rateFlag) Set(text string) error {
 }
 
 // timeFlag is an instant. It is zero if the flag is not given.
-type timeFlag struct{ time.Time }
+type timeFlag struct {
+	time.Time
+	ago time.Duration // 0 unless it was given as a distance from now
+}
 
 func (f *timeFlag) Type() string { return "time" }
 
@@ -65,11 +68,16 @@ func (f *timeFlag) String() string {
 }
 
 func (f *timeFlag) Set(text string) (err error) {
-	if f.Time, err = input.ParseTime(text, time.Now().Truncate(time.Millisecond)); err == nil && f.Unix() <= 0 {
+	now := time.Now().Truncate(time.Millisecond)
+	if f.Time, err = input.ParseTime(text, now); err == nil && f.Unix() <= 0 {
 		return cli.Usagef("must be after the start of 1970") // Go's zero time would mean the newest revision
 	}
 	if err != nil && !strings.ContainsAny(text, " :@") { // the shell may have cut it
 		return fmt.Errorf("%w; one with blanks needs quotes", err)
+	}
+	f.ago = 0
+	if later, _ := input.ParseTime(text, now.Add(time.Second)); !later.Equal(f.Time) {
+		f.ago = now.Sub(f.Time)
 	}
 	return err
 }

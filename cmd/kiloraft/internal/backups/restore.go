@@ -128,7 +128,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 	}
 	return r.withTarget(ctx, func(t bulkload.Target) error {
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
-			Goal: repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}}
+			Goal: repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
 		if r.prefix.Prefix != nil {
 			return r.restorePrefix(ctx, config)
 		}
@@ -145,10 +145,14 @@ func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) er
 // commandLine returns the command that continues this one in any shell and at any later time: "10m ago" has become a time,
 // and variables have become flags.
 func (r *restoreRun) commandLine() cli.CommandLine {
-	return r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
+	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
-		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)).
-		With("endpoints", strings.Join(r.Global.Endpoints, ",")).With("certs-dir", absolute(r.Global.CertsDir)).
+		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
+}
+
+// connecting adds the flags that name the cluster and the user.
+func (r *restoreRun) connecting(line cli.CommandLine) cli.CommandLine {
+	return line.With("endpoints", strings.Join(r.Global.Endpoints, ",")).With("certs-dir", absolute(r.Global.CertsDir)).
 		With("client", r.cmd.Flag("client").Value.String()).With("user", r.UserName())
 }
 

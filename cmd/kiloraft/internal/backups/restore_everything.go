@@ -28,7 +28,7 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 	m.stop()
 	switch {
 	case err != nil && result.TargetChanged:
-		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete; to continue, run `%s`", r.from.explain(err), config.Command)
+		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete; to continue, run `%s`", r.from.explain(err), result.Command)
 	case err != nil:
 		return r.from.explain(err)
 	}

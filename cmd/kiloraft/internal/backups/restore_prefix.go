@@ -2,9 +2,11 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/restore"
@@ -26,14 +28,39 @@ func (r *restoreRun) restorePrefix(ctx context.Context, config restore.Config) e
 	m := r.showProgress(&config)
 	result, err := restore.Prefix(ctx, config, r.prefix)
 	m.stop()
-	switch {
-	case err != nil && result.TargetChanged:
-		return fmt.Errorf("%w; some keys may be restored and others not; to continue, run `%s`", r.from.explain(err), config.Command)
-	case err != nil:
-		return r.from.explain(err)
+	if err != nil {
+		return r.explainUnfinished(err, result.TargetChanged, result.Command)
 	}
 	record := prefixRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Replaced, result.Unchanged, result.Kept, result.LeaseEnded}
 	return r.Print(record, func(w io.Writer) error { return r.writePrefixResult(w, record, result.Point) })
+}
+
+// explainUnfinished adds the next step to the error of a restore by puts. command continues it.
+func (r *restoreRun) explainUnfinished(err error, changed bool, command string) error {
+	other, refused := errors.AsType[*restore.UnfinishedError](err)
+	switch {
+	case refused:
+		return fmt.Errorf("%w; to give it up, run `%s`", err, r.cancelLine(other.Target))
+	case errors.Is(err, restore.ErrCannotResume):
+		return fmt.Errorf("%w; to give it up, run `%s`", err, r.cancelLine(r.written()))
+	case changed:
+		return fmt.Errorf("%w; some keys may be restored and others not; to continue, run `%s`",
+			r.from.explain(err), command)
+	}
+	return r.from.explain(err)
+}
+
+// cancelLine returns the command that forgets the restore of a prefix.
+func (r *restoreRun) cancelLine(written []byte) cli.CommandLine {
+	return r.connecting(cli.CommandLine{"restore", "--cancel"}.With("prefix", shard.FormatUserKey(written)))
+}
+
+// written returns the prefix of the keys that the command writes, or nil if it has none.
+func (r *restoreRun) written() []byte {
+	if r.prefix.As != nil {
+		return r.prefix.As
+	}
+	return r.prefix.Prefix
 }
 
 func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restore.Point) error {
@@ -79,10 +106,7 @@ type cancelRecord struct {
 }
 
 func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) error {
-	written := r.prefix.As
-	if written == nil {
-		written = r.prefix.Prefix
-	}
+	written := r.written()
 	t.Patience = r.Global.Timeout
 	cancelled, err := restore.Cancel(ctx, t, written)
 	if err != nil {
