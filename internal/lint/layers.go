@@ -41,6 +41,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
 	// A login blocks, and reads the wall clock.
 	"internal/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/clustertest"}},
+	// A question to all nodes has a form for steps, and one that starts goroutines.
+	"server/internal/ask": {imports: []string{"api", "shard"},
+		importers: []string{"server/node", "server/internal/admin", "server/internal/history"}},
 	// The limits of a container are in real files.
 	"internal/cgroup": {importers: []string{"server", "cmd"}},
 	// Addresses need package net.

@@ -17,12 +17,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	// etcdURLsPatience is how long after the start of a refresh its callers are answered, whether it has ended or not.
-	etcdURLsPatience = 500 * time.Millisecond
-	// etcdURLsReportTimeout bounds a node's report.
-	etcdURLsReportTimeout = 2 * time.Second
-)
+// etcdURLsPatience is how long after the start of a refresh its callers are answered, whether it has ended or not.
+const etcdURLsPatience = 500 * time.Millisecond
 
 // etcdURLs is the node's copy of the URLs of all nodes.
 type etcdURLs struct {
@@ -131,24 +127,12 @@ func (n *Node) ReadEtcdURLs(done func(error)) {
 
 // askForEtcdURLs takes the URLs from the nodes' reports. A node that does not answer keeps those that it had.
 func (n *Node) askForEtcdURLs(done func()) {
-	u, addresses := &n.etcdURLs, n.Addresses()
-	delete(addresses, n.cfg.Identity.Node)
-	open := len(addresses) // under u.mu
-	if open == 0 {
-		done()
-	}
-	for _, id := range sortedNodes(addresses) {
-		n.cfg.Peers.Report(addresses[id], ReportQuery{LeadingOnly: true}, etcdURLsReportTimeout, func(r *pb.NodeReportResponse, err error) {
+	u, query := &n.etcdURLs, ReportQuery{LeadingOnly: true}
+	n.askForReports(n.others(), query, within(reportTimeout), func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
+		if err == nil {
 			u.mu.Lock()
-			if err == nil && r.GetNode().GetId() == uint64(id) && string(r.ClusterId) == string(n.cfg.Identity.Cluster[:]) {
-				u.byNode[id] = r.Node.EtcdUrls
-			}
-			open--
-			last := open == 0
-			u.mu.Unlock()
-			if last {
-				done()
-			}
-		})
-	}
+			defer u.mu.Unlock()
+			u.byNode[id] = r.Node.EtcdUrls
+		}
+	}, done)
 }

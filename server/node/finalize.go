@@ -220,27 +220,16 @@ func membersOf(records []router.NodeRecord, rows []catalog.DirectoryRow, lookUp 
 // askMembers asks all members at once for their versions, and records the answers in members. Then done
 // runs on the node's queue.
 func (n *Node) askMembers(members []member, timeout time.Duration, done func()) {
-	waiting := len(members)
-	if waiting == 0 {
-		done()
+	nodes := make(map[shard.NodeID]string)
+	for _, m := range members {
+		nodes[m.id] = m.address
 	}
-	query := ReportQuery{LeadingOnly: true}
-	for i := range members {
-		m := &members[i]
-		answer := func(r *pb.NodeReportResponse, err error) {
-			n.queue.Submit(func() {
-				if m.answered = err == nil && n.isReportOf(m.id, r); m.answered {
-					m.binary, m.versions = r.Node.Version, api.ToClusterVersions(r.Node.ClusterVersions)
-				}
-				if waiting--; waiting == 0 {
-					done()
-				}
-			})
+	record := func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
+		m := &members[slices.IndexFunc(members, func(m member) bool { return m.id == id })]
+		m.answered = err == nil
+		if m.answered {
+			m.binary, m.versions = r.Node.Version, api.ToClusterVersions(r.Node.ClusterVersions)
 		}
-		if m.id == n.cfg.Identity.Node {
-			answer(n.Report(query), nil)
-			continue
-		}
-		n.cfg.Peers.Report(m.address, query, timeout, answer)
 	}
+	n.askForReports(nodes, ReportQuery{LeadingOnly: true}, within(timeout), record, func() { n.queue.Submit(done) })
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -117,33 +116,19 @@ func (h *handOver) lookForSuccessors() {
 // that each leads. Slow nodes count as leading the most. late: a node did not answer in time, and may
 // the next time.
 func (h *handOver) findTargets(done func(leaders map[shard.NodeID]uint64, late bool)) {
-	others := h.addresses.Addresses()
-	delete(others, h.cfg.Identity.Node)
-	leaders := make(map[shard.NodeID]uint64, len(others))
-	if len(others) == 0 {
-		done(leaders, false)
-		return
-	}
-	var mu sync.Mutex
+	leaders, late := make(map[shard.NodeID]uint64), false
 	slowPeers := [][]*pb.SlowPeer{h.prober.slowPeers()}
-	waiting, late := len(others), false
-	for _, id := range sortedNodes(others) {
-		h.cfg.Peers.Report(others[id], ReportQuery{Stopping: h.cfg.Identity.Node}, handOverReportTimeout, func(r *pb.NodeReportResponse, err error) {
-			mu.Lock()
-			if err == nil && r.GetNode().GetId() == uint64(id) && !r.Stopping {
-				leaders[id] = r.Node.Leaders
-				slowPeers = append(slowPeers, r.SlowPeers)
-			}
-			late = late || errors.Is(err, context.DeadlineExceeded)
-			waiting--
-			last := waiting == 0
-			mu.Unlock()
-			if last {
-				avoidSlowNodes(leaders, slowPeers)
-				done(leaders, late)
-			}
-		})
-	}
+	query, timeout := ReportQuery{Stopping: h.cfg.Identity.Node}, within(handOverReportTimeout)
+	h.askForReports(h.others(), query, timeout, func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
+		if err == nil && !r.Stopping {
+			leaders[id] = r.Node.Leaders
+			slowPeers = append(slowPeers, r.SlowPeers)
+		}
+		late = late || errors.Is(err, context.DeadlineExceeded)
+	}, func() {
+		avoidSlowNodes(leaders, slowPeers)
+		done(leaders, late)
+	})
 }
 
 // avoidSlowNodes makes those the last choice that more than half of the others find slow, as in package

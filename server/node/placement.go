@@ -2,7 +2,6 @@ package node
 
 import (
 	"math"
-	"sync"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
@@ -13,12 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-const (
-	// reportTimeout bounds a node's report. A node that takes longer counts as silent.
-	reportTimeout = 2 * time.Second
-	// stepTimeout bounds a membership change, a split, a merge or a transfer at a shard's leader.
-	stepTimeout = 10 * time.Second
-)
+// stepTimeout bounds a membership change, a split, a merge or a transfer at a shard's leader.
+const stepTimeout = 10 * time.Second
 
 // descriptorChanged updates the directory, and starts placement when this node becomes the
 // leader of the meta shard.
@@ -72,52 +67,14 @@ func (n *Node) metaVersion() uint64 {
 // Reports asks all known nodes at the same time.
 func (c *driverCluster) Reports(only []shard.ID, done func([]driver.Report)) {
 	n := (*Node)(c)
-	known := n.addresses.All()
-	delete(known, n.cfg.Identity.Node)
 	query := ReportQuery{Replicas: true, Shards: only, LeadingOnly: true}
-	g := &reportCollector{waiting: len(known), done: done}
-	g.reports = append(g.reports, toReport(n.Report(query)))
-	if len(known) == 0 {
-		done(g.reports)
-		return
-	}
-	for _, id := range sortedNodes(known) {
-		n.cfg.Peers.Report(known[id].Address, query, reportTimeout, func(r *pb.NodeReportResponse, err error) {
-			if err == nil && !n.isReportOf(id, r) {
-				err = shard.ErrUnavailable
-			}
-			if err == nil { // a node that the others refuse is as good as silent
-				err = n.gate().State().CheckPeer(api.ToClusterVersions(r.Node.ClusterVersions))
-			}
-			g.add(r, err)
-		})
-	}
-}
-
-// isReportOf reports whether r is from the given node. Its address may belong to another node or cluster by now.
-func (n *Node) isReportOf(id shard.NodeID, r *pb.NodeReportResponse) bool {
-	return r.GetNode().GetId() == uint64(id) && string(r.ClusterId) == string(n.cfg.Identity.Cluster[:])
-}
-
-// reportCollector collects reports until every node has answered or failed.
-type reportCollector struct {
-	mu      sync.Mutex
-	waiting int
-	reports []driver.Report
-	done    func([]driver.Report)
-}
-
-func (g *reportCollector) add(r *pb.NodeReportResponse, err error) {
-	g.mu.Lock()
-	if err == nil {
-		g.reports = append(g.reports, toReport(r))
-	}
-	g.waiting--
-	last := g.waiting == 0
-	g.mu.Unlock()
-	if last {
-		g.done(g.reports)
-	}
+	reports := []driver.Report{toReport(n.Report(query))}
+	n.askForReports(n.others(), query, within(reportTimeout), func(_ shard.NodeID, r *pb.NodeReportResponse, err error) {
+		// A node that the others refuse is as good as silent.
+		if err == nil && n.gate().State().CheckPeer(api.ToClusterVersions(r.Node.ClusterVersions)) == nil {
+			reports = append(reports, toReport(r))
+		}
+	}, func() { done(reports) })
 }
 
 // toReport converts a node's report for the driver. It leaves out replicas that are not

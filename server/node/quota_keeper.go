@@ -50,7 +50,6 @@ type quotaBook struct {
 
 type quotaPoll struct {
 	askedAt time.Duration
-	waiting int // nodes
 	tallies []quota.Tally
 }
 
@@ -118,9 +117,7 @@ func (k *quotaKeeper) pollNow() {
 
 func (k *quotaKeeper) startPoll() {
 	n := k.quotas.node
-	known := n.addresses.All()
-	delete(known, n.cfg.Identity.Node)
-	p := &quotaPoll{askedAt: n.cfg.Env.Now(), waiting: 1 + len(known)}
+	p := &quotaPoll{askedAt: n.cfg.Env.Now()}
 	k.poll, k.again = p, false
 	k.timers++
 	before := k.asked
@@ -128,31 +125,22 @@ func (k *quotaKeeper) startPoll() {
 		k.writtenAt = p.askedAt
 	}
 	query := ReportQuery{Quotas: &pb.QuotaPoll{Segments: fromSegments(k.ledger.Segments()), FullSequence: k.quotas.record.Sequence}}
-	for _, id := range sortedNodes(known) {
-		timeout := reportTimeout
+	timeout := func(id shard.NodeID) time.Duration {
 		if !n.host.SupportedBy(id) { // it is probably down, and must not slow down the polls of the others
-			timeout = quotaBusyInterval
+			return quotaBusyInterval
 		}
-		n.cfg.Peers.Report(known[id].Address, query, timeout, func(r *pb.NodeReportResponse, err error) {
-			if err != nil || !n.isReportOf(id, r) {
-				r = nil
-			}
-			n.queue.Submit(func() { k.answered(p, r) })
-		})
+		return reportTimeout
 	}
-	own := n.Report(query)
-	n.queue.Submit(func() { k.answered(p, own) })
+	n.askForReports(n.Addresses(), query, timeout, func(_ shard.NodeID, r *pb.NodeReportResponse, _ error) {
+		for _, t := range r.GetQuotaTallies() {
+			p.tallies = append(p.tallies, toTally(t))
+		}
+	}, func() { n.queue.Submit(func() { k.endPoll(p) }) })
 }
 
-// answered takes one node's answer, which is nil if there was none.
-func (k *quotaKeeper) answered(p *quotaPoll, r *pb.NodeReportResponse) {
+// endPoll judges the tallies of the nodes that have answered.
+func (k *quotaKeeper) endPoll(p *quotaPoll) {
 	if p != k.poll {
-		return
-	}
-	for _, t := range r.GetQuotaTallies() {
-		p.tallies = append(p.tallies, toTally(t))
-	}
-	if p.waiting--; p.waiting > 0 {
 		return
 	}
 	q := k.quotas

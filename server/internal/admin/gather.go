@@ -3,12 +3,12 @@ package admin
 import (
 	"context"
 	"maps"
-	"sync"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/router"
+	"github.com/kiloraft/kiloraft/server/internal/ask"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -85,33 +85,25 @@ func (s *Service) addDirectory(ctx context.Context, v *clusterView, query node.R
 
 // addReports adds the reports that arrive in time, this node's own included.
 func (s *Service) addReports(ctx context.Context, v *clusterView, nodes map[uint64]*pb.NodeAddress, query node.ReportQuery) {
-	self := s.cfg.Identity
-	var mu sync.Mutex
-	add := func(id uint64, r *pb.NodeReportResponse, err error) {
-		if err != nil || r.GetNode().GetId() != id || string(r.ClusterId) != string(self.Cluster[:]) {
-			return
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		r.NoRevisions = r.NoRevisions || v.reports[id].GetNoRevisions() // a second report does not try again
-		v.reports[id] = r
-	}
-	var waiting sync.WaitGroup
+	addresses := make(map[shard.NodeID]string)
 	for id, n := range nodes {
-		if id == uint64(self.Node) || n.Address == "" {
-			continue
+		if id == uint64(v.self) || n.Address != "" {
+			addresses[shard.NodeID(id)] = n.Address
 		}
-		waiting.Add(1)
-		s.cfg.Peers.Report(n.Address, query, s.reportTimeout(shard.NodeID(id), &query), func(r *pb.NodeReportResponse, err error) {
-			defer waiting.Done()
-			add(id, r, err)
+	}
+	ask.Wait(v.cluster, addresses, func(id shard.NodeID, address string) (*pb.NodeReportResponse, error) {
+		if id == v.self {
+			return Report(ctx, s.cfg.Node, query)
+		}
+		return await.Result(ctx, func(done func(*pb.NodeReportResponse, error)) {
+			s.cfg.Peers.Report(address, query, s.reportTimeout(id, &query), done)
 		})
-	}
-	if nodes[uint64(self.Node)] != nil {
-		r, err := Report(ctx, s.cfg.Node, query)
-		add(uint64(self.Node), r, err)
-	}
-	waiting.Wait()
+	}, func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
+		if err == nil {
+			r.NoRevisions = r.NoRevisions || v.reports[uint64(id)].GetNoRevisions() // a second report does not try again
+			v.reports[uint64(id)] = r
+		}
+	})
 }
 
 // reportTimeout returns how long a node may take for its report.

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/internal/ask"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -172,18 +172,12 @@ func (s *Service) changeLimits(ctx context.Context, edit func(*limits.Set) (*lim
 	if err != nil {
 		return nil, nil, err
 	}
-	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for id, address := range s.cfg.Node.Addresses() {
-		asking.Go(func() {
-			if s.refreshLimits(ctx, id, address) != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				silent = append(silent, uint64(id))
-			}
-		})
-	}
-	asking.Wait()
+	refresh := func(id shard.NodeID, address string) (any, error) { return nil, s.refreshLimits(ctx, id, address) }
+	ask.Wait(s.cfg.Identity.Cluster, s.cfg.Node.Addresses(), refresh, func(id shard.NodeID, _ any, err error) {
+		if err != nil {
+			silent = append(silent, uint64(id))
+		}
+	})
 	slices.Sort(silent)
 	return record.Set, silent, nil
 }

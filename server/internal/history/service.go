@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -13,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/ask"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -134,33 +134,30 @@ func (v *survey) chooseGrid(length time.Duration, fit bool) {
 func (v *survey) ask(ctx context.Context, q *pb.NodeHistoryRequest) {
 	now := v.now()
 	q.StartAgeSeconds, q.StepSeconds, q.Steps = (now - v.grid.start).Seconds(), uint32(v.grid.step.Seconds()), uint32(v.grid.steps)
-	var waiting sync.WaitGroup
+	self, addresses := &v.Recorder.cfg, make(map[shard.NodeID]string)
 	for _, n := range v.nodes {
 		if n.absence == "" {
-			n.askedAt = now
-			waiting.Go(func() { n.answer, n.absence = v.askNode(ctx, n, proto.CloneOf(q)) })
+			n.askedAt, addresses[n.id] = now, n.address
 		}
 	}
-	waiting.Wait()
-}
-
-func (v *survey) askNode(ctx context.Context, n *surveyed, q *pb.NodeHistoryRequest) (answer *pb.NodeHistoryResponse, absence string) {
-	self := &v.Recorder.cfg
-	var err error
-	if n.id == self.Node {
-		answer, err = v.Recorder.NodeHistory(q)
-	} else {
-		ctx, cancel := context.WithTimeout(ctx, v.timeout(ctx, n.id))
+	ask.Wait(self.Cluster, addresses, func(id shard.NodeID, address string) (*pb.NodeHistoryResponse, error) {
+		if id == self.Node {
+			return v.Recorder.NodeHistory(proto.CloneOf(q))
+		}
+		ctx, cancel := context.WithTimeout(ctx, v.timeout(ctx, id))
 		defer cancel()
-		answer, err = v.Ask(ctx, n.address, q)
-	}
-	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return nil, gapOlder
-	case err != nil || answer.NodeId != uint64(n.id) || string(answer.ClusterId) != string(self.Cluster[:]):
-		return nil, gapSilent
-	}
-	return answer, ""
+		return v.Ask(ctx, address, proto.CloneOf(q))
+	}, func(id shard.NodeID, answer *pb.NodeHistoryResponse, err error) {
+		n := v.nodes[slices.IndexFunc(v.nodes, func(n *surveyed) bool { return n.id == id })]
+		switch {
+		case status.Code(err) == codes.Unimplemented:
+			n.answer, n.absence = nil, gapOlder
+		case err != nil:
+			n.answer, n.absence = nil, gapSilent
+		default:
+			n.answer = answer
+		}
+	})
 }
 
 // timeout leaves the caller half of its time.

@@ -1,0 +1,37 @@
+package node
+
+import (
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/ask"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// reportTimeout bounds a node's report. A node that takes longer counts as silent.
+const reportTimeout = 2 * time.Second
+
+// askForReports is ask.All for the reports of nodes, which may include this one.
+func (n *Node) askForReports(nodes map[shard.NodeID]string, query ReportQuery, timeout func(shard.NodeID) time.Duration,
+	each func(shard.NodeID, *pb.NodeReportResponse, error), done func()) {
+	call := func(id shard.NodeID, address string, answer func(*pb.NodeReportResponse, error)) {
+		if id == n.cfg.Identity.Node {
+			answer(n.Report(query), nil)
+			return
+		}
+		n.cfg.Peers.Report(address, query, timeout(id), answer)
+	}
+	ask.All(n.cfg.Identity.Cluster, nodes, call, each, done)
+}
+
+// within gives all nodes the same time.
+func within(timeout time.Duration) func(shard.NodeID) time.Duration {
+	return func(shard.NodeID) time.Duration { return timeout }
+}
+
+// others returns the addresses of the other nodes.
+func (n *Node) others() map[shard.NodeID]string {
+	nodes := n.addresses.Addresses()
+	delete(nodes, n.cfg.Identity.Node)
+	return nodes
+}
