@@ -35,10 +35,12 @@ func withCluster(ctx context.Context, cc *cli.Context, do func(*client.Client, *
 		return err
 	}
 	defer c.Close()
-	conn, err := connection.DialWithSpares(target, c)
+	target.Timeout = 0 // a call lasts until its context ends
+	conn, err := connection.Dial(target)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
+	conn.Follow(c)
 	return do(c, conn)
 }

@@ -113,6 +113,7 @@ func measure(ctx context.Context, cc *cli.Context, c *benchRun) error {
 		return err
 	}
 	defer store.Close()
+	cluster.Follow(store)
 	c.Status = cluster.Status
 
 	fmt.Fprintln(cc.Stderr, c.intro())

@@ -78,7 +78,10 @@ func (cc *Context) RunOnCluster(run func(ctx context.Context, c *connection.Conn
 // take as long as that takes, unless --timeout is on the command line. Each call has --timeout.
 func (cc *Context) WaitOnCluster(run func(ctx context.Context, c *connection.Conn, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		return cc.withConn(cmd.Context(), cc.Global.waitLimit, func(ctx context.Context, c *connection.Conn) error { return run(ctx, c, args) })
+		return cc.withConn(cmd.Context(), cc.Global.waitLimit, func(ctx context.Context, c *connection.Conn) error {
+			c.Follow(nil)
+			return run(ctx, c, args)
+		})
 	}
 }
 

@@ -1,7 +1,6 @@
 package clitest
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"log/slog"
@@ -56,7 +55,7 @@ type Cluster struct {
 func (f *Cluster) answer(ctx context.Context, request any, unimplemented grpc.UnaryHandler) (any, error) {
 	switch q := request.(type) {
 	case *kiloraftpb.InfoRequest:
-		return &kiloraftpb.InfoResponse{ClusterId: bytes.Repeat([]byte{1}, 16), NodeId: f.Node}, nil
+		return &kiloraftpb.InfoResponse{ClusterId: []byte{1, 15: 1}, NodeId: f.Node}, nil // as the fake store's
 	case *kiloraftpb.StatusRequest:
 		if f.OnStatus != nil {
 			return f.OnStatus()

@@ -230,6 +230,7 @@ func top(ctx context.Context, cc *cli.Context, f *topFlags) error {
 	}
 	defer c.Close()
 	if cc.CanRedraw(cc.Stdout) && !cc.AsJSON() && !f.once {
+		c.Follow(nil)
 		return refreshTop(ctx, cc, c, f, cc.Stdout.(*os.File))
 	}
 	r, err := readTop(ctx, cc, c, f.sortKey)

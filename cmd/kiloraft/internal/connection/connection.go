@@ -53,30 +53,46 @@ func (t Target) CheckPlaintext(address string) error {
 // Conn calls the services Cluster, Admin and Auth at whichever endpoint answers.
 type Conn struct {
 	Target
-	conns   []*grpc.ClientConn           // by endpoint
-	watched []certs.MonitoredCredentials // by endpoint: credentials that explain a failed handshake
+	endpoints []*endpoint
+	follower  *follower // nil: calls go to the endpoints alone; see Follow
+}
+
+// endpoint is the connection to one address.
+type endpoint struct {
+	address string
+	conn    *grpc.ClientConn
+	watched certs.MonitoredCredentials // explain a failed handshake
 }
 
 // Dial returns a Conn, which the caller closes. An endpoint is connected to when it is
 // first called.
 func Dial(t Target, options ...grpc.DialOption) (*Conn, error) {
 	c := &Conn{Target: t}
-	for _, e := range t.Endpoints {
-		watched := certs.Monitor(t.Creds)
-		conn, err := grpc.NewClient("passthrough:///"+e, slices.Concat(dialer.Options(), t.User.DialOptions(), options, []grpc.DialOption{grpc.WithTransportCredentials(watched)})...)
+	for _, address := range t.Endpoints {
+		e, err := t.dial(address, options...)
 		if err != nil {
 			c.Close()
-			return nil, fmt.Errorf("%s: %w", e, err)
+			return nil, fmt.Errorf("%s: %w", address, err)
 		}
-		c.conns, c.watched = append(c.conns, conn), append(c.watched, watched)
+		c.endpoints = append(c.endpoints, e)
 	}
 	return c, nil
 }
 
+func (t Target) dial(address string, options ...grpc.DialOption) (*endpoint, error) {
+	watched := certs.Monitor(t.Creds)
+	options = slices.Concat(dialer.Options(), t.User.DialOptions(), options)
+	conn, err := grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(watched))...)
+	return &endpoint{address, conn, watched}, err
+}
+
 // Close closes the connections to all endpoints.
 func (c *Conn) Close() {
-	for _, conn := range c.conns {
-		_ = conn.Close() // all calls have ended
+	for _, e := range c.endpoints {
+		_ = e.conn.Close() // all calls have ended
+	}
+	if c.follower != nil {
+		c.follower.close()
 	}
 }
 
@@ -160,24 +176,39 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 	var failures []string
 	var last error
 	var noLeader *shard.NotLeaderError
-	for i, conn := range c.conns {
-		attempt, cancel := AttemptContext(ctx, len(c.conns)-i)
-		r, err := call(attempt, conn)
-		if err != nil && closedAtOnce.MatchString(err.Error()) && awaitReconnect(attempt, conn) {
-			r, err = call(attempt, conn)
+	endpoints := c.endpoints
+	if c.follower != nil {
+		endpoints = c.follower.candidates(c)
+	}
+	for i, e := range endpoints {
+		attempt, cancel := AttemptContext(ctx, max(len(c.endpoints)-i, 1))
+		try := func() (*R, error) {
+			if c.follower == nil {
+				return call(attempt, e.conn)
+			}
+			if err := c.follower.greet(ctx, e, len(endpoints)-i); err != nil {
+				return nil, err
+			}
+			r, err := call(attempt, e.conn)
+			c.follower.note(e, !isUnserved(err))
+			return r, err
+		}
+		r, err := try()
+		if err != nil && closedAtOnce.MatchString(err.Error()) && awaitReconnect(attempt, e.conn) {
+			r, err = try()
 		}
 		cancel()
 		if err == nil {
 			return r, nil
 		}
-		last = c.watched[i].Reason(api.Error(err))
+		last = e.watched.Reason(api.Error(err))
 		if ctx.Err() != nil {
 			if grpcConnectionError.MatchString(last.Error()) { // the call has waited for a connection
-				return nil, fmt.Errorf("%w: %s does not serve: %w", ctx.Err(), c.Endpoints[i], last)
+				return nil, fmt.Errorf("%w: %s does not serve: %w", ctx.Err(), e.address, last)
 			}
 			return nil, ctx.Err()
 		}
-		if code := status.Code(err); code != codes.Unavailable && code != codes.DeadlineExceeded {
+		if !isUnserved(err) {
 			return nil, last
 		}
 		errors.As(last, &noLeader)
@@ -185,7 +216,7 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 		if errors.Is(last, context.DeadlineExceeded) {
 			text = "no answer in time"
 		}
-		failures = append(failures, c.Endpoints[i]+": "+text)
+		failures = append(failures, e.address+": "+text)
 	}
 	if noLeader != nil {
 		return nil, noLeader // the endpoint serves; that others do not may be the reason
@@ -194,6 +225,11 @@ func CallAnyEndpoint[R any](ctx context.Context, c *Conn, call func(context.Cont
 		return nil, fmt.Errorf("%s does not serve: %w", c.Endpoints[0], last)
 	}
 	return nil, errors.New("no endpoint serves: " + strings.Join(failures, "; "))
+}
+
+// isUnserved reports whether another node may answer a call that has failed.
+func isUnserved(err error) bool {
+	return status.Code(err) == codes.Unavailable || status.Code(err) == codes.DeadlineExceeded
 }
 
 // closedAtOnce matches the errors of a connection that was accepted, and closed before a call could be sent. That

@@ -170,11 +170,14 @@ func (m *etcdImport) run(ctx context.Context) error {
 		return err
 	}
 	defer admin.Close()
-	lasting, err := connection.DialWithSpares(t, c)
+	admin.Follow(c)
+	t.Timeout = 0 // a call of the load lasts until its context ends
+	lasting, err := connection.Dial(t)
 	if err != nil {
 		return err
 	}
 	defer lasting.Close()
+	lasting.Follow(c)
 	m.config.Target = bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(lasting.Repeating()), Cluster: kiloraftpb.NewClusterClient(lasting.Repeating())}
 	m.config.SourceName, m.config.Command = "the etcd at "+source, m.resumeCommand()
 	if m.snapshot != "" {
