@@ -17,6 +17,8 @@
 // Phase 1 is the point of no return. From then on the cluster serves nothing until a load of the same source ends. To give up,
 // discard the cluster.
 //
+// Target.FirstRevision chooses where the revisions of a restored or imported cluster begin (revision.go).
+//
 // # Invariants
 //
 //   - Nothing is served before all keys, leases and users are written.

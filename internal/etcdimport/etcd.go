@@ -229,3 +229,5 @@ func (s *running) watch(ctx context.Context, start int64, deliver func(*pb.Watch
 		}
 	}
 }
+
+func (*running) savedAt() time.Time { return time.Time{} }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -104,6 +105,8 @@ type source interface {
 	auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error)
 	// voters returns the number of members that vote.
 	voters(ctx context.Context) (int, error)
+	// savedAt returns the time of the keys, or of an earlier state; zero: unknown.
+	savedAt() time.Time
 }
 
 // importer is one import.

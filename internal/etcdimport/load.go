@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
@@ -46,10 +47,15 @@ func (m *importer) load(ctx context.Context) error {
 		return err
 	}
 	identity := identityOf(revision, keys.digest.Sum(nil))
-	if m.interrupted != nil && identity != m.interrupted.Identity {
-		return m.otherSource(errors.New("this source has other keys at that revision"))
+	var first client.Revision
+	switch {
+	case m.interrupted == nil:
+		first, err = m.firstRevision(ctx, revision)
+	case identity == m.interrupted.Identity:
+		first = m.interrupted.FirstRevision
+	default:
+		err = m.otherSource(errors.New("this source has other keys at that revision"))
 	}
-	first, err := m.firstRevision(revision)
 	if err != nil {
 		return err
 	}

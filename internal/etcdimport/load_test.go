@@ -58,6 +58,8 @@ func (s *fixedSource) keys(_ context.Context, at int64, visit func(*mvccpb.KeyVa
 	return s.revision, nil
 }
 
+func (*fixedSource) savedAt() time.Time { return time.Time{} }
+
 func (s *fixedSource) voters(context.Context) (int, error) { return 1, nil }
 
 func (s *fixedSource) leaseIDs(context.Context) ([]int64, error) {

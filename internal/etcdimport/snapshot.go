@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -42,3 +43,5 @@ func (s snapshot) leaseTTL(_ context.Context, id int64) (int64, error) { return 
 func (s snapshot) auth(context.Context, func(Progress)) (etcdsnapshot.Auth, error) { return s.Auth() }
 
 func (s snapshot) voters(context.Context) (int, error) { return s.Voters() }
+
+func (s snapshot) savedAt() time.Time { return s.Saved }

@@ -6,6 +6,7 @@
 //	lease      ID                        →  {1: ID, 2: TTL}   a protobuf message; the TTL is in seconds
 //	meta       "finishedCompactRev",
 //	           "scheduledCompactRev"     →  revision "_" 0
+//	           "Kiloraft.saved"          →  Unix nanoseconds  for an import's first revision; etcd ignores it
 //	auth       "authEnabled"             →  one byte          1 if authentication is on
 //	           "authRevision"            →  a number
 //	authUsers  name                      →  authpb.User       with the bcrypt hash of the password

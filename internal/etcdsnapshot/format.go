@@ -20,6 +20,8 @@ const (
 	authEnabled     = "\x01"
 	authRevisionKey = "authRevision"
 
+	savedKey = "Kiloraft.saved" // sorts before compactionKeys
+
 	tombstoneMark = 't'
 )
 

@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -25,6 +26,8 @@ var ErrDamaged = errors.New("not an intact file of `etcdctl snapshot save`")
 type Reader struct {
 	Revision int64           // of the store
 	Leases   map[int64]int64 // the time to live in seconds, by ID
+	// Saved is when Kiloraft wrote this file, or the one from which its etcd was restored; zero: it did not.
+	Saved time.Time
 
 	file    *os.File
 	db      *database
@@ -139,6 +142,9 @@ func (r *Reader) readRevision() error {
 		return err
 	}
 	return r.db.walk(r.buckets[metaBucket], func(m record) error {
+		if string(m.key) == savedKey && len(m.value) == 8 {
+			r.Saved = time.Unix(0, int64(binary.BigEndian.Uint64(m.value)))
+		}
 		if !slices.Contains(compactionKeys, string(m.key)) {
 			return nil
 		}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -111,6 +112,9 @@ func TestRoundTrip(t *testing.T) {
 	r, keys, err := read(t, withChecksum(database))
 	if err != nil || r.Revision != 100 || len(keys) != count || !maps.Equal(r.Leases, map[int64]int64{1: 30, 2: endedLeaseTTL}) {
 		t.Fatalf("%+v, %d keys, %v", r, len(keys), err)
+	}
+	if age := time.Since(r.Saved); age < 0 || age > time.Hour {
+		t.Errorf("saved at %v", r.Saved)
 	}
 	for i := range count {
 		if got := keys[fmt.Sprint(i)]; !proto.Equal(got, testKey(i)) {

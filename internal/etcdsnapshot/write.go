@@ -11,6 +11,7 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
@@ -29,6 +30,7 @@ type Writer struct {
 	writes, leases *spool.Spool
 	auth           Auth
 	revision       int64
+	saved          time.Time
 	meta           meta
 	key, value     []byte // buffers
 }
@@ -45,7 +47,7 @@ func NewWriter(dir string, checkSpace func(bytes int) error) (*Writer, error) {
 		writes.Close()
 		return nil, err
 	}
-	return &Writer{writes: writes, leases: leases}, nil
+	return &Writer{writes: writes, leases: leases, saved: time.Now()}, nil
 }
 
 // Close gives the space of all files back.
@@ -132,6 +134,9 @@ func (w *Writer) writeBuckets(ctx context.Context, pages *pageWriter) (uint64, e
 
 // fillMeta names no storage version. etcd then takes the file for one of 3.5, and upgrades it.
 func (w *Writer) fillMeta(_ context.Context, t *treeWriter) error {
+	if err := t.put([]byte(savedKey), binary.BigEndian.AppendUint64(nil, uint64(w.saved.UnixNano()))); err != nil {
+		return err
+	}
 	for _, key := range compactionKeys {
 		if err := t.put([]byte(key), appendRevision(nil, w.revision, 0)); err != nil {
 			return err

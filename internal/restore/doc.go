@@ -6,7 +6,7 @@
 //
 // Everything checks the cluster, chooses the revision, reads the events up to it into a temporary store, and only then hands the
 // keys to package bulkload. They keep their revisions and versions. The cluster's revisions begin above all that clients may have
-// seen (revision.go), and it has no history.
+// seen (bulkload.History), and it has no history.
 //
 // A range file is read when its keys are written. Its absence or a wrong size is found before the cluster is changed, a flipped bit
 // only then. A dry run reads them all.

@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"fmt"
-	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -30,8 +29,8 @@ type Result struct {
 	AuthEnabled          bool
 }
 
-// Everything gives a new cluster the state of a backup, or resumes doing that. Its errors are ErrClock, those of bulkload.Load, and
-// those of package repository.
+// Everything gives a new cluster the state of a backup, or resumes doing that. Its errors are those of the packages bulkload and
+// repository.
 func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, error) {
 	c = c.withDefaults()
 	record, err := bulkload.Inspect(ctx, c.Target)
@@ -54,7 +53,8 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	result := Result{Point: id.Point, Users: len(plan.Policy.Users), Roles: len(plan.Policy.Roles), AuthEnabled: plan.Policy.Enabled, Limits: plan.Limits.Len()}
 	switch {
 	case record == nil:
-		result.FirstRevision, err = firstRevision(history{highest: plan.HighestRevision, created: plan.Created, restored: plan.Time}, time.Now(), o.MinRevision)
+		history := bulkload.History{Highest: plan.HighestRevision, Time: plan.HighestTime}
+		result.FirstRevision, err = c.Target.FirstRevision(ctx, history, o.MinRevision, c.Warn)
 	case !id.Resumed:
 		err = record.Admit(id.String())
 	default:
@@ -65,9 +65,6 @@ func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, err
 	}
 	result.TargetChanged = id.Resumed
 	c.announce(plan, id.Point)
-	if result.FirstRevision >= bulkload.ExactRevisionMax {
-		c.Warn("warning: the revisions are above 2^53; programs that read them as floating-point numbers will round them")
-	}
 	err = c.load(ctx, plan, id, &result)
 	return result, err
 }

@@ -31,9 +31,9 @@ type Plan struct {
 	State
 	// Keys and Bytes are those of the full backup that the restore begins with. Reader.Spans adds the events.
 	Keys, Bytes int64
-	// HighestRevision and Created are those of the whole repository.
+	// HighestRevision is that of the whole repository, restorable or not. HighestTime is the end of its chain.
 	HighestRevision shard.Revision
-	Created         time.Time
+	HighestTime     time.Time
 	// Notes are sentences that the user should read: what was passed over, and why.
 	Notes []string
 
@@ -63,7 +63,8 @@ func (s *Survey) Plan(ctx context.Context, goal Goal) (*Plan, error) {
 		return nil, s.nothingRestorable(chains)
 	}
 
-	p := &Plan{HighestRevision: s.highestRevision(), Created: s.repository.header.created.asTime(), stateTime: lastInstant}
+	p := &Plan{stateTime: lastInstant}
+	p.HighestRevision, p.HighestTime = s.highestRevision()
 	var err error
 	switch {
 	case goal.Revision != 0:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/shard"
@@ -97,10 +98,12 @@ func (s *Survey) Windows() (windows []Window) {
 	return windows
 }
 
-// highestRevision returns the highest revision that a file names, restorable or not.
-func (s *Survey) highestRevision() (highest shard.Revision) {
+// highestRevision returns the highest revision that a file names, restorable or not, and the end of its chain.
+func (s *Survey) highestRevision() (highest shard.Revision, at time.Time) {
 	for _, c := range s.Chains {
-		highest = max(highest, c.highest)
+		if c.highest >= highest {
+			highest, at = c.highest, c.lastActive.asTime()
+		}
 	}
-	return highest
+	return highest, at
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/restore"
 )
 
 // explain adds the next step to an error, and gives a backup that does not exist its exit code.
@@ -56,7 +55,7 @@ func (l *locationFlags) nextStep(err error) string {
 		return "--prefix restores keys into a cluster that is in use"
 	case is(bulkload.ErrOldCluster):
 		return "see `kiloraft upgrade status`"
-	case is(restore.ErrClock):
+	case is(bulkload.ErrClock):
 		return "set the clock, or give a --min-revision above all that clients have seen"
 	}
 	return ""

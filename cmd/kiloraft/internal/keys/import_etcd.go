@@ -57,7 +57,7 @@ A running etcd is followed after the copy. When the import says that it is caugh
 
 A new cluster is loaded in bulk: keys keep their revisions and versions, nothing is served before all are there, and the same command resumes an interrupted load. With --replace, and in a cluster that was written before, keys get new revisions in the order of their creation.
 
-New revisions begin at etcd's, plus 1,000,000,000, plus a million for each second since 2025. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
+New revisions begin far above etcd's, and 20,000 higher with each second of the clock. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
 
 Users keep their passwords. If authentication is on in etcd, the import switches it on in Kiloraft at the very end. A running etcd reveals its users to root only, in a snapshot, for which TMPDIR needs space, too.`,
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
@@ -290,7 +290,7 @@ func explainImportError(err error, r *etcdimport.Result) error {
 		err = fmt.Errorf("%w; --replace deletes all its keys and leases", err)
 	case errors.Is(err, etcdimport.ErrUnsupported):
 		err = fmt.Errorf("%w; --skip-unsupported leaves such keys out", err)
-	case errors.Is(err, etcdimport.ErrClock):
+	case errors.Is(err, bulkload.ErrClock):
 		err = fmt.Errorf("%w; set the clock, or give a --min-revision above all that clients have seen", err)
 	case errors.Is(err, etcdimport.ErrSourceIsKiloraft):
 		err = fmt.Errorf("%w; here --endpoints names etcd, and --into names Kiloraft", err)
