@@ -231,13 +231,14 @@ func readRegularFile(path string) ([]byte, error) {
 }
 
 func (f *folder) List(ctx context.Context, prefix string) iter.Seq2[File, error] {
+	return f.ListAfter(ctx, prefix, "")
+}
+
+func (f *folder) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[File, error] {
 	return func(yield func(File, error) bool) {
-		err := f.walk(ctx, "", prefix, func(file File) bool { return yield(file, nil) })
-		if err == nil {
-			err = f.checkAnchor() // without it the listing is incomplete
-		}
-		if err != nil && err != errStopped {
-			yield(File{}, fmt.Errorf("list %s: %w", f.root, explainFileError(err)))
+		err := f.walk(ctx, "", prefix, after, func(file File) bool { return yield(file, nil) })
+		if err := f.endListing(err); err != nil {
+			yield(File{}, err)
 		}
 	}
 }
@@ -248,14 +249,22 @@ var errStopped = errors.New("stopped")
 // walk yields the files below dir, which is empty or ends with a slash.
 //
 // A month of events is millions of files in one folder. So it is read in several passes, each for the next names in order.
-func (f *folder) walk(ctx context.Context, dir, prefix string, yield func(File) bool) error {
-	for last := ""; ; {
+func (f *folder) walk(ctx context.Context, dir, prefix, after string, yield func(File) bool) error {
+	last, isInside := strings.CutPrefix(after, dir)
+	if !isInside && after > dir {
+		return nil
+	}
+	if !isInside {
+		last = ""
+	}
+	last, _, _ = strings.Cut(last, "/") // the folder that has after comes next
+	for {
 		names, err := f.namesAfter(ctx, dir, prefix, last)
 		if err != nil {
 			return err
 		}
 		for _, name := range names {
-			if err := f.visit(ctx, dir+name, prefix, yield); err != nil {
+			if err := f.visit(ctx, dir+name, prefix, after, yield); err != nil {
 				return err
 			}
 		}
@@ -267,15 +276,15 @@ func (f *folder) walk(ctx context.Context, dir, prefix string, yield func(File) 
 }
 
 // visit yields a file, or those of a folder.
-func (f *folder) visit(ctx context.Context, name, prefix string, yield func(File) bool) error {
+func (f *folder) visit(ctx context.Context, name, prefix, after string, yield func(File) bool) error {
 	if strings.HasSuffix(name, "/") {
-		return f.walk(ctx, name, prefix, yield)
+		return f.walk(ctx, name, prefix, after, yield)
 	}
 	switch info, err := os.Stat(f.path(name)); { // follows a link, as Get does
 	case isAbsent(err):
 	case err != nil:
 		return err
-	case info.Mode().IsRegular() && !yield(File{Name: name, Size: info.Size()}):
+	case info.Mode().IsRegular() && name > after && !yield(File{Name: name, Size: info.Size()}):
 		return errStopped
 	}
 	return ctx.Err()
@@ -283,37 +292,47 @@ func (f *folder) visit(ctx context.Context, name, prefix string, yield func(File
 
 // namesAfter returns the first namesMax names in dir that follow last: of files that match prefix, and of folders that may hold some.
 func (f *folder) namesAfter(ctx context.Context, dir, prefix, last string) (names []string, err error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
+	keepFirst := func() {
+		slices.Sort(names)
+		names = names[:min(len(names), f.namesMax)]
 	}
+	err = f.readNames(ctx, dir, prefix, func(name string) {
+		if name > last {
+			names = append(names, name)
+		}
+		if len(names) >= 2*f.namesMax {
+			keepFirst()
+		}
+	})
+	keepFirst()
+	return names, err
+}
+
+// readNames passes on the names in dir that a listing of prefix wants, in no order.
+func (f *folder) readNames(ctx context.Context, dir, prefix string, take func(name string)) error {
 	file, err := os.OpenFile(f.path(dir), os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if isAbsent(err) {
-		return nil, nil
+		return ctx.Err()
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer file.Close()
-	keepFirst := func() []string {
-		slices.Sort(names)
-		return names[:min(len(names), f.namesMax)]
-	}
-	for {
+	for ctx.Err() == nil {
 		entries, err := file.ReadDir(readDirEntries)
 		for _, entry := range entries {
-			if name, wanted := f.sortName(dir, prefix, entry); wanted && name > last {
-				names = append(names, name)
+			if name, wanted := f.sortName(dir, prefix, entry); wanted {
+				take(name)
 			}
 		}
-		switch {
-		case err == io.EOF || isAbsent(err):
-			return keepFirst(), nil
-		case err != nil:
-			return nil, err
-		case len(names) >= 2*f.namesMax:
-			names = keepFirst()
+		if err == io.EOF || isAbsent(err) {
+			return nil
+		}
+		if err != nil {
+			return err
 		}
 	}
+	return ctx.Err()
 }
 
 // sortName returns the name of an entry of dir, and whether a listing of prefix wants it. The name of a folder ends with a

@@ -34,6 +34,13 @@ type Location interface {
 	// the files of a folder come together. The listing ends after an error. It may miss a file that is
 	// put or deleted meanwhile, but no other.
 	List(ctx context.Context, prefix string) iter.Seq2[File, error]
+	// ListAfter is List without the names up to after, which need not be a file's.
+	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[File, error]
+	// Folders returns the sorted names of the folders at the top. Some may be empty.
+	Folders(ctx context.Context) ([]string, error)
+	// Tail returns the last files before a border. The prefix is a folder with its slash, and has no folders. If the
+	// names change sides more than once, it finds any of these borders.
+	Tail(ctx context.Context, prefix string, border Border) (Tail, error)
 	// Delete removes a file. A missing file is no error.
 	Delete(ctx context.Context, name string) error
 	// String returns an absolute path or a URL. It never has a secret.

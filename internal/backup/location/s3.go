@@ -176,8 +176,23 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 var errUnsorted = errors.New("the server does not list names in order, which a backup needs; use a general purpose bucket")
 
 func (b *bucket) List(ctx context.Context, prefix string) iter.Seq2[File, error] {
+	return b.ListAfter(ctx, prefix, "")
+}
+
+func (b *bucket) Folders(ctx context.Context) ([]string, error) {
+	return Skipper{b, PageFiles}.Folders(ctx)
+}
+
+func (b *bucket) Tail(ctx context.Context, prefix string, border Border) (Tail, error) {
+	return Skipper{b, PageFiles}.Tail(ctx, prefix, border)
+}
+
+func (b *bucket) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[File, error] {
 	return func(yield func(File, error) bool) {
 		l := listing{bucket: b, prefix: b.address.prefix + prefix, yield: yield}
+		if after != "" {
+			l.last = b.address.prefix + after
+		}
 		for !l.done {
 			// An attempt that has made progress counts as a success, so the patience begins anew. A lasting error comes again.
 			err := b.repeat(ctx, func() error {

@@ -25,6 +25,7 @@ func Conform(t *testing.T, open func(t *testing.T) location.Location) {
 		{"Contents", subject.testContents},
 		{"Names", subject.testNames},
 		{"Listing", subject.testListing},
+		{"Skipping", subject.testSkipping},
 		{"Delete", subject.testDelete},
 		{"Concurrent", subject.testConcurrent},
 		{"Cancelled", subject.testCancelled},
@@ -133,6 +134,33 @@ func (s subject) testListing() {
 	}
 	for range s.location.List(s.Context(), "") {
 		break // the loop panics if List goes on
+	}
+}
+
+func (s subject) testSkipping() {
+	names := []string{"a/e/1-x", "a/e/2-x", "a/e/4-x", "a/f/1-x", "b", "c/d"}
+	s.put(names...)
+	for _, prefix := range []string{"", "a/e/"} {
+		for _, after := range []string{"a/e/", "a/e/2-", "a/e/2-x", "a/e/3", "a/e0", "a0", "b", "d"} {
+			var got []string
+			for file, err := range s.location.ListAfter(s.Context(), prefix, after) {
+				s.check(err)
+				got = append(got, file.Name)
+			}
+			isLeftOut := func(name string) bool { return name <= after || !strings.HasPrefix(name, prefix) }
+			if want := slices.DeleteFunc(slices.Clone(names), isLeftOut); !slices.Equal(got, want) {
+				s.Errorf("the prefix %q lists %q after %q, want %q", prefix, got, after, want)
+			}
+		}
+	}
+	folders, err := s.location.Folders(s.Context())
+	if s.check(err); !slices.Equal(folders, []string{"a", "c"}) {
+		s.Errorf("the folders are %q", folders)
+	}
+	tail, err := s.location.Tail(s.Context(), "a/e/", func(name string) int { return strings.Compare(name, "a/e/3") })
+	want := []location.File{{Name: "a/e/1-x", Size: 7}, {Name: "a/e/2-x", Size: 7}}
+	if s.check(err); !slices.Equal(tail.Files, want) || !tail.Whole {
+		s.Errorf("the tail is %+v", tail)
 	}
 }
 

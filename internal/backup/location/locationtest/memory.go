@@ -2,6 +2,7 @@ package locationtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,8 @@ type Hook func(ctx context.Context, op Operation) error
 // Memory is a location in memory. Its methods without a context bypass all faults. It is safe for
 // concurrent use.
 type Memory struct {
+	PageFiles int // for Folders and Tail; 0: as S3. It is set before the first use.
+
 	store *store
 
 	mu         sync.Mutex
@@ -202,6 +205,23 @@ func (m *Memory) Get(ctx context.Context, name string) ([]byte, error) {
 
 // List implements location.Location.
 func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[location.File, error] {
+	return m.ListAfter(ctx, prefix, "")
+}
+
+// Folders implements location.Location.
+func (m *Memory) Folders(ctx context.Context) ([]string, error) { return m.skipper().Folders(ctx) }
+
+// Tail implements location.Location.
+func (m *Memory) Tail(ctx context.Context, prefix string, border location.Border) (location.Tail, error) {
+	return m.skipper().Tail(ctx, prefix, border)
+}
+
+func (m *Memory) skipper() location.Skipper {
+	return location.Skipper{Location: m, PageFiles: cmp.Or(m.PageFiles, location.PageFiles)}
+}
+
+// ListAfter implements location.Location.
+func (m *Memory) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[location.File, error] {
 	return func(yield func(location.File, error) bool) {
 		var files []location.File
 		err := m.execute(ctx, Operation{Kind: List, Name: prefix}, func() error {
@@ -213,7 +233,7 @@ func (m *Memory) List(ctx context.Context, prefix string) iter.Seq2[location.Fil
 			return
 		}
 		for _, file := range files {
-			if !yield(file, nil) {
+			if file.Name > after && !yield(file, nil) {
 				return
 			}
 		}
