@@ -34,6 +34,9 @@
 //
 // It refuses new keys in the prefixes that have reached a quota (quotas.go). The leader of the meta shard finds them (quota_keeper.go).
 //
+// Callers that wait for a read of the meta shard share it through a follower (follower.go). Questions to all nodes go
+// through package ask (ask.go).
+//
 // A start is refused, and the process ends, if the node was decommissioned, or if its binary or its store is from
 // before a finalization. A store that is a copy, or that went back in time, stays refused (condemn.go).
 //

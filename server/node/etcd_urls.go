@@ -22,16 +22,17 @@ const etcdURLsPatience = 500 * time.Millisecond
 
 // etcdURLs is the node's copy of the URLs of all nodes.
 type etcdURLs struct {
+	follower follower
+
 	mu      sync.Mutex
 	byNode  map[shard.NodeID][]string
-	askedAt time.Duration    // when the read of byNode began
-	refresh *etcdURLsRefresh // nil: none runs
+	askedAt time.Duration // when the read of byNode began
 }
 
-// etcdURLsRefresh is a read that callers share. Its fields are under etcdURLs.mu.
-type etcdURLsRefresh struct {
-	waiting  []func()
-	answered bool
+func (u *etcdURLs) init(n *Node) {
+	read := func(_ time.Duration, done func(error)) { n.ReadEtcdURLs(done) }
+	u.follower = follower{now: n.cfg.Env.Now, read: read, waitersMax: joinersMax}
+	u.byNode = map[shard.NodeID][]string{}
 }
 
 // followEtcdURLs begins when the node has registered.
@@ -73,39 +74,13 @@ func (n *Node) EtcdURLs() map[shard.NodeID][]string {
 
 // RefreshEtcdURLs is ReadEtcdURLs for a caller that takes an old list rather than an error or a long wait.
 func (n *Node) RefreshEtcdURLs(done func()) {
-	u := &n.etcdURLs
-	u.mu.Lock()
-	begin := u.refresh == nil
-	if begin {
-		u.refresh = &etcdURLsRefresh{}
-	}
-	refresh, overdue := u.refresh, u.refresh.answered
-	if !overdue {
-		refresh.waiting = append(refresh.waiting, done)
-	}
-	u.mu.Unlock()
-	switch {
-	case overdue:
+	done = sync.OnceFunc(done)
+	age := n.etcdURLs.follower.join(func(error) { done() })
+	if age >= etcdURLsPatience {
 		done()
-	case begin:
-		n.after(etcdURLsPatience, func() { u.answer(refresh) })
-		n.ReadEtcdURLs(func(error) {
-			u.mu.Lock()
-			u.refresh = nil
-			u.mu.Unlock()
-			u.answer(refresh)
-		})
+		return
 	}
-}
-
-func (u *etcdURLs) answer(refresh *etcdURLsRefresh) {
-	u.mu.Lock()
-	waiting := refresh.waiting
-	refresh.waiting, refresh.answered = nil, true
-	u.mu.Unlock()
-	for _, done := range waiting {
-		done()
-	}
+	n.after(etcdURLsPatience-age, done)
 }
 
 // ReadEtcdURLs brings EtcdURLs up to date, and calls done once.

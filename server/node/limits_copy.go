@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/limits"
@@ -28,10 +29,9 @@ type LimitsCopy struct {
 	subscribers []func(*limits.Set)
 
 	// These belong to the node's queue.
-	record  *catalog.LimitsRecord // as last read
-	stored  *catalog.LimitsRecord // the last that was committed to the store
-	reading bool
-	waiting []func(error) // for the next read
+	record   *catalog.LimitsRecord // as last read
+	stored   *catalog.LimitsRecord // the last that was committed to the store
+	follower follower
 }
 
 // newLimitsCopy loads the copy from the node's store.
@@ -45,6 +45,7 @@ func newLimitsCopy(n *Node) (*LimitsCopy, error) {
 		return nil, fmt.Errorf("the store's copy of %w", err)
 	}
 	c := &LimitsCopy{node: n, record: record, stored: record}
+	c.follower = follower{now: n.cfg.Env.Now, read: c.read, waitersMax: limitsWaitersMax}
 	c.current.Store(record.Set)
 	return c, nil
 }
@@ -82,31 +83,17 @@ func (c *LimitsCopy) Change(edit func(current *limits.Set) (*limits.Set, error),
 
 // Refresh calls done, from a step, when Current and the subscribers have every change that was committed before the call.
 func (c *LimitsCopy) Refresh(done func(error)) {
-	c.node.queue.Submit(func() {
-		if len(c.waiting) == limitsWaitersMax {
-			done(shard.ErrBusy)
-			return
-		}
-		c.waiting = append(c.waiting, done)
-		c.read()
-	})
+	c.node.queue.Submit(func() { c.follower.refresh(done) })
 }
 
 // follow is called after each read of the settings. marked says that the cluster has had limits.
 func (c *LimitsCopy) follow(marked bool) {
-	if (marked || c.record.Sequence != 0) && len(c.waiting) == 0 { // a recovery may have lost the mark and the record
-		c.waiting = append(c.waiting, func(error) {})
-		c.read()
+	if marked || c.record.Sequence != 0 { // a recovery may have lost the mark and the record
+		c.follower.refresh(func(error) {})
 	}
 }
 
-// read serves those that wait. One read runs at a time, so none installs an older record than the one before it.
-func (c *LimitsCopy) read() {
-	if c.reading || len(c.waiting) == 0 {
-		return
-	}
-	waiters := c.waiting
-	c.waiting, c.reading = nil, true
+func (c *LimitsCopy) read(_ time.Duration, done func(error)) {
 	c.node.maintenance.catalog.ReadLimits(c.record, func(record *catalog.LimitsRecord, err error) {
 		if err == nil {
 			c.install(record)
@@ -115,11 +102,7 @@ func (c *LimitsCopy) read() {
 		if err != nil {
 			c.node.log.Debug("limits not read", "err", err)
 		}
-		for _, done := range waiters {
-			done(err)
-		}
-		c.reading = false
-		c.read()
+		done(err)
 	})
 }
 

@@ -167,9 +167,9 @@ func New(cfg Config) (*Node, error) {
 	if _, err := n.addresses.Learn(map[shard.NodeID]storage.NodeAddress{cfg.Identity.Node: self}); err != nil {
 		return nil, err
 	}
-	n.standing.contactAt, n.standing.contactSince = n.started, n.started
+	n.standing.init(n)
 	n.catchUp.node, n.partition.node = n, n
-	n.etcdURLs.byNode = map[shard.NodeID][]string{}
+	n.etcdURLs.init(n)
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram

@@ -73,14 +73,13 @@ type PolicyCopy struct {
 	subscribers []func()
 
 	// These belong to the queue.
-	member  bool                  // a change that commits from now on asks this node
-	stored  *catalog.PolicyRecord // the last that was committed to the store, or nil
-	reading bool
-	waiting []policyWaiter  // for the next read
-	polling bool            // a timer will call poll
-	asked   bool            // some node has asked for a refresh, so users are in use
-	warned  bool            // the log says that the copy is stale
-	changes []*policyChange // that wait for their commit; the first is at it
+	member   bool                  // a change that commits from now on asks this node
+	stored   *catalog.PolicyRecord // the last that was committed to the store, or nil
+	follower follower
+	polling  bool            // a timer will call poll
+	asked    bool            // some node has asked for a refresh, so users are in use
+	warned   bool            // the log says that the copy is stale
+	changes  []*policyChange // that wait for their commit; the first is at it
 }
 
 // heldPolicy is immutable.
@@ -90,16 +89,12 @@ type heldPolicy struct {
 	expires time.Duration // by env.Now
 }
 
-// policyWaiter waits for a read that begins after it came.
-type policyWaiter struct {
-	deadline time.Duration // a read that fails before it is repeated
-	done     func(error)
-}
-
 // newPolicyCopy loads the copy from the node's store.
 func newPolicyCopy(n *Node) (*PolicyCopy, error) {
 	c := &PolicyCopy{node: n, env: n.cfg.Env, latest: env.UpperBound(n.cfg.Env), log: n.log, queue: n.cfg.Env.NewQueue("policy")}
 	c.catalog = catalog.New(n.router, c.env, c.queue)
+	backOff := func(next func()) { n.afterOn(c.queue, policyBackoff, next) }
+	c.follower = follower{now: c.env.Now, read: c.read, backOff: backOff}
 	c.setTokenTTL(firstTokenTTL)
 	value, found, err := n.cfg.Engine.PolicyCopy()
 	if err != nil {
@@ -159,7 +154,7 @@ func (c *PolicyCopy) Read(done func(*auth.View, error)) {
 		return
 	}
 	c.queue.Submit(func() {
-		c.refresh(requestTimeout, func(err error) {
+		c.refreshUntil(c.env.Now()+requestTimeout, func(err error) {
 			c.readers.Add(-1)
 			if err != nil {
 				done(nil, err)
@@ -179,7 +174,7 @@ func (c *PolicyCopy) Refresh(cluster shard.ClusterID, id shard.NodeID, done func
 	}
 	c.queue.Submit(func() {
 		c.member, c.asked = true, true // the caller has found it among the members
-		c.refresh(0, func(err error) {
+		c.follower.refresh(func(err error) {
 			if err == nil {
 				err = c.node.cfg.Engine.CommitSync(c.node.cfg.Engine.NewBatch(), 0, func() { done(nil) })
 			}
@@ -217,30 +212,26 @@ func (c *PolicyCopy) registered() {
 
 // refreshOnce repeats a read until it succeeds.
 func (c *PolicyCopy) refreshOnce() {
-	c.refresh(0, func(err error) {
+	c.follower.refresh(func(err error) {
 		if err != nil {
 			c.node.afterOn(c.queue, policyBackoff, c.refreshOnce)
 		}
 	})
 }
 
-// refresh calls done after a read that begins from now on, and tries for as long as patience. One read runs at a time, so
-// none installs an older record than the one before it.
-func (c *PolicyCopy) refresh(patience time.Duration, done func(error)) {
-	c.waiting = append(c.waiting, policyWaiter{c.env.Now() + patience, done})
-	c.read()
+// refreshUntil is follower.refresh, and repeats a read that fails before the deadline.
+func (c *PolicyCopy) refreshUntil(deadline time.Duration, done func(error)) {
+	c.follower.refresh(func(err error) {
+		if err != nil && c.env.Now() < deadline {
+			c.refreshUntil(deadline, done)
+			return
+		}
+		done(err)
+	})
 }
 
-func (c *PolicyCopy) read() {
-	if c.reading || len(c.waiting) == 0 {
-		return
-	}
-	waiters, member, began := c.waiting, c.member, c.env.Now()
-	c.waiting, c.reading = nil, true
-	next := func() {
-		c.reading = false
-		c.read()
-	}
+func (c *PolicyCopy) read(began time.Duration, done func(error)) {
+	member := c.member
 	c.catalog.ReadPolicy(c.held.Load().record, policyReadTimeout, func(record *catalog.PolicyRecord, err error) {
 		if err == nil {
 			c.install(record, leaseEnd(record, began, member))
@@ -248,20 +239,11 @@ func (c *PolicyCopy) read() {
 				err = c.store(record)
 			}
 		}
-		for _, w := range waiters {
-			if err != nil && c.env.Now() < w.deadline {
-				c.waiting = append(c.waiting, w)
-			} else {
-				w.done(err)
-			}
-		}
-		c.pollLater()
 		if err != nil {
 			c.logFailedRead(err)
-			c.node.afterOn(c.queue, policyBackoff, next)
-			return
 		}
-		next()
+		c.pollLater()
+		done(err)
 	})
 }
 
@@ -338,6 +320,6 @@ func (c *PolicyCopy) poll() {
 	c.polling = false
 	c.pollLater()
 	if c.held.Load().expires != never || c.env.Now()%addressesInterval < policyInterval {
-		c.refresh(0, func(error) {})
+		c.follower.refresh(func(error) {})
 	}
 }

@@ -31,6 +31,8 @@ const (
 // Such an answer is contact with the cluster. So are the answers of all other nodes to a probe, unless the meta shard
 // owes an answer. So a healthy node finds out within cutOffAfter that it is cut off, and sends nothing for that.
 type standing struct {
+	follower follower
+
 	mu           sync.Mutex
 	contactAt    time.Duration // of the last contact, or of the start
 	contactSince time.Duration // since then the node has not been cut off or paused, and its disk has not hung
@@ -40,8 +42,11 @@ type standing struct {
 	askedAt      time.Duration // when the last read that was answered began
 	registered   bool
 	state        shard.NodeState // if registered
-	reading      bool
-	waiting      []func() // called at the end of the read
+}
+
+func (s *standing) init(n *Node) {
+	s.follower = follower{now: n.cfg.Env.Now, read: n.readStanding, waitersMax: joinersMax}
+	s.contactAt, s.contactSince = n.started, n.started
 }
 
 // learnStanding records an answer of the meta shard to a read that began at askedAt. record is
@@ -111,34 +116,24 @@ func (n *Node) RefreshStanding(done func()) {
 		done()
 		return
 	}
-	s.waiting = append(s.waiting, done)
-	begin := !s.reading
-	s.reading, s.owed = true, true
+	s.owed = true
 	s.mu.Unlock()
-	if begin {
-		n.router.Do(shard.Command{Kind: shard.KindGet, Key: router.NodeKey(n.cfg.Identity.Node)}, standingTimeout, func(res shard.Result, err error) {
-			n.standingRead(now, &res, err)
-		})
-	}
+	s.follower.join(func(error) { done() })
 }
 
-func (n *Node) standingRead(askedAt time.Duration, res *shard.Result, err error) {
-	var record *router.NodeRecord
-	if err == nil && res.Found {
-		var own router.NodeRecord
-		own, err = router.DecodeNodeRecord(res.Value)
-		record = &own
-	}
-	if err == nil {
-		n.learnStanding(askedAt, record)
-	}
-	n.standing.mu.Lock()
-	waiting := n.standing.waiting
-	n.standing.waiting, n.standing.reading = nil, false
-	n.standing.mu.Unlock()
-	for _, done := range waiting {
-		done()
-	}
+func (n *Node) readStanding(askedAt time.Duration, done func(error)) {
+	get := shard.Command{Kind: shard.KindGet, Key: router.NodeKey(n.cfg.Identity.Node)}
+	n.router.Do(get, standingTimeout, func(res shard.Result, err error) {
+		var record *router.NodeRecord
+		if err == nil && res.Found {
+			record = new(router.NodeRecord)
+			*record, err = router.DecodeNodeRecord(res.Value)
+		}
+		if err == nil {
+			n.learnStanding(askedAt, record)
+		}
+		done(err)
+	})
 }
 
 // CutOff reports whether the meta shard has not answered this node lately.

@@ -22,6 +22,7 @@ func TestStanding(t *testing.T) {
 	n.cfg.Env, n.cfg.Identity = env, storage.Identity{Node: 1}
 	n.router = router.New(router.Config{Env: env, Dialer: routertest.NewNetwork(env, cluster), Endpoints: []string{cluster.AddressOf(1)}, Logger: log})
 	defer n.router.Close()
+	n.standing.init(n)
 
 	var record []byte // of node 1
 	reads := 0
