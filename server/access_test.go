@@ -33,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -135,7 +136,7 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 	n := startSecureServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	// The expected roles are listed by service, independent of accessTable.
+	// The expected roles are listed by service, independent of rpc.Table.
 	may := map[string][]certs.Role{
 		"Cluster": {certs.Client, certs.Admin, certs.Node}, "Operations": {certs.Client, certs.Admin, certs.Node},
 		"grpc.health.v1.Health": {certs.Client, certs.Admin, certs.Node},
@@ -162,8 +163,12 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 			if slices.Contains(forClients, method) {
 				allowed = may["Cluster"]
 			}
-			if accessTable[method] == noRole {
-				t.Errorf("%s is not in accessTable", method)
+			if !rpc.Table[method].Has(rpc.Roles) {
+				t.Errorf("%s is not in rpc.Table", method)
+			}
+			// Otherwise a client's certificate would pass for no user while authentication is on.
+			if r := rpc.Table[method]; r.Has(rpc.Clients) && !r.Has(rpc.Users) && method != api.OperationsStreamMethod {
+				t.Errorf("%s is open to clients, and names no kind of user", method)
 			}
 			for _, role := range []certs.Role{certs.NoRole, certs.Client, certs.Admin, certs.Node} {
 				err := callEmpty(ctx, n.connect(role), m, method)
@@ -178,8 +183,8 @@ func TestEveryRPCChecksTheRole(t *testing.T) {
 			}
 		}
 	}
-	if methods != len(accessTable) || methods < 24 {
-		t.Errorf("%d methods were called, the table has %d", methods, len(accessTable))
+	if methods != len(rpc.Table) || methods < 24 {
+		t.Errorf("%d methods were called, the table has %d", methods, len(rpc.Table))
 	}
 }
 
@@ -216,7 +221,7 @@ type connectionTo struct {
 func (c connectionTo) Port() *authn.Port { return &c.port }
 func (connectionTo) Admitted() bool      { return true }
 
-// TestUnlistedRPCsAreRefused checks that no role may call an RPC that is not in accessTable, and
+// TestUnlistedRPCsAreRefused checks that no role may call an RPC that is not in rpc.Table, and
 // that a server with such an RPC does not start.
 func TestUnlistedRPCsAreRefused(t *testing.T) {
 	for secure, kind := range map[bool]authn.PortKind{true: authn.ClusterPort, false: authn.InsecurePort} {
@@ -237,7 +242,7 @@ func TestUnlistedRPCsAreRefused(t *testing.T) {
 	mustPanic(t, grpc.NewServer(), "RPCs that do not exist")
 }
 
-// mustPanic checks that a server whose RPCs differ from accessTable does not start.
+// mustPanic checks that a server whose RPCs differ from rpc.Table does not start.
 func mustPanic(t *testing.T, rpc *grpc.Server, words string) {
 	t.Helper()
 	defer func() {

@@ -12,6 +12,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -26,18 +27,6 @@ func (s *server) openAudit() (err error) {
 	return nil
 }
 
-// routineCalls are those of the service Admin that a backup or a restore repeats all the time.
-var routineCalls = map[string]bool{
-	pb.Admin_ExportPolicy_FullMethodName:       true,
-	pb.Admin_ExportLeases_FullMethodName:       true,
-	pb.Admin_GetBackup_FullMethodName:          true,
-	pb.Admin_UpdateBackup_FullMethodName:       true,
-	pb.Admin_GetRestore_FullMethodName:         true,
-	pb.Admin_UpdateRestore_FullMethodName:      true,
-	pb.Admin_PutPrefixRestore_FullMethodName:   true,
-	pb.Admin_ListPrefixRestores_FullMethodName: true,
-}
-
 // auditingAdmins returns an interceptor that calls next, and then records the call if it is one of the service Admin.
 func auditingAdmins(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
 	prefix := "/" + pb.Admin_ServiceDesc.ServiceName + "/"
@@ -45,7 +34,7 @@ func auditingAdmins(next grpc.UnaryServerInterceptor) grpc.UnaryServerIntercepto
 		response, err := next(ctx, request, info, serve)
 		if strings.HasPrefix(info.FullMethod, prefix) {
 			kind := audit.Change
-			if routineCalls[info.FullMethod] {
+			if rpc.Table[info.FullMethod].Has(rpc.Routine) {
 				kind = audit.Routine
 			}
 			authn.FromContext(ctx).Record(ctx, audit.Event{Kind: kind, Action: info.FullMethod, Request: request, Err: err})

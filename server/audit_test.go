@@ -21,6 +21,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // auditLines returns each line of an audit log as "kind action outcome user/certificate/role about".
@@ -54,7 +55,7 @@ func TestAuditLogHasEveryKindOfEventAndNoSecret(t *testing.T) {
 	for _, m := range n.rpc.GetServiceInfo()[pb.Admin_ServiceDesc.ServiceName].Methods {
 		method := "/" + pb.Admin_ServiceDesc.ServiceName + "/" + m.Name
 		_, _ = callEmpty(ctx, admin, m, method), callEmpty(ctx, app, m, method)
-		if routineCalls[method] {
+		if rpc.Table[method].Has(rpc.Routine) {
 			expect("routine Admin." + m.Name)
 		} else {
 			expect("change Admin." + m.Name)

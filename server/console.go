@@ -17,6 +17,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/console"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // consoleServices are what the consoles of both ports share.
@@ -43,17 +44,15 @@ func (s *server) openConsole() {
 // admitViewer is admit for a route of the console, under the rule of a method. While authentication is on, a viewer needs a user also
 // on the insecure port, as for keys. The refusals are etcd's, too.
 func (g *gate) admitViewer(ctx context.Context, route, method string) (authn.Caller, error) {
-	r := ruleOf(method)
-	r.users &^= unlessInsecure
-	return g.admitBy(ctx, route, r)
+	return g.admitBy(ctx, route, rpc.Table[method]&^rpc.UnlessInsecure)
 }
 
 // identifyViewer is console.Config.Identify. A login form that is left open asks every few seconds, and would fill the audit log.
 func (g *gate) identifyViewer(ctx context.Context, route string) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
-	if !callerHasRole(caller, clients) {
+	if !callerHasRole(caller, rpc.Clients) {
 		owner, shown := caller.Certificate()
-		return authn.Caller{}, roleError(owner, shown, route, clients)
+		return authn.Caller{}, roleError(owner, shown, route, rpc.Clients)
 	}
 	caller, err := caller.Identify(ctx)
 	if status.Code(err) == codes.Unauthenticated {
@@ -103,7 +102,7 @@ func redirectingGets(targetOf func(*http.Request) string, other http.Handler) ht
 // consoleURLFor returns the console for a caller of the HTTP port, or "" if no port would serve it. Without a certificate of the
 // cluster the caller would not get past the handshake of the cluster port.
 func (s *server) consoleURLFor(r *http.Request) string {
-	if callerHasRole(s.security.authenticator.ByCertificate(r.Context()), clients) {
+	if callerHasRole(s.security.authenticator.ByCertificate(r.Context()), rpc.Clients) {
 		return consoleURL(r, s.listener.Addr().(*net.TCPAddr).IP, s.security.secure(), s.advertise)
 	}
 	if s.etcdPort == nil {

@@ -19,7 +19,7 @@
 // The cluster port and the HTTP port use mutual TLS (package internal/certs), or plaintext on loopback addresses. Without a certificate
 // nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
 //
-// A table of every RPC and protocol says which roles and users may use it (access.go, access_users.go). What the table does not list is refused, and a
+// A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused, and a
 // server whose services and table differ does not start. The gate asks the table before a request is read (gate.go), and package
 // server/internal/authn tells it who calls.
 //

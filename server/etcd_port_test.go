@@ -33,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -102,7 +103,7 @@ func TestEtcdPort(t *testing.T) {
 // Each RPC of the access table is served on the etcd port if and only if it is etcd's, or health. The caller has no rights, so nothing is executed.
 func (x *etcdPortTest) noServiceOfNodes(t *testing.T) {
 	conn := dial(t, x.password, insecure.NewCredentials())
-	for method := range accessTable {
+	for method := range rpc.Table {
 		stream := succeed(conn.NewStream(x.ctx, &grpc.StreamDesc{ServerStreams: true}, method))
 		_ = stream.SendMsg(&emptypb.Empty{}) // RecvMsg returns the error
 		err := stream.RecvMsg(&emptypb.Empty{})

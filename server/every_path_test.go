@@ -27,7 +27,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 )
 
-// What a caller may do without a right. The lists are independent of accessTable, so a new RPC is expected to be denied.
+// What a caller may do without a right. The lists are independent of rpc.Table, so a new RPC is expected to be denied.
 var (
 	openToStrangers = []string{"/etcdserverpb.Auth/Authenticate", "/etcdserverpb.Auth/AuthStatus",
 		"/grpc.health.v1.Health/Check", "/grpc.health.v1.Health/List", "/grpc.health.v1.Health/Watch",

@@ -2,12 +2,11 @@ package server
 
 import (
 	"context"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
-	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 )
 
@@ -38,16 +37,9 @@ func (h *foundingHold) wait(ctx context.Context) error {
 }
 
 // waitIn is wait for an RPC. Those that the founding needs, or that show its progress, do not wait.
-func (h *foundingHold) waitIn(ctx context.Context, method string, r rule) error {
-	switch {
-	case r.roles == nodes, r.users == noIdentity:
-	case method == api.RelayMethod, method == pb.Admin_Init_FullMethodName:
-	case method == api.OperationsStreamMethod: // its handler tells clients from nodes
-	case strings.HasPrefix(method, clusterMethods):
-	default:
-		return h.wait(ctx)
+func (h *foundingHold) waitIn(ctx context.Context, r rpc.Rule) error {
+	if r.Has(rpc.Nodes | rpc.NoIdentity | rpc.WhileFounding | rpc.WithoutCluster) {
+		return nil
 	}
-	return nil
+	return h.wait(ctx)
 }
-
-var clusterMethods = "/" + pb.Cluster_ServiceDesc.ServiceName + "/"

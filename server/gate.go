@@ -21,11 +21,12 @@ import (
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/usage"
 )
 
-// gate checks callers against accessTable and userTable. On the insecure port, which is on loopback, every
+// gate checks callers against rpc.Table. On the insecure port, which is on loopback, every
 // caller has every role.
 type gate struct {
 	secure        bool
@@ -39,8 +40,8 @@ const clientRequestBytesMax = 64 << 10
 
 // control returns the registrar for the protobuf services of the node itself. It asks the gate before a request is read, and
 // counts requests and responses against a budget. intercept is called around each unary handler.
-func (g *gate) control(rpc *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
-	return etcdapi.NewControl(rpc, g.controlConfig(intercept))
+func (g *gate) control(target *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
+	return etcdapi.NewControl(target, g.controlConfig(intercept))
 }
 
 func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) etcdapi.ControlConfig {
@@ -54,7 +55,7 @@ func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) etcdapi.Cont
 			if method == pb.Cluster_Usage_FullMethodName {
 				return clientRequestBytesMax + usage.ContinuationBytesMax
 			}
-			if accessTable[method] == clients {
+			if rpc.Table[method].Has(rpc.Clients) {
 				return clientRequestBytesMax
 			}
 			return api.PeerFrameBytesMax
@@ -79,8 +80,8 @@ func (g *gate) options() []grpc.ServerOption {
 			if _, err := g.admit(s.Context(), info.FullMethod); err != nil {
 				return api.Status(err)
 			}
-			shared := info.FullMethod == api.OperationsStreamMethod || info.FullMethod == api.RelayMethod
-			if accessTable[info.FullMethod] == nodes || (shared && fromNode(s.Context())) {
+			r := rpc.Table[info.FullMethod]
+			if r.Has(rpc.Nodes) || (r.Has(rpc.Carries) && fromNode(s.Context())) {
 				expectNode(s.Context())
 			}
 			return serve(server, s)
@@ -90,30 +91,27 @@ func (g *gate) options() []grpc.ServerOption {
 
 // admit returns the caller of ctx if it may call a method. Its errors are statuses, or a shard.DeniedError.
 func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
-	r := ruleOf(method)
+	r := rpc.Table[method]
 	caller, err := g.admitBy(ctx, method, r)
 	if err == nil {
-		err = g.hold.waitIn(ctx, method, r)
+		err = g.hold.waitIn(ctx, r)
 	}
 	return caller, err
 }
 
 // admitBy is admit under a rule. what is the RPC or the route.
-func (g *gate) admitBy(ctx context.Context, what string, r rule) (authn.Caller, error) {
+func (g *gate) admitBy(ctx context.Context, what string, r rpc.Rule) (authn.Caller, error) {
 	caller := g.authenticator.ByCertificate(ctx)
-	users := r.users &^ unlessInsecure
-	if r.users&unlessInsecure != 0 && caller.PortKind() == authn.InsecurePort {
-		users = byRole
-	}
+	byRole := !r.Has(rpc.Users) || (r.Has(rpc.UnlessInsecure) && caller.PortKind() == authn.InsecurePort)
 	switch {
-	case users == byRole && caller.PortKind() == authn.EtcdPort:
-		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
-	case users == byRole:
-		return caller, g.checkRole(ctx, caller, what, r.roles)
-	case users == noIdentity:
-		return g.authenticator.Unidentified(ctx), g.checkRole(ctx, caller, what, r.roles)
-	case !callerHasRole(caller, clients): // a token does not make up for a certificate without a role
-		return authn.Caller{}, g.refuseRole(ctx, caller, what, r.roles)
+	case byRole && caller.PortKind() == authn.EtcdPort:
+		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
+	case byRole:
+		return caller, g.checkRole(ctx, caller, what, r)
+	case r.Has(rpc.NoIdentity):
+		return g.authenticator.Unidentified(ctx), g.checkRole(ctx, caller, what, r)
+	case !callerHasRole(caller, rpc.Clients): // a token does not make up for a certificate without a role
+		return authn.Caller{}, g.refuseRole(ctx, caller, what, r)
 	}
 	caller, err := caller.Identify(ctx)
 	if err == authn.ErrAnonymous {
@@ -123,23 +121,23 @@ func (g *gate) admitBy(ctx context.Context, what string, r rule) (authn.Caller, 
 	case err != nil:
 		return authn.Caller{}, refuseUser(ctx, caller, what, err)
 	case caller.User() == "":
-		return caller, g.checkRole(ctx, caller, what, r.roles)
-	case users == rootUser && !caller.Rights().IsRoot():
+		return caller, g.checkRole(ctx, caller, what, r)
+	case r.Has(rpc.RootUser) && !caller.Rights().IsRoot():
 		return authn.Caller{}, refuseUser(ctx, caller, what, rpctypes.ErrGRPCPermissionDenied)
 	}
 	return caller, nil
 }
 
 // callerHasRole reports whether a caller has one of the roles, or is on a port that asks for none.
-func callerHasRole(caller authn.Caller, need access) bool {
+func callerHasRole(caller authn.Caller, need rpc.Rule) bool {
 	if caller.PortKind() != authn.ClusterPort {
-		return need != noRole
+		return need.Has(rpc.Roles)
 	}
 	owner, _ := caller.Certificate()
-	return need.admits(owner.Role)
+	return need.Admits(owner.Role)
 }
 
-func (g *gate) checkRole(ctx context.Context, caller authn.Caller, what string, need access) error {
+func (g *gate) checkRole(ctx context.Context, caller authn.Caller, what string, need rpc.Rule) error {
 	if callerHasRole(caller, need) {
 		return nil
 	}
@@ -147,7 +145,7 @@ func (g *gate) checkRole(ctx context.Context, caller authn.Caller, what string, 
 }
 
 // refuseRole records that a caller lacks a role, and returns the error.
-func (g *gate) refuseRole(ctx context.Context, caller authn.Caller, what string, need access) error {
+func (g *gate) refuseRole(ctx context.Context, caller authn.Caller, what string, need rpc.Rule) error {
 	owner, shown := caller.Certificate()
 	err := roleError(owner, shown, what, need)
 	g.refusals.Record(caller.Address(), err.Reason)
@@ -176,9 +174,8 @@ func refuseUser(ctx context.Context, caller authn.Caller, what string, err error
 }
 
 // admitConn is admit for a connection that speaks another protocol than gRPC.
-func (g *gate) admitConn(conn net.Conn, protocol string) error {
-	need := protocolTable[protocol]
-	if !g.secure && need != noRole {
+func (g *gate) admitConn(conn net.Conn, protocol string, need rpc.Rule) error {
+	if !g.secure {
 		return nil
 	}
 	var caller certs.Info
@@ -187,21 +184,21 @@ func (g *gate) admitConn(conn net.Conn, protocol string) error {
 		state := secure.ConnectionState()
 		caller, shown = certs.CallerFromTLS(&state)
 	}
-	if shown && need.admits(caller.Identity.Role) {
+	if shown && need.Admits(caller.Identity.Role) {
 		return nil
 	}
 	return g.refuse(conn.RemoteAddr(), caller, shown, protocol, need)
 }
 
 // refuse is refuseRole for a caller that has no gRPC peer. shown: the caller has a certificate.
-func (g *gate) refuse(from net.Addr, caller certs.Info, shown bool, what string, need access) error {
+func (g *gate) refuse(from net.Addr, caller certs.Info, shown bool, what string, need rpc.Rule) error {
 	err := roleError(caller.Identity, shown, what, need)
 	g.refusals.Record(from, err.Reason)
 	g.authenticator.RecordRefusal(context.Background(), audit.Event{Action: what, From: from, Certificate: caller.Identity, Err: err})
 	return err
 }
 
-func roleError(owner certs.Identity, shown bool, what string, need access) *shard.DeniedError {
+func roleError(owner certs.Identity, shown bool, what string, need rpc.Rule) *shard.DeniedError {
 	whose := "no certificate was shown"
 	if shown {
 		whose = fmt.Sprintf("the certificate is of %v", owner)
@@ -209,26 +206,23 @@ func roleError(owner certs.Identity, shown bool, what string, need access) *shar
 	if shown && owner.Role == certs.NoRole {
 		whose += "; a client needs one " + certs.RoleHint(certs.Client, certs.Admin)
 	}
-	return &shard.DeniedError{Reason: fmt.Sprintf("%s %v; %s", what, need, whose)}
+	return &shard.DeniedError{Reason: fmt.Sprintf("%s %s; %s", what, need.Needs(), whose)}
 }
 
-// checkTable panics unless the tables list exactly the RPCs of a server. A new RPC needs a
+// checkTable panics unless the table lists exactly the RPCs of a server. A new RPC needs a
 // decision about who may call it.
-func (g *gate) checkTable(rpc *grpc.Server) {
-	stale := maps.Clone(accessTable)
-	for service, info := range rpc.GetServiceInfo() {
+func (g *gate) checkTable(served *grpc.Server) {
+	stale := maps.Clone(rpc.Table)
+	for service, info := range served.GetServiceInfo() {
 		for _, m := range info.Methods {
 			method := "/" + service + "/" + m.Name
-			if accessTable[method] == noRole {
-				panic("the access table does not list " + method)
-			}
-			if _, listed := userTable[method]; !listed && accessTable[method] == clients {
-				panic("the table of users' access does not list " + method)
+			if !rpc.Table[method].Has(rpc.Roles) {
+				panic("rpc.Table does not list " + method)
 			}
 			delete(stale, method)
 		}
 	}
 	if len(stale) > 0 {
-		panic(fmt.Sprint("the access table lists RPCs that do not exist: ", slices.Sorted(maps.Keys(stale))))
+		panic(fmt.Sprint("rpc.Table lists RPCs that do not exist: ", slices.Sorted(maps.Keys(stale))))
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/revision"
 )
@@ -106,7 +107,7 @@ func refusesUnread(t *testing.T, conn *grpc.ClientConn, method string) {
 func TestCallsAreRefusedBeforeTheirRequestsAreRead(t *testing.T) {
 	n := startSecureServer(t)
 	stranger := n.connect(certs.NoRole)
-	for method := range accessTable {
+	for method := range rpc.Table {
 		refusesUnread(t, stranger, method)
 	}
 

@@ -23,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/httpport"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // httpServers has a server for each port that is bound.
@@ -81,8 +82,8 @@ func (s *server) monitoringRoutes(hosts []string) http.Handler {
 	profiles.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	g := s.security.gate()
 	mux := s.commonRoutes()
-	mux.Handle("/debug/pprof/", g.http(admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles)))))
-	s.addConsoleRedirects(mux, g.http(clients, http.NotFoundHandler()))
+	mux.Handle("/debug/pprof/", g.http(rpc.Admins, loopbackOnly(httpport.SameOrigin(hosts, httpport.OwnHost(hosts, profiles)))))
+	s.addConsoleRedirects(mux, g.http(rpc.Clients, http.NotFoundHandler()))
 	return mux
 }
 
@@ -105,9 +106,9 @@ func (s *server) serveJSON(w http.ResponseWriter, r *http.Request) {
 }
 
 // http passes requests of callers with the needed role to h.
-func (g *gate) http(need access, h http.Handler) http.Handler {
+func (g *gate) http(need rpc.Rule, h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if _, err := g.admitBy(r.Context(), r.URL.Path, rule{need, byRole}); err != nil {
+		if _, err := g.admitBy(r.Context(), r.URL.Path, need); err != nil {
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
@@ -122,8 +123,8 @@ func (g *gate) metrics(all, withoutLimits http.Handler) http.Handler {
 		ctx := gateway.IncomingContext(r)
 		caller := g.authenticator.ByCertificate(ctx)
 		rights := caller.CertificateRights()
-		if _, shown := caller.Certificate(); !shown || !callerHasRole(caller, clients) {
-			admitted, err := g.admitBy(ctx, r.URL.Path, rule{clients, anyUser})
+		if _, shown := caller.Certificate(); !shown || !callerHasRole(caller, rpc.Clients) {
+			admitted, err := g.admitBy(ctx, r.URL.Path, rpc.Clients|rpc.AnyUser)
 			if err != nil {
 				gateway.Refuse(w, metricsRefusal(err))
 				return

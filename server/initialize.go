@@ -3,13 +3,11 @@ package server
 import (
 	"context"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -17,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -74,18 +73,17 @@ type uninitializedNode struct {
 }
 
 func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *etcdapi.Control) {
-	served := []string{pb.Cluster_Info_FullMethodName, pb.Admin_Init_FullMethodName, healthpb.Health_Check_FullMethodName, healthpb.Health_List_FullMethodName}
 	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: u.Introduce().WaitsFor}) }
-	rpc := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
-	control := s.gate().control(rpc, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
-		if !slices.Contains(served, info.FullMethod) {
+	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
+	control := s.gate().control(served, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {
+		if !rpc.Table[info.FullMethod].Has(rpc.WithoutCluster) {
 			return nil, refusal()
 		}
 		return serve(ctx, q)
 	})
 	pb.RegisterClusterServer(control, u)
 	pb.RegisterAdminServer(control, u)
-	return rpc, control
+	return served, control
 }
 
 func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {

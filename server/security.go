@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -84,7 +85,7 @@ func (s *security) gate() *gate {
 // gRPC's port servePeer serves the connections of other nodes for api.PeerProtocol.
 func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listener {
 	others := certs.Protocols{api.PeerProtocol: func(conn net.Conn) {
-		if s.gate().admitConn(conn, api.PeerProtocol) != nil {
+		if s.gate().admitConn(conn, api.PeerProtocol, rpc.Nodes) != nil {
 			_ = conn.Close()
 			return
 		}

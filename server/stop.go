@@ -8,7 +8,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 const (
@@ -38,14 +38,14 @@ func newStopSignals() *stopSignals {
 //
 // If it is not orderly, 3 is the first step: another process may run with a copy of this store, and
 // both would vote.
-func (s *server) stopServing(rpc *grpc.Server, orderly bool) {
+func (s *server) stopServing(cluster *grpc.Server, orderly bool) {
 	s.health.stopping.Store(true)
 	if orderly {
 		s.handOver()
 		close(s.signals.leave)
 	}
 	var stopped sync.WaitGroup
-	stopped.Go(rpc.GracefulStop)
+	stopped.Go(cluster.GracefulStop)
 	stopped.Go(func() { s.http.cluster.Shutdown(context.Background()) })
 	if s.etcdPort != nil {
 		stopped.Go(s.etcdPort.stop)
@@ -97,7 +97,7 @@ func (c *openCalls) countUnary(ctx context.Context, q any, _ *grpc.UnaryServerIn
 func (c *openCalls) options() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainStreamInterceptor(func(server any, s grpc.ServerStream, info *grpc.StreamServerInfo, serve grpc.StreamHandler) error {
-			if info.FullMethod == api.OperationsStreamMethod || info.FullMethod == api.RelayMethod {
+			if rpc.Table[info.FullMethod].Has(rpc.Carries) {
 				c.count.Add(1)
 				defer c.count.Add(-1)
 			}

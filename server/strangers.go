@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 const (
@@ -125,7 +126,7 @@ func anybody(net.Conn) bool { return true }
 // hasRole reports whether the caller's certificate has a role in the cluster.
 func hasRole(conn net.Conn) bool {
 	caller, _ := certs.CallerFromTLS(new(conn.(certs.TLSConn).ConnectionState()))
-	return clients.admits(caller.Identity.Role)
+	return rpc.Clients.Admits(caller.Identity.Role)
 }
 
 type strangerBound struct {

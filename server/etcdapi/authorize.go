@@ -2,7 +2,7 @@ package etcdapi
 
 // Invariant: a handler gets a request only if its caller may touch every key that the request could, whichever branches it takes.
 //
-// The access table of package server has decided who may call the method. This file decides by what the request names. It checks the
+// rpc.Table has decided who may call the method. This file decides by what the request names. It checks the
 // keySpan that the handler executes, so the two cannot read a range differently.
 
 import (

@@ -23,6 +23,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // What an open call costs in stacks and in gRPC.
@@ -30,12 +31,6 @@ const (
 	unaryCallBytes  = 16 << 10
 	streamCallBytes = 64 << 10
 )
-
-// waitingMethods are the unary methods that wait for other clients.
-var waitingMethods = []string{"/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"}
-
-// lastingMethods are the streams that stay open as long as their client likes.
-var lastingMethods = []string{"/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive", "/v3electionpb.Election/Observe"}
 
 // errNoRoom replaces "too many requests" on a lasting stream. etcd's clients open such a stream again only after Unavailable.
 var errNoRoom = status.Error(codes.Unavailable, "the node has no memory for this stream at the moment; open it again")
@@ -45,7 +40,7 @@ type method struct {
 	name                 string // "/etcdserverpb.KV/Put"
 	unary, clientStreams bool
 	waits                bool // its calls may be open while no request to the cluster is
-	lasting              bool // see lastingMethods
+	lasting              bool // see rpc.Lasting
 	guest                bool // not of etcd; see guest.go
 	ofAuth               bool // of the Auth service, whose handlers check the caller against the policy that they read
 	ofKV                 bool // of the KV service
@@ -70,8 +65,8 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		m.requestBytesMax = r.requestBytesMax(m.name)
 		m.ofAuth = d.ServiceName == pb.Auth_ServiceDesc.ServiceName
 		m.ofKV = d.ServiceName == pb.KV_ServiceDesc.ServiceName
-		m.waits = !m.unary || slices.Contains(waitingMethods, m.name)
-		m.lasting = slices.Contains(lastingMethods, m.name)
+		m.waits = !m.unary || rpc.Table[m.name].Has(rpc.Waits)
+		m.lasting = rpc.Table[m.name].Has(rpc.Lasting)
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream, handle)
 			switch {

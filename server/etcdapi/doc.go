@@ -40,8 +40,7 @@
 //  2. Return the errors of package client as they are, or those of package rpctypes.
 //  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
 //  4. Return when the context ends.
-//  5. Be listed in the access tables of package server, and in permits. Be listed in waitingMethods if it is unary and waits for
-//     other clients.
+//  5. Be listed in rpc.Table, and in permits.
 //
 // # Large reads
 //

@@ -25,7 +25,7 @@
 //	nothing, on an etcd port         refused unless AllowAnonymous  refused
 //	a token                          the token is ignored           the token's user, whatever else it shows
 //
-// Rights are those to keys. The access table of package server says which methods a role or a user may call.
+// Rights are those to keys. The table of package rpc says which methods a role or a user may call.
 //
 // # Invariants
 //

@@ -127,11 +127,20 @@ func (t *tree) addProtos() {
 func (t *tree) addMethods(s sources) {
 	protoPackages := strings.NewReplacer("concurrencypb.Lock", "v3lockpb.Lock", "concurrencypb.", "v3electionpb.",
 		"etcdpb.", "etcdserverpb.", "healthpb.", "grpc.health.v1.", "pb.", "kiloraft.v1.")
-	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +(\w+),`) {
-		t.add("grpc", protoPackages.Replace(m[1])+"/"+m[2], m[3])
+	for _, m := range s.find(`^server/`, `(?m)^\s*(\w+\.[A-Za-z]+)_(\w+)_FullMethodName: +([\w |]+),`) {
+		t.addCallers(protoPackages.Replace(m[1])+"/"+m[2], m[3])
 	}
-	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +(\w+),`) {
-		t.add("grpc", "raw:"+m[1], m[2])
+	for _, m := range s.find(`^server/`, `(?m)^\s*api\.(\w+Method): +([\w |]+),`) {
+		t.addCallers("raw:"+m[1], m[2])
+	}
+}
+
+// addCallers adds the role and the kind of user in a row of the table.
+func (t *tree) addCallers(method, row string) {
+	for _, caller := range []string{"clients", "admins", "nodes", "noIdentity", "anyUser", "rootUser"} {
+		if strings.Contains(strings.ToLower(row), strings.ToLower(caller)) {
+			t.add("grpc", method, caller)
+		}
 	}
 }
 

@@ -1,0 +1,148 @@
+package rpc
+
+import (
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+)
+
+// Table has one row for every RPC of a node. An RPC that is not listed is refused. Nobody changes the table.
+var Table = map[string]Rule{
+	// The handler identifies the user and tells clients from nodes. shard/replica/permit.go checks each command.
+	api.OperationsStreamMethod: Clients | WhileFounding | Carries,
+	// The target of a relayed connection checks the caller itself, and ends its calls when it loses a right.
+	api.RelayMethod: Clients | AnyUser | UnlessInsecure | WhileFounding | Carries,
+
+	pb.Cluster_Info_FullMethodName:             Clients | AnyUser | UnlessInsecure | WithoutCluster,
+	pb.Cluster_Status_FullMethodName:           Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListNodes_FullMethodName:        Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListShards_FullMethodName:       Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListSettings_FullMethodName:     Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListLimits_FullMethodName:       Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_History_FullMethodName:          Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ListOperations_FullMethodName:   Clients | RootUser | UnlessInsecure | WhileFounding,
+	pb.Cluster_ExplainPlacement_FullMethodName: Clients | RootUser | UnlessInsecure | WhileFounding,
+	// These show keys, or parts of them.
+	pb.Cluster_InspectKey_FullMethodName: Clients | RootUser | WhileFounding,
+	pb.Cluster_Usage_FullMethodName:      Clients | AnyUser | WhileFounding,
+	pb.Cluster_HeatMap_FullMethodName:    Clients | RootUser | WhileFounding,
+
+	healthpb.Health_Check_FullMethodName: Clients | NoIdentity | WithoutCluster,
+	healthpb.Health_List_FullMethodName:  Clients | NoIdentity | WithoutCluster,
+	healthpb.Health_Watch_FullMethodName: Clients | NoIdentity,
+
+	pb.Admin_Init_FullMethodName:             Admins | WithoutCluster,
+	pb.Admin_ChangeReplicas_FullMethodName:   Admins,
+	pb.Admin_DrainNode_FullMethodName:        Admins,
+	pb.Admin_DecommissionNode_FullMethodName: Admins,
+	pb.Admin_CancelOperation_FullMethodName:  Admins,
+	pb.Admin_TransferLeader_FullMethodName:   Admins,
+	pb.Admin_SetSetting_FullMethodName:       Admins,
+	pb.Admin_SetLimit_FullMethodName:         Admins,
+	pb.Admin_RemoveLimit_FullMethodName:      Admins,
+	pb.Admin_CheckShard_FullMethodName:       Admins,
+	pb.Admin_SplitShard_FullMethodName:       Admins,
+	pb.Admin_MergeShards_FullMethodName:      Admins,
+	pb.Admin_UnsplitShards_FullMethodName:    Admins,
+	pb.Admin_AdvanceRevision_FullMethodName:  Admins,
+	pb.Admin_ScatterShards_FullMethodName:    Admins,
+	pb.Admin_FinalizeUpgrade_FullMethodName:  Admins,
+
+	// These show the hashes of passwords, and the leases of all users.
+	pb.Admin_ExportPolicy_FullMethodName: Admins | RootUser | Routine,
+	pb.Admin_ExportLeases_FullMethodName: Admins | RootUser | Routine,
+
+	pb.Admin_GetBackup_FullMethodName:           Admins | Routine,
+	pb.Admin_UpdateBackup_FullMethodName:        Admins | Routine,
+	pb.Admin_StopBackup_FullMethodName:          Admins,
+	pb.Admin_BeginRestore_FullMethodName:        Admins,
+	pb.Admin_GetRestore_FullMethodName:          Admins | Routine,
+	pb.Admin_UpdateRestore_FullMethodName:       Admins | Routine,
+	pb.Admin_ImportLeases_FullMethodName:        Admins,
+	pb.Admin_ImportPolicy_FullMethodName:        Admins,
+	pb.Admin_ImportLimits_FullMethodName:        Admins,
+	pb.Admin_EndRestore_FullMethodName:          Admins,
+	pb.Admin_PutPrefixRestore_FullMethodName:    Admins | Routine,
+	pb.Admin_ListPrefixRestores_FullMethodName:  Admins | Routine,
+	pb.Admin_RemovePrefixRestore_FullMethodName: Admins,
+
+	etcdpb.KV_Range_FullMethodName:       Clients | AnyUser,
+	etcdpb.KV_RangeStream_FullMethodName: Clients | AnyUser,
+	etcdpb.KV_Put_FullMethodName:         Clients | AnyUser,
+	etcdpb.KV_DeleteRange_FullMethodName: Clients | AnyUser,
+	etcdpb.KV_Txn_FullMethodName:         Clients | AnyUser,
+	etcdpb.KV_Compact_FullMethodName:     Clients | RootUser,
+
+	etcdpb.Cluster_MemberList_FullMethodName:    Clients | AnyUser,
+	etcdpb.Cluster_MemberAdd_FullMethodName:     Admins | RootUser,
+	etcdpb.Cluster_MemberRemove_FullMethodName:  Admins | RootUser,
+	etcdpb.Cluster_MemberUpdate_FullMethodName:  Admins | RootUser,
+	etcdpb.Cluster_MemberPromote_FullMethodName: Admins | RootUser,
+
+	etcdpb.Watch_Watch_FullMethodName:           Clients | AnyUser | Lasting,
+	etcdpb.Lease_LeaseGrant_FullMethodName:      Clients | AnyUser,
+	etcdpb.Lease_LeaseRevoke_FullMethodName:     Clients | AnyUser,
+	etcdpb.Lease_LeaseKeepAlive_FullMethodName:  Clients | AnyUser | Lasting,
+	etcdpb.Lease_LeaseTimeToLive_FullMethodName: Clients | AnyUser,
+	etcdpb.Lease_LeaseLeases_FullMethodName:     Clients | RootUser,
+
+	concurrencypb.Lock_Lock_FullMethodName:         Clients | AnyUser | Waits,
+	concurrencypb.Lock_Unlock_FullMethodName:       Clients | AnyUser,
+	concurrencypb.Election_Campaign_FullMethodName: Clients | AnyUser | Waits,
+	concurrencypb.Election_Proclaim_FullMethodName: Clients | AnyUser,
+	concurrencypb.Election_Leader_FullMethodName:   Clients | AnyUser,
+	concurrencypb.Election_Observe_FullMethodName:  Clients | AnyUser | Lasting,
+	concurrencypb.Election_Resign_FullMethodName:   Clients | AnyUser,
+
+	etcdpb.Maintenance_Status_FullMethodName:     Clients | AnyUser,
+	etcdpb.Maintenance_Alarm_FullMethodName:      Clients | AnyUser,
+	etcdpb.Maintenance_Defragment_FullMethodName: Admins | RootUser,
+	etcdpb.Maintenance_Hash_FullMethodName:       Admins | RootUser,
+	etcdpb.Maintenance_HashKV_FullMethodName:     Admins | RootUser,
+	etcdpb.Maintenance_Snapshot_FullMethodName:   Admins | RootUser,
+	etcdpb.Maintenance_MoveLeader_FullMethodName: Admins | RootUser,
+	etcdpb.Maintenance_Downgrade_FullMethodName:  Admins | RootUser,
+
+	// Changes need an admin: with a client's certificate a caller could make itself root while authentication is off.
+	etcdpb.Auth_AuthStatus_FullMethodName:           Clients | NoIdentity,
+	etcdpb.Auth_Authenticate_FullMethodName:         Clients | NoIdentity,
+	etcdpb.Auth_AuthEnable_FullMethodName:           Admins | RootUser,
+	etcdpb.Auth_AuthDisable_FullMethodName:          Admins | RootUser,
+	etcdpb.Auth_UserAdd_FullMethodName:              Admins | RootUser,
+	etcdpb.Auth_UserGet_FullMethodName:              Clients | AnyUser,
+	etcdpb.Auth_UserList_FullMethodName:             Clients | RootUser,
+	etcdpb.Auth_UserDelete_FullMethodName:           Admins | RootUser,
+	etcdpb.Auth_UserChangePassword_FullMethodName:   Admins | RootUser,
+	etcdpb.Auth_UserGrantRole_FullMethodName:        Admins | RootUser,
+	etcdpb.Auth_UserRevokeRole_FullMethodName:       Admins | RootUser,
+	etcdpb.Auth_RoleAdd_FullMethodName:              Admins | RootUser,
+	etcdpb.Auth_RoleGet_FullMethodName:              Clients | AnyUser,
+	etcdpb.Auth_RoleList_FullMethodName:             Clients | RootUser,
+	etcdpb.Auth_RoleDelete_FullMethodName:           Admins | RootUser,
+	etcdpb.Auth_RoleGrantPermission_FullMethodName:  Admins | RootUser,
+	etcdpb.Auth_RoleRevokePermission_FullMethodName: Admins | RootUser,
+
+	pb.KV_Get_FullMethodName:         Clients | AnyUser,
+	pb.KV_Put_FullMethodName:         Clients | AnyUser,
+	pb.KV_Delete_FullMethodName:      Clients | AnyUser,
+	pb.KV_Scan_FullMethodName:        Clients | AnyUser,
+	pb.KV_Cas_FullMethodName:         Clients | AnyUser,
+	pb.KV_Batch_FullMethodName:       Clients | AnyUser,
+	pb.KV_DeleteRange_FullMethodName: Clients | AnyUser,
+	pb.KV_MultiGet_FullMethodName:    Clients | AnyUser,
+	pb.KV_MultiPut_FullMethodName:    Clients | AnyUser,
+
+	pb.Peer_Join_FullMethodName:             Nodes,
+	pb.Peer_NodeReport_FullMethodName:       Nodes,
+	pb.Peer_NodeHistory_FullMethodName:      Nodes,
+	pb.Peer_ChangeMembership_FullMethodName: Nodes,
+	pb.Peer_SplitShard_FullMethodName:       Nodes,
+	pb.Peer_TransferShard_FullMethodName:    Nodes,
+	pb.Peer_RefreshPolicy_FullMethodName:    Nodes,
+	pb.Peer_RefreshLimits_FullMethodName:    Nodes,
+	api.RefusedPeerMethod:                   Nodes,
+	api.PeerSnapshotMethod:                  Nodes,
+}
