@@ -5,7 +5,7 @@
 #   kubectl apply -f kubernetes-restore.yaml
 #   kubectl logs -f job/kiloraft-restore
 #
-# Then start the clients, and apply kubernetes-backup.yaml with a new --to.
+# Then start the clients, and apply kubernetes-backup.yaml again.
 apiVersion: batch/v1
 kind: Job
 metadata:

@@ -138,6 +138,9 @@ func (p *process) chainMissing(chain string) error {
 
 func (p *process) openRepository(ctx context.Context) (err error) {
 	p.repository, err = repository.Create(ctx, patientLocation{p.Location, p.retry}, p.Key, p.Client.Cluster(), p.now())
+	if errors.Is(err, repository.ErrForeign) {
+		p.repository, err = p.inherit(ctx)
+	}
 	if err != nil {
 		return err
 	}

@@ -110,6 +110,7 @@ var All = []Entry{
 			"a batch without operations on ranges may lie in more than 64 shards",
 			"nodes report the refusals that keep recurring, which needs no finalization",
 			"format 2 of the record of full prefixes, with the end of each one's reserve",
+			"a repository of backups names the restored clusters that write there, which needs no finalization",
 			"a node may say that its full disk has room for updates",
 			"the setting placement.replicas; a node's record may say that shards shrink for its decommission",
 			"a cluster that a list founds waits for its voters: a record of the meta shard, and a flag in each store",

@@ -21,6 +21,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
@@ -298,5 +299,29 @@ func TestRefusalsLeaveTheTargetNew(t *testing.T) {
 	target.expectKeys(keys)
 	if left := must(os.ReadDir(cfg.TempDir)); len(left) > 0 {
 		t.Errorf("the temporary folder still has %v", left)
+	}
+}
+
+// TestBackUpAgainAfterARestore loses two clusters in a row, whose backups have one location.
+func TestBackUpAgainAfterARestore(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), newSite(t, clustertest.Config{})
+	files, first := s.files, repository.Goal{Revision: s.put("k", "old")}
+	s.backUpOnce()
+	for _, value := range []string{"new", "newer"} {
+		keys := s.scan("", 0)
+		s = newSite(t, clustertest.Config{})
+		s.files = files
+		if _, err := backup.Run(ctx, s.backupConfig()); !errors.Is(err, repository.ErrForeign) {
+			t.Fatalf("the backup of an empty cluster: %v", err)
+		}
+		must(Everything(ctx, s.from(files, repository.Goal{}), EverythingOptions{}))
+		s.expectKeys(keys)
+		s.put("k", value)
+		s.backUpOnce()
+	}
+	must(Prefix(ctx, s.from(files, first), PrefixOptions{Prefix: []byte("k"), As: []byte("was")}))
+	if got := s.text(""); got != "k=newer was=old" {
+		t.Error(got)
 	}
 }

@@ -104,7 +104,7 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 		return nil, identity{}, err
 	}
 	if !c.repeats(earlier) {
-		plan, err := survey.Plan(ctx, c.Goal)
+		plan, err := survey.PlanFor(ctx, c.Goal, c.Target.Client.Cluster())
 		if err != nil {
 			return nil, identity{}, err
 		}

@@ -15,6 +15,7 @@
 // A chain is an unbroken history. Its folder is named by its number, its creation and a random ID.
 //
 //	repository                          format, cluster ID, time of creation, check of the key
+//	heirs/CLUSTER_ID                    a restored cluster writes here too; where the other histories ended then
 //	CHAIN/events/A-B-TIME-ID            all events above revision A up to B, and timestamps
 //	CHAIN/overflow/R-ID                 events up to R that did not fit into the events file that names it
 //	CHAIN/full/S/range-ID               all keys of a span at one revision
@@ -37,8 +38,8 @@
 //  3. What is restorable follows from the files. Revision R needs a manifest with no range above R,
 //     events from S to R without a gap, and every section of state at or below R; only the limits may be
 //     missing, which means that there were none. Events may overlap.
-//  4. A repository belongs to one cluster. Otherwise, after a disaster, an empty cluster would back
-//     itself up and expire the real backups.
+//  4. A repository belongs to one cluster, and to those that were restored from it. Otherwise, after a disaster,
+//     an empty cluster would back itself up and expire the real backups. None expires the chains of another.
 //  5. Verify reports every damage that would fail the restore of a revision in a Window. It cannot know
 //     of files at the very end of a chain that are lost without a trace: the window then ends earlier.
 //

@@ -21,6 +21,8 @@ var (
 	ErrNothingRestorable = errors.New("nothing is restorable")
 	// ErrOutsideWindows refuses a revision or a time. The text has the nearest windows.
 	ErrOutsideWindows = errors.New("the goal is not restorable")
+	// ErrRivals refuses a goal without a chain, because two clusters have it. The text has a chain of each.
+	ErrRivals = errors.New("several clusters have backed up side by side")
 	// ErrTailLost refuses a restore without a goal, because there are newer events than it can reach. The
 	// text has the newest revision that is restorable. It has to be asked for.
 	ErrTailLost = errors.New("the newest events are not restorable")

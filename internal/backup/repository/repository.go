@@ -17,11 +17,12 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// A Repository is the backups of one cluster in a location. It is safe for concurrent use.
+// A Repository is the backups of one cluster, and of those that were restored from them (heirs.go). It is safe for concurrent use.
 type Repository struct {
 	location location.Location
 	key      *Key
 	header   header
+	writer   shard.ClusterID // that backs up through it; zero for a reader
 }
 
 // header is the payload of the file headerName. That file is never encrypted, so that its checksum
@@ -103,7 +104,7 @@ func Create(ctx context.Context, l location.Location, key *Key, cluster shard.Cl
 		r, err = Open(ctx, l, key)
 	}
 	if err == nil {
-		err = r.checkCluster(cluster)
+		r.writer, err = cluster, r.checkCluster(cluster)
 	}
 	if err != nil {
 		return nil, err

@@ -21,6 +21,8 @@ type Survey struct {
 	Bytes  int64
 
 	repository *Repository
+	histories  []history
+	hidden     []*Chain // of other clusters
 	strays     []string // the first files with names that no writer makes
 }
 
@@ -43,12 +45,15 @@ func (r *Repository) Survey(ctx context.Context) (*Survey, error) {
 		}
 	}
 	sortChains(s.Chains)
+	if err := s.divide(ctx); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 
 // add relies on the order of the listing.
 func (s *Survey) add(file location.File) {
-	if file.Name != headerName {
+	if file.Name != headerName && !strings.HasPrefix(file.Name, heirsFolder) {
 		folder, path, _ := strings.Cut(file.Name, "/")
 		name := parseName(path)
 		isKnown := len(s.Chains) > 0 && s.Chains[len(s.Chains)-1].ID == ChainID(folder)
@@ -100,7 +105,7 @@ func (s *Survey) Windows() (windows []Window) {
 
 // highestRevision returns the highest revision that a file names, restorable or not, and the end of its chain.
 func (s *Survey) highestRevision() (highest shard.Revision, at time.Time) {
-	for _, c := range s.Chains {
+	for _, c := range slices.Concat(s.hidden, s.Chains) {
 		if c.highest >= highest {
 			highest, at = c.highest, c.lastActive.asTime()
 		}

@@ -47,10 +47,10 @@ func (r *Repository) newWriter(chain ChainID) *Writer {
 // NewChain returns a Writer for a new chain, which exists from its first file on.
 func (s *Survey) NewChain(now time.Time) *Writer {
 	number := 0
-	for _, c := range s.Chains {
+	for _, c := range slices.Concat(s.hidden, s.Chains) {
 		number = max(number, c.ID.number())
 	}
-	return s.repository.newWriter(newChainID(number+1, now))
+	return s.repository.newWriter(s.repository.tag(newChainID(number+1, now)))
 }
 
 // Writer returns a Writer that continues the chain.

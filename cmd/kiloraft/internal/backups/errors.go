@@ -30,7 +30,9 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(repository.ErrNotEmpty):
 		return "give --to an empty folder or prefix"
 	case is(repository.ErrForeign):
-		return "each cluster needs a --to of its own, also one that was restored"
+		return "give another --to, or restore this cluster from that backup first"
+	case is(repository.ErrRivals):
+		return "choose one with --chain"
 	case is(repository.ErrKeyMissing):
 		return "give --key-file"
 	case is(repository.ErrWrongKey):

@@ -46,6 +46,7 @@ type fullBackupRecord struct {
 	Keys          int64              `json:"keys"`
 	Bytes         int64              `json:"bytes"` // of keys and values
 	Complete      bool               `json:"complete"`
+	Heir          string             `json:"heir,omitempty"`    // the restored cluster that has written it
 	Problem       string             `json:"problem,omitempty"` // why it is not complete
 }
 
@@ -95,6 +96,9 @@ func listRecordOf(r *repository.Repository, s *repository.Survey) listRecord {
 	for _, c := range s.Chains {
 		for _, f := range c.FullBackups {
 			full := fullBackupRecord{Chain: c.ID, StartRevision: f.Start, EndRevision: f.End, Time: f.Time.UTC(), Keys: f.Keys, Bytes: f.Bytes, Complete: f.Problem == nil}
+			if cluster := s.ClusterOf(c.ID); cluster != r.ClusterID() {
+				full.Heir = cluster.String()
+			}
 			if f.Problem != nil {
 				full.Problem = f.Problem.Error()
 			}
@@ -116,7 +120,10 @@ func writeList(w io.Writer, r listRecord, windows []repository.Window) error {
 	}
 	var rows [][]string
 	var problems string
-	for _, f := range r.FullBackups {
+	for i, f := range r.FullBackups {
+		if f.Heir != "" && (i == 0 || r.FullBackups[i-1].Chain != f.Chain) {
+			problems += fmt.Sprintf("\nChain %s is of the restored cluster %s.\n", f.Chain, f.Heir)
+		}
 		rows = append(rows, []string{string(f.Chain), formatTime(f.Time), words.Count(f.Keys), words.Size(uint64(f.Bytes)), output.YesNo(f.Complete)})
 		if !f.Complete {
 			problems += fmt.Sprintf("\nThe full backup of %s is not usable: %s\n", formatTime(f.Time), f.Problem)

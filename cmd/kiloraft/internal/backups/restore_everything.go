@@ -41,7 +41,7 @@ func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Confi
 		return r.PrintLine(record, "would restore %s\n%s with %s; %s%s\nnothing was changed",
 			pointText(result.Point), words.Plural(record.Keys, "key"), words.Size(uint64(record.Bytes)), limitsText(record), usersText(record))
 	}
-	return r.PrintLine(record, "restored revision %d: %s\n%s; %s%s\nthe cluster serves, above revision %d; restart the clients, and start a backup to a new location",
+	return r.PrintLine(record, "restored revision %d: %s\n%s; %s%s\nthe cluster serves, above revision %d; restart the clients, and start the backup",
 		record.Revision, amountText(record.Keys, record.Bytes, time.Since(r.started)), words.Plural(record.Leases, "lease"), limitsText(record), usersText(record), record.ClusterRevision)
 }
 

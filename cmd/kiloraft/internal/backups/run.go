@@ -54,7 +54,7 @@ func runCommand(cc *cli.Context) *cobra.Command {
 Run it under a supervisor. After any kind of end it continues where it was. A second process with the same flags stands by, and takes over when the first falls silent. ` +
 			"`kiloraft status` says up to when the backup is restorable, and raises the alarm if that is more than a minute ago, until `kiloraft backup stop`." + `
 
-Each cluster needs a location of its own. The last element of a folder is created, a bucket is not. The command needs a certificate of the role admin, or the user root.`,
+Each cluster needs a location of its own; one that was restored may go on in the location that it came from. The last element of a folder is created, a bucket is not. The command needs a certificate of the role admin, or the user root.`,
 		Example: `  kiloraft backup run --to ./backups --once
   kiloraft backup run --to s3://backups/production-1 --key-file backup.key --keep 30d`,
 		Args: noArguments,

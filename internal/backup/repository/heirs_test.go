@@ -1,0 +1,116 @@
+package repository
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+var (
+	heirCluster  = shard.ClusterID{0xaa, 1}
+	drillCluster = shard.ClusterID{0xbb, 2}
+	newCluster   = shard.ClusterID{0xcc, 3}
+)
+
+// restored returns the world of a cluster that was restored from w, a minute later, and has a full backup there.
+func (w *world) restored(cluster shard.ClusterID) *world {
+	heir := &world{t: w.t, files: w.files, revision: w.revision + 1000, now: w.now.Add(time.Minute)}
+	heir.repository = must(Inherit(w.t.Context(), w.files, w.repository.key, cluster, Origin{Founder: testCluster}))
+	heir.newChain()
+	heir.fullBackup("a=restored")
+	return heir
+}
+
+// expectChoice fails the test unless a restore into a cluster takes the chain of want. nil: it is refused for rivals.
+func (w *world) expectChoice(what string, goal Goal, target shard.ClusterID, want *world) {
+	w.t.Helper()
+	ctx := w.t.Context()
+	plan, err := must(must(Open(ctx, w.files, w.repository.key)).Survey(ctx)).PlanFor(ctx, goal, target)
+	switch {
+	case want == nil && errors.Is(err, ErrRivals):
+	case want == nil, err != nil, plan.Chain != want.writer.Chain():
+		w.t.Errorf("%s: %+v, %v", what, plan, err)
+	}
+}
+
+func TestOnlyARestoredClusterInherits(t *testing.T) {
+	w := newWorld(t, nil)
+	w.fullBackup("a=1")
+	files := w.files.Names("")
+	for _, identity := range []string{"", "etcd 1 2", "backup x y", "backup " + drillCluster.String() + " 1 2"} {
+		_, err := Inherit(t.Context(), w.files, nil, newCluster, ParseOrigin(identity))
+		wantError(t, err, ErrForeign)
+	}
+	if !slices.Equal(w.files.Names(""), files) {
+		t.Error("a refused cluster has written a file")
+	}
+	w.restored(heirCluster)
+	must(Inherit(t.Context(), w.files, nil, heirCluster, Origin{}))
+	must(Inherit(t.Context(), w.files, nil, newCluster, Origin{Founder: heirCluster})) // from the heir's other location
+	if report := w.verify(); len(report.Notes)+len(report.Problems) > 0 {
+		t.Errorf("%+v", report)
+	}
+}
+
+func TestNoClusterExpiresTheChainsOfAnother(t *testing.T) {
+	original := newWorld(t, nil)
+	original.fullBackup("a=1")
+	heir := original.restored(heirCluster)
+	for _, pair := range [][2]*world{{heir, original}, {original, heir}} {
+		w, other := pair[0], string(pair[1].writer.Chain())
+		files := w.files.Names(other)
+		w.now = pair[1].now.Add(24 * time.Hour)
+		for range 3 {
+			w.newChain()
+			w.fullBackup("a=later")
+			w.now = w.now.Add(time.Hour)
+		}
+		expired := must(w.repository.Expire(t.Context(), ExpireOptions{Chain: w.writer.Chain(), Keep: time.Second, Now: w.now}))
+		if expired.Chains == 0 || !slices.Equal(w.files.Names(other), files) {
+			t.Errorf("%+v; the other cluster had %v, and has %v", expired, files, w.files.Names(other))
+		}
+	}
+}
+
+func TestChoiceOfAHistory(t *testing.T) {
+	original := newWorld(t, testKey)
+	original.fullBackup("a=1")
+	early := Goal{Time: original.now}
+	heir := original.restored(heirCluster)
+	original.expectChoice("after a disaster", Goal{}, newCluster, heir)
+	original.expectChoice("a time of the heir", Goal{Time: heir.now}, newCluster, heir)
+	original.expectChoice("a time before the loss", early, newCluster, original)
+	original.expectChoice("that time into the heir", early, heirCluster, original)
+	original.expectChoice("into the original", Goal{}, testCluster, original)
+
+	note := original.files.Names(heirsFolder)[0]
+	original.files.Flip(note, 30)
+	original.expectChoice("with a damaged file of the heir", Goal{}, newCluster, nil)
+	original.files.Flip(note, 30)
+
+	drill := heir.restored(drillCluster)
+	heir.flush() // it is idle, and its clock is behind the drill's
+	original.expectChoice("beside a drill", Goal{}, newCluster, nil)
+	original.expectChoice("a time that only the drill has", Goal{Time: drill.now}, newCluster, nil)
+	original.expectChoice("a time before the drill", early, newCluster, original)
+	original.expectChoice("into the cluster that lives", Goal{}, heirCluster, heir)
+	original.expectChoice("into the drill", Goal{}, drillCluster, drill)
+	original.expectChoice("by its chain", Goal{Chain: heir.writer.Chain()}, newCluster, heir)
+	survey := must(must(Open(t.Context(), original.files, testKey)).Survey(t.Context()))
+	_, err := survey.PlanFor(t.Context(), Goal{Time: drill.now}, heirCluster)
+	wantError(t, err, ErrOutsideWindows)
+	if plan := must(survey.PlanFor(t.Context(), Goal{}, heirCluster)); plan.HighestRevision != drill.revision {
+		t.Errorf("the highest revision is %d, and the drill has reached %d", plan.HighestRevision, drill.revision)
+	}
+
+	for _, name := range original.files.Names("") {
+		if strings.HasPrefix(name, string(drill.writer.Chain())) {
+			original.files.Remove(name)
+		}
+	}
+	original.expectChoice("without the drill's chain", Goal{}, newCluster, heir)
+}
