@@ -1,5 +1,7 @@
 package node
 
+import "slices"
+
 // DeprecatedCounters maps the names that counters had in release f564b88 to their present names. Reports and metrics have both.
 // "" is a counter of something that no longer happens: it stays 0. Callers do not change the map.
 var DeprecatedCounters = map[string]string{
@@ -17,8 +19,14 @@ var DeprecatedCounters = map[string]string{
 	"sweeps_total":                "gc_runs_total",
 }
 
-func addDeprecatedCounters(counters map[string]float64) {
-	for old, present := range DeprecatedCounters { //order-free: each sets a key of its own
-		counters[old] = counters[present]
+// withDeprecatedCounters adds the former names. Their help says which name to use.
+func withDeprecatedCounters(counters []Counter) []Counter {
+	for old, present := range DeprecatedCounters { //order-free: reports and metrics find counters by name
+		former := Counter{Name: old, Help: "Deprecated: always 0."}
+		if i := slices.IndexFunc(counters, func(c Counter) bool { return c.Name == present }); i >= 0 {
+			former.Help, former.Value = "Deprecated: use kiloraft_"+present+", which has the same value.", counters[i].Value
+		}
+		counters = append(counters, former)
 	}
+	return counters
 }

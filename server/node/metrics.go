@@ -9,6 +9,126 @@ import (
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
+// A row of the tables below is all that a metric needs. It appears in the node's report, and with the prefix kiloraft_
+// in /metrics.
+
+// Counter is a metric that only grows, with its current value.
+type Counter Gauge
+
+func counter[V uint64 | int64 | float64](name string, value V, help string) Counter {
+	return Counter{Name: name, Help: help, Value: float64(value)}
+}
+
+// Counters returns the counters of the engine, the host, the transport and the replicas.
+func (n *Node) Counters() []Counter {
+	replicas := n.store.Stats()
+	return n.counters(n.disks.figures(), n.host.Stats(), n.cfg.Transport.Stats(), &replicas)
+}
+
+func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers transport.Stats,
+	replicas *replica.Stats) []Counter {
+	requests, allocated := n.revisions.Allocations()
+	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
+	watches, leases := n.store.WatchStats(), n.lessor.Stats()
+	merges, mergesFailed := n.driver.Merges()
+	return withDeprecatedCounters([]Counter{
+		counter("wal_syncs_total", engine.WALSyncs, "Syncs of the write-ahead log."),
+		counter("wal_sync_seconds_total", engine.WALSyncTime.Seconds(), "Total time of syncs of the write-ahead log."),
+		counter("commits_total", engine.Commits, "Batches committed to the engine."),
+		counter("ingests_total", engine.Ingests, "Snapshots ingested as sstables. Small ones are written as batches."),
+		counter("rounds_total", host.Rounds, "Rounds of raft groups."),
+		counter("groups_in_rounds_total", host.GroupsInRounds, "Groups processed, over all rounds."),
+		counter("entries_total", host.Entries, "Log entries proposed on this node."),
+		counter("operations_total", host.Operations, "Operations proposed on this node."),
+		counter("read_indexes_total", host.ReadIndexes, "ReadIndex requests started on this node."),
+		counter("reads_total", host.Reads, "Reads confirmed on this node, by a lease or by a ReadIndex."),
+		counter("elections_total", host.Elections,
+			"Elections that replicas of this node called because they heard no leader."),
+		counter("sleeps_total", host.Sleeps,
+			"Times that a replica of this node has fallen asleep, because it had nothing to do."),
+
+		counter("revision_requests_total", requests, "Requests for revisions sent by this node."),
+		counter("revisions_allocated_total", allocated, "Revisions allocated to this node."),
+		counter("oracle_revisions_total", oracleRevisions,
+			"Revisions allocated by this node as the leader of the meta shard."),
+		counter("oracle_confirmations_total", oracleConfirmations,
+			"Rounds that confirmed this node's leadership before an allocation."),
+		counter("revision_reallocations_total", replicas.Reallocations,
+			"Writes that needed another revision because theirs was stale."),
+
+		counter("transactions_total", replicas.Transactions,
+			"Transactions over several shards that this node has committed as the leader of the deciding shard."),
+		counter("transaction_conflicts_total", replicas.TransactionConflicts,
+			"Attempts of transactions that ended because of a conflict. Most transactions begin another one."),
+		counter("parts_recovered_total", replicas.PartsRecovered,
+			"Parts of transactions whose outcome this node had to ask for, because nobody brought it."),
+		counter("keys_swept_total", replicas.KeysSwept,
+			"Keys that large deletes have removed, in shards that this node has led."),
+		counter("blocked_reads_total", replicas.BlockedReads,
+			"Times that a read waited for the end of a transaction's part."),
+		counter("blocked_writes_total", replicas.BlockedWrites,
+			"Times that a write waited for the end of a transaction's part."),
+
+		counter("count_keys_walked_total", replicas.KeysWalked,
+			"Keys that counts have read because the index could not count them."),
+		counter("count_keys_indexed_total", replicas.KeysIndexed, "Keys read to build the index of counts."),
+
+		counter("quota_refusals_total", replicas.QuotaRefusals,
+			"Writes that leaders on this node have refused, because a prefix has reached its quota."),
+		counter("quota_keys_counted_total", replicas.QuotaKeys, "Keys read to count the use of quotas."),
+
+		counter("watch_events_total", watches.Events, "Events sent to watches."),
+		counter("watch_disk_reads_total", watches.DiskReads,
+			"Pages of events read from the disk, for watches that were behind the rings."),
+
+		counter("leases_granted_total", leases.Granted,
+			"Leases on keys granted by this node as the leader of the meta shard."),
+		counter("leases_revoked_total", leases.Revoked, "Leases on keys that this node has ended on request."),
+		counter("leases_expired_total", leases.Expired,
+			"Leases on keys that this node has ended because nobody kept them alive."),
+		counter("lease_keep_alives_total", leases.KeepAlives,
+			"Keep-alives answered by this node. Each lease of a command counts."),
+		counter("lease_questions_total", n.leases.Questions(),
+			"Questions to the meta shard's leader whether the leases of puts are alive."),
+
+		counter("gc_thresholds_proposed_total", replicas.GCThresholdsProposed,
+			"GC thresholds proposed by this node as a leader."),
+		counter("gc_runs_total", replicas.GCRuns, "Garbage collections of a replica."),
+		counter("versions_dropped_total", replicas.VersionsCollected, "Versions removed by garbage collection."),
+
+		counter("digests_total", replicas.Digests, "Digests computed for consistency checks."),
+		counter("checks_same_total", replicas.ChecksSame,
+			"Consistency checks in which a replica of this node equalled its leader."),
+		counter("checks_different_total", replicas.ChecksDiffer,
+			"Consistency checks in which a replica of this node differed from its leader."),
+		counter("snapshots_sent_total", host.SnapshotsSent, "Snapshots sent completely."),
+		counter("snapshots_failed_total", host.SnapshotsFailed,
+			"Snapshots that failed before their end. Most of them are retried."),
+		counter("snapshots_postponed_total", peers.SnapshotsPostponed,
+			"Large snapshots that a receiver postponed because it was busy."),
+		counter("snapshots_installed_total", host.SnapshotsInstalled, "Snapshots installed."),
+		counter("snapshots_discarded_total", host.SnapshotsDiscarded,
+			"Snapshots received partly or completely and not installed."),
+		counter("snapshot_sent_bytes_total", peers.SnapshotBytesSent, "Bytes of snapshots sent."),
+		counter("snapshot_received_bytes_total", peers.SnapshotBytesRead, "Bytes of snapshots received."),
+
+		counter("peer_frames_sent_total", peers.FramesSent, "Frames of raft messages sent to other nodes."),
+		counter("peer_messages_sent_total", peers.MessagesSent, "Raft messages sent to other nodes."),
+		counter("peer_messages_dropped_total", peers.MessagesDropped,
+			"Raft messages that were refused, or lost with a connection."),
+
+		counter("merges_total", merges, "Merges of two shards that placement has completed while it ran on this node."),
+		counter("merges_failed_total", mergesFailed,
+			"Attempts to merge two shards that were refused, aborted or not answered while placement ran on this node."),
+
+		counter("replicas_removed_total", host.ReplicasRemoved, "Replicas removed from this node, with their data."),
+		counter("removal_notices_total", host.RemovalNotices,
+			"Replicas on other nodes that this node told of their removal."),
+		counter("removal_inquiries_total", host.RemovalInquiries,
+			"Inquiries by replicas without a leader about whether they were removed."),
+	})
+}
+
 // Gauge is a metric that goes up and down, with its current value.
 type Gauge struct {
 	Name, Help string

@@ -198,84 +198,11 @@ func (n *Node) nodeInfo(engine *diskFigures) *pb.NodeInfo {
 
 // addMetrics sets the counters and gauges of info.
 func (n *Node) addMetrics(info *pb.NodeInfo, engine *diskFigures) {
-	host := n.host.Stats()
-	peers := n.cfg.Transport.Stats()
-	replicas := n.store.Stats()
-	requests, allocated := n.revisions.Allocations()
-	oracleRevisions, oracleConfirmations := n.oracle.Allocated()
-	watches := n.store.WatchStats()
-	leases := n.lessor.Stats()
-	merges, mergesFailed := n.driver.Merges()
-	info.Counters = map[string]float64{
-		"wal_syncs_total":        float64(engine.WALSyncs),
-		"wal_sync_seconds_total": engine.WALSyncTime.Seconds(),
-		"commits_total":          float64(engine.Commits),
-		"ingests_total":          float64(engine.Ingests),
-		"rounds_total":           float64(host.Rounds),
-		"groups_in_rounds_total": float64(host.GroupsInRounds),
-		"entries_total":          float64(host.Entries),
-		"operations_total":       float64(host.Operations),
-		"read_indexes_total":     float64(host.ReadIndexes),
-		"reads_total":            float64(host.Reads),
-		"elections_total":        float64(host.Elections),
-		"sleeps_total":           float64(host.Sleeps),
-
-		"revision_requests_total":      float64(requests),
-		"revisions_allocated_total":    float64(allocated),
-		"oracle_revisions_total":       float64(oracleRevisions),
-		"oracle_confirmations_total":   float64(oracleConfirmations),
-		"revision_reallocations_total": float64(replicas.Reallocations),
-
-		"transactions_total":          float64(replicas.Transactions),
-		"transaction_conflicts_total": float64(replicas.TransactionConflicts),
-		"parts_recovered_total":       float64(replicas.PartsRecovered),
-		"keys_swept_total":            float64(replicas.KeysSwept),
-		"blocked_reads_total":         float64(replicas.BlockedReads),
-		"blocked_writes_total":        float64(replicas.BlockedWrites),
-
-		"count_keys_walked_total":  float64(replicas.KeysWalked),
-		"count_keys_indexed_total": float64(replicas.KeysIndexed),
-
-		"quota_refusals_total":     float64(replicas.QuotaRefusals),
-		"quota_keys_counted_total": float64(replicas.QuotaKeys),
-
-		"watch_events_total":     float64(watches.Events),
-		"watch_disk_reads_total": float64(watches.DiskReads),
-
-		"leases_granted_total":    float64(leases.Granted),
-		"leases_revoked_total":    float64(leases.Revoked),
-		"leases_expired_total":    float64(leases.Expired),
-		"lease_keep_alives_total": float64(leases.KeepAlives),
-		"lease_questions_total":   float64(n.leases.Questions()),
-
-		"gc_thresholds_proposed_total": float64(replicas.GCThresholdsProposed),
-		"gc_runs_total":                float64(replicas.GCRuns),
-		"versions_dropped_total":       float64(replicas.VersionsCollected),
-
-		"digests_total":                 float64(replicas.Digests),
-		"checks_same_total":             float64(replicas.ChecksSame),
-		"checks_different_total":        float64(replicas.ChecksDiffer),
-		"snapshots_sent_total":          float64(host.SnapshotsSent),
-		"snapshots_failed_total":        float64(host.SnapshotsFailed),
-		"snapshots_postponed_total":     float64(peers.SnapshotsPostponed),
-		"snapshots_installed_total":     float64(host.SnapshotsInstalled),
-		"snapshots_discarded_total":     float64(host.SnapshotsDiscarded),
-		"snapshot_sent_bytes_total":     float64(peers.SnapshotBytesSent),
-		"snapshot_received_bytes_total": float64(peers.SnapshotBytesRead),
-
-		"peer_frames_sent_total":      float64(peers.FramesSent),
-		"peer_messages_sent_total":    float64(peers.MessagesSent),
-		"peer_messages_dropped_total": float64(peers.MessagesDropped),
-
-		"merges_total":        float64(merges),
-		"merges_failed_total": float64(mergesFailed),
-
-		"replicas_removed_total":  float64(host.ReplicasRemoved),
-		"removal_notices_total":   float64(host.RemovalNotices),
-		"removal_inquiries_total": float64(host.RemovalInquiries),
+	host, peers, replicas := n.host.Stats(), n.cfg.Transport.Stats(), n.store.Stats()
+	info.Counters, info.Gauges = map[string]float64{}, map[string]float64{}
+	for _, c := range n.counters(engine, host, peers, &replicas) {
+		info.Counters[c.Name] = c.Value
 	}
-	addDeprecatedCounters(info.Counters)
-	info.Gauges = map[string]float64{}
 	for _, g := range n.gauges(engine, host, peers, &replicas) {
 		info.Gauges[g.Name] = g.Value
 	}

@@ -133,7 +133,7 @@ func (q *blockedQueue) addWrite(w *write) bool {
 	}
 	late := wait && !q.mayWaitLocked(&w.blockedUntil)
 	if wait && !late {
-		q.r.store.stats.blockedWrites.Add(1)
+		addTo(&q.r.store.stats.BlockedWrites, 1)
 		w.moveTo(writeBlocked, cmp.Or(w.enteredAt[writeBlocked], q.r.store.slow.now())) // the first time counts
 		w.age = shard.AttemptID{}
 		if c.Transaction != nil {
@@ -162,7 +162,7 @@ func (q *blockedQueue) addRead(rd *read) bool {
 	blocked := q.r.leadership.Load().Leading && rd.blockedBy(q.r.parts.Load(), func(p *shard.Part, _ []byte) bool { return p.Attempt() == rd.holder })
 	late := blocked && !q.mayWaitLocked(&rd.blockedUntil)
 	if blocked && !late {
-		q.r.store.stats.blockedReads.Add(1)
+		addTo(&q.r.store.stats.BlockedReads, 1)
 		if rd.waitedAt == 0 {
 			rd.waitedAt = q.r.store.slow.now()
 		}

@@ -246,7 +246,7 @@ func (j *countBuild) walk() {
 	} else {
 		j.index.EndBuild(j.build, resume)
 	}
-	s.stats.keysIndexed.Add(keys)
+	addTo(&s.stats.KeysIndexed, keys)
 	j.took = s.cfg.Env.Now() - began
 	j.end()
 }

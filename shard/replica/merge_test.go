@@ -153,8 +153,8 @@ func TestMergedShardHasTheKeysOfBoth(t *testing.T) {
 	h.expectMerged(first)
 	h.expectMerged(joined)
 	h.expectMerged(h.send(h.left.target(), c))
-	walked := h.store.stats.keysWalked.Load()
-	if p := h.do(h.left, count); p.Err != nil || p.Result.Count != 6 || h.store.stats.keysWalked.Load() != walked {
+	walked := h.store.Stats().KeysWalked
+	if p := h.do(h.left, count); p.Err != nil || p.Result.Count != 6 || h.store.Stats().KeysWalked != walked {
 		t.Errorf("the index has not counted the keys: %+v", p)
 	}
 	estimated, _ := h.left.replica().Estimate()

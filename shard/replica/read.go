@@ -146,7 +146,7 @@ func (rd *read) begin() bool {
 		if _, ok := r.seq.begin(); !ok {
 			r.seq.waiting = append(r.seq.waiting, rd)
 			r.seq.mu.Unlock()
-			r.store.stats.readRetries.Add(1)
+			addTo(&r.store.stats.ReadRetries, 1)
 			return false
 		}
 		r.seq.mu.Unlock()
@@ -173,7 +173,7 @@ func (rd *read) serve(v view) {
 	// during the installation of a snapshot may lack data without an error. One that was opened
 	// before a split may have a key that another shard has written since.
 	if r.seq.changed(rd.sequence) || err == errViewTooOld {
-		r.store.stats.readRetries.Add(1)
+		addTo(&r.store.stats.ReadRetries, 1)
 		rd.retry()
 		return
 	}

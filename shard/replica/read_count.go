@@ -73,7 +73,7 @@ func (rd *read) countWithIndex(x *keycount.Index, v view, span shard.Span, at sh
 // walkKeys counts one page of keys by reading them.
 func (s *Store) walkKeys(v view, span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error) {
 	keys, resume, err = v.Count(span, at)
-	s.stats.keysWalked.Add(keys)
+	addTo(&s.stats.KeysWalked, keys)
 	return keys, resume, err
 }
 

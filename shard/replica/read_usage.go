@@ -102,6 +102,6 @@ func (s *Store) walkSizes(v view, span shard.Span, at shard.Revision, exact bool
 		keys++
 		each(key, size)
 	})
-	s.stats.keysWalked.Add(keys)
+	addTo(&s.stats.KeysWalked, keys)
 	return resume, err
 }

@@ -218,7 +218,7 @@ func (x *resolver) askForOutcome(p *shard.Part, term uint64) {
 					delete(x.busy, t.Attempt)
 					return
 				}
-				r.store.stats.partsRecovered.Add(1)
+				addTo(&r.store.stats.PartsRecovered, 1)
 				x.propose(term, &shard.Command{Kind: shard.KindResolve, Key: p.Prepare.RoutingKey(), Revision: res.Revision,
 					Transaction: &shard.Transaction{Attempt: t.Attempt, Held: res.Found}}, t.Attempt)
 			})

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -44,110 +45,94 @@ type ErrorStats struct {
 	Invalid, NotLeader, WrongShard, Busy, Dropped, Undetermined, Unavailable, Stopped, Revision, Internal uint64
 }
 
+// counters has the fields of Stats that a store counts itself. Only addTo and loadCounters touch them.
 type counters struct {
-	puts, deletes, systemWrites, gets, scans, reallocations, readRetries atomic.Uint64
-	keysWalked, keysIndexed, keysSwept, quotaRefusals                    atomic.Uint64
-	batches, rangeDeletes                                                atomic.Uint64
-	transactions, transactionConflicts, partsRecovered                   atomic.Uint64
-	blockedReads, blockedWrites                                          atomic.Uint64
-	transactionsRunning                                                  atomic.Int64
-	errors                                                               [errorKinds]atomic.Uint64
+	transactionsRunning atomic.Int64 // it also aligns the others for atomic access
+	Stats
 }
 
-const (
-	errorInvalid = iota
-	errorNotLeader
-	errorWrongShard
-	errorBusy
-	errorDropped
-	errorUndetermined
-	errorUnavailable
-	errorStopped
-	errorRevision
-	errorInternal
-	errorKinds
-)
+func addTo(counter *uint64, n uint64) { atomic.AddUint64(counter, n) }
+
+// loadCounters copies the uint64 fields of a struct, each atomically.
+func loadCounters[T any](target, source *T) {
+	targets, sources := reflect.ValueOf(target).Elem(), reflect.ValueOf(source).Elem()
+	for i := range sources.NumField() {
+		if counter, ok := sources.Field(i).Addr().Interface().(*uint64); ok {
+			targets.Field(i).SetUint(atomic.LoadUint64(counter))
+		}
+	}
+}
 
 func (c *counters) write(cmd *shard.Command) {
 	switch {
 	case cmd.System():
-		c.systemWrites.Add(1)
+		addTo(&c.SystemWrites, 1)
 	case cmd.Kind == shard.KindDelete:
-		c.deletes.Add(1)
+		addTo(&c.Deletes, 1)
 	case cmd.Kind == shard.KindBatch:
-		c.batches.Add(1)
+		addTo(&c.Batches, 1)
 	case cmd.Kind == shard.KindDeleteRange:
-		c.rangeDeletes.Add(1)
+		addTo(&c.RangeDeletes, 1)
 	case cmd.Kind == shard.KindPut:
-		c.puts.Add(1)
+		addTo(&c.Puts, 1)
 	}
 }
 
 func (c *counters) read(cmd *shard.Command) {
 	switch cmd.Kind {
 	case shard.KindScan:
-		c.scans.Add(1)
+		addTo(&c.Scans, 1)
 	case shard.KindBatch:
-		c.batches.Add(1)
+		addTo(&c.Batches, 1)
 	case shard.KindGet:
-		c.gets.Add(1)
+		addTo(&c.Gets, 1)
 	}
 }
 
-func (c *counters) failed(err error) { c.errors[errorKind(err)].Add(1) }
+func (c *counters) failed(err error) { addTo(c.Errors.counterOf(err), 1) }
 
-func errorKind(err error) int {
+func (e *ErrorStats) counterOf(err error) *uint64 {
 	switch err.(type) {
 	case *shard.InvalidError, *shard.QuotaError:
-		return errorInvalid
+		return &e.Invalid
 	case *shard.NotLeaderError:
-		return errorNotLeader
+		return &e.NotLeader
 	case *shard.WrongShardError:
-		return errorWrongShard
+		return &e.WrongShard
 	case *shard.NotReadyError:
-		return errorUnavailable
+		return &e.Unavailable
 	}
 	for _, k := range [...]struct {
 		err  error
-		kind int
+		kind *uint64
 	}{
-		{shard.ErrBusy, errorBusy}, {shard.ErrDropped, errorDropped}, {shard.ErrUndetermined, errorUndetermined},
-		{shard.ErrUnavailable, errorUnavailable}, {shard.ErrStopped, errorStopped}, {shard.ErrMalformed, errorInvalid},
-		{shard.ErrFutureRevision, errorRevision}, {shard.ErrCompacted, errorRevision},
-		{shard.ErrSpansShards, errorInvalid}, {shard.ErrNoRevision, errorUnavailable},
-		{shard.ErrLeaseExists, errorInvalid}, {shard.ErrTooManyLeases, errorBusy},
-		{shard.ErrRangeTooWide, errorInvalid}, {shard.ErrRestoring, errorUnavailable},
+		{shard.ErrBusy, &e.Busy}, {shard.ErrDropped, &e.Dropped}, {shard.ErrUndetermined, &e.Undetermined},
+		{shard.ErrUnavailable, &e.Unavailable}, {shard.ErrStopped, &e.Stopped}, {shard.ErrMalformed, &e.Invalid},
+		{shard.ErrFutureRevision, &e.Revision}, {shard.ErrCompacted, &e.Revision},
+		{shard.ErrSpansShards, &e.Invalid}, {shard.ErrNoRevision, &e.Unavailable},
+		{shard.ErrLeaseExists, &e.Invalid}, {shard.ErrTooManyLeases, &e.Busy},
+		{shard.ErrRangeTooWide, &e.Invalid}, {shard.ErrRestoring, &e.Unavailable},
 	} {
 		if errors.Is(err, k.err) {
 			return k.kind
 		}
 	}
-	return errorInternal
+	return &e.Internal
 }
 
 // Stats returns the current values of the counters.
 func (s *Store) Stats() Stats {
-	c, m := &s.stats, s.maintenance.Stats()
-	failed := func(kind int) uint64 { return c.errors[kind].Load() }
-	stats := Stats{
-		Puts: c.puts.Load(), Deletes: c.deletes.Load(), SystemWrites: c.systemWrites.Load(),
-		Batches: c.batches.Load(), RangeDeletes: c.rangeDeletes.Load(),
-		Gets: c.gets.Load(), Scans: c.scans.Load(), Reallocations: c.reallocations.Load(), ReadRetries: c.readRetries.Load(),
-		GCThresholdsProposed: m.GCThresholdsProposed, GCRuns: m.GCRuns, VersionsCollected: m.VersionsCollected,
-		Transactions: c.transactions.Load(), TransactionConflicts: c.transactionConflicts.Load(), PartsRecovered: c.partsRecovered.Load(),
-		BlockedReads: c.blockedReads.Load(), BlockedWrites: c.blockedWrites.Load(), TransactionsRunning: c.transactionsRunning.Load(),
-		KeysWalked: c.keysWalked.Load(), KeysIndexed: c.keysIndexed.Load(), KeysSwept: c.keysSwept.Load(), CountIndexBytes: s.countBuilder.budget.Bytes(),
-		QuotaRefusals: c.quotaRefusals.Load(), QuotaKeys: s.maintenance.QuotaKeysCounted(),
-		Digests: m.Digests, ChecksSame: m.ChecksSame, ChecksDiffer: m.ChecksDiffer,
-		Errors: ErrorStats{
-			Invalid: failed(errorInvalid), NotLeader: failed(errorNotLeader), WrongShard: failed(errorWrongShard),
-			Busy: failed(errorBusy), Dropped: failed(errorDropped), Undetermined: failed(errorUndetermined),
-			Unavailable: failed(errorUnavailable), Stopped: failed(errorStopped), Revision: failed(errorRevision),
-			Internal: failed(errorInternal),
-		},
-		Reads: s.readBudget.count.Load(), ReadBytes: s.readBudget.bytes.Load(),
-		Writes: s.writeBudget.count.Load() + s.restoreBudget.count.Load(), WriteBytes: s.writeBudget.bytes.Load() + s.restoreBudget.bytes.Load(),
-	}
+	var stats Stats
+	loadCounters(&stats, &s.stats.Stats)
+	loadCounters(&stats.Errors, &s.stats.Errors)
+	m := s.maintenance.Stats()
+	stats.GCThresholdsProposed, stats.GCRuns = m.GCThresholdsProposed, m.GCRuns
+	stats.VersionsCollected, stats.QuotaKeys = m.VersionsCollected, s.maintenance.QuotaKeysCounted()
+	stats.Digests, stats.ChecksSame, stats.ChecksDiffer = m.Digests, m.ChecksSame, m.ChecksDiffer
+	stats.TransactionsRunning, stats.CountIndexBytes = s.stats.transactionsRunning.Load(), s.countBuilder.budget.Bytes()
+	stats.Reads, stats.ReadBytes = s.readBudget.count.Load(), s.readBudget.bytes.Load()
+	stats.Writes = s.writeBudget.count.Load() + s.restoreBudget.count.Load()
+	stats.WriteBytes = s.writeBudget.bytes.Load() + s.restoreBudget.bytes.Load()
 	s.addPartStats(&stats)
 	return stats
 }

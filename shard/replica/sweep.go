@@ -190,7 +190,7 @@ func (x *sweeper) propose(r *Replica, term uint64, step *shard.Command, inTime f
 	overdue := x.store.cfg.Env.AfterFunc(sweepStepOverdue, x.store.timerQueue, x.makeRoom)
 	r.proposeInternal(term, r.descriptor.Load().Epoch.Version, step, func(res raftgroup.Result, err error) {
 		if detail, ok := res.Detail.(*shard.Result); ok {
-			x.store.stats.keysSwept.Add(detail.Count)
+			addTo(&x.store.stats.KeysSwept, detail.Count)
 		}
 		if err == nil && !errors.Is(res.Err, machine.ErrStaleStep) {
 			err = res.Err

@@ -259,7 +259,7 @@ func TestSweepGivesWayToWrites(t *testing.T) {
 		t.Helper()
 		h.env.Advance(after)
 		h.env.Drain()
-		if got := h.store.stats.keysSwept.Load(); got != swept || len(h.g.proposals) != proposed {
+		if got := h.store.Stats().KeysSwept; got != swept || len(h.g.proposals) != proposed {
 			t.Fatalf("%d keys are swept and %d steps proposed, want %d and %d", got, len(h.g.proposals), swept, proposed)
 		}
 	}

@@ -376,7 +376,7 @@ func (t *transaction) decided(res *raftgroup.Result) {
 	case res.Err != nil:
 		t.w.finish(shard.Response{Err: t.w.redirect(res.Err)})
 	default:
-		t.w.r.store.stats.transactions.Add(1)
+		addTo(&t.w.r.store.stats.Transactions, 1)
 		t.w.finish(shard.Response{Result: t.result(res.Detail.(*shard.Result))})
 	}
 }
@@ -414,7 +414,7 @@ func (t *transaction) again() {
 		t.w.finish(shard.Response{Err: shard.ErrBusy})
 		return
 	}
-	s.stats.transactionConflicts.Add(1)
+	addTo(&s.stats.TransactionConflicts, 1)
 	if t.batch.NoWait && !t.batch.Retry { // else it would not learn what an earlier attempt has done
 		t.w.finish(shard.Response{Err: shard.ErrConflict})
 		return

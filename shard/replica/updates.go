@@ -74,7 +74,7 @@ func (w *write) checkPut(v view, key, value []byte, fullNode shard.NodeID) error
 
 func (w *write) refuse(err error) {
 	if errors.As(err, new(*shard.QuotaError)) {
-		w.r.store.stats.quotaRefusals.Add(1)
+		addTo(&w.r.store.stats.QuotaRefusals, 1)
 	}
 	w.finish(shard.Response{Err: err})
 }

@@ -293,7 +293,7 @@ func (w *write) reallocate() {
 		w.finish(shard.Response{Err: shard.ErrDropped})
 		return
 	}
-	w.r.store.stats.reallocations.Add(1)
+	addTo(&w.r.store.stats.Reallocations, 1)
 	w.repeat(func() { w.r.allocator.add(w) })
 }
 
