@@ -3,70 +3,105 @@ package server
 //lint:file-ignore SA1019 This file serves the deprecated service.
 
 import (
-	"cmp"
 	"context"
 
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard/replica"
 )
 
-// authorizeKV returns a DeniedError unless the caller may make a request of kiloraft.v1.KV. Every handler calls it first (admit): the
-// node's own client, which executes the request, may do everything.
-func authorizeKV(ctx context.Context, request any) error {
+// admit authorizes a request, and then charges it to the rates of its user and its keys. paid is nil if none applies.
+// Every handler calls it first: the node's own client, which executes the request, may do everything.
+func (s *deprecatedKV) admit(ctx context.Context, request any) (paid *ratelimit.Charge, err error) {
 	caller := authn.FromContext(ctx)
-	if caller.Rights().IsRoot() {
-		return nil
-	}
-	err := requireKV(caller.Rights(), request)
-	if err != nil {
+	if err := requireKV(caller.Rights(), request); err != nil {
 		method, _ := grpc.Method(ctx)
 		caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: method, Err: err})
+		return nil, err
+	}
+	charge, ok := s.rates.Begin(caller.User())
+	if !ok {
+		return nil, nil
+	}
+	charge.Operator = caller.IsOperator()
+	walkKV(request, charge.Add)
+	if !charge.Limited() {
+		return nil, nil
+	}
+	err = charge.Admit()
+	return new(charge), err
+}
+
+// requireKV returns a DeniedError unless rights suffice for a request.
+func requireKV(rights *auth.Rights, request any) (err error) {
+	if rights.IsRoot() {
+		return nil
+	}
+	forUsers := walkKV(request, func(o auth.Operation) {
+		if err == nil {
+			err = replica.Require(rights, o)
+		}
+	})
+	if !forUsers {
+		return replica.RequireRoot(rights, "an unknown request or operation")
 	}
 	return err
 }
 
-// requireKV demands the rights of the native command that a request becomes.
-func requireKV(rights *auth.Rights, request any) error {
+// walkKV visits the operations of the native commands that a request becomes. It returns false if it does not know one.
+func walkKV(request any, visit func(auth.Operation)) (forUsers bool) {
 	switch q := request.(type) {
 	case *pb.GetRequest:
-		return replica.RequireKey(rights, auth.Read, q.Key)
+		visit(auth.OnKey(auth.Read, q.Key, 0))
 	case *pb.PutRequest:
-		return replica.RequireKey(rights, auth.Write, q.Key)
+		visit(auth.OnKey(auth.Write, q.Key, len(q.Value)))
 	case *pb.DeleteRequest:
-		return replica.RequireKey(rights, auth.Write, q.Key)
+		visit(auth.OnKey(auth.Write, q.Key, 0))
 	case *pb.CasRequest:
-		return replica.RequireKey(rights, auth.ReadWrite, q.Key)
+		visit(auth.OnKey(auth.ReadWrite, q.Key, len(q.Value)+len(q.GetIfValue())))
 	case *pb.ScanRequest:
-		return replica.RequireRange(rights, auth.Read, q.Start, unboundedIfEmpty(q.End))
+		visit(auth.OnRange(auth.Read, q.Start, unboundedIfEmpty(q.End)))
 	case *pb.DeleteRangeRequest:
-		return replica.RequireRange(rights, auth.ReadWrite, q.Start, unboundedIfEmpty(q.End))
+		visit(auth.OnRange(auth.ReadWrite, q.Start, unboundedIfEmpty(q.End)))
 	case *pb.MultiGetRequest:
-		return firstError(q.Keys, func(key []byte) error { return replica.RequireKey(rights, auth.Read, key) })
+		for _, key := range q.Keys {
+			visit(auth.OnKey(auth.Read, key, 0))
+		}
 	case *pb.MultiPutRequest:
-		return firstError(q.Pairs, func(p *pb.KeyValue) error { return replica.RequireKey(rights, auth.Write, p.GetKey()) })
+		for _, p := range q.Pairs {
+			visit(auth.OnKey(auth.Write, p.GetKey(), len(p.GetValue())))
+		}
 	case *pb.BatchRequest:
-		operation := func(o *pb.BatchOperation) error { return requireBatchOperation(rights, o) }
-		return cmp.Or(firstError(q.Compares, func(c *pb.Compare) error { return replica.RequireKey(rights, auth.Read, c.GetKey()) }),
-			firstError(q.Then, operation), firstError(q.Otherwise, operation))
+		for _, c := range q.Compares {
+			visit(auth.OnKey(auth.Read, c.GetKey(), len(c.GetValue())).In(auth.Compares))
+		}
+		return walkList(q.Then, auth.Then, visit) && walkList(q.Otherwise, auth.Else, visit)
+	default:
+		return false
 	}
-	return replica.RequireRoot(rights, "an unknown request")
+	return true
 }
 
-func requireBatchOperation(rights *auth.Rights, operation *pb.BatchOperation) error {
-	switch o := operation.GetOperation().(type) {
-	case *pb.BatchOperation_Get:
-		return replica.RequireKey(rights, auth.Read, o.Get)
-	case *pb.BatchOperation_Put:
-		return replica.RequireKey(rights, auth.Write, o.Put.GetKey())
-	case *pb.BatchOperation_Delete:
-		return replica.RequireKey(rights, auth.Write, o.Delete)
+func walkList(list []*pb.BatchOperation, branch auth.Branch, visit func(auth.Operation)) (forUsers bool) {
+	for _, operation := range list {
+		switch o := operation.GetOperation().(type) {
+		case *pb.BatchOperation_Get:
+			visit(auth.OnKey(auth.Read, o.Get, 0).In(branch))
+		case *pb.BatchOperation_Put:
+			visit(auth.OnKey(auth.Write, o.Put.GetKey(), len(o.Put.GetValue())).In(branch))
+		case *pb.BatchOperation_Delete:
+			visit(auth.OnKey(auth.Write, o.Delete, 0).In(branch))
+		default:
+			return false
+		}
 	}
-	return replica.RequireRoot(rights, "an unknown operation")
+	return true
 }
 
 func unboundedIfEmpty(end []byte) []byte {
@@ -76,11 +111,24 @@ func unboundedIfEmpty(end []byte) []byte {
 	return end
 }
 
-func firstError[T any](list []T, check func(T) error) error {
-	for _, element := range list {
-		if err := check(element); err != nil {
-			return err
-		}
+// chargeRows charges the rows of a response. paid is the result of admit.
+func chargeRows(paid *ratelimit.Charge, rows ...client.KeyValue) {
+	if paid == nil {
+		return
 	}
-	return nil
+	for i := range rows {
+		paid.Returned(rows[i].Key, len(rows[i].Key)+len(rows[i].Value))
+	}
+	paid.Settle()
+}
+
+// chargeResults is chargeRows for a response that has values and no keys.
+func chargeResults(paid *ratelimit.Charge, results []*pb.GetResponse, keyOf func(i int) []byte) {
+	if paid == nil {
+		return
+	}
+	for i, result := range results {
+		paid.Returned(keyOf(i), len(result.Value))
+	}
+	paid.Settle()
 }

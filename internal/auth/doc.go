@@ -7,7 +7,7 @@
 //
 //	view := auth.NewView(next)                  // view.go; what a node enforces
 //	rights, err := view.CheckToken(token, now)  // token.go
-//	ok := rights.Allows(auth.Read, start, end)  // rights.go
+//	ok := rights.Allows(auth.Read, start, end)  // rights.go; or Permits for an Operation of a request
 //
 // Keys are those of users, without the prefix of their keyspace.
 //

@@ -3,31 +3,23 @@ package ratelimit
 import (
 	"slices"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/auth"
 )
 
 // TokenBytes of keys and values cost one token, like an operation.
 const TokenBytes = 16 << 10
 
-// List is a list of a transaction. In each limit only the longest list counts. So a compare-and-swap costs what a put does.
-type List uint8
-
-// The lists. The operations of a request that is no transaction are in Then.
-const (
-	Then List = iota
-	Else
-	Compares
-	listCount
-)
-
 // cost is what a request or a response asks of one bucket.
 type cost struct {
-	operations [listCount]uint32
+	operations [auth.BranchCount]uint32
 	touched    bool
 	bytes      uint64
 }
 
+// tokens counts only the longest list of a transaction. So a compare-and-swap costs what a put does.
 func (c *cost) tokens() uint64 {
-	return uint64(max(c.operations[Then], c.operations[Else], c.operations[Compares])) + c.bytes/TokenBytes
+	return uint64(slices.Max(c.operations[:])) + c.bytes/TokenBytes
 }
 
 // bucketID names a bucket of a table.
@@ -45,12 +37,11 @@ type tally struct {
 // Charge adds up the cost of one request until Admit, and then that of each of its responses until Settle. It may be copied only
 // between these, and keeps no slice of its caller.
 type Charge struct {
-	// List is where further operations count.
-	List List
 	// Operator: the caller is an admin or root, and no tenant. No prefix charges it for a range that reaches beyond that prefix.
 	Operator bool
 
-	hasWide bool // a range of the request reaches beyond a prefix that it overlaps
+	branch  auth.Branch // of the last operation
+	hasWide bool        // a range of the request reaches beyond a prefix that it overlaps
 	limiter *Limiter
 	table   *table
 	user    int    // the index of the caller's meter, or none
@@ -58,19 +49,24 @@ type Charge struct {
 	inside  []int  // if hasWide: the meters whose first bucket has admitted the request, in order
 }
 
-// Keyless adds an operation that names no key. Only the user pays for it.
-func (c *Charge) Keyless() { c.add(c.user, inside, 1, 0) }
+// Add adds an operation. For one that names no key only the user pays.
+func (c *Charge) Add(o auth.Operation) {
+	c.branch = o.Branch
+	switch {
+	case o.Access == 0:
+		c.add(c.user, inside, 1, 0)
+	case !o.IsRange:
+		c.addKey(o.Key, 1, len(o.Key)+o.ValueBytes)
+	default:
+		c.Page(o.Key, o.End, o.Key, o.End)
+		if o.ValueBytes > 0 {
+			c.addKey(o.Key, 0, o.ValueBytes)
+		}
+	}
+}
 
-// Key adds an operation on one key, with a value of valueBytes.
-func (c *Charge) Key(key []byte, valueBytes int) { c.addKey(key, 1, len(key)+valueBytes) }
-
-// Value adds the bytes of a value that is written to a key, and no operation.
-func (c *Charge) Value(key []byte, bytes int) { c.addKey(key, 0, bytes) }
-
-// Range adds an operation on the keys in [start, end). A nil end is unbounded.
-func (c *Charge) Range(start, end []byte) { c.Page(start, end, start, end) }
-
-// Page is Range for a page of a range that may reach from widestStart to widestEnd. It is wide for a prefix if that range is.
+// Page adds a page [start, end) of a range that may reach from widestStart to widestEnd. It is wide for a prefix if that
+// range is. A nil end is unbounded.
 func (c *Charge) Page(start, end, widestStart, widestEnd []byte) {
 	t := c.table
 	c.add(c.user, inside, 1, 0)
@@ -127,7 +123,7 @@ func (c *Charge) add(i int, l lane, operations uint32, bytes int) {
 	if !cost.touched {
 		cost.touched, c.tally.touched = true, append(c.tally.touched, bucketID{i, l})
 	}
-	cost.operations[c.List] += operations
+	cost.operations[c.branch] += operations
 	cost.bytes += uint64(bytes)
 }
 

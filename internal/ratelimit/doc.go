@@ -4,7 +4,7 @@
 //	limiter.Set(set)                           // whenever the limits change
 //
 //	if c, ok := limiter.Begin(user); ok {      // after the request is authorized
-//		c.Key(key, len(value))                 // for each operation; charge.go
+//		c.Add(operation)                       // for each auth.Operation; charge.go
 //		err = c.Admit()                        // nil, or a *Refusal
 //		...
 //		c.Returned(key, len(key)+len(value))   // for each row of a response of at least TokenBytes

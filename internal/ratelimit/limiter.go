@@ -70,16 +70,6 @@ func (l *Limiter) Begin(user string) (c Charge, ok bool) {
 	return Charge{limiter: l, table: t, user: index}, true
 }
 
-// AdmitRange is Charge.Admit for a request with one operation on [start, end). A nil end is unbounded.
-func (l *Limiter) AdmitRange(user string, start, end []byte) error {
-	c, ok := l.Begin(user)
-	if !ok {
-		return nil
-	}
-	c.Range(start, end)
-	return c.Admit()
-}
-
 // Refusal is the error of a request that exceeds a rate.
 type Refusal struct {
 	shard.RateLimitError

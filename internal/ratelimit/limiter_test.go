@@ -14,6 +14,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -53,7 +54,7 @@ func (f *fixture) put(user, key string, valueBytes int) error {
 	if !ok {
 		return nil
 	}
-	c.Key([]byte(key), valueBytes)
+	c.Add(auth.OnKey(auth.Write, []byte(key), valueBytes))
 	return c.Admit()
 }
 
@@ -122,21 +123,25 @@ func TestLargeRequestPassesAndLeavesADebt(t *testing.T) {
 }
 
 func TestCosts(t *testing.T) {
-	key := func(c *Charge, list List, keys ...string) {
-		for c.List = list; len(keys) > 0; keys = keys[1:] {
-			c.Key([]byte(keys[0]), 0)
+	key := func(c *Charge, branch auth.Branch, keys ...string) {
+		for _, key := range keys {
+			c.Add(auth.OnKey(auth.Write, []byte(key), 0).In(branch))
 		}
 	}
 	for name, test := range map[string]struct {
 		add  func(*Charge)
 		want string
 	}{
-		"just below 16 KiB": {func(c *Charge) { c.Key([]byte("a1"), TokenBytes-3) }, "a=1 b=0 bob=1"},
-		"16 KiB":            {func(c *Charge) { c.Key([]byte("a1"), TokenBytes-2) }, "a=2 b=0 bob=2"},
-		"no key":            {func(c *Charge) { c.Keyless() }, "a=0 b=0 bob=1"},
-		"a batch":           {func(c *Charge) { key(c, Then, "a1", "a2", "b1", "c1") }, "a=2 b=1 bob=4"},
-		"compare-and-swap":  {func(c *Charge) { key(c, Compares, "a1"); key(c, Then, "a1"); key(c, Else, "a1") }, "a=1 b=0 bob=1"},
-		"unequal lists":     {func(c *Charge) { key(c, Compares, "b1", "b2", "b3"); key(c, Then, "a1"); key(c, Else, "a1", "a2") }, "a=2 b=3 bob=3"},
+		"just below 16 KiB": {func(c *Charge) { c.Add(auth.OnKey(auth.Write, []byte("a1"), TokenBytes-3)) }, "a=1 b=0 bob=1"},
+		"16 KiB":            {func(c *Charge) { c.Add(auth.OnKey(auth.Write, []byte("a1"), TokenBytes-2)) }, "a=2 b=0 bob=2"},
+		"no key":            {func(c *Charge) { c.Add(auth.Operation{}) }, "a=0 b=0 bob=1"},
+		"a batch":           {func(c *Charge) { key(c, auth.Then, "a1", "a2", "b1", "c1") }, "a=2 b=1 bob=4"},
+		"compare-and-swap":  {func(c *Charge) { key(c, auth.Compares, "a1"); key(c, auth.Then, "a1"); key(c, auth.Else, "a1") }, "a=1 b=0 bob=1"},
+		"unequal lists": {func(c *Charge) {
+			key(c, auth.Compares, "b1", "b2", "b3")
+			key(c, auth.Then, "a1")
+			key(c, auth.Else, "a1", "a2")
+		}, "a=2 b=3 bob=3"},
 		"bytes add up": {func(c *Charge) {
 			c.Returned([]byte("a1"), TokenBytes/2)
 			c.Returned([]byte("a2"), TokenBytes/2)
@@ -156,9 +161,9 @@ func TestCosts(t *testing.T) {
 func (f *fixture) read(operator bool, start, end string, rows ...string) bool {
 	c, _ := f.Begin("")
 	if c.Operator = operator; end == "" {
-		c.Range([]byte(start), nil)
+		c.Add(auth.OnRange(auth.Read, []byte(start), nil))
 	} else {
-		c.Range([]byte(start), []byte(end))
+		c.Add(auth.OnRange(auth.Read, []byte(start), []byte(end)))
 	}
 	if c.Admit() != nil {
 		return false
@@ -216,7 +221,7 @@ func TestSetKeepsBuckets(t *testing.T) {
 	expect(t, "charged", f.charged(), "0=0 a=10 b=30")
 	f.set(quota)
 	for _, l := range []*Limiter{f.Limiter, nil} {
-		if _, ok := l.Begin(""); ok || l.Uses() != nil || l.AdmitRange("", nil, nil) != nil {
+		if _, ok := l.Begin(""); ok || l.Uses() != nil {
 			t.Error("a limiter without rates has some")
 		}
 	}
@@ -267,11 +272,11 @@ func TestTableFindsWhatAScanOfAllLimitsDoes(t *testing.T) {
 		c, _ := f.Begin("")
 		switch shape {
 		case "key":
-			c.Key([]byte(start), 0)
+			c.Add(auth.OnKey(auth.Write, []byte(start), 0))
 		case "range":
-			c.Range([]byte(start), []byte(end))
+			c.Add(auth.OnRange(auth.Read, []byte(start), []byte(end)))
 		case "open":
-			c.Range([]byte(start), nil)
+			c.Add(auth.OnRange(auth.Read, []byte(start), nil))
 		}
 		c.Settle()
 		for _, m := range f.table.Load().meters {
@@ -323,8 +328,8 @@ func TestAdmittedRequestAllocatesNothing(t *testing.T) {
 		f, key := mostLimits(nested)
 		allocations := testing.AllocsPerRun(100, func() {
 			c, _ := f.Begin("bob")
-			c.Key(key, 100)
-			c.Range(key, key)
+			c.Add(auth.OnKey(auth.Write, key, 100))
+			c.Add(auth.OnRange(auth.Read, key, key))
 			if err := c.Admit(); err != nil {
 				t.Fatal(err)
 			}
@@ -340,7 +345,7 @@ func BenchmarkAdmit(b *testing.B) {
 			for b.Loop() {
 				f.clock += time.Nanosecond
 				if c, ok := f.Begin("bob"); ok {
-					c.Key(key, 256)
+					c.Add(auth.OnKey(auth.Write, key, 256))
 					_ = c.Admit() // the name says which
 				}
 			}

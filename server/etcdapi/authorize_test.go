@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
 // rightsTo returns the rights of a user with one permission.
@@ -124,6 +128,21 @@ func TestRequestsThatAreNotListedNeedRoot(t *testing.T) {
 	for _, q := range []proto.Message{&pb.CompactionRequest{}, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}, &pb.AuthUserAddRequest{}, &pb.Member{}} {
 		if permits(allKeys, q) || !permits(auth.Unrestricted, q) {
 			t.Errorf("%T", q)
+		}
+	}
+}
+
+func TestRightsAndRatesAllocateNothing(t *testing.T) {
+	rights, rates := rightsTo(t, auth.ReadWrite, "b", "d"), ratelimit.New(func() time.Duration { return 0 }, nil)
+	set, err := limits.NewSet(limits.Limit{Target: limits.Target{Prefix: "other/"}, Rate: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	rates.Set(set)
+	c := &call{caller: authn.Trusted, method: &method{}, rates: rates}
+	for _, f := range requestForms([]byte("b"), []byte("c")) {
+		if n := testing.AllocsPerRun(10, func() { _, _ = permits(rights, f.request), c.chargeRequest(f.request) }); n > 0 {
+			t.Errorf("%s: %v allocations", f.name, n)
 		}
 	}
 }

@@ -16,7 +16,8 @@
 //
 //	call.go         asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
 //	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
-//	authorize.go    checks the caller's rights to the keys that it names
+//	walk.go         yields the keys that the request names
+//	authorize.go    checks the caller's rights to them
 //	rates.go        charges the request to the rates of its user and its keys, and later the response
 //	call_stream.go  does all that for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
@@ -40,7 +41,7 @@
 //  2. Return the errors of package client as they are, or those of package rpctypes.
 //  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
 //  4. Return when the context ends.
-//  5. Be listed in rpc.Table, and in permits.
+//  5. Be listed in rpc.Table, and in walk.
 //
 // # Large reads
 //

@@ -17,7 +17,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 )
@@ -39,86 +39,13 @@ func (c *call) chargeRequest(request proto.Message) error {
 		return nil
 	}
 	charge.Operator = c.caller.IsOperator()
-	if addRequest(&charge, request); !charge.Limited() {
+	walk(request, auth.Then, charge.Add)
+	if !charge.Limited() {
 		return nil
 	}
 	err := charge.Admit()
 	c.paid = new(charge)
 	return err
-}
-
-func addRequest(charge *ratelimit.Charge, request proto.Message) {
-	switch q := request.(type) {
-	case *pb.RangeRequest:
-		addKeys(charge, q.GetKey(), q.GetRangeEnd(), 0)
-	case *pb.PutRequest:
-		charge.Key(q.GetKey(), len(q.GetValue()))
-	case *pb.DeleteRangeRequest:
-		addKeys(charge, q.GetKey(), q.GetRangeEnd(), 0)
-	case *pb.TxnRequest:
-		charge.List = ratelimit.Compares
-		addCompares(charge, q.GetCompare())
-		charge.List = ratelimit.Then
-		addOperations(charge, q.GetSuccess())
-		charge.List = ratelimit.Else
-		addOperations(charge, q.GetFailure())
-
-	case *concurrencypb.LockRequest:
-		addQueue(charge, q.Name)
-	case *concurrencypb.CampaignRequest:
-		addQueue(charge, q.Name)
-		charge.Value(queuePrefix(q.Name), len(q.Value))
-	case *concurrencypb.LeaderRequest:
-		addQueue(charge, q.Name)
-	case *concurrencypb.UnlockRequest:
-		charge.Key(q.Key, 0)
-	case *concurrencypb.ProclaimRequest:
-		charge.Key(q.Leader.GetKey(), len(q.Value))
-	case *concurrencypb.ResignRequest:
-		charge.Key(q.Leader.GetKey(), 0)
-
-	case *pb.LeaseGrantRequest, *pb.LeaseTimeToLiveRequest, *pb.LeaseLeasesRequest:
-		charge.Keyless()
-	}
-}
-
-func addCompares(charge *ratelimit.Charge, compares []*pb.Compare) {
-	for _, c := range compares {
-		addKeys(charge, c.GetKey(), c.GetRangeEnd(), len(c.GetValue()))
-	}
-}
-
-// addOperations adds all of an inner transaction to the list that has it.
-func addOperations(charge *ratelimit.Charge, operations []*pb.RequestOp) {
-	for _, op := range operations {
-		switch op := op.GetRequest().(type) {
-		case *pb.RequestOp_RequestRange:
-			addRequest(charge, op.RequestRange)
-		case *pb.RequestOp_RequestPut:
-			addRequest(charge, op.RequestPut)
-		case *pb.RequestOp_RequestDeleteRange:
-			addRequest(charge, op.RequestDeleteRange)
-		case *pb.RequestOp_RequestTxn:
-			addCompares(charge, op.RequestTxn.GetCompare())
-			addOperations(charge, op.RequestTxn.GetSuccess())
-			addOperations(charge, op.RequestTxn.GetFailure())
-		}
-	}
-}
-
-// addKeys takes etcd's key and range_end, and reads them as permitsRange does. So a caller pays only where it has rights.
-func addKeys(charge *ratelimit.Charge, key, rangeEnd []byte, valueBytes int) {
-	if keys := spanOf(key, rangeEnd); keys.kind == manyKeys {
-		charge.Range(keys.start, keys.end)
-		return
-	}
-	charge.Key(key, valueBytes)
-}
-
-// addQueue takes the name of a lock or an election.
-func addQueue(charge *ratelimit.Charge, name []byte) {
-	prefix := queuePrefix(name)
-	charge.Range(prefix, client.PrefixEnd(prefix))
 }
 
 // chargeResponse charges the keys and values in a response, whose encoding has the given size.

@@ -16,9 +16,9 @@ import (
 func (st *Stream) ExemptFromRates() { st.exempt = true }
 
 // chargeRates admits a command to a shard with the given span, or returns its refusal. The reply that it returns also charges the
-// response. st may be nil.
+// response. Watches are free. st may be nil.
 func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply func(shard.Response)) (func(shard.Response), error) {
-	if st == nil || st.trusted || st.exempt {
+	if st == nil || st.trusted || st.exempt || c.Kind == shard.KindWatch {
 		return reply, nil
 	}
 	charge, ok := s.cfg.Rates.Begin(st.user)
@@ -43,24 +43,17 @@ func (s *Store) chargeRates(st *Stream, span shard.Span, c *shard.Command, reply
 	}, nil
 }
 
-// addCommand adds the cost of a command, and reports whether its result may have keys or values. What keeps leases and watches alive
-// is free, and so is what a router needs to find a shard.
+// addCommand adds the cost of a command, and reports whether its result may have keys or values.
 func addCommand(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *shard.Command) (reads bool) {
-	switch c.Kind {
-	case shard.KindPut, shard.KindDelete, shard.KindGet:
-		addKeys(charge, c.Key, nil, len(c.Value))
-		return c.Kind == shard.KindGet
-	case shard.KindScan:
-		addScan(charge, rights, span, c)
-		return true
-	case shard.KindDeleteRange:
-		addKeys(charge, c.Start, c.End, 0)
-	case shard.KindBatch:
-		return addBatch(charge, c)
-	case shard.KindGrant, shard.KindTimeToLive, shard.KindLeaseKeys, shard.KindListLeases:
-		charge.Keyless()
-	}
-	return false
+	walk(c, func(o auth.Operation) {
+		reads = reads || (o.Access == auth.Read && o.Branch != auth.Compares)
+		if c.Kind == shard.KindScan {
+			addScan(charge, rights, span, c)
+		} else {
+			charge.Add(o)
+		}
+	})
+	return reads
 }
 
 // addScan adds one page of a scan. A client cuts a range over several shards at their borders, and reads the parts at one revision
@@ -68,7 +61,7 @@ func addCommand(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, 
 func addScan(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *shard.Command) {
 	fromStart, toEnd := bytes.Compare(c.Start, span.Start) <= 0, bytes.Compare(c.End, span.End) >= 0
 	if c.Revision == 0 || !fromStart && !toEnd {
-		addKeys(charge, c.Start, c.End, 0)
+		charge.Add(onKeys(auth.Read, c.Start, c.End, 0))
 		return
 	}
 	if !fromStart {
@@ -76,9 +69,6 @@ func addScan(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *
 	}
 	if !toEnd {
 		span.End = c.End
-	}
-	if !isUserKey(span.Start) {
-		return
 	}
 	start := span.Start[1:]
 	var widestStart, widestEnd []byte
@@ -88,42 +78,6 @@ func addScan(charge *ratelimit.Charge, rights *auth.Rights, span shard.Span, c *
 		}
 	}
 	charge.Page(start, userEnd(span.End), widestStart, widestEnd)
-}
-
-func addBatch(charge *ratelimit.Charge, c *shard.Command) (reads bool) {
-	charge.List = ratelimit.Compares
-	for i := range c.Compares {
-		addKeys(charge, c.Compares[i].Key, c.Compares[i].End, len(c.Compares[i].Value))
-	}
-	for list, ops := range [...][]shard.BatchOp{ratelimit.Then: c.Then, ratelimit.Else: c.Else} {
-		charge.List = ratelimit.List(list)
-		for i := range ops {
-			addKeys(charge, ops[i].Key, ops[i].End, len(ops[i].Value))
-			reads = reads || !ops[i].IsWrite()
-		}
-	}
-	return reads
-}
-
-// addKeys adds an operation on the full keys [start, end), or on start alone if end is nil.
-func addKeys(charge *ratelimit.Charge, start, end []byte, valueBytes int) {
-	switch {
-	case !isUserKey(start):
-	case end == nil:
-		charge.Key(start[1:], valueBytes)
-	default:
-		charge.Range(start[1:], userEnd(end))
-	}
-}
-
-func isUserKey(key []byte) bool { return len(key) > 0 && key[0] == shard.UserKeyspace }
-
-// userEnd returns the end of a span as a user key, or nil if that is the end of all user keys.
-func userEnd(end []byte) []byte {
-	if !isUserKey(end) {
-		return nil
-	}
-	return end[1:]
 }
 
 // chargeResult charges what a get of key, a scan, or the executed list of a batch has read.

@@ -49,93 +49,41 @@ func authorize(rights *auth.Rights, c *shard.Command) error {
 	if rights.IsRoot() {
 		return nil
 	}
-	switch c.Kind {
-	case shard.KindGet:
-		if c.Key[0] == shard.SystemKeyspace {
-			return nil // a public record
+	var err error
+	forUsers := walk(c, func(o auth.Operation) {
+		if err == nil {
+			err = Require(rights, o)
 		}
-		return requireKeys(rights, auth.Read, c.Key, nil)
-	case shard.KindScan:
-		if c.Start[0] == shard.SystemKeyspace {
-			return nil // public records
-		}
-		return requireKeys(rights, auth.Read, c.Start, c.End)
-	case shard.KindWatch:
-		return requireKeys(rights, auth.Read, c.Start, c.End)
-	case shard.KindPut, shard.KindDelete:
-		return requireKeys(rights, auth.Write, c.Key, nil)
-	case shard.KindDeleteRange:
-		return requireKeys(rights, auth.ReadWrite, c.Start, c.End) // Result.Resume is a key of the range
-	case shard.KindBatch:
-		return authorizeBatch(rights, c)
-	case shard.KindWatchControl:
-		return nil // it reaches the subscriptions of its own stream only
-	case shard.KindAllocate:
-		return nil // the newest revision, which every response carries
-	case shard.KindGrant, shard.KindRevoke, shard.KindKeepAlive, shard.KindTimeToLive, shard.KindLeaseKeys, shard.KindListLeases:
-		return nil // the lessor checks the user, because it knows owners and keys
+	})
+	if !forUsers {
+		return RequireRoot(rights, c.Kind.Name())
 	}
-	return RequireRoot(rights, c.Kind.Name())
+	return err
 }
 
-// authorizeBatch checks both lists, because which of them is executed depends on keys.
-func authorizeBatch(rights *auth.Rights, c *shard.Command) error {
-	for i := range c.Compares {
-		if err := requireKeys(rights, auth.Read, c.Compares[i].Key, c.Compares[i].End); err != nil {
-			return err
-		}
-	}
-	for _, ops := range [...][]shard.BatchOp{c.Then, c.Else} {
-		for i := range ops {
-			if err := requireKeys(rights, accessOf(&ops[i]), ops[i].Key, ops[i].End); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// accessOf returns the access that an operation of a batch needs.
-func accessOf(o *shard.BatchOp) auth.Access {
+// Require returns a DeniedError unless the rights permit an operation.
+func Require(rights *auth.Rights, o auth.Operation) error {
 	switch {
-	case o.Kind == shard.KindDeleteAll:
-		return auth.ReadWrite // its caller counts the keys afterwards, when a refusal would come too late
-	case o.IsWrite():
-		return auth.Write
+	case rights.Permits(o):
+		return nil
+	case !o.IsRange:
+		return lacks(rights, o.Access, "key "+quoteKey(o.Key))
+	case o.End != nil:
+		return lacks(rights, o.Access, fmt.Sprintf("all keys in [%s, %s)", quoteKey(o.Key), quoteKey(o.End)))
+	case len(o.Key) > 0:
+		return lacks(rights, o.Access, "all keys from "+quoteKey(o.Key)+" on")
 	}
-	return auth.Read
+	return lacks(rights, o.Access, "all keys")
 }
 
-// requireKeys checks the full keys [start, end) of the user keyspace, or start alone if end is nil.
-func requireKeys(rights *auth.Rights, access auth.Access, start, end []byte) error {
-	switch {
-	case end == nil:
-		return RequireKey(rights, access, start[1:])
-	case end[0] != shard.UserKeyspace:
-		return RequireRange(rights, access, start[1:], nil)
-	}
-	return RequireRange(rights, access, start[1:], end[1:])
-}
-
-// RequireKey returns a DeniedError unless the rights give access to a user key.
+// RequireKey is Require for an operation on a user key.
 func RequireKey(rights *auth.Rights, access auth.Access, key []byte) error {
-	if rights.AllowsKey(access, key) {
-		return nil
-	}
-	return lacks(rights, access, "key "+quoteKey(key))
+	return Require(rights, auth.OnKey(access, key, 0))
 }
 
-// RequireRange returns a DeniedError unless the rights give access to all user keys in [start, end). A nil end is unbounded.
+// RequireRange is Require for an operation on the user keys in [start, end). A nil end is unbounded.
 func RequireRange(rights *auth.Rights, access auth.Access, start, end []byte) error {
-	switch {
-	case rights.Allows(access, start, end):
-		return nil
-	case end != nil:
-		return lacks(rights, access, fmt.Sprintf("all keys in [%s, %s)", quoteKey(start), quoteKey(end)))
-	case len(start) > 0:
-		return lacks(rights, access, "all keys from "+quoteKey(start)+" on")
-	}
-	return lacks(rights, access, "all keys")
+	return Require(rights, auth.OnRange(access, start, end))
 }
 
 // RequireRoot returns a DeniedError that names the action, unless the rights are root's.

@@ -49,18 +49,20 @@ func toUsageQuery(q *pb.UsageRequest) (usage.Query, error) {
 // admitUsage returns an error unless the caller may read all keys of the query, and is within its rates. The node's router may read everything.
 func (s *Service) admitUsage(ctx context.Context, query usage.Query) error {
 	caller, span := authn.FromContext(ctx), query.Span()
-	start, end := span.Start[1:], span.End[1:]
-	if len(end) == 0 {
-		end = nil
+	read := auth.OnRange(auth.Read, span.Start[1:], span.End[1:])
+	if len(read.End) == 0 {
+		read.End = nil
 	}
-	if err := replica.RequireRange(caller.Rights(), auth.Read, start, end); err != nil {
+	if err := replica.Require(caller.Rights(), read); err != nil {
 		caller.Record(ctx, audit.Event{Kind: audit.Refusal, Action: pb.Cluster_Usage_FullMethodName, Err: err})
 		return err
 	}
-	if caller.Rights().IsRoot() { // an operator looks for the source of a flood while its prefix is at its rate
+	charge, ok := s.cfg.Rates.Begin(caller.User())
+	if !ok || caller.Rights().IsRoot() { // an operator looks for the source of a flood while its prefix is at its rate
 		return nil
 	}
-	return s.cfg.Rates.AdmitRange(caller.User(), start, end)
+	charge.Add(read)
+	return charge.Admit()
 }
 
 // answer estimates, begins a walk, or goes on with one.
