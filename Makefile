@@ -14,7 +14,6 @@ RELEASE_BUILD := CGO_ENABLED=0 $(GO) build -pgo=cmd/kiloraft/release.pprof -ldfl
 # Options of one run, e.g. make demo ARGS='--nodes 5', make test ARGS='-run Key'.
 ARGS      ?=
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/arm64
-FUZZTIME  ?= 10s
 BENCHTIME ?= 20s
 SEEDS     ?= 500
 START     ?= 1
@@ -142,9 +141,9 @@ compare: ## compare Kiloraft with etcd on this machine (70 minutes; ARGS='-parts
 	$(GO) build -o bin/compare ./test/compare
 	@bin/compare -kiloraft bin/compare-kiloraft $(ARGS)
 
-fuzz: ## run every fuzz test: DURATION together, or FUZZTIME (10s) each
+fuzz: ## run every fuzz test: DURATION (10m) together, or FUZZTIME each
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/fuzz ./fuzz
-	@bin/fuzz $(if $(DURATION),-duration $(DURATION),-each $(FUZZTIME)) $(ARGS)
+	@bin/fuzz $(if $(FUZZTIME),-each $(FUZZTIME),-duration $(or $(DURATION),10m)) $(ARGS)
 
 badinput: ## feed a real node bad input over every way in
 	$(GO) test ./test/e2e -count=1 -v -run '^TestBadInput' $(ARGS)

@@ -56,3 +56,26 @@ func FuzzDecodeExport(f *testing.F) {
 		}
 	})
 }
+
+// FuzzCheckToken checks that only the token that was issued is accepted, whatever its encoded or its raw bytes are changed to.
+func FuzzCheckToken(f *testing.F) {
+	const expires = 100
+	p := samplePolicy(f)
+	view := NewView(p)
+	token := view.NewToken(Root, p.User(Root).PasswordHash, expires)
+	issued, _ := tokenEncoding.DecodeString(token)
+	if _, _, err := view.CheckToken(token, expires-1); err != nil {
+		f.Fatal(err)
+	}
+	for _, seed := range [][]byte{[]byte(token), issued, issued[:len(issued)-1], {tokenFormat, 0xff, 0xff}} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		for _, token := range []string{string(b), tokenEncoding.EncodeToString(b)} {
+			raw, _ := tokenEncoding.DecodeString(token)
+			if _, _, err := view.CheckToken(token, 0); err == nil && !bytes.Equal(raw, issued) {
+				t.Errorf("%q is accepted", token)
+			}
+		}
+	})
+}
