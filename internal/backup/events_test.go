@@ -36,6 +36,21 @@ func TestFragmentEntersOneFileOnce(t *testing.T) {
 	}
 }
 
+// A timestamp may be ahead of the watch. A file that ended there would lack the events in between.
+func TestFileEndsAtAClosedRevision(t *testing.T) {
+	l := (&chain{process: new(process)}).newEventLog()
+	l.batches, l.Tuning = make(chan eventBatch, 1), Tuning{FileBytes: 1 << 20}
+	for _, revision := range []client.Revision{4, 9} {
+		l.timestamps.add(repository.Timestamp{Revision: l.timestamps.reached(revision)}, urgent)
+	}
+	if err := l.take(t.Context(), watchAnswer{closed: 5}); err != nil || len(l.batches) != 1 {
+		t.Fatalf("no file ends: %v", err)
+	}
+	if b := <-l.batches; b.upTo != 5 || len(b.stamps) != 1 {
+		t.Errorf("the file ends at revision %d, with %d timestamps", b.upTo, len(b.stamps))
+	}
+}
+
 func TestLargeDelete(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{Shards: 3})

@@ -11,7 +11,7 @@ import (
 
 func TestPlantedBugs(t *testing.T) {
 	plantedtest.AllFail(t, []plantedtest.Case{
-		{Bug: planted.CutUnclosed, Test: TestFailingLocationIsReportedAndOutlasted},
+		{Bug: planted.CutUnclosed, Test: TestFileEndsAtAClosedRevision},
 		{Bug: planted.ClockReadFirst, Test: TestNothingBegunAfterATimeIsRestored},
 		{Bug: planted.ResumeAtHighest, Test: TestHoleBeforeTail},
 		{Bug: planted.RangeAtLatest, Test: TestOnceCopiesRangesAtFreshRevisions},
