@@ -1,11 +1,10 @@
 package server
 
 import (
-	"bytes"
 	"os"
 	"runtime"
-	"strconv"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
 	"github.com/kiloraft/kiloraft/internal/cgroup"
@@ -35,29 +34,16 @@ const sweepRestFactor = 2
 // than the CPUs can serve would end no sooner, and other writes would queue behind them.
 func sweepStepsMax() int { return min(max(runtime.GOMAXPROCS(0)/2, 1), 4) }
 
-// machineIdleSeconds returns for how long the machine's processors have been idle, in seconds of one
+// machineIdleSeconds returns for how long the machine's processors have been idle or have waited for disks, in seconds of one
 // processor; or -1 if the system does not say so.
 func machineIdleSeconds() float64 {
-	const ticksPerSecond = 100 // of /proc/stat, on all architectures
-	stat, err := os.ReadFile("/proc/stat")
+	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return -1
 	}
-	return parseIdleTicks(stat) / ticksPerSecond
-}
-
-// parseIdleTicks returns the idle time in the first line of /proc/stat, with the time in which processors
-// wait for disks: "cpu USER NICE SYSTEM IDLE IOWAIT …". It returns a negative number if there is none.
-func parseIdleTicks(stat []byte) float64 {
-	line, _, _ := bytes.Cut(stat, []byte("\n"))
-	fields := bytes.Fields(line)
-	if len(fields) < 6 || string(fields[0]) != "cpu" {
+	stat, err := proc.Stat()
+	if err != nil {
 		return -1
 	}
-	idle, err := strconv.ParseFloat(string(fields[4]), 64)
-	wait, waitErr := strconv.ParseFloat(string(fields[5]), 64)
-	if err != nil || waitErr != nil {
-		return -1
-	}
-	return idle + wait
+	return stat.CPUTotal.Idle + stat.CPUTotal.Iowait
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -49,16 +48,12 @@ func death(ctx context.Context, cluster *testCluster, r *report) error {
 			keys = append(keys, one.GetDescriptor_().GetStart()[1:]) // without the byte of the keyspace
 		}
 	}
-	text, err := findNode(address)
-	if err != nil {
-		return err
-	}
-	pid, err := strconv.Atoi(text)
+	process, err := findNode(address)
 	if err != nil {
 		return err
 	}
 	cluster.logf("killing node %d, which leads %d of %d shards", node, len(keys), len(all))
-	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
+	if err := syscall.Kill(process.PID, syscall.SIGKILL); err != nil {
 		return err
 	}
 	seconds, err := cluster.awaitAnswers(ctx, keys)

@@ -2,11 +2,15 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
+
+	"github.com/prometheus/procfs"
 )
 
 // processorLimit limits the nodes of a demo to processors of their own, as if each had a machine: a control
@@ -24,9 +28,9 @@ const limitPeriod = 10_000
 func limitProcessors(addresses []string, processors float64) (*processorLimit, error) {
 	l := &processorLimit{}
 	for _, address := range addresses {
-		pid, err := findNode(address)
+		p, err := findNode(address)
 		if err == nil {
-			err = l.add(pid, int(processors*limitPeriod))
+			err = l.add(strconv.Itoa(p.PID), int(processors*limitPeriod))
 		}
 		if err != nil {
 			l.remove()
@@ -36,19 +40,16 @@ func limitProcessors(addresses []string, processors float64) (*processorLimit, e
 	return l, nil
 }
 
-// findNode returns the process ID of the node that listens at an address.
-func findNode(address string) (pid string, err error) {
-	processes, err := filepath.Glob("/proc/[0-9]*/cmdline")
-	if err != nil {
-		return "", err
-	}
-	for _, file := range processes {
-		line, err := os.ReadFile(file)
-		if err == nil && bytes.Contains(line, []byte("\x00--listen\x00"+address+"\x00")) {
-			return filepath.Base(filepath.Dir(file)), nil
+// findNode returns the process of the node that listens at an address.
+func findNode(address string) (procfs.Proc, error) {
+	processes, err := procfs.AllProcs()
+	for _, p := range processes {
+		args, _ := p.CmdLine() // it may have ended
+		if i := slices.Index(args, address); i > 0 && args[i-1] == "--listen" {
+			return p, nil
 		}
 	}
-	return "", errors.New("its process is not found")
+	return procfs.Proc{}, cmp.Or(err, errors.New("its process is not found"))
 }
 
 const cgroupRoot = "/sys/fs/cgroup"

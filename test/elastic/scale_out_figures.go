@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/prometheus/procfs"
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
@@ -54,38 +54,26 @@ type reading struct {
 	idleSeconds    float64
 }
 
-// ticksPerSecond is the unit of the times in /proc.
-const ticksPerSecond = 100
-
 func (l *runningLoad) read(limit *processorLimit) (r reading, err error) {
 	r = reading{at: time.Now(), writes: l.writes.Load(), events: l.events.Load()}
-	var user, nice, system, idle, wait float64
-	if err := scanProc("/proc/stat", 1, &user, &nice, &system, &idle, &wait); err != nil {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
 		return r, err
 	}
-	r.idleSeconds = (idle + wait) / ticksPerSecond
-	for _, pid := range l.pids {
-		const utimeField = 13 // the name "(kiloraft)" has no space
-		if err := scanProc("/proc/"+pid+"/stat", utimeField, &user, &system); err != nil {
+	machine, err := proc.Stat()
+	if err != nil {
+		return r, err
+	}
+	r.idleSeconds = machine.CPUTotal.Idle + machine.CPUTotal.Iowait
+	for _, p := range l.processes {
+		stat, err := p.Stat()
+		if err != nil {
 			return r, err
 		}
-		r.cpuSeconds = append(r.cpuSeconds, (user+system)/ticksPerSecond)
+		r.cpuSeconds = append(r.cpuSeconds, stat.CPUTime())
 	}
 	r.periods, err = limit.periods()
 	return r, err
-}
-
-// scanProc reads numbers from a file, after skipping some fields.
-func scanProc(name string, skip int, numbers ...any) error {
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return err
-	}
-	fields := strings.Fields(string(text))
-	if _, err := fmt.Sscan(strings.Join(fields[min(skip, len(fields)):], " "), numbers...); err != nil {
-		return fmt.Errorf("%s: %w", name, err)
-	}
-	return nil
 }
 
 // figuresBetween returns what happened between two readings.

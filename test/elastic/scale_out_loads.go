@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/procfs"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -53,7 +54,7 @@ const (
 type runningLoad struct {
 	writeLoad
 	cluster        *testCluster
-	pids           []string           // of the nodes
+	processes      procfs.Procs       // of the nodes
 	conns          []*grpc.ClientConn // to each node, for etcd's API
 	lease          int64
 	writes, events atomic.Uint64
@@ -119,11 +120,11 @@ func (l *runningLoad) measureWindow(ctx context.Context, limit *processorLimit) 
 
 func (l *runningLoad) open(ctx context.Context) error {
 	for _, address := range l.cluster.endpoints {
-		pid, err := findNode(address)
+		process, err := findNode(address)
 		if err != nil {
 			return fmt.Errorf("the node at %s: %w; this part needs Linux", address, err)
 		}
-		l.pids = append(l.pids, pid)
+		l.processes = append(l.processes, process)
 	}
 	if !l.etcd {
 		return nil

@@ -97,7 +97,7 @@ func TestUsage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if before.Memory < 1<<20 || twice.Memory < before.Memory*3/2 || twice.Since(before).CPU < before.CPU+2*clockTick {
+	if before.Memory < 1<<20 || twice.Memory < before.Memory*3/2 || twice.Since(before).CPU < before.CPU+20*time.Millisecond {
 		t.Errorf("%+v, then twice: %+v", before, twice)
 	}
 	if _, err := ReadUsage([]int{-1}); err == nil {

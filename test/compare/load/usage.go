@@ -1,13 +1,13 @@
 package load
 
 import (
-	"bytes"
+	"cmp"
 	"fmt"
 	"os"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
+	"github.com/prometheus/procfs/blockdevice"
 	"golang.org/x/sys/unix"
 )
 
@@ -18,14 +18,10 @@ type Usage struct {
 	PeakMemory uint64 // the most that was resident; of several processes, the sum
 }
 
-// clockTick is the unit of processor time in /proc. It is the same on all architectures that Go runs
-// on.
-const clockTick = 10 * time.Millisecond
-
 // ReadUsage adds up what processes have used. It needs Linux.
 func ReadUsage(processes []int) (sum Usage, err error) {
 	for _, id := range processes {
-		one, err := readProcess("/proc/" + strconv.Itoa(id))
+		one, err := readProcess(id)
 		if err != nil {
 			return sum, fmt.Errorf("what process %d uses is unknown: %w", id, err)
 		}
@@ -42,45 +38,14 @@ func (u Usage) Since(before Usage) Usage {
 	return u
 }
 
-func readProcess(folder string) (u Usage, err error) {
-	stat, err := os.ReadFile(folder + "/stat")
+func readProcess(id int) (Usage, error) {
+	p, err := procfs.NewProc(id)
 	if err != nil {
-		return u, err
+		return Usage{}, err
 	}
-	// The second field is a name in parentheses, which may contain anything.
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	const userTime, systemTime = 14 - 3, 15 - 3 // proc(5) counts from 1, and fields begins with the third
-	if len(fields) <= systemTime {
-		return u, fmt.Errorf("%s/stat has %d fields", folder, len(fields))
-	}
-	for _, field := range fields[userTime : systemTime+1] {
-		ticks, err := strconv.ParseInt(field, 10, 64)
-		if err != nil {
-			return u, err
-		}
-		u.CPU += time.Duration(ticks) * clockTick
-	}
-	now, err := readNumber(folder+"/status", "VmRSS:")
-	if err != nil {
-		return u, err
-	}
-	peak, err := readNumber(folder+"/status", "VmHWM:")
-	u.Memory, u.PeakMemory = now<<10, peak<<10
-	return u, err
-}
-
-// readNumber returns the number that follows a name at the beginning of a line.
-func readNumber(path, name string) (uint64, error) {
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(text)) {
-		if rest, found := strings.CutPrefix(line, name); found {
-			return strconv.ParseUint(strings.Fields(rest + " -")[0], 10, 64)
-		}
-	}
-	return 0, fmt.Errorf("%s has no %s", path, name)
+	stat, err := p.Stat()
+	status, statusErr := p.NewStatus()
+	return Usage{time.Duration(stat.CPUTime() * float64(time.Second)), status.VmRSS, status.VmHWM}, cmp.Or(err, statusErr)
 }
 
 // TemporarySpace returns the folder of temporary files, and the bytes that are free on its disk.
@@ -100,17 +65,16 @@ func diskBytes(folder string) (uint64, error) {
 	if err := unix.Stat(folder, &status); err != nil {
 		return 0, err
 	}
-	text, err := os.ReadFile("/proc/diskstats")
+	proc, err := blockdevice.NewDefaultFS()
 	if err != nil {
 		return 0, err
 	}
-	major, minor := strconv.Itoa(int(unix.Major(uint64(status.Dev)))), strconv.Itoa(int(unix.Minor(uint64(status.Dev))))
-	const sectorsWritten, sectorBytes = 9, 512
-	for line := range strings.Lines(string(text)) {
-		if f := strings.Fields(line); len(f) > sectorsWritten && f[0] == major && f[1] == minor {
-			sectors, err := strconv.ParseUint(f[sectorsWritten], 10, 64)
-			return sectors * sectorBytes, err
+	disks, err := proc.ProcDiskstats()
+	const sectorBytes = 512
+	for _, disk := range disks {
+		if unix.Mkdev(disk.MajorNumber, disk.MinorNumber) == uint64(status.Dev) {
+			return disk.WriteSectors * sectorBytes, nil
 		}
 	}
-	return 0, nil
+	return 0, err
 }

@@ -3,9 +3,9 @@ package proxy
 import (
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
 	"slices"
+
+	"github.com/prometheus/procfs"
 )
 
 // ServeLoopback is Serve for a node that listens at an address of 127.0.0.1. It returns the address that the node must
@@ -38,14 +38,10 @@ func (px *Proxy) sourceByOwner(conn net.Conn, processOf func(node int) int) int 
 
 // hasSocket reports whether a process has a socket open.
 func hasSocket(pid int, inode uint32) bool {
-	folder := fmt.Sprintf("/proc/%d/fd", pid)
-	files, err := os.ReadDir(folder)
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return false // the process has ended
 	}
-	socket := fmt.Sprintf("socket:[%d]", inode)
-	return slices.ContainsFunc(files, func(f os.DirEntry) bool {
-		target, err := os.Readlink(filepath.Join(folder, f.Name()))
-		return err == nil && target == socket
-	})
+	targets, _ := p.FileDescriptorTargets()
+	return slices.Contains(targets, fmt.Sprintf("socket:[%d]", inode))
 }
