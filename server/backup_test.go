@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 
@@ -40,7 +41,7 @@ func TestBackupHoldsHistoryAndRaisesTheAlarm(t *testing.T) {
 	threshold := func() client.Revision {
 		return client.Revision(succeed(pb.NewClusterClient(x.conn).InspectKey(x.ctx, &pb.InspectKeyRequest{Key: []byte("z")})).GcThreshold)
 	}
-	x.until("garbage is collected up to the position", func() bool { return threshold() >= position })
+	waittest.Until(x.t, "garbage is collected up to the position", func() bool { return threshold() >= position })
 
 	w := succeed(x.client.Watch(x.ctx, client.WatchOptions{From: position + 1}))
 	defer w.Close()
@@ -68,7 +69,7 @@ func TestBackupHoldsHistoryAndRaisesTheAlarm(t *testing.T) {
 	}
 
 	succeed(x.admin.StopBackup(x.ctx, &pb.StopBackupRequest{}))
-	x.until("the hold ends", func() bool { return threshold() > scanned })
+	waittest.Until(x.t, "the hold ends", func() bool { return threshold() > scanned })
 	if _, err := x.client.Get(x.ctx, []byte("z"), client.AtRevision(scanned)); !errors.Is(err, client.ErrCompacted) || !x.status().Healthy || x.gauge("backup_configured") != 0 {
 		t.Errorf("after the stop: %v, %v", err, x.status())
 	}

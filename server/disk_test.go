@@ -14,22 +14,21 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 )
 
 // awaitStatus asks for the cluster's status until it is as wanted.
-func awaitStatus(t *testing.T, cluster pb.ClusterClient, what string, wanted func(*pb.StatusResponse) bool) *pb.StatusResponse {
+func awaitStatus(t *testing.T, cluster pb.ClusterClient, what string, wanted func(*pb.StatusResponse) bool) (s *pb.StatusResponse) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
+	waittest.Eventually(t, what, func() (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second) // a call waits for a disk that is not known to hang yet
-		s, err := cluster.Status(ctx, &pb.StatusRequest{})
-		cancel()
-		if err == nil && wanted(s) {
-			return s
+		defer cancel()
+		if s, err = cluster.Status(ctx, &pb.StatusRequest{}); err == nil && !wanted(s) {
+			return fmt.Errorf("the problems are %q", s.Problems)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("never: %s; problems: %q, %v", what, s.GetProblems(), err)
-		}
-	}
+		return err
+	})
+	return s
 }
 
 // hangingFS is a disk whose syncs of the WAL and questions about free space wait while hanging is locked.

@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
@@ -83,11 +84,7 @@ func (c webClient) expect(path, body string, code int, says string) string {
 // await repeats a GET until its response has a text.
 func (c webClient) await(path, says string) {
 	c.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(string(succeed(io.ReadAll(c.send(path, nil).Body))), says); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			c.t.Fatalf("%s never has %q", path, says)
-		}
-	}
+	waittest.Until(c.t, path+" has "+says, func() bool { return strings.Contains(string(succeed(io.ReadAll(c.send(path, nil).Body))), says) })
 }
 
 // jsonStream is a call whose request body stays open.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 )
 
 // TestOperatorsAndPlacementMerge takes borders through all their changes on a real node.
@@ -24,7 +25,7 @@ func TestOperatorsAndPlacementMerge(t *testing.T) {
 	}
 	expect := func(want string) {
 		t.Helper()
-		x.until("the borders are"+want, func() bool { return borders() == want })
+		waittest.Until(x.t, "the borders are"+want, func() bool { return borders() == want })
 	}
 	refused := func(err error, says string) {
 		t.Helper()
@@ -50,7 +51,7 @@ func TestOperatorsAndPlacementMerge(t *testing.T) {
 	expect(" b c! d! e!")
 
 	id := succeed(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: []byte("d")})).Operation.Id
-	x.until("the merge is done", func() bool {
+	waittest.Until(x.t, "the merge is done", func() bool {
 		return succeed(cluster.ListOperations(x.ctx, &pb.ListOperationsRequest{Id: id})).Operations[0].State == "done"
 	})
 	succeed(x.admin.UnsplitShards(x.ctx, &pb.UnsplitShardsRequest{Keys: keys("e")}))

@@ -13,6 +13,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 )
 
 // quietTest has a cluster of the newest version, with both kinds of clients.
@@ -39,15 +40,6 @@ func finalizeSingleNode(ctx context.Context, conn *grpc.ClientConn) {
 		versions := succeed(pb.NewClusterClient(conn).Status(ctx, &pb.StatusRequest{})).NodeInfos[0].ClusterVersions
 		if versions.GetActive() > 1 && versions.GetActive() == versions.GetNewest() {
 			return
-		}
-	}
-}
-
-func (x *quietTest) until(reached func() bool) {
-	x.t.Helper()
-	for ; !reached(); time.Sleep(20 * time.Millisecond) {
-		if x.ctx.Err() != nil {
-			x.t.Fatal("the test has timed out")
 		}
 	}
 }
@@ -109,7 +101,7 @@ func TestQuietWatchesResumeBelowTheCompactedRevision(t *testing.T) {
 	}
 	x.put("last")
 	succeed(x.admin.SetSetting(x.ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "1s"}))
-	x.until(func() bool {
+	waittest.Until(x.t, "the deleted keys are collected", func() bool {
 		return len(succeed(pb.NewClusterClient(x.conn).InspectKey(x.ctx, &pb.InspectKeyRequest{Key: []byte("zone/99")})).Versions) == 0
 	})
 	succeed(x.admin.SetSetting(x.ctx, &pb.SetSettingRequest{Name: "kv.retention", Value: "1h"}))

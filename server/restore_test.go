@@ -21,6 +21,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
@@ -54,7 +55,7 @@ func newRestoreTarget(t testing.TB, shards uint32) *restoreTarget {
 	config.Ready = func(storage.Identity) { close(ready) }
 	runServer(t, config)
 	x := &restoreTarget{t: t, ctx: t.Context()}
-	x.until("the cluster is founded", func() bool {
+	waittest.Until(x.t, "the cluster is founded", func() bool {
 		_, err := pb.NewAdminClient(dial(t, config.Listen, insecure.NewCredentials())).Init(x.ctx, &pb.InitRequest{Shards: shards})
 		return err == nil
 	})
@@ -74,15 +75,6 @@ func (x *restoreTarget) wait(start func(done func(error))) {
 	start(func(err error) { outcome <- err })
 	if err := <-outcome; err != nil {
 		x.t.Fatal(err)
-	}
-}
-
-func (x *restoreTarget) until(what string, holds func() bool) {
-	x.t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			x.t.Fatalf("not within a minute: %s", what)
-		}
 	}
 }
 
@@ -145,7 +137,7 @@ func TestRestoreTwice(t *testing.T) {
 	}
 	first := succeed(x.admin.BeginRestore(x.ctx, beginRequest("a")))
 	id := first.Restore.Id
-	x.until("all shards exist", func() bool { return x.status().Shards == 25 })
+	waittest.Until(x.t, "all shards exist", func() bool { return x.status().Shards == 25 })
 	for key := range 256 {
 		if _, err := x.client.Get(x.ctx, []byte{byte(key)}); !errors.Is(err, shard.ErrRestoring) {
 			t.Fatalf("key %d: %v", key, err)
@@ -215,7 +207,7 @@ func TestRestoreRefusesAUsedCluster(t *testing.T) {
 				t.Errorf("a shard restores without a record: %v", s)
 			}
 			x.record(catalog.RestoreBeginning)
-			x.until("the restore is taken back", func() bool { return x.phase() == "" })
+			waittest.Until(x.t, "the restore is taken back", func() bool { return x.phase() == "" })
 			if s := x.status(); !s.Healthy || s.Revision >= uint64(testRestore.Threshold) {
 				t.Errorf("%v", s)
 			}
@@ -242,7 +234,7 @@ func TestKilledBetweenEnds(t *testing.T) {
 					t.Errorf("%v", r)
 				}
 			}
-			x.until("the node ends the restore", func() bool { return x.phase() == "finished" })
+			waittest.Until(x.t, "the node ends the restore", func() bool { return x.phase() == "finished" })
 			succeed(x.client.Get(x.ctx, []byte("y")))
 			x.expectServing()
 		})

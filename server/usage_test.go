@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 )
 
 func TestUsageOverGRPC(t *testing.T) {
@@ -137,7 +138,7 @@ func TestUsageWhileShardsSplitAndMerge(t *testing.T) {
 		succeed(x.admin.SplitShard(x.ctx, &pb.SplitShardRequest{Keys: borders}))
 		for _, key := range borders {
 			id := succeed(x.admin.MergeShards(x.ctx, &pb.MergeShardsRequest{Key: key})).Operation.Id
-			x.until("the merge is done", func() bool {
+			waittest.Until(x.t, "the merge is done", func() bool {
 				return succeed(cluster.ListOperations(x.ctx, &pb.ListOperationsRequest{Id: id})).Operations[0].State == "done"
 			})
 		}

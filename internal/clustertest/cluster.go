@@ -16,6 +16,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/login"
 	"github.com/kiloraft/kiloraft/internal/porttest"
@@ -158,16 +159,5 @@ func (anyNode) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.Call
 	return nil, errors.ErrUnsupported
 }
 
-// Eventually calls check until it returns nil. It fails the test with the last error if that takes very long.
-func Eventually(t testing.TB, what string, check func() error) {
-	t.Helper()
-	for deadline := time.Now().Add(waitMax); ; time.Sleep(20 * time.Millisecond) {
-		err := check()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("waiting until %s: %v", what, err)
-		}
-	}
-}
+// Eventually is waittest.Eventually.
+var Eventually = waittest.Eventually

@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
@@ -49,11 +50,7 @@ func startPair(t *testing.T) pair {
 	}
 	p := pair{T: t, etcd: &server{etcd, map[string]string{}}, kiloraft: &server{"http://" + kiloraft, map[string]string{}}}
 	for _, s := range p.servers() {
-		for deadline := time.Now().Add(time.Minute); !s.isReady(); time.Sleep(20 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("%s is not ready", s.url)
-			}
-		}
+		waittest.Until(t, s.url+" is ready", s.isReady)
 	}
 	return p
 }

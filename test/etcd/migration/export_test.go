@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 )
 
@@ -89,9 +90,9 @@ func TestMakeMirror(t *testing.T) {
 		before, after := fmt.Sprint("before", round), fmt.Sprint("\xf0after", round)
 		source.put(before, "")
 		p := start(t, "etcdctl", "--endpoints", source.address, "make-mirror", target.address)
-		eventually(t, "the copy", func() bool { return target.has(before) })
+		waittest.Until(t, "the copy", func() bool { return target.has(before) })
 		source.do(clientv3.OpDelete(before), clientv3.OpPut(after, "v"))
-		eventually(t, "the change", func() bool { return target.has(after) })
+		waittest.Until(t, "the change", func() bool { return target.has(after) })
 		p.Kill()
 		checkSame(t, source.content(false), target.content(false))
 	}

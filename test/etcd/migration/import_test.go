@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
@@ -156,13 +157,13 @@ func TestLeasesLiveAsLongAsInTheSource(t *testing.T) {
 	must(source.KeepAlive(t.Context(), kept))
 	source.put("kept", "", clientv3.WithLease(kept))
 	source.put("expires", "", clientv3.WithLease(source.grant(5)))
-	eventually(t, "the key", func() bool { return target.has("expires") })
-	eventually(t, "its expiry", func() bool { return !target.has("expires") })
+	waittest.Until(t, "the key", func() bool { return target.has("expires") })
+	waittest.Until(t, "its expiry", func() bool { return !target.has("expires") })
 	if source.has("expires") || !target.has("kept") {
 		t.Error("a lease has ended in the target first")
 	}
 	p.finish()
-	eventually(t, "the expiry of a lease whose owner has not switched", func() bool { return !target.has("kept") })
+	waittest.Until(t, "the expiry of a lease whose owner has not switched", func() bool { return !target.has("kept") })
 }
 
 func TestALostLeaseFailsTheImport(t *testing.T) {

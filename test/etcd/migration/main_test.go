@@ -22,6 +22,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
@@ -31,15 +32,6 @@ func must[T any](v T, err error) T {
 		panic(err)
 	}
 	return v
-}
-
-func eventually(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !holds(); time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for %s", what)
-		}
-	}
 }
 
 // process is a program that is killed at the end of the test.
@@ -90,7 +82,7 @@ type store struct {
 }
 
 func connect(p *process, address string, secure *tls.Config) *store {
-	eventually(p.t, address, func() bool {
+	waittest.Until(p.t, address+" listens", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})
