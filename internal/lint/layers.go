@@ -59,8 +59,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Planted bugs are edits that an overlay applies. The product's source has none.
 	"internal/planted": {importers: []string{"test/sim"}},
 	// Programs that start nodes as their children.
-	"internal/child":           {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/chaos", "test/elastic", "test/compare"}},
-	"test/internal/subprocess": {imports: []string{"internal/child"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
+	"internal/child":             {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/internal/localcluster"}},
+	"test/internal/subprocess":   {imports: []string{"internal/child"}, importers: []string{"test/internal/localcluster", "test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
+	"test/internal/localcluster": {imports: []string{"shard"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Faults between real processes, and the calls that show who serves meanwhile.
 	"test/internal/proxy": {importers: []string{"test/chaos", "test/compare"}},
 	"test/internal/probe": {importers: []string{"test/chaos", "test/compare"}},
@@ -71,7 +72,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"test/elastic": {imports: []string{"api", "internal/bench", "internal/child", "client", "shard", "internal/words"}},
 	"test/compare": {imports: []string{"internal/bench", "internal/child", "client", "internal/words"}},
 	// Tests against earlier releases, which they build from the git history.
-	"test/releases": {imports: []string{"api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
+	"test/releases": {imports: []string{"internal/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
 }
 
 // mayUseRealWorld reports whether a file may import an exception: all may above the packages

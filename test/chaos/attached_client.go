@@ -25,11 +25,11 @@ func attach(ctx context.Context, c *cluster, n *node) (*attachedClient, error) {
 		return nil, err
 	}
 	a := &attachedClient{web: &http.Client{Transport: &http.Transport{TLSClientConfig: tls, DisableKeepAlives: true}},
-		readyURL: "https://" + n.advertise + "/readyz", watchEnded: make(chan struct{})}
+		readyURL: "https://" + n.Advertise + "/readyz", watchEnded: make(chan struct{})}
 	if err := a.awaitReadiness(ctx, http.StatusOK); err != nil {
 		return nil, err
 	}
-	if a.etcd, err = openEtcdClient(c, n.advertise); err != nil {
+	if a.etcd, err = openEtcdClient(c, n.Advertise); err != nil {
 		return nil, err
 	}
 	if err := until(ctx, func() error { return a.watch(ctx) }); err != nil {

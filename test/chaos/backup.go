@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -55,7 +54,7 @@ type snapshotRead struct {
 
 // startBackup returns when the backup is restorable. The caller closes the result, also after an error.
 func startBackup(ctx context.Context, c *cluster) (*backup, error) {
-	b := &backup{cluster: c, repository: filepath.Join(c.dir, "repository"), keyFile: filepath.Join(c.dir, "repository.key")}
+	b := &backup{cluster: c, repository: filepath.Join(c.Dir, "repository"), keyFile: filepath.Join(c.Dir, "repository.key")}
 	key := make([]byte, 32)
 	rand.Read(key)
 	if err := os.WriteFile(b.keyFile, []byte(hex.EncodeToString(key)), 0o600); err != nil {
@@ -73,9 +72,9 @@ func startBackup(ctx context.Context, c *cluster) (*backup, error) {
 // start starts a process. The run fails if that ends by itself.
 func (b *backup) start(i int) error {
 	c := b.cluster
-	log := filepath.Join(c.dir, fmt.Sprintf("backup%d.log", i+1))
-	cmd := exec.Command(c.binary, "backup", "run", "--to", b.repository, "--key-file", b.keyFile,
-		"--certs-dir", c.certs, "--client", chaosClient, "--endpoints", strings.Join(c.endpoints(), ","))
+	log := filepath.Join(c.Dir, fmt.Sprintf("backup%d.log", i+1))
+	cmd := exec.Command(c.Binary, "backup", "run", "--to", b.repository, "--key-file", b.keyFile,
+		"--certs-dir", c.certs, "--client", chaosClient, "--endpoints", c.EndpointList())
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	p, err := subprocess.Start(cmd, log)
 	if err != nil {

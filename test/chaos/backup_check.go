@@ -2,11 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -46,7 +46,7 @@ func (b *backup) check(ctx context.Context, reader *client.Client, seed uint64) 
 	all.SetLimit(restoresAtOnce)
 	for i, read := range chosen {
 		all.Go(func() error {
-			if err := b.restoreAndCompare(ctx, filepath.Join(b.cluster.dir, fmt.Sprintf("restored%d", i+1)), read); err != nil {
+			if err := b.restoreAndCompare(ctx, filepath.Join(b.cluster.Dir, fmt.Sprintf("restored%d", i+1)), read); err != nil {
 				return fmt.Errorf("revision %d: %w", read.revision, err)
 			}
 			return nil
@@ -58,25 +58,19 @@ func (b *backup) check(ctx context.Context, reader *client.Client, seed uint64) 
 
 // restoreAndCompare restores a revision into a new cluster of one node, which must then have what was read.
 func (b *backup) restoreAndCompare(ctx context.Context, store string, want snapshotRead) error {
-	address, release, err := child.HoldPort()
-	if err != nil {
+	n := &localcluster.Node{Store: store}
+	c := localcluster.Cluster[*localcluster.Node]{Binary: b.cluster.Binary, Detached: true}
+	defer c.Close()
+	if err := errors.Join(c.Add(n), n.Start(c.Binary, "--insecure", "--memory", nodeMemory)); err != nil {
 		return err
 	}
-	defer release()
-	cmd := exec.Command(b.cluster.binary, "start", "--insecure", "--store", store, "--listen", address, "--http", "", "--memory", nodeMemory)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p, err := subprocess.Start(cmd, store+".log")
-	if err != nil {
+	if err := c.Command(ctx, nil, "init", "--timeout", startTimeout.String()); err != nil {
 		return err
 	}
-	defer p.Kill()
-	if err := b.runCLI(ctx, "init", "--endpoints", address, "--timeout", startTimeout.String()); err != nil {
+	if err := c.Command(ctx, nil, "restore", "--from", b.repository, "--key-file", b.keyFile, "--revision", fmt.Sprint(want.revision)); err != nil {
 		return err
 	}
-	if err := b.runCLI(ctx, "restore", "--from", b.repository, "--key-file", b.keyFile, "--revision", fmt.Sprint(want.revision), "--endpoints", address); err != nil {
-		return err
-	}
-	restored, err := client.Open(ctx, client.Options{Endpoints: []string{address}, Logger: slog.New(slog.DiscardHandler)})
+	restored, err := client.Open(ctx, client.Options{Endpoints: c.Endpoints(), Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		return err
 	}
@@ -90,11 +84,11 @@ func (b *backup) restoreAndCompare(ctx context.Context, store string, want snaps
 	case got.revision <= want.revision:
 		return fmt.Errorf("the restored cluster is at revision %d", got.revision)
 	}
-	p.Kill()
+	n.Kill()
 	return os.RemoveAll(store)
 }
 
 // runCLI runs a command that does not concern the cluster under test.
 func (b *backup) runCLI(ctx context.Context, args ...string) error {
-	return subprocess.Run(subprocess.Command(ctx, b.cluster.binary, args...)).Decode(nil)
+	return subprocess.Run(subprocess.Command(ctx, b.cluster.Binary, args...)).Decode(nil)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/sim"
 )
 
@@ -32,7 +33,7 @@ func (c *cluster) awaitHealthy(ctx context.Context, within time.Duration) error 
 	defer cancel()
 	last := errors.New("it does not answer")
 	for ctx.Err() == nil {
-		for _, n := range c.nodes {
+		for _, n := range c.Nodes {
 			if err := c.start(n); err != nil {
 				return err
 			}
@@ -43,7 +44,7 @@ func (c *cluster) awaitHealthy(ctx context.Context, within time.Duration) error 
 			last = err
 		case err != nil:
 		case c.isHealthy(&s):
-			for _, n := range c.nodes {
+			for _, n := range c.Nodes {
 				n.allowExit(false)
 			}
 			return nil
@@ -62,13 +63,13 @@ func (c *cluster) awaitHealthy(ctx context.Context, within time.Duration) error 
 
 // isHealthy reports whether every node is a live member and there is no problem, other than the
 // run's own upgrade.
-func (c *cluster) isHealthy(s *status) bool {
+func (c *cluster) isHealthy(s *localcluster.Status) bool {
 	unexpected := func(problem string) bool { return !c.upgrading || !strings.HasPrefix(problem, "an upgrade is ") }
-	return s.Healthy && s.Nodes == len(c.nodes) && s.NodesLive == len(c.nodes) && !slices.ContainsFunc(s.Problems, unexpected)
+	return s.Healthy && s.Nodes == len(c.Nodes) && s.NodesLive == len(c.Nodes) && !slices.ContainsFunc(s.Problems, unexpected)
 }
 
 // cleanUp undoes what operators have started.
-func (c *cluster) cleanUp(ctx context.Context, members []member) {
+func (c *cluster) cleanUp(ctx context.Context, members []localcluster.Member) {
 	for _, id := range c.formerMembers(members) {
 		_ = c.runCLI(ctx, 5*time.Second, nil, "node", "decommission", fmt.Sprint(id))
 	}
@@ -130,8 +131,8 @@ func check(ctx context.Context, c *cluster, wl *workload, r *report) error {
 }
 
 // gapOrOverlap describes a user key without a shard or with two, or returns "".
-func gapOrOverlap(all []shardRecord) string {
-	next := make(map[string]shardRecord)
+func gapOrOverlap(all []localcluster.Shard) string {
+	next := make(map[string]localcluster.Shard)
 	users := 0
 	for _, s := range all {
 		if s.Keyspace != "user" {

@@ -7,12 +7,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
@@ -30,33 +29,35 @@ const (
 
 // cluster is all nodes and the network between them.
 type cluster struct {
-	binary     string // of the command line
-	upgrading  bool   // the run has --upgrade
-	dir        string
+	localcluster.Cluster[*node]
+	upgrading  bool // the run has --upgrade
 	certs      string
 	namespaced bool // every node has a network namespace
-	nodes      []*node
 	proxy      *proxy.Proxy
 	netns      *netnsNetwork // nil unless namespaced
 	failures   *failures
 
 	census        shardCensus
 	newestVersion atomic.Bool // it is active on all nodes
-
-	releasePorts []func() // of the nodes on loopback
 }
 
 // newCluster prepares the network and the certificates. It starts no node.
 func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster, error) {
-	c := &cluster{binary: cfg.binary, upgrading: cfg.old != nil, dir: dir, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", failures: fs}
+	c := &cluster{upgrading: cfg.old != nil, certs: filepath.Join(dir, "certs"), namespaced: cfg.noNamespaces == "", failures: fs}
+	c.Binary, c.Dir, c.Detached = cfg.binary, dir, true
+	c.Flags = []string{"--certs-dir", c.certs, "--client", chaosClient}
 	first := cfg.binary
 	if c.upgrading {
 		first = cfg.old.binary
 	}
-	for i := range cfg.nodes {
-		c.nodes = append(c.nodes, &node{number: i + 1, binary: first, bootstrap: i == 0, store: filepath.Join(dir, fmt.Sprintf("store%d", i+1)), log: filepath.Join(dir, fmt.Sprintf("node%d.log", i+1))})
-	}
 	c.proxy = proxy.New(cfg.nodes, rand.New(rand.NewPCG(rnd.Uint64(), 0)))
+	for i := range cfg.nodes {
+		n := &node{number: i + 1, binary: first, bootstrap: i == 0}
+		n.LogFile, n.Flags = filepath.Join(dir, fmt.Sprintf("node%d.log", i+1)), []string{"--certs-dir", c.certs, "--memory", nodeMemory}
+		if err := c.Add(n); err != nil {
+			return c, err
+		}
+	}
 	connect := c.connectLoopback
 	if c.namespaced {
 		connect = c.connectNamespaces
@@ -65,11 +66,11 @@ func newCluster(cfg config, dir string, fs *failures, rnd *rand.Rand) (*cluster,
 		return c, err
 	}
 	if c.namespaced {
-		for _, n := range c.nodes {
-			if err := os.Mkdir(n.store, 0o700); err != nil {
+		for _, n := range c.Nodes {
+			if err := os.Mkdir(n.Store, 0o700); err != nil {
 				return c, err
 			}
-			if err := mountSmallDisk(n.store, diskBytes); err != nil {
+			if err := mountSmallDisk(n.Store, diskBytes); err != nil {
 				return c, err
 			}
 			n.smallDisk = true
@@ -85,8 +86,8 @@ func (c *cluster) makeCerts() error {
 		return err
 	}
 	var list []string
-	for _, n := range c.nodes {
-		for _, address := range []string{n.listen, n.advertise} {
+	for _, n := range c.Nodes {
+		for _, address := range []string{n.Address, n.Advertise} {
 			host, _, err := net.SplitHostPort(address)
 			if err != nil {
 				return err
@@ -103,63 +104,35 @@ func (c *cluster) makeCerts() error {
 	return err
 }
 
-// connectLoopback lets all nodes listen on loopback ports.
-func (c *cluster) connectLoopback() error {
-	for _, n := range c.nodes {
-		own, release, err := child.HoldPort() // also while the node is down
-		if err != nil {
-			return err
-		}
-		n.listen, c.releasePorts = own, append(c.releasePorts, release)
-		if n.advertise, err = c.proxy.ServeLoopback(n.number, n.listen, c.processOf); err != nil {
+// connectLoopback puts the proxy in front of the nodes' loopback ports.
+func (c *cluster) connectLoopback() (err error) {
+	processOf := func(number int) int { return c.Nodes[number-1].ProcessID() }
+	for _, n := range c.Nodes {
+		if n.Advertise, err = c.proxy.ServeLoopback(n.number, n.Address, processOf); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// processOf returns the ID of a node's process, or 0.
-func (c *cluster) processOf(number int) int {
-	n := c.nodes[number-1]
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.process == nil {
-		return 0
-	}
-	return n.process.ID()
-}
-
-// endpoints returns the addresses of all nodes.
-func (c *cluster) endpoints() []string {
-	var list []string
-	for _, n := range c.nodes {
-		list = append(list, n.advertise)
-	}
-	return list
-}
-
 // close kills all processes, even paused ones, and closes the network. If keep is set, it copies
 // the stores from the small disks, which are about to vanish, to the folder of the run.
 func (c *cluster) close(keep bool) {
-	var stopping sync.WaitGroup
-	for _, n := range c.nodes {
-		stopping.Go(func() { c.stop(n, syscall.SIGKILL) })
+	for _, n := range c.Nodes {
+		c.stop(n, syscall.SIGKILL)
 	}
-	stopping.Wait()
 	c.proxy.Close()
-	for _, release := range c.releasePorts {
-		release()
-	}
-	for _, n := range c.nodes {
+	c.Close()
+	for _, n := range c.Nodes {
 		if !n.smallDisk {
 			continue
 		}
 		if keep {
-			if err := os.CopyFS(n.store+".copy", os.DirFS(n.store)); err != nil {
+			if err := os.CopyFS(n.Store+".copy", os.DirFS(n.Store)); err != nil {
 				fmt.Fprintln(os.Stderr, "chaos:", err)
 			}
 		}
-		if err := unmount(n.store); err != nil {
+		if err := unmount(n.Store); err != nil {
 			fmt.Fprintln(os.Stderr, "chaos:", err)
 		}
 	}

@@ -180,8 +180,8 @@ func (nem *nemesis) inject(p plan) (heal func()) {
 // returns errBusy if there are too few. Healing releases them.
 func (nem *nemesis) reserve(rnd *rand.Rand, count int) ([]*node, error) {
 	var reserved []*node
-	for _, i := range rnd.Perm(len(nem.nodes)) {
-		n := nem.nodes[i]
+	for _, i := range rnd.Perm(len(nem.Nodes)) {
+		n := nem.Nodes[i]
 		if len(reserved) < count && n.tryReserve() {
 			reserved = append(reserved, n)
 		}
@@ -196,7 +196,7 @@ func (nem *nemesis) reserve(rnd *rand.Rand, count int) ([]*node, error) {
 
 // reserveAll reserves every node that no other fault has reserved.
 func (nem *nemesis) reserveAll() []*node {
-	return slices.DeleteFunc(slices.Clone(nem.nodes), func(n *node) bool { return !n.tryReserve() })
+	return slices.DeleteFunc(slices.Clone(nem.Nodes), func(n *node) bool { return !n.tryReserve() })
 }
 
 func (n *node) tryReserve() bool {

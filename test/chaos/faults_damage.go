@@ -12,8 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
@@ -50,7 +48,7 @@ func damageLog(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		return "", nil, errBusy
 	}
 	return nem.harmStore(rnd, nem.startOrReplace, func(n *node) (string, error) {
-		what, err := damageStore(n.store, rnd)
+		what, err := damageStore(n.Store, rnd)
 		return fmt.Sprintf("node %d gets SIGKILL, and %s", n.number, what), err
 	})
 }
@@ -116,8 +114,8 @@ func (nem *nemesis) startOrReplace(n *node) error {
 	}
 	if opened {
 		nem.logf("%-10s node %d has lost no synced write", "", n.number)
-		if n.allowExit(false); !n.running() {
-			return fmt.Errorf("node %d has opened its store and ended:\n%s", n.number, subprocess.Tail(n.log, 15))
+		if n.allowExit(false); !n.Running() {
+			return fmt.Errorf("node %d has opened its store and ended:\n%s", n.number, n.Tail(15))
 		}
 		return nil
 	}
@@ -128,7 +126,7 @@ func (nem *nemesis) startOrReplace(n *node) error {
 		return err
 	}
 	nem.logf("%-10s node %d refuses its store, and joins as a new one", "", n.number)
-	if err := empty(n.store); err != nil {
+	if err := empty(n.Store); err != nil {
 		return err
 	}
 	return nem.rejoin(n)
@@ -136,13 +134,13 @@ func (nem *nemesis) startOrReplace(n *node) error {
 
 // opensStore starts a node, and reports whether it opens its store, or ends because that is damaged.
 func (nem *nemesis) opensStore(n *node) (bool, error) {
-	before, err := os.Stat(n.log)
+	before, err := os.Stat(n.LogFile)
 	if err = errors.Join(err, nem.start(n)); err != nil {
 		return false, err
 	}
 	for deadline := time.Now().Add(openTimeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		running := n.running()
-		log, err := os.ReadFile(n.log)
+		running := n.Running()
+		log, err := os.ReadFile(n.LogFile)
 		if err != nil {
 			return false, err
 		}
@@ -153,7 +151,7 @@ func (nem *nemesis) opensStore(n *node) (bool, error) {
 		case bytes.Contains(log, []byte(storeIsDamaged)):
 			return false, nil
 		default:
-			return false, fmt.Errorf("node %d ends, and does not say %q:\n%s", n.number, storeIsDamaged, subprocess.Tail(n.log, 15))
+			return false, fmt.Errorf("node %d ends, and does not say %q:\n%s", n.number, storeIsDamaged, n.Tail(15))
 		}
 	}
 	return false, fmt.Errorf("node %d neither opens nor refuses its store in %v", n.number, openTimeout)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/probe"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
@@ -67,7 +68,7 @@ func lasting(inject func(nem *nemesis, leader, other *node, rnd *rand.Rand) (har
 		if err != nil {
 			return "", nil, err
 		}
-		other := nem.nodes[(leader.number+rnd.IntN(len(nem.nodes)-1))%len(nem.nodes)]
+		other := nem.Nodes[(leader.number+rnd.IntN(len(nem.Nodes)-1))%len(nem.Nodes)]
 		h, err := inject(nem, leader, other, rnd)
 		return h.what, func() error {
 			if err := nem.checkService(h); err != nil && nem.ctx.Err() == nil {
@@ -82,9 +83,9 @@ func (nem *nemesis) metaLeader() (leader *node, err error) {
 	err = until(nem.ctx, func() error {
 		shards, err := nem.shards(nem.ctx, operatorTimeout)
 		members, membersErr := nem.members(nem.ctx, operatorTimeout)
-		for _, n := range nem.nodes {
-			id := currentMember(members, n.advertise)
-			leads := func(s shardRecord) bool { return s.ID == uint64(shard.MetaID) && s.Leader == id }
+		for _, n := range nem.Nodes {
+			id := currentMember(members, n.Advertise)
+			leads := func(s localcluster.Shard) bool { return s.ID == uint64(shard.MetaID) && s.Leader == id }
 			if id != 0 && slices.ContainsFunc(shards, leads) {
 				leader = n
 				return nil
@@ -100,12 +101,12 @@ func (nem *nemesis) metaLeader() (leader *node, err error) {
 func (nem *nemesis) checkService(h harm) (err error) {
 	ctx, cancel := context.WithTimeout(nem.ctx, serveTimeout)
 	defer cancel()
-	began, probes := time.Now(), make([]*probe.Probe, len(nem.nodes))
-	for i, n := range nem.nodes {
+	began, probes := time.Now(), make([]*probe.Probe, len(nem.Nodes))
+	for i, n := range nem.Nodes {
 		if n == h.excused {
 			continue
 		}
-		client, err := openEtcdClient(nem.cluster, n.advertise)
+		client, err := openEtcdClient(nem.cluster, n.Advertise)
 		if err != nil {
 			return err
 		}
@@ -173,7 +174,7 @@ func victim(leader, other *node, rnd *rand.Rand) (*node, string) {
 func cutOff(nem *nemesis, leader, other *node, rnd *rand.Rand) (harm, error) {
 	n, name := victim(leader, other, rnd)
 	var links []proxy.Link
-	for _, peer := range nem.nodes {
+	for _, peer := range nem.Nodes {
 		if peer != n {
 			links = append(links, proxy.Between([]int{n.number}, []int{peer.number})...)
 		}

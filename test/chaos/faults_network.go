@@ -35,13 +35,13 @@ func forEach(links []proxy.Link, do func(source, target int) error) error {
 // partition divides the nodes at random into a minority and a majority. Clients are with the
 // majority, or reach all nodes.
 func (nem *nemesis) partition(rnd *rand.Rand) (minority, majority []int) {
-	order := rnd.Perm(len(nem.nodes))
-	size := 1 + rnd.IntN((len(nem.nodes)-1)/2)
+	order := rnd.Perm(len(nem.Nodes))
+	size := 1 + rnd.IntN((len(nem.Nodes)-1)/2)
 	for k, i := range order {
 		if k < size {
-			minority = append(minority, nem.nodes[i].number)
+			minority = append(minority, nem.Nodes[i].number)
 		} else {
-			majority = append(majority, nem.nodes[i].number)
+			majority = append(majority, nem.Nodes[i].number)
 		}
 	}
 	if rnd.IntN(2) == 0 {
@@ -57,12 +57,12 @@ func partition(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 
 // cutOneWay blocks everything that a node sends to the others, or receives from them.
 func cutOneWay(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	order := rnd.Perm(len(nem.nodes))
-	one := nem.nodes[order[0]].number
+	order := rnd.Perm(len(nem.Nodes))
+	one := nem.Nodes[order[0]].number
 	incoming := rnd.IntN(2) == 0
 	var links []proxy.Link
 	for _, i := range order[1:] {
-		w := proxy.Link{one, nem.nodes[i].number}
+		w := proxy.Link{one, nem.Nodes[i].number}
 		if incoming {
 			w = proxy.Link{w[1], w[0]}
 		}
@@ -78,22 +78,22 @@ func cutOneWay(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 // bridge divides all nodes but one into two groups that cannot reach each other. The remaining
 // node reaches all.
 func bridge(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	order := rnd.Perm(len(nem.nodes))
+	order := rnd.Perm(len(nem.Nodes))
 	var sides [2][]int
 	for k, i := range order[1:] {
-		sides[k%2] = append(sides[k%2], nem.nodes[i].number)
+		sides[k%2] = append(sides[k%2], nem.Nodes[i].number)
 	}
-	return fmt.Sprintf("%s | %s, but node %d reaches all", group(sides[0]), group(sides[1]), nem.nodes[order[0]].number),
+	return fmt.Sprintf("%s | %s, but node %d reaches all", group(sides[0]), group(sides[1]), nem.Nodes[order[0]].number),
 		nem.proxy.Block(proxy.Between(sides[0], sides[1])), nil
 }
 
 // randomLinks returns all links between nodes, or all links of a random node.
 func (nem *nemesis) randomLinks(rnd *rand.Rand) (what string, links []proxy.Link) {
 	all := []int{}
-	for _, n := range nem.nodes {
+	for _, n := range nem.Nodes {
 		all = append(all, n.number)
 	}
-	one := nem.nodes[rnd.IntN(len(nem.nodes))].number
+	one := nem.Nodes[rnd.IntN(len(nem.Nodes))].number
 	if rnd.IntN(2) == 0 {
 		return fmt.Sprintf("to and from node %d", one), proxy.Between([]int{one}, append(without(all, one), proxy.External))
 	}
@@ -116,7 +116,7 @@ func lose(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 }
 
 func unplug(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	one := nem.nodes[rnd.IntN(len(nem.nodes))].number
+	one := nem.Nodes[rnd.IntN(len(nem.Nodes))].number
 	return fmt.Sprintf("node %d is off the network", one), func() error { return nem.netns.plug(one) }, nem.netns.unplug(one)
 }
 

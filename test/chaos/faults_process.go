@@ -11,6 +11,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // processFaults are faults of processes and disks.
@@ -95,7 +97,7 @@ const endingTime = time.Second
 // fillDisks fills the file systems of nodes. A node may end only if it has used up its ballast. With
 // free space again it goes on, or starts.
 func (nem *nemesis) fillDisks(victims []*node) (string, func() error, error) {
-	ballast := func(n *node) string { return filepath.Join(n.store, "full") }
+	ballast := func(n *node) string { return filepath.Join(n.Store, "full") }
 	for _, n := range victims {
 		n.allowExit(true)
 		if err := fill(ballast(n)); err != nil {
@@ -110,7 +112,7 @@ func (nem *nemesis) fillDisks(victims []*node) (string, func() error, error) {
 		}
 		time.Sleep(endingTime)
 		for _, n := range victims {
-			if !n.running() {
+			if !n.Running() {
 				nem.logf("%-10s node %d had ended", "", n.number)
 			}
 			n.allowExit(false)
@@ -146,7 +148,7 @@ const rejoinTimeout = 60 * time.Second
 // identity is decommissioned.
 func loseDisk(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 	return nem.harmStore(rnd, nem.rejoin, func(n *node) (string, error) {
-		return fmt.Sprintf("node %d gets SIGKILL, loses its store and joins as a new one", n.number), empty(n.store)
+		return fmt.Sprintf("node %d gets SIGKILL, loses its store and joins as a new one", n.number), empty(n.Store)
 	})
 }
 
@@ -206,11 +208,11 @@ func (c *cluster) decommissionFormer(n *node) bool {
 	if err != nil {
 		return false
 	}
-	now := currentMember(all, n.advertise)
-	joined := slices.ContainsFunc(all, func(m member) bool { return m.ID == now && m.Live })
+	now := currentMember(all, n.Advertise)
+	joined := slices.ContainsFunc(all, func(m localcluster.Member) bool { return m.ID == now && m.Live })
 	gone := true
 	for _, m := range all {
-		if m.Address == n.advertise && m.ID != now {
+		if m.Address == n.Advertise && m.ID != now {
 			gone = c.runCLI(ctx, timeout, nil, "node", "decommission", fmt.Sprint(m.ID)) == nil && gone
 		}
 	}
@@ -220,10 +222,10 @@ func (c *cluster) decommissionFormer(n *node) bool {
 // restartInTurn restarts all free nodes, one after the other. About half of them are drained
 // before.
 func restartInTurn(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
-	order, drainMask := rnd.Perm(len(nem.nodes)), rnd.Uint64()
-	return fmt.Sprintf("all nodes are restarted in turn, beginning with node %d", nem.nodes[order[0]].number), func() error {
+	order, drainMask := rnd.Perm(len(nem.Nodes)), rnd.Uint64()
+	return fmt.Sprintf("all nodes are restarted in turn, beginning with node %d", nem.Nodes[order[0]].number), func() error {
 		for k, i := range order {
-			n := nem.nodes[i]
+			n := nem.Nodes[i]
 			if nem.ctx.Err() != nil || !n.tryReserve() {
 				continue
 			}
@@ -245,7 +247,7 @@ func restartInTurn(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 // drain moves the leaders away from a node.
 func (nem *nemesis) drain(n *node) {
 	all, err := nem.members(nem.ctx, 2*time.Second)
-	if id := currentMember(all, n.advertise); err == nil && id != 0 {
+	if id := currentMember(all, n.Advertise); err == nil && id != 0 {
 		_ = nem.runCLI(nem.ctx, 5*time.Second, nil, "node", "drain", fmt.Sprint(id))
 	}
 }
@@ -254,8 +256,8 @@ func (nem *nemesis) drain(n *node) {
 func (nem *nemesis) awaitLive(n *node) {
 	for deadline := time.Now().Add(5 * time.Second); time.Now().Before(deadline) && nem.ctx.Err() == nil; {
 		all, err := nem.members(nem.ctx, 2*time.Second)
-		id := currentMember(all, n.advertise)
-		if err == nil && slices.ContainsFunc(all, func(m member) bool { return m.ID == id && m.Live }) {
+		id := currentMember(all, n.Advertise)
+		if err == nil && slices.ContainsFunc(all, func(m localcluster.Member) bool { return m.ID == id && m.Live }) {
 			return
 		}
 		nem.sleep(100 * time.Millisecond)

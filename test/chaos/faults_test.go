@@ -56,7 +56,7 @@ func newTestNemesis(t *testing.T, nodes int) *nemesis {
 	c := &cluster{proxy: proxy.New(nodes, rand.New(rand.NewPCG(1, 1))), failures: fs}
 	t.Cleanup(c.proxy.Close)
 	for i := range nodes {
-		c.nodes = append(c.nodes, &node{number: i + 1})
+		c.Nodes = append(c.Nodes, &node{number: i + 1})
 	}
 	return &nemesis{cluster: c, ctx: context.Background(), logf: t.Logf, availability: newAvailability(1, time.Now(), func(int, time.Duration) {})}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // mergeActions are the work of a second operator, so that a short run has several merges. After "unsplit" placement merges by itself.
@@ -26,7 +27,7 @@ func atBorder(command string) func(*nemesis, *rand.Rand) (string, func() error, 
 	return func(nem *nemesis, rnd *rand.Rand) (string, func() error, error) {
 		at := rnd.Uint64()
 		all, err := nem.shards(nem.ctx, operatorTimeout)
-		all = slices.DeleteFunc(all, func(s shardRecord) bool { return s.Keyspace != "user" || s.Start == "" })
+		all = slices.DeleteFunc(all, func(s localcluster.Shard) bool { return s.Keyspace != "user" || s.Start == "" })
 		if err != nil || len(all) < shardsMin || !nem.newestVersion.Load() {
 			return "", nil, errBusy
 		}
@@ -60,7 +61,7 @@ type shardCensus struct {
 	seen map[uint64]bool
 }
 
-func (c *shardCensus) add(all []shardRecord) {
+func (c *shardCensus) add(all []localcluster.Shard) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.seen == nil {
@@ -72,7 +73,7 @@ func (c *shardCensus) add(all []shardRecord) {
 }
 
 // merges returns how many shards are gone from the last listing. It misses those that no listing had.
-func (c *shardCensus) merges(last []shardRecord) int {
+func (c *shardCensus) merges(last []localcluster.Shard) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.seen) - len(last)

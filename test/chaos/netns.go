@@ -31,14 +31,14 @@ func namespace(number int) string    { return fmt.Sprintf("node%d", number) }
 // connectNamespaces creates a connected network namespace for every node.
 func (c *cluster) connectNamespaces() error {
 	c.netns = &netnsNetwork{blackholes: map[[2]int]int{}, unplugged: map[int]int{}}
-	for _, n := range c.nodes {
-		n.namespace = namespace(n.number)
-		n.listen = net.JoinHostPort(nodeAddress(n.number), peerPort)
-		n.advertise = net.JoinHostPort(proxyAddress(n.number), peerPort)
+	for _, n := range c.Nodes {
+		n.Wrapper = []string{"ip", "netns", "exec", namespace(n.number)}
+		n.Address = net.JoinHostPort(nodeAddress(n.number), peerPort)
+		n.Advertise = net.JoinHostPort(proxyAddress(n.number), peerPort)
 		if err := addNamespace(n.number); err != nil {
 			return err
 		}
-		listener, err := net.Listen("tcp", n.advertise)
+		listener, err := net.Listen("tcp", n.Advertise)
 		if err != nil {
 			return err
 		}
@@ -47,7 +47,7 @@ func (c *cluster) connectNamespaces() error {
 			if from != proxy.External {
 				d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(proxyAddress(from))}
 			}
-			return d.Dial("tcp", n.listen)
+			return d.Dial("tcp", n.Address)
 		}, c.sourceByAddress)
 	}
 	return nil
@@ -78,7 +78,7 @@ func addNamespace(number int) error {
 // sourceByAddress returns the number of the node that opened a connection, or proxy.External.
 func (c *cluster) sourceByAddress(conn net.Conn) int {
 	host, _, _ := net.SplitHostPort(conn.RemoteAddr().String())
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if host == nodeAddress(n.number) {
 			return n.number
 		}

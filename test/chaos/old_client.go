@@ -11,7 +11,6 @@ import (
 	"net/rpc"
 	"os"
 	"os/exec"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -55,7 +54,7 @@ var oldErrors = map[string]error{
 }
 
 func startOldClient(c *cluster, program string) (*oldClient, error) {
-	cmd := exec.Command(program, "-endpoints", strings.Join(c.endpoints(), ","), "-certs-dir", c.certs, "-client", chaosClient)
+	cmd := exec.Command(program, "-endpoints", c.EndpointList(), "-certs-dir", c.certs, "-client", chaosClient)
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, &syscall.SysProcAttr{Setpgid: true}
 	requests, err := cmd.StdinPipe()
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // operatorActions are what operators do to a running cluster, whatever else happens to it. An
@@ -24,8 +25,8 @@ const operatorTimeout = 5 * time.Second
 
 // clusterView is what an operator knows before an action.
 type clusterView struct {
-	shard   shardRecord // a random one
-	members []member    // in random order
+	shard   localcluster.Shard    // a random one
+	members []localcluster.Member // in random order
 }
 
 // observe returns a random shard, and the members in random order. ok is false if the cluster
@@ -51,7 +52,7 @@ func (s *clusterView) nodeWith() uint64    { return s.liveNode(true) }
 
 func (s *clusterView) liveNode(has bool) uint64 {
 	for _, m := range s.members {
-		if m.Live && s.shard.has(m.ID) == has {
+		if m.Live && s.shard.HasReplicaOn(m.ID) == has {
 			return m.ID
 		}
 	}

@@ -3,32 +3,27 @@ package main
 import (
 	"fmt"
 	"os"
-	"os/exec"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
 
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // stopTimeout is how long a node may take to end after a signal.
 const stopTimeout = 30 * time.Second
 
-// node is a node of the cluster: its store, and a process that may run on it.
+// node is a node of the cluster. It advertises the address of the proxy.
 type node struct {
+	localcluster.Node
 	number    int
-	listen    string // address of the process
-	advertise string // address for clients and other nodes: that of the proxy
-	store     string
-	log       string
-	bootstrap bool   // the node has not been started yet, and the cluster will be created on it
-	namespace string // network namespace; "": the command's own
-	smallDisk bool   // the store is on a disk of its own, which can be filled
+	bootstrap bool // the node has not been started yet, and the cluster will be created on it
+	smallDisk bool // the store is on a disk of its own, which can be filled
 
 	mu          sync.Mutex
 	binary      string              // of the next start
-	process     *subprocess.Process // nil: the node is stopped
+	watched     *subprocess.Process // nil: the node is stopped
 	exitAllowed bool                // the process may end by itself
 	reserved    bool                // by a fault; see nemesis.reserve
 }
@@ -37,31 +32,25 @@ type node struct {
 func (c *cluster) start(n *node) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.process != nil && n.process.Running() {
+	if n.Running() {
 		return nil
 	}
-	args := []string{n.binary, "start", "--certs-dir", c.certs, "--store", n.store, "--listen", n.listen, "--advertise", n.advertise, "--http", "", "--memory", nodeMemory}
+	var flags []string
 	if !n.bootstrap {
-		args = append(args, "--join", strings.Join(c.endpoints(), ","))
+		flags = []string{"--join", c.EndpointList()}
 	}
 	n.bootstrap = false
-	if n.namespace != "" {
-		args = append([]string{"ip", "netns", "exec", n.namespace}, args...)
-	}
-	log, err := os.OpenFile(n.log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	log, err := os.OpenFile(n.LogFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer log.Close()
 	fmt.Fprintf(log, "--- %s: %s started by chaos\n", time.Now().Format(time.RFC3339Nano), n.binary)
-	cmd := exec.Command(args[0], args[1:]...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p, err := subprocess.Start(cmd, n.log)
-	if err != nil {
+	if err := n.Start(n.binary, flags...); err != nil {
 		return fmt.Errorf("node %d: %w", n.number, err)
 	}
-	n.process = p
-	go c.watch(n, p)
+	n.watched = n.Process()
+	go c.watch(n, n.watched)
 	return nil
 }
 
@@ -69,18 +58,11 @@ func (c *cluster) start(n *node) error {
 func (c *cluster) watch(n *node, p *subprocess.Process) {
 	state := p.State()
 	n.mu.Lock()
-	byItself := n.process == p && !n.exitAllowed
+	byItself := n.watched == p && !n.exitAllowed
 	n.mu.Unlock()
 	if byItself {
-		c.failures.fail("node %d ended by itself (%v); the end of its log:\n%s", n.number, state, subprocess.Tail(n.log, 15))
+		c.failures.fail("node %d ended by itself (%v); the end of its log:\n%s", n.number, state, n.Tail(15))
 	}
-}
-
-// running reports whether the process is running.
-func (n *node) running() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.process != nil && n.process.Running()
 }
 
 // allowExit sets whether the process may end by itself.
@@ -92,23 +74,17 @@ func (n *node) allowExit(end bool) {
 
 // signal sends a signal to the process, if there is one.
 func (n *node) signal(sig syscall.Signal) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.process != nil {
-		_ = n.process.Signal(sig) // it may just have ended
+	if p := n.Process(); p != nil {
+		_ = p.Signal(sig) // it may have ended
 	}
 }
 
 // stop sends a signal to the process and waits until it has ended.
 func (c *cluster) stop(n *node, sig syscall.Signal) {
 	n.mu.Lock()
-	p := n.process
-	n.process = nil
+	n.watched = nil
 	n.mu.Unlock()
-	if p == nil {
-		return
-	}
-	if err := p.Stop(sig, stopTimeout); err != nil {
+	if err := n.Stop(sig); err != nil {
 		c.failures.fail("node %d: %v", n.number, err)
 	}
 }

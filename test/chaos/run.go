@@ -101,12 +101,12 @@ func runCluster(ctx context.Context, cfg config, dir string, fs *failures, start
 	if err != nil {
 		return err
 	}
-	for _, n := range c.nodes {
+	for _, n := range c.Nodes {
 		if err := c.start(n); err != nil {
 			return err
 		}
 	}
-	if err := c.runCLIAt(ctx, startTimeout, c.endpoints()[:1], nil, "init", "--shards", fmt.Sprint(keyRanges)); err != nil {
+	if err := c.runCLIAt(ctx, startTimeout, c.Endpoints()[:1], nil, "init", "--shards", fmt.Sprint(keyRanges)); err != nil {
 		return err
 	}
 	if err := c.awaitHealthy(ctx, startTimeout); ctx.Err() != nil && !fs.failed() {

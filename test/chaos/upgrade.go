@@ -136,14 +136,14 @@ func (wl *workload) whileSuspended(f func() error) error {
 // toReplace returns the nodes that get another binary in a stage, in random order, and that binary.
 func (u *upgrade) toReplace(s stage) (nodes []*node, binary string) {
 	var old, upgraded []*node
-	for _, i := range u.rnd.Perm(len(u.nodes)) {
-		if n := u.nodes[i]; n.binary == u.cfg.old.binary {
+	for _, i := range u.rnd.Perm(len(u.Nodes)) {
+		if n := u.Nodes[i]; n.binary == u.cfg.old.binary {
 			old = append(old, n)
 		} else {
 			upgraded = append(upgraded, n)
 		}
 	}
-	missing := len(u.nodes)*s.newHalves/2 - len(upgraded)
+	missing := len(u.Nodes)*s.newHalves/2 - len(upgraded)
 	if missing >= 0 {
 		return old[:missing], u.cfg.binary
 	}

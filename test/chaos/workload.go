@@ -71,13 +71,13 @@ type slot struct {
 
 // openWorkload opens the client libraries.
 func openWorkload(ctx context.Context, c *cluster, a *availability, seed uint64, started time.Time) (*workload, error) {
-	etcd, err := openEtcdClient(c, c.endpoints()...)
+	etcd, err := openEtcdClient(c, c.Endpoints()...)
 	if err != nil {
 		return nil, err
 	}
 	wl := &workload{etcd: etcd, availability: a, seed: seed, failures: c.failures, newestVersion: &c.newestVersion, started: started}
 	for range clientLibraries {
-		opened, err := client.Open(ctx, client.Options{Endpoints: c.endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
+		opened, err := client.Open(ctx, client.Options{Endpoints: c.Endpoints(), CertsDir: c.certs, CertName: chaosClient, DialTimeout: healTimeout, Logger: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			wl.close()
 			return nil, err

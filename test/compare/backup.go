@@ -140,7 +140,7 @@ func (t *backupTurn) restorableTime(ctx context.Context) time.Time {
 
 // withBackup calls use while a continuous backup runs into a new repository, and removes the repository.
 func (t *backupTurn) withBackup(ctx context.Context, use func(*subprocess.Process) error) error {
-	repository, endpoints := filepath.Join(t.cluster.dir, "repository"), strings.Join(t.cluster.endpoints(), ",")
+	repository, endpoints := filepath.Join(t.cluster.Dir, "repository"), strings.Join(t.cluster.endpoints(), ",")
 	cmd := subprocess.Command(ctx, t.kiloraft, "backup", "run", "--to", repository, "--endpoints", endpoints)
 	p, err := subprocess.Start(cmd, repository+".log")
 	if err != nil {
@@ -149,7 +149,7 @@ func (t *backupTurn) withBackup(ctx context.Context, use func(*subprocess.Proces
 	if err = use(p); !p.Running() {
 		err = errors.Join(err, fmt.Errorf("the backup has ended: %s", subprocess.Tail(repository+".log", 3)))
 	}
-	return errors.Join(err, p.Stop(syscall.SIGTERM, stopTimeout),
+	return errors.Join(err, p.Stop(syscall.SIGTERM, 10*time.Second),
 		subprocess.Run(subprocess.Command(ctx, t.kiloraft, "backup", "stop", "--endpoints", endpoints)).Decode(nil), os.RemoveAll(repository))
 }
 

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,15 +13,13 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
-	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 const (
 	clusterNodes = 3
-	stopTimeout  = 10 * time.Second // then a node is killed
 	pollInterval = 200 * time.Millisecond
 
 	restingCoreShare = 0.1 // of all nodes together
@@ -27,10 +27,8 @@ const (
 
 // cluster is three processes with their data in a temporary folder.
 type cluster struct {
-	dir          string
-	nodes        []*node
-	releasePorts []func()
-	peakBytes    uint64 // see peakMemory
+	localcluster.Cluster[*node]
+	peakBytes uint64 // see peakMemory
 
 	// The part faults changes these before the nodes start.
 	size  int
@@ -40,48 +38,40 @@ type cluster struct {
 	spawning sync.Mutex // see processOf
 }
 
-// node is a process.
+// node is a process of etcd or Kiloraft. Clients use its Address.
 type node struct {
-	*subprocess.Process
-	address string // for clients
-	peer    string // for other nodes; only of Kiloraft
-	http    string // for profiles; only of Kiloraft
-	binary  string
-	args    []string
+	localcluster.Node
+	binary string
+	args   []string
 }
 
 func newCluster() (*cluster, error) {
 	dir, err := os.MkdirTemp("", "kiloraft-compare-")
-	return &cluster{dir: dir, size: clusterNodes}, err
+	return &cluster{Cluster: localcluster.Cluster[*node]{Dir: dir, Detached: true}, size: clusterNodes}, err
 }
 
-// start starts a node whose clients use address.
-func (c *cluster) start(address, binary string, args ...string) error {
+// start adds a node and starts it.
+func (c *cluster) start(n *node) error {
 	c.spawning.Lock()
 	defer c.spawning.Unlock()
-	n := &node{address: address, binary: binary, args: args}
-	if err := n.spawn(c.logPath(len(c.nodes))); err != nil {
-		return err
-	}
-	c.nodes = append(c.nodes, n)
-	return nil
+	return errors.Join(c.Add(n), n.Exec(n.binary, n.args...))
 }
 
 // restart starts a node that has ended, with the same arguments.
 func (c *cluster) restart(i int) error {
 	c.spawning.Lock()
 	defer c.spawning.Unlock()
-	return c.nodes[i].spawn(c.logPath(i))
+	return c.Nodes[i].Exec(c.Nodes[i].binary, c.Nodes[i].args...)
 }
 
 // processOf returns the ID of the process of a node, from 1, or 0. It is safe for concurrent use.
 func (c *cluster) processOf(number int) int {
 	c.spawning.Lock()
 	defer c.spawning.Unlock()
-	if number > len(c.nodes) {
+	if number > len(c.Nodes) {
 		return 0
 	}
-	return c.nodes[number-1].ID()
+	return c.Nodes[number-1].ProcessID()
 }
 
 // advertise returns the addresses at which the nodes reach one another.
@@ -93,27 +83,14 @@ func (c *cluster) advertise(listen []string) (list []string, err error) {
 	return list, err
 }
 
-func (n *node) spawn(logPath string) error {
-	cmd := subprocess.Command(context.Background(), n.binary, n.args...)
-	// A process group of its own keeps Ctrl-C from the node: stop ends it.
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	p, err := subprocess.Start(cmd, logPath)
-	if err == nil {
-		n.Process = p
-	}
-	return err
-}
-
 // kill ends a node as a crash does.
 func (c *cluster) kill(i int) error {
 	if _, err := c.peakMemory(); err != nil {
 		return err
 	}
-	if err := c.nodes[i].Signal(syscall.SIGKILL); err != nil {
-		return err
-	}
-	<-c.nodes[i].Ended()
-	return nil
+	err := c.Nodes[i].ExitError()
+	c.Nodes[i].Kill()
+	return err
 }
 
 // peakMemory returns the most bytes that one node had resident. That includes the processes that an earlier call has seen.
@@ -152,31 +129,28 @@ func (c *cluster) coreShare(ctx context.Context, d time.Duration) (float64, erro
 	return after.Since(before).CPU.Seconds() / d.Seconds(), err
 }
 
-func (c *cluster) store(i int) string   { return filepath.Join(c.dir, fmt.Sprintf("node%d", i+1)) }
-func (c *cluster) logPath(i int) string { return c.store(i) + ".log" }
-
+// endpoints returns the addresses for clients, which bypass the proxy.
 func (c *cluster) endpoints() (list []string) {
-	for _, n := range c.nodes {
-		list = append(list, n.address)
+	for _, n := range c.Nodes {
+		list = append(list, n.Address)
 	}
 	return list
 }
 
+func (c *cluster) store(i int) string { return filepath.Join(c.Dir, fmt.Sprint("store", i+1)) }
 func (c *cluster) processes() (list []int) {
-	for _, n := range c.nodes {
-		list = append(list, n.ID())
+	for _, n := range c.Nodes {
+		list = append(list, n.Process().ID())
 	}
 	return list
 }
 
-// exitError returns an error if a node has ended, with the last line of its log.
-func (c *cluster) exitError() error {
-	for i, n := range c.nodes {
-		if !n.Running() {
-			return fmt.Errorf("node %d has ended (%v): %s", i+1, n.State(), subprocess.Tail(c.logPath(i), 1))
-		}
+// exitError returns an error if a node has ended.
+func (c *cluster) exitError() (err error) {
+	for _, n := range c.Nodes {
+		err = cmp.Or(err, n.ExitError())
 	}
-	return nil
+	return err
 }
 
 // waitUntil polls until ready reports true, a node ends, or the timeout is over.
@@ -194,35 +168,24 @@ func (c *cluster) waitUntil(ctx context.Context, timeout time.Duration, ready fu
 	return nil
 }
 
-// terminate asks all nodes to stop, and waits until they have.
-func (c *cluster) terminate() {
-	var stopping sync.WaitGroup
-	for _, n := range c.nodes {
-		stopping.Go(func() { _ = n.Stop(syscall.SIGTERM, stopTimeout) })
-	}
-	stopping.Wait()
-}
-
 // stop ends all nodes and removes their data.
 func (c *cluster) stop() error {
-	c.terminate()
+	c.Stop(syscall.SIGTERM)
 	if c.proxy != nil {
 		c.proxy.Close()
 	}
-	for _, release := range c.releasePorts {
-		release()
-	}
-	return os.RemoveAll(c.dir)
+	c.Close()
+	return os.RemoveAll(c.Dir)
 }
 
 // reserveAddresses returns loopback addresses that belong to the cluster until it is stopped.
 func (c *cluster) reserveAddresses(count int) (list []string, err error) {
 	for range count {
-		address, release, err := child.HoldPort()
+		address, err := c.Reserve()
 		if err != nil {
 			return nil, err
 		}
-		list, c.releasePorts = append(list, address), append(c.releasePorts, release)
+		list = append(list, address)
 	}
 	return list, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/bench/kubernetes"
 	"github.com/kiloraft/kiloraft/test/compare/load"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 func TestReport(t *testing.T) {
@@ -127,30 +128,30 @@ func TestCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, script := range []string{"exec sleep 1000", "echo no disk; exit 3"} {
-		if err := c.start("", "sh", "-c", script); err != nil {
+		if err := c.start(&node{binary: "sh", args: []string{"-c", script}}); err != nil {
 			t.Fatal(err)
 		}
 	}
 	never := func(context.Context) bool { return false }
-	if err := c.waitUntil(t.Context(), time.Minute, never); err == nil || !strings.Contains(err.Error(), "node 2 has ended (exit status 3): no disk") {
+	if err := c.waitUntil(t.Context(), time.Minute, never); err == nil || !strings.Contains(err.Error(), "has ended (exit status 3): no disk") {
 		t.Error(err)
 	}
 	if err := c.stop(); err != nil {
 		t.Error(err)
 	}
-	<-c.nodes[0].Ended()
-	if _, err := os.Stat(c.dir); !errors.Is(err, os.ErrNotExist) {
+	<-c.Nodes[0].Process().Ended()
+	if _, err := os.Stat(c.Dir); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the folder remains: %v", err)
 	}
 }
 
 func TestBalanced(t *testing.T) {
 	s := status{NodesLive: 3, Shards: 48}
-	s.Nodes = []nodeStatus{{Leaders: 17}, {Leaders: 16}, {Leaders: 15}}
+	s.Members = []localcluster.Member{{Leaders: 17}, {Leaders: 16}, {Leaders: 15}}
 	if !s.balanced() {
 		t.Error("17, 16 and 15 leaders are balanced")
 	}
-	if s.Nodes[2].Leaders = 12; s.balanced() {
+	if s.Members[2].Leaders = 12; s.balanced() {
 		t.Error("17 and 12 leaders are not balanced")
 	}
 	if (status{}).ready() {

@@ -32,7 +32,7 @@ type faultRun struct {
 	probes  []*probe.Probe // of each node
 }
 
-func (r *faultRun) node(of role) *node { return r.cluster.nodes[r.roles[of]] }
+func (r *faultRun) node(of role) *node { return r.cluster.Nodes[r.roles[of]] }
 
 func (r *faultRun) measure(ctx context.Context) (_ faultFigures, err error) {
 	if r.cluster, err = newCluster(); err != nil {
@@ -59,7 +59,7 @@ func (r *faultRun) stop() error {
 	for _, p := range r.probes {
 		p.Stop()
 	}
-	for _, n := range r.cluster.nodes {
+	for _, n := range r.cluster.Nodes {
 		n.Kill()
 	}
 	return r.cluster.stop()
@@ -121,8 +121,8 @@ func (r *faultRun) replicateToAll(ctx context.Context) error {
 func (r *faultRun) findRoles(ctx context.Context) error {
 	rank := make([]int, r.cluster.size)
 	if r.store == kiloraftName {
-		for _, s := range r.readStatus(ctx, r.cluster).Nodes {
-			rank[slices.IndexFunc(r.cluster.nodes, func(n *node) bool { return n.peer == s.Address })] = s.Leaders
+		for _, s := range r.readStatus(ctx, r.cluster).Members {
+			rank[slices.IndexFunc(r.cluster.Nodes, func(n *node) bool { return n.Advertise == s.Address })] = s.Leaders
 		}
 	}
 	found := -1
@@ -147,7 +147,7 @@ func (r *faultRun) leads(ctx context.Context, i int) bool {
 		return false
 	}
 	defer root.Close()
-	s, err := root.Status(ctx, r.cluster.nodes[i].address)
+	s, err := root.Status(ctx, r.cluster.Nodes[i].Address)
 	return err == nil && s.Leader == s.Header.MemberId
 }
 
@@ -160,7 +160,7 @@ func (r *faultRun) prepare(ctx context.Context) error {
 
 // startProbes returns when every node that runs has served each call.
 func (r *faultRun) startProbes(ctx context.Context) error {
-	for i := range r.cluster.nodes {
+	for i := range r.cluster.Nodes {
 		client, err := r.cluster.connect(i, usersName, usersPassword)
 		if err != nil {
 			return err
@@ -170,7 +170,7 @@ func (r *faultRun) startProbes(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	started := time.Now()
-	for i, n := range r.cluster.nodes {
+	for i, n := range r.cluster.Nodes {
 		if !n.Running() {
 			continue
 		}
@@ -187,9 +187,9 @@ func (r *faultRun) mustServe(i int) bool {
 
 // exitError returns an error if a node has ended that must serve.
 func (r *faultRun) exitError() error {
-	for i, n := range r.cluster.nodes {
+	for i, n := range r.cluster.Nodes {
 		if r.mustServe(i) && !n.Running() {
-			return fmt.Errorf("node %d has ended (%v): %s", i+1, n.State(), subprocess.Tail(r.cluster.logPath(i), 1))
+			return n.ExitError()
 		}
 	}
 	return nil

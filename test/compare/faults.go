@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/proxy"
 )
 
@@ -114,13 +115,13 @@ func killExcused(_ context.Context, r *faultRun) error {
 	return nil
 }
 
-func hangLeader(_ context.Context, r *faultRun) error { return r.node(leader).Signal(syscall.SIGSTOP) }
+func hangLeader(_ context.Context, r *faultRun) error { return r.node(leader).Process().Signal(syscall.SIGSTOP) }
 
 func slowLeader(ctx context.Context, r *faultRun) (err error) {
 	for err == nil && ctx.Err() == nil {
-		err = r.node(leader).Signal(syscall.SIGSTOP)
+		err = r.node(leader).Process().Signal(syscall.SIGSTOP)
 		bench.Sleep(ctx, slowPause)
-		err = errors.Join(err, r.node(leader).Signal(syscall.SIGCONT))
+		err = errors.Join(err, r.node(leader).Process().Signal(syscall.SIGCONT))
 		bench.Sleep(ctx, slowRun)
 	}
 	return err
@@ -129,7 +130,7 @@ func slowLeader(ctx context.Context, r *faultRun) (err error) {
 // leaveBehind kills the follower, and writes what it is to catch up on.
 func leaveBehind(ctx context.Context, r *faultRun) error {
 	r.node(follower).Kill()
-	api, err := dialEtcdAPI(&cluster{nodes: []*node{r.node(leader), r.node(otherFollower)}})
+	api, err := dialEtcdAPI(&cluster{Cluster: localcluster.Cluster[*node]{Nodes: []*node{r.node(leader), r.node(otherFollower)}}})
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (c *config) measureKubernetesCosts(ctx context.Context, r *report, s system
 	var costsErr error
 	k.Progress = func(p kubernetes.Progress) {
 		if _, begun := costs[p.Phase]; !begun && costsErr == nil {
-			costs[p.Phase], costsErr = load.ReadCosts(cluster.processes(), cluster.dir)
+			costs[p.Phase], costsErr = load.ReadCosts(cluster.processes(), cluster.Dir)
 		}
 	}
 	result, err := kubernetes.Run(ctx, k)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -120,7 +121,7 @@ func (l *largeTurn) fill(ctx context.Context) error {
 
 // timeRead makes a read at a node, through etcd's API. One that fails is a result, and leaves its cell empty.
 func (l *largeTurn) timeRead(ctx context.Context, read largeRead, node int, when string) error {
-	conn, err := kubernetes.Dial(l.cluster.nodes[node].address, insecure.NewCredentials())
+	conn, err := kubernetes.Dial(l.cluster.Nodes[node].Address, insecure.NewCredentials())
 	if err != nil {
 		return err
 	}
@@ -150,9 +151,9 @@ func (l *largeTurn) restartAll(ctx context.Context) error {
 	if _, err := l.cluster.peakMemory(); err != nil {
 		return err
 	}
-	l.cluster.terminate()
+	l.cluster.Stop(syscall.SIGTERM)
 	began := time.Now()
-	for i := range l.cluster.nodes {
+	for i := range l.cluster.Nodes {
 		if err := l.cluster.restart(i); err != nil {
 			return err
 		}

@@ -291,7 +291,7 @@ func (c *config) turn(ctx context.Context, r *report, s system, round int) (err 
 
 // task returns a task without its times.
 func (c *config) task(cluster *cluster, workload bench.Workload, clients int) load.Task {
-	return load.Task{Endpoints: cluster.endpoints(), Servers: cluster.processes(), Folder: cluster.dir, Workload: workload, Clients: clients, Keys: c.keys,
+	return load.Task{Endpoints: cluster.endpoints(), Servers: cluster.processes(), Folder: cluster.Dir, Workload: workload, Clients: clients, Keys: c.keys,
 		ValueBytes: valueBytes, Settle: fillPause}
 }
 

@@ -227,7 +227,7 @@ type diskSpace struct {
 // diskSpace leaves out files that vanish meanwhile.
 func (c *cluster) diskSpace() (s diskSpace) {
 	const blockBytes = 512
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		_ = filepath.WalkDir(c.store(i), func(path string, entry fs.DirEntry, err error) error {
 			if err != nil {
 				return nil

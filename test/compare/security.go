@@ -18,7 +18,7 @@ const adminClient = "compare"
 
 // makeCerts makes the nodes that start later use mutual TLS. Both stores take the same files.
 func (c *cluster) makeCerts() error {
-	c.certs = filepath.Join(c.dir, "certs")
+	c.certs = filepath.Join(c.Dir, "certs")
 	r := certs.Request{Dir: c.certs}
 	return errors.Join(errorOf(certs.CreateCA(r)), errorOf(certs.CreateNode(r, []string{"127.0.0.1"})),
 		errorOf(certs.CreateClient(r, adminClient, true)))
@@ -37,7 +37,7 @@ func (c *cluster) commandLine(args ...string) []string {
 	if c.certs != "" {
 		args = append(args, c.securityFlag(), "--client", adminClient)
 	}
-	return append(args, "--endpoints", c.nodes[0].address)
+	return append(args, "--endpoints", c.Nodes[0].Address)
 }
 
 // clientTLS returns nil if the cluster has no TLS.
@@ -59,7 +59,7 @@ func (c *cluster) connect(i int, user, password string) (*clientv3.Client, error
 	if config == nil {
 		user, password = "", ""
 	}
-	return clientv3.New(clientv3.Config{Endpoints: []string{c.nodes[i].address}, TLS: config, Username: user,
+	return clientv3.New(clientv3.Config{Endpoints: []string{c.Nodes[i].Address}, TLS: config, Username: user,
 		Password: password, DialTimeout: readyTimeout, Logger: zap.NewNop()})
 }
 

@@ -2,15 +2,13 @@ package main
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 const (
@@ -61,7 +59,7 @@ func (c *config) startEtcd(ctx context.Context, cluster *cluster, timeout time.D
 	}
 	for i := range clients {
 		args := []string{"node", cluster.store(i), strconv.Itoa(i), clients[i], peers[i], strings.Join(advertised, ",")}
-		if err := cluster.start(clients[i], c.etcd, append(args, cluster.certs)...); err != nil {
+		if err := cluster.start(&node{localcluster.Node{Address: clients[i]}, c.etcd, append(args, cluster.certs)}); err != nil {
 			return err
 		}
 	}
@@ -114,19 +112,18 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 		return err
 	}
 	for i, address := range addresses[:cluster.size] {
-		args := []string{"start", "--store", cluster.store(i), "--listen", address, "--advertise", advertised[i],
-			"--http", addresses[cluster.size+i], cluster.securityFlag()}
-		if i > 0 {
-			args = append(args, "--join", advertised[0])
+		n := &node{binary: c.kiloraft}
+		n.Store, n.Address, n.Advertise, n.HTTP = cluster.store(i), address, advertised[i], addresses[cluster.size+i]
+		if n.args = append(n.Args(flags...), cluster.securityFlag()); i > 0 {
+			n.args = append(n.args, "--join", advertised[0])
 		}
-		if err := cluster.start(address, c.kiloraft, append(args, flags...)...); err != nil {
+		if err := cluster.start(n); err != nil {
 			return err
 		}
-		cluster.nodes[i].peer, cluster.nodes[i].http = advertised[i], addresses[cluster.size+i]
 	}
-	init := subprocess.Command(ctx, c.kiloraft, cluster.commandLine("init", "--shards", strconv.Itoa(shards), "--timeout", timeout.String())...)
-	if text, err := init.CombinedOutput(); err != nil {
-		return fmt.Errorf("kiloraft init: %w: %s", err, text)
+	cluster.Binary = c.kiloraft
+	if err := c.command(ctx, cluster, "init", "--shards", strconv.Itoa(shards), "--timeout", timeout.String()); err != nil {
+		return err
 	}
 	if err := cluster.waitUntil(ctx, timeout, func(ctx context.Context) bool { return c.kiloraftIsReady(ctx, cluster) }); err != nil {
 		return err
@@ -141,39 +138,16 @@ func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
 	return c.command(ctx, cluster, "placement", "pause")
 }
 
-// command runs a command of Kiloraft at the first node. args begins with its two words.
+// command runs a command of Kiloraft at the first node.
 func (c *config) command(ctx context.Context, cluster *cluster, args ...string) error {
-	cmd := subprocess.Command(ctx, c.kiloraft, cluster.commandLine(args...)...)
-	if text, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("kiloraft %s %s: %w: %s", args[0], args[1], err, text)
-	}
-	return nil
+	return cluster.Command(ctx, nil, cluster.commandLine(args...)...)
 }
 
-// status is a part of what `kiloraft status -o json` prints.
-type status struct {
-	NodesLive       int          `json:"nodes_live"`
-	Shards          int          `json:"shards"`
-	UnderReplicated int          `json:"under_replicated"`
-	Leaderless      int          `json:"leaderless"`
-	Nodes           []nodeStatus `json:"node_details"`
-	Backup          struct {
-		RestorableTime time.Time `json:"restorable_time"`
-	} `json:"backup"`
-}
-
-type nodeStatus struct {
-	Address string `json:"address"`
-	Leaders int    `json:"leaders"`
-}
+type status localcluster.Status
 
 // readStatus returns an empty status if the cluster does not answer.
 func (c *config) readStatus(ctx context.Context, cluster *cluster) (s status) {
-	cmd := subprocess.Command(ctx, c.kiloraft, cluster.commandLine("status", "-o", "json")...)
-	text, _ := cmd.Output() // the exit code is 1 while a shard has no leader
-	if json.Unmarshal(text, &s) != nil {
-		return status{}
-	}
+	_ = cluster.Command(ctx, &s, cluster.commandLine("status")...) // the exit code is 1 while a shard has no leader
 	return s
 }
 
@@ -188,7 +162,7 @@ func (s status) balanced() bool {
 		return false
 	}
 	least, most := s.Shards, 0
-	for _, n := range s.Nodes {
+	for _, n := range s.Members {
 		least, most = min(least, n.Leaders), max(most, n.Leaders)
 	}
 	return most-least <= 1+s.Shards/20

@@ -104,7 +104,7 @@ func (c *config) compareUsage(ctx context.Context, cluster *cluster, note func(n
 		var answers [2]usageAnswer
 		for i, flag := range []string{"--exact=false", "--exact"} {
 			began := time.Now()
-			text, err := subprocess.Command(ctx, c.kiloraft, "usage", prefix, flag, "--top", "40", "-o", "json", "--endpoints", cluster.nodes[0].address).Output()
+			text, err := subprocess.Command(ctx, c.kiloraft, "usage", prefix, flag, "--top", "40", "-o", "json", "--endpoints", cluster.Nodes[0].Address).Output()
 			if err = errors.Join(err, json.Unmarshal(text, &answers[i])); err != nil {
 				return fmt.Errorf("kiloraft usage %q %s: %w", prefix, flag, err)
 			}

@@ -145,7 +145,7 @@ func (c *cluster) heapAddedBy(ctx context.Context, work func() error) (most floa
 // liveHeaps returns the bytes of each node's Go heap after some garbage collections. Two empty every sync.Pool.
 func (c *cluster) liveHeaps(ctx context.Context, collections int) (heaps [clusterNodes]float64, err error) {
 	for range collections {
-		for i, n := range c.nodes {
+		for i, n := range c.Nodes {
 			if heaps[i], err = n.liveHeap(ctx); err != nil {
 				return heaps, fmt.Errorf("the heap of node %d: %w", i+1, err)
 			}
@@ -155,7 +155,7 @@ func (c *cluster) liveHeaps(ctx context.Context, collections int) (heaps [cluste
 }
 
 func (n *node) liveHeap(ctx context.Context) (bytes float64, err error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.http+"/debug/pprof/heap?gc=1&debug=1", nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.HTTP+"/debug/pprof/heap?gc=1&debug=1", nil)
 	if err != nil {
 		return 0, err
 	}

@@ -17,7 +17,7 @@ func (s *suite) otherSites(t *testing.T) {
 		_, _ = io.WriteString(w, `<!doctype html><link rel="icon" href="data:,"><title>Another site</title>`)
 	}))
 	defer site.Close()
-	node, renamed := "http://"+s.nodes[0].address, strings.Replace(s.nodes[0].address, "127.0.0.1", otherName, 1)
+	node, renamed := "http://"+s.Nodes[0].Address, strings.Replace(s.Nodes[0].Address, "127.0.0.1", otherName, 1)
 	b := s.openTab(t, desktop, site.Listener.Addr().String(), renamed)
 	b.tolerate(`status of 403|blocked by CORS policy|net::ERR_(FAILED|BLOCKED_BY_RESPONSE)|frame-ancestors 'none'|ERR_BLOCKED_BY_ORB`)
 	const put = `{"key":"Y3Jvc3Mtc2l0ZQ=="}`
@@ -105,7 +105,7 @@ func (c *cluster) browseOnePrefix(t *testing.T, b *tab, role string) {
 
 // users logs in on the port for etcd's clients.
 func (s *suite) users(t *testing.T) {
-	address := "http://" + s.nodes[0].etcd
+	address := "http://" + s.Nodes[0].etcd
 	b := s.openTab(t, desktop)
 	b.open(address)
 	b.awaitText("--allow-anonymous")
@@ -153,7 +153,7 @@ func (s *suite) users(t *testing.T) {
 	b.logIn("root", "secret")
 	b.await(`document.querySelector('#navigation a[href="#/overview"]')`)
 	b.visit("overview")
-	b.awaitText(s.nodes[2].address)
+	b.awaitText(s.Nodes[2].Address)
 	if !testing.Short() {
 		s.loginOutlastsALostMajority(t, b)
 	}
@@ -161,7 +161,7 @@ func (s *suite) users(t *testing.T) {
 	b.tolerate(`status of 401|` + unanswered) // calls that are under way end with Unavailable
 	s.run(t, "user", "passwd", "root", "--user", "root:secret", "--new-user-password", "other")
 	b.awaitText("Log in again")
-	if strings.Contains(b.text(), s.nodes[2].address) {
+	if strings.Contains(b.text(), s.Nodes[2].Address) {
 		t.Errorf("the figures outlast the login:\n%s", b.text())
 	}
 }

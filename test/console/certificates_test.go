@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
-
-	"github.com/kiloraft/kiloraft/internal/porttest"
 )
 
 // TestCertificates opens a node with mutual TLS and users in browsers that have a client certificate.
@@ -24,11 +22,9 @@ func TestCertificates(t *testing.T) {
 	execute(t, *binary, "cert", "create-node", "127.0.0.1", "--ca-dir", in("ca"), "--certs-dir", in("node"))
 	execute(t, *binary, "cert", "create-client", "ops", "--admin", "--ca-dir", in("ca"), "--certs-dir", in("ops"))
 	execute(t, *binary, "cert", "create-client", "alice", "--ca-dir", in("ca"), "--certs-dir", in("alice"))
-	n := &node{address: porttest.Reserve(t), http: porttest.Reserve(t), log: in("log")}
-	n.args = []string{"start", "--certs-dir", in("node"), "--store", in("store"), "--listen", n.address, "--http", n.http}
-	n.start(t)
-	t.Cleanup(n.process.Kill)
-	c := &cluster{nodes: []*node{n}, flags: []string{"--certs-dir", in("ops")}}
+	c := newCluster(t)
+	c.Flags = append(c.Flags, "--certs-dir", in("ops"))
+	n := c.startNode(t, "--certs-dir", in("node"))
 	c.run(t, "init", "--shards", "1")
 	c.awaitHealth(t)
 	c.run(t, "kv", "put", "app/colour", "blue")
@@ -38,7 +34,7 @@ func TestCertificates(t *testing.T) {
 
 	t.Run("Client", func(t *testing.T) {
 		b := c.openWithCertificate(t, in("alice"), "alice")
-		b.awaitText("alice", n.address)
+		b.awaitText("alice", n.Address)
 		b.expectNoText("Log in") // a password would be ignored
 
 		b.tolerate(`status of 403|` + unanswered) // calls that are under way
@@ -75,7 +71,7 @@ func TestCertificates(t *testing.T) {
 	t.Run("Admin", func(t *testing.T) {
 		c.run(t, "auth", "enable")
 		b := c.openWithCertificate(t, in("ops"), "ops")
-		b.awaitText("authentication on", n.address)
+		b.awaitText("authentication on", n.Address)
 		b.expectTexts("#user > *", "ops")
 		b.visit(keysRoute("key", "other/secret"))
 		b.awaitText("hidden")
@@ -109,6 +105,6 @@ func (c *cluster) openWithCertificate(t *testing.T, certsDir, client string) *ta
 		t.Fatal(err)
 	}
 	b := c.observeTab(t, desktop, startBrowser(t, chromedp.Env("HOME="+home), chromedp.UserDataDir(profile)), nil)
-	b.open("https://" + c.nodes[0].http)
+	b.open("https://" + c.Nodes[0].HTTP)
 	return b
 }

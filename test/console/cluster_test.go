@@ -4,11 +4,10 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,66 +15,66 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // cluster is reached as its users reach it: by the command line, and by etcd's API as JSON.
 type cluster struct {
-	nodes []*node
+	*localcluster.Cluster[*node]
 	web   *http.Client
-	token string   // for etcd's API
-	flags []string // for every command
+	token string // for etcd's API
 }
 
 type node struct {
-	address, http, etcd string
-	args                []string
-	log                 string
-	process             *subprocess.Process
+	localcluster.Node
+	etcd string // the address of its port for etcd's clients
 }
 
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{web: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	c := &cluster{Cluster: &localcluster.Cluster[*node]{Binary: *binary, Dir: t.TempDir(), Flags: []string{"--timeout", "1m"}},
+		web: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	t.Cleanup(c.Close)
 	t.Cleanup(c.web.CloseIdleConnections)
 	return c
 }
 
-// startCluster starts three nodes, whose IDs are in the order of cluster.nodes.
+// startCluster starts three nodes, whose IDs are in the order of cluster.Nodes.
 func startCluster(t *testing.T, shards int) *cluster {
 	c := newCluster(t)
 	for i := range 3 {
-		dir := t.TempDir()
-		n := &node{address: porttest.Reserve(t), http: porttest.Reserve(t), etcd: porttest.Reserve(t), log: filepath.Join(dir, "log")}
-		n.args = []string{"start", "--insecure", "--store", filepath.Join(dir, "store"), "--listen", n.address, "--http", n.http,
-			"--listen-client-urls", "http://" + n.etcd, "--allow-plaintext"}
+		etcd := porttest.Reserve(t)
+		flags := []string{"--insecure", "--listen-client-urls", "http://" + etcd, "--allow-plaintext"}
 		if i > 0 {
-			n.args = append(n.args, "--join", c.nodes[0].address)
+			flags = append(flags, "--join", c.Nodes[0].Address)
 		}
-		n.start(t)
-		t.Cleanup(func() { n.process.Kill() })
-		if c.nodes = append(c.nodes, n); i == 0 {
+		n := c.startNode(t, flags...)
+		if n.etcd = etcd; i == 0 {
 			c.run(t, "init", "--shards", strconv.Itoa(shards), "--timeout", "5m")
 		}
-		if _, err := n.process.AwaitLog(patience, "the node serves", "console=http://"+n.address+"/console/"); err != nil {
-			t.Fatalf("%v:\n%s", err, subprocess.Tail(n.log, 20))
+		if _, err := n.Process().AwaitLog(patience, "the node serves", "console=http://"+n.Address+"/console/"); err != nil {
+			t.Fatalf("%v:\n%s", err, n.Tail(20))
 		}
 	}
 	c.awaitHealth(t)
 	return c
 }
 
-func (n *node) start(t *testing.T) {
-	var err error
-	if n.process, err = subprocess.Start(subprocess.Command(context.Background(), *binary, n.args...), n.log); err != nil {
+func (c *cluster) startNode(t *testing.T, flags ...string) *node {
+	n := &node{Node: localcluster.Node{HTTP: porttest.Reserve(t), Flags: flags}}
+	if err := errors.Join(c.Add(n), n.Start(*binary)); err != nil {
 		t.Fatalf("%v; `make console-test` builds the binary", err)
 	}
+	return n
 }
 
 // revive starts the nodes that were killed, and waits until the cluster is healthy.
 func (c *cluster) revive(t *testing.T) {
-	for _, n := range c.nodes {
-		if !n.process.Running() {
-			n.start(t)
+	for _, n := range c.Nodes {
+		if n.Running() {
+			continue
+		}
+		if err := n.Start(*binary); err != nil {
+			t.Fatal(err)
 		}
 	}
 	c.awaitHealth(t)
@@ -84,12 +83,12 @@ func (c *cluster) revive(t *testing.T) {
 func (c *cluster) awaitHealth(t *testing.T) { c.run(t, "status", "--wait", "--timeout", "10m") }
 
 // console returns the address of the first node's console.
-func (c *cluster) console() string { return "http://" + c.nodes[0].address + "/console/" }
+func (c *cluster) console() string { return "http://" + c.Nodes[0].Address + "/console/" }
 
 // run runs a command, and returns what it has printed.
 func (c *cluster) run(t *testing.T, args ...string) string {
 	t.Helper()
-	output := subprocess.Run(subprocess.Command(context.Background(), *binary, slices.Concat([]string{"--endpoints", c.nodes[0].address, "--timeout", "1m"}, c.flags, args)...))
+	output := c.Output(context.Background(), args...)
 	if output.Code != 0 {
 		t.Fatalf("kiloraft %.200q: exit code %d: %s%s", args, output.Code, output.Stdout, output.Stderr)
 	}
@@ -105,7 +104,7 @@ func (c *cluster) post(ctx context.Context, path string, request message) (respo
 	if err != nil {
 		return nil, err
 	}
-	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.nodes[0].address+"/v3/"+path, bytes.NewReader(body))
+	q, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+c.Nodes[0].Address+"/v3/"+path, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +134,7 @@ func (c *cluster) call(t *testing.T, path string, request message) message {
 
 // as returns the cluster for the calls of a user.
 func (c *cluster) as(t *testing.T, user, password string) *cluster {
-	return &cluster{nodes: c.nodes, web: c.web, token: c.call(t, "auth/authenticate", message{"name": user, "password": password})["token"].(string)}
+	return &cluster{Cluster: c.Cluster, web: c.web, token: c.call(t, "auth/authenticate", message{"name": user, "password": password})["token"].(string)}
 }
 
 // repeat makes a request again and again, with a pause, until the test ends or the result is called.

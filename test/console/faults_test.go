@@ -27,21 +27,21 @@ func (s *suite) faults(t *testing.T) {
 		}
 	}
 
-	s.nodes[2].process.Kill()
+	s.Nodes[2].Kill()
 	b.awaitText("Degraded", "2 of 3 nodes live")
 	if !testing.Short() {
-		b.awaitText("Not answering at " + s.nodes[2].address) // the doctor's finding
+		b.awaitText("Not answering at " + s.Nodes[2].Address) // the doctor's finding
 	}
 	b.await(isCurrent)
 	b.inspect("node-killed")
 	visitAll("node-killed")
 
-	s.nodes[1].process.Kill()
+	s.Nodes[1].Kill()
 	b.await(saysItIsOld, "no majority")
 	b.inspect("majority-lost")
 	visitAll("majority-lost")
 
-	s.nodes[0].process.Kill()
+	s.Nodes[0].Kill()
 	b.await(saysItIsOld, "does not answer")
 	b.inspect("own-node-killed")
 
@@ -53,11 +53,11 @@ func (s *suite) faults(t *testing.T) {
 // loginOutlastsALostMajority has a node that cannot check its user. The page must say that, and must not take it for a logout.
 func (s *suite) loginOutlastsALostMajority(t *testing.T, b *tab) {
 	b.tolerate(unanswered)
-	s.nodes[1].process.Kill()
-	s.nodes[2].process.Kill()
+	s.Nodes[1].Kill()
+	s.Nodes[2].Kill()
 	b.await(saysItIsOld, "no majority")
 	b.inspectBoth("majority-lost-with-users")
 	s.revive(t)
 	b.await(isCurrent)
-	b.awaitText("Log out", s.nodes[2].address)
+	b.awaitText("Log out", s.Nodes[2].Address)
 }

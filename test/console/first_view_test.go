@@ -19,7 +19,7 @@ func (s *suite) measureFirstView(t *testing.T) (shown time.Duration, bytes int) 
 		if (!document.querySelector('main')?.textContent.includes(%s)) return;
 		observer.disconnect();
 		requestAnimationFrame(() => setTimeout(() => (window.shownAt = performance.now())));
-	}).observe(document, {childList: true, subtree: true})`, []any{s.nodes[2].address})
+	}).observe(document, {childList: true, subtree: true})`, []any{s.Nodes[2].Address})
 	if _, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: watch}); err != nil {
 		t.Fatal(err)
 	}

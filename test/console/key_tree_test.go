@@ -295,7 +295,7 @@ func (s *suite) floodIsSaid(t *testing.T) {
 // changesOutlastABreak reaches the node through a proxy, which cuts the watch and refuses it for a while.
 func (s *suite) changesOutlastABreak(t *testing.T) {
 	var broken atomic.Bool
-	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.nodes[0].address})
+	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.Nodes[0].Address})
 	forward.ErrorLog = log.New(io.Discard, "", 0)
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).EnableFullDuplex() // HTTP/1 supports it

@@ -54,7 +54,7 @@ func (s *suite) pages(t *testing.T) {
 		name, route string
 		shows       []string
 	}{
-		{"overview", "overview", []string{s.nodes[2].address, "orders/"}},
+		{"overview", "overview", []string{s.Nodes[2].Address, "orders/"}},
 		{"heatmap", "heatmap", nil},
 		{"shards", "shards", []string{"catalog/", "users/"}},
 		{"shard", "shards/" + s.shardOf(t, "events/"), []string{"events/", "leader"}},
@@ -69,7 +69,7 @@ func (s *suite) pages(t *testing.T) {
 		looks = looks[:2]
 	}
 	b := s.openTab(t, desktop)
-	b.open("http://" + s.nodes[0].http) // the address that the demo prints beside each node
+	b.open("http://" + s.Nodes[0].HTTP) // the address that the demo prints beside each node
 	unvisited := evaluate[[]string](b, `[...document.querySelectorAll('nav#navigation a')].map((link) => link.hash.slice(2))`)
 	for _, p := range pages {
 		unvisited = slices.DeleteFunc(unvisited, func(route string) bool { return route == p.route })

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // TestScreenshot loads a demo for two minutes, and makes the README's picture of its heat map.
@@ -24,7 +26,7 @@ func TestScreenshot(t *testing.T) {
 	}
 	s := &suite{browser: startBrowser(t), cluster: newCluster(t)}
 	for address := range strings.SplitSeq(os.Getenv("KILORAFT_ENDPOINTS"), ",") {
-		s.nodes = append(s.nodes, &node{address: address})
+		s.Nodes = append(s.Nodes, &node{Node: localcluster.Node{Address: address}})
 	}
 	s.fill(t)
 	s.startLoad(t, 8)

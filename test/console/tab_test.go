@@ -55,8 +55,8 @@ func (s *suite) openTab(t *testing.T, l look, further ...string) *tab {
 func (c *cluster) observeTab(t *testing.T, l look, browser context.Context, further []string, options ...chromedp.ContextOption) *tab {
 	ctx, closeTab := chromedp.NewContext(browser, options...)
 	b := &tab{t: t, ctx: ctx, hosts: further}
-	for _, n := range c.nodes {
-		b.hosts = append(b.hosts, n.address, n.http, n.etcd)
+	for _, n := range c.Nodes {
+		b.hosts = append(b.hosts, n.Address, n.HTTP, n.etcd)
 	}
 	if err := chromedp.Listen(ctx, b.observe); err != nil {
 		t.Fatal(err)

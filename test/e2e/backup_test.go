@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -29,12 +30,13 @@ func (l backupListJSON) newest() windowJSON {
 
 // startBackup starts `kiloraft backup run`, which knows one node only.
 func (c *cluster) startBackup(name string, node *process, flags ...string) *process {
-	p := &process{t: c.t, name: name, log: filepath.Join(c.dir, name+".log")}
-	p.args = append([]string{"backup", "run", "--endpoints", node.address}, flags...)
-	p.start()
+	p := &process{localcluster.Node{LogFile: filepath.Join(c.Dir, name+".log")}, c.t, name}
+	if err := p.Exec(binaryPath, append([]string{"backup", "run", "--endpoints", node.Address}, flags...)...); err != nil {
+		c.t.Fatal(err)
+	}
 	c.t.Cleanup(func() {
-		if p.kill(); c.t.Failed() {
-			c.t.Logf("last lines of %s:\n%s", name, subprocess.Tail(p.log, 20))
+		if p.Kill(); c.t.Failed() {
+			c.t.Logf("last lines of %s:\n%s", name, p.Tail(20))
 		}
 	})
 	return p
@@ -45,7 +47,7 @@ func (c *cluster) startBackup(name string, node *process, flags ...string) *proc
 func TestBackupProcess(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 2)
-	folder := filepath.Join(c.dir, "it's a $backup")
+	folder := filepath.Join(c.Dir, "it's a $backup")
 	awaitSaved := func(key string) {
 		t.Helper()
 		var put struct{ Revision uint64 }
@@ -61,19 +63,19 @@ func TestBackupProcess(t *testing.T) {
 			return o.Decode(&status) == nil && status.Backup.Revision >= put.Revision
 		})
 	}
-	backup := c.startBackup("backup", c.nodes[0], "--to", folder)
+	backup := c.startBackup("backup", c.Nodes[0], "--to", folder)
 	backup.waitLog("a chain begins")
-	c.nodes[0].kill()
+	c.Nodes[0].Kill()
 	awaitSaved("a")
 
 	c.mustRun(nil, "kv", "put", "b", "saved at the end")
 	backup.signal(syscall.SIGTERM)
-	next := c.startBackup("next", c.nodes[1], "--to", folder)
+	next := c.startBackup("next", c.Nodes[1], "--to", folder)
 	next.waitLog("this process has the backup")
 	c.mustRun(nil, "backup", "stop")
 	next.waitExit()
 	for _, p := range []*process{backup, next} {
-		if err := p.last.Load().Wait(); err != nil {
+		if err := p.Process().Wait(); err != nil {
 			t.Errorf("%s: %v", p.name, err)
 		}
 	}

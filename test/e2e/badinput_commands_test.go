@@ -98,11 +98,11 @@ func badCommands() (cases []badInput) {
 			return checkFailure(s.run("kv", "put", strings.Repeat("k", 8<<10+1), "v"), failed, "key", "8,193", "8,192")
 		}},
 		badInput{"kv put of a file that does not exist", func(s *server) error {
-			name := filepath.Join(s.dir, "nothing")
+			name := filepath.Join(s.Dir, "nothing")
 			return checkFailure(s.run("kv", "put", "x", "--value-file", name), failed, name)
 		}},
 		badInput{"kv put of a file that is too long", func(s *server) error {
-			name := filepath.Join(s.dir, "long")
+			name := filepath.Join(s.Dir, "long")
 			if err := os.WriteFile(name, make([]byte, 4<<20+1), 0o600); err != nil {
 				return err
 			}
@@ -148,13 +148,13 @@ func badStarts() (cases []badInput) {
 	start("no store", usage, func(s *server, _ string) []string { return []string{"--insecure", "--listen", free(s)} }, "--store")
 	start("neither certificates nor --insecure", usage, func(s *server, store string) []string { return []string{"--store", store, "--listen", free(s)} }, "--insecure")
 	start("the port is taken", failed, func(s *server, store string) []string {
-		return []string{"--insecure", "--http", "", "--store", store, "--listen", s.nodes[0].address}
+		return []string{"--insecure", "--http", "", "--store", store, "--listen", s.Nodes[0].Address}
 	}, "taken")
 	start("the HTTP port is taken", failed, func(s *server, store string) []string {
-		return []string{"--insecure", "--store", store, "--listen", free(s), "--http", s.nodes[0].http}
+		return []string{"--insecure", "--store", store, "--listen", free(s), "--http", s.Nodes[0].HTTP}
 	}, "taken")
 	start("the store is in use", failed, func(s *server, _ string) []string {
-		return []string{"--insecure", "--http", "", "--store", s.nodes[0].store, "--listen", free(s)}
+		return []string{"--insecure", "--http", "", "--store", s.Nodes[0].Store, "--listen", free(s)}
 	}, "another process")
 	cases = append(cases, badInput{"start: the store is a file", func(s *server) error {
 		file := filepath.Join(s.t.TempDir(), "file")

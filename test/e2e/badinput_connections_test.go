@@ -43,14 +43,14 @@ func badConnections() (cases []badInput) {
 		"a frame of 4 GiB between nodes":                api.PeerProtocol + "\n\xff\xff\xff\xff",
 		"data on a closed stream":                       preface + settings + "\x00\x00\x01\x00\x00\x00\x00\x00\x07x",
 	} {
-		cases = append(cases, badInput{name, func(s *server) error { return sendToPort(s.nodes[0].address, b) }})
+		cases = append(cases, badInput{name, func(s *server) error { return sendToPort(s.Nodes[0].Address, b) }})
 		if name == "random bytes" || name == "one byte" || name == "nothing" || name == "another protocol" {
-			cases = append(cases, badInput{name + " on the HTTP port", func(s *server) error { return sendToPort(s.nodes[0].http, b) }})
+			cases = append(cases, badInput{name + " on the HTTP port", func(s *server) error { return sendToPort(s.Nodes[0].HTTP, b) }})
 		}
 	}
 	get := func(name, method, path string, header http.Header, want int) {
 		cases = append(cases, badInput{name, func(s *server) error {
-			q, err := http.NewRequestWithContext(s.ctx, method, "http://"+s.nodes[0].http+path, nil)
+			q, err := http.NewRequestWithContext(s.ctx, method, "http://"+s.Nodes[0].HTTP+path, nil)
 			if err != nil {
 				return err
 			}

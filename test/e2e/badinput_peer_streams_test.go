@@ -23,7 +23,7 @@ func peerHandshake(cluster shard.ClusterID, node, incarnation, process, target u
 // asNode connects as another node does to send raft messages, and sends frames. It returns the
 // answers until the server ends the connection or, if atOnce, the first one.
 func (s *server) asNode(atOnce bool, frames ...[]byte) (answers [][]byte, err error) {
-	conn, err := net.DialTimeout("tcp", s.nodes[0].address, 5*time.Second)
+	conn, err := net.DialTimeout("tcp", s.Nodes[0].Address, 5*time.Second)
 	if err != nil {
 		return nil, err
 	}

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // storedKeys is the number of keys in the stores that are damaged.
@@ -74,12 +73,12 @@ func createStores(t *testing.T) (logged, flushed string) {
 			t.Fatal(err)
 		}
 	}
-	c.nodes[0].kill()
-	logged = c.copyStoppedStore(c.nodes[0], "logged")
-	c.nodes[0].start() // replays the WAL and flushes
+	c.Nodes[0].Kill()
+	logged = c.copyStoppedStore(c.Nodes[0], "logged")
+	c.Nodes[0].start() // replays the WAL and flushes
 	c.waitHealthy()
-	c.nodes[0].signal(syscall.SIGTERM)
-	return logged, c.copyStoppedStore(c.nodes[0], "flushed")
+	c.Nodes[0].signal(syscall.SIGTERM)
+	return logged, c.copyStoppedStore(c.Nodes[0], "flushed")
 }
 
 // outcome is what a node on a damaged store must do.
@@ -95,20 +94,20 @@ const (
 // the outcome is the expected one.
 func checkDamagedStore(t *testing.T, store string, expected outcome, damage func(dir string) error) error {
 	p := newProcess(t, "a node with a damaged store", filepath.Join(t.TempDir(), "damaged-store"), []string{freePorts(t, 1)[0], ""}, "--insecure")
-	if err := os.CopyFS(p.store, os.DirFS(store)); err != nil {
+	if err := os.CopyFS(p.Store, os.DirFS(store)); err != nil {
 		return err
 	}
-	if err := os.Chmod(p.store, 0o700); err != nil {
+	if err := os.Chmod(p.Store, 0o700); err != nil {
 		return err
 	}
-	if err := damage(p.store); err != nil {
+	if err := damage(p.Store); err != nil {
 		return err
 	}
 	p.start()
-	defer p.kill()
+	defer p.Kill()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	exited := p.exited()
+	exited := p.Process().Ended()
 	go func() { // ends the reads if the node exits
 		select {
 		case <-exited:
@@ -116,15 +115,15 @@ func checkDamagedStore(t *testing.T, store string, expected outcome, damage func
 		case <-ctx.Done():
 		}
 	}()
-	lost, err := readStoredKeys(ctx, p.address)
+	lost, err := readStoredKeys(ctx, p.Address)
 	select {
 	case <-exited:
-		log := subprocess.Tail(p.log, 100)
+		log := p.Tail(100)
 		switch {
 		case expected == starts:
 			return fmt.Errorf("the node did not start: %s", log)
-		case p.last.Load().State().ExitCode() != 1 || !strings.Contains(log, filepath.Base(p.store)):
-			return fmt.Errorf("exit code %d: %s", p.last.Load().State().ExitCode(), log)
+		case p.Process().State().ExitCode() != 1 || !strings.Contains(log, filepath.Base(p.Store)):
+			return fmt.Errorf("exit code %d: %s", p.Process().State().ExitCode(), log)
 		case strings.Contains(log, "goroutine "):
 			return fmt.Errorf("the message shows internals: %s", log)
 		}

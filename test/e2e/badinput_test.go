@@ -86,7 +86,7 @@ func startServer(t *testing.T) *server {
 	t.Helper()
 	s := &server{cluster: startCluster(t, 1, 2), ctx: t.Context(), lastNode: 70}
 	var err error
-	s.conn, err = grpc.NewClient("passthrough:///"+s.nodes[0].address, append(api.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
+	s.conn, err = grpc.NewClient("passthrough:///"+s.Nodes[0].Address, append(api.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -178,21 +178,21 @@ func errorOf[T any](_ T, err error) error { return err }
 // healthy.
 func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 	c := startCluster(t, 3, 2)
-	original := c.nodes[2]
-	original.kill()
+	original := c.Nodes[2]
+	original.Kill()
 	copied := c.copyStoppedStore(original, "copy")
 	original.start()
 	c.waitHealthy()
 	start := func(store string) output {
 		return run(t, "", "start", "--insecure", "--http", "", "--store", store, "--listen", freePorts(t, 1)[0])
 	}
-	expectFailure(t, start(original.store), 1, "store3", "another process")
+	expectFailure(t, start(original.Store), 1, "store3", "another process")
 	expectFailure(t, start(copied), 1, "copy")
 	c.waitHealthy()
 }
 
 func TestEndpointsOfTwoClustersAreRefused(t *testing.T) {
 	a, b := startCluster(t, 1, 1), startCluster(t, 1, 1)
-	o := run(t, a.endpoints()+","+b.endpoints(), "kv", "put", "k", "v")
+	o := run(t, a.EndpointList()+","+b.EndpointList(), "kv", "put", "k", "v")
 	expectFailure(t, o, 1, "cluster")
 }

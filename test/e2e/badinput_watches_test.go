@@ -25,12 +25,12 @@ func TestBadInputOfWatches(t *testing.T) {
 // liveHeap returns the bytes of the node's heap, after the two collections that empty every sync.Pool.
 func (c *watchTest) liveHeap() float64 {
 	for range 2 {
-		r, err := http.Get("http://" + c.nodes[0].http + "/debug/pprof/heap?gc=1")
+		r, err := http.Get("http://" + c.Nodes[0].HTTP + "/debug/pprof/heap?gc=1")
 		c.must(err)
 		c.must(errorOf(io.Copy(io.Discard, r.Body)))
 		c.must(r.Body.Close())
 	}
-	return c.nodes[0].metric("go_memstats_heap_alloc_bytes")
+	return c.Nodes[0].metric("go_memstats_heap_alloc_bytes")
 }
 
 func (c *watchTest) checkHeap(before, addedMax float64) {

@@ -11,22 +11,22 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // cluster is a cluster of processes whose stores are in one temporary folder.
 type cluster struct {
-	t     *testing.T
-	dir   string
-	nodes []*process
-	auth  []string // flags with the certificate of mustRun and waitHealthy; nil: plaintext
+	localcluster.Cluster[*process]
+	t    *testing.T
+	auth []string // flags with the certificate of mustRun and waitHealthy; nil: plaintext
 	// adminAuth are flags with the certificate of an administrator; nil: plaintext.
 	adminAuth []string
 }
 
 // newCluster returns a cluster without nodes, which is stopped at the end of the test.
 func newCluster(t *testing.T) *cluster {
-	c := &cluster{t: t, dir: t.TempDir()}
+	c := &cluster{t: t}
+	c.Binary, c.Dir = binaryPath, t.TempDir()
 	t.Cleanup(c.stop)
 	return c
 }
@@ -42,11 +42,10 @@ func startCluster(t *testing.T, nodes, shards int, flags ...string) *cluster {
 // startNodes starts nodes and waits until their cluster is healthy. flags returns more flags for a node, by its number.
 func (c *cluster) startNodes(count, shards int, flags func(node int) []string) {
 	c.t.Helper()
-	ports := freePorts(c.t, 2*count)
 	for i := range count {
-		c.addNode(ports[2*i:], flags(i+1)...).start()
+		c.addNode(flags(i + 1)...).start()
 	}
-	args := []string{"init", "--endpoints", c.nodes[0].address, "--shards", fmt.Sprint(shards), "--timeout", "30s"}
+	args := []string{"init", "--endpoints", c.Nodes[0].Address, "--shards", fmt.Sprint(shards), "--timeout", "30s"}
 	if o := run(c.t, "", append(args, c.adminAuth...)...); o.Code != 0 {
 		c.t.Fatalf("kiloraft init: exit code %d: %s", o.Code, o.Stderr)
 	}
@@ -55,21 +54,21 @@ func (c *cluster) startNodes(count, shards int, flags func(node int) []string) {
 
 // addNode adds a node that is not started. The cluster is created on the first node, and the others
 // join it.
-func (c *cluster) addNode(ports []string, flags ...string) *process {
-	number := len(c.nodes) + 1
-	p := newProcess(c.t, fmt.Sprintf("node %d", number), filepath.Join(c.dir, fmt.Sprintf("store%d", number)), ports, flags...)
+func (c *cluster) addNode(flags ...string) *process {
+	number := len(c.Nodes) + 1
 	if number > 1 {
-		p.args = append(p.args, "--join", c.nodes[0].address)
+		flags = slices.Concat(flags, []string{"--join", c.Nodes[0].Address})
 	}
-	c.nodes = append(c.nodes, p)
+	p := newProcess(c.t, fmt.Sprint("node ", number), filepath.Join(c.Dir, fmt.Sprint("store", number)), freePorts(c.t, 2), flags...)
+	c.Nodes = append(c.Nodes, p)
 	return p
 }
 
 func (c *cluster) stop() {
-	c.signalAll(syscall.SIGKILL)
+	c.Close()
 	if c.t.Failed() {
-		for _, p := range c.nodes {
-			c.t.Logf("last lines of %s:\n%s", p.name, subprocess.Tail(p.log, 30))
+		for _, p := range c.Nodes {
+			c.t.Logf("last lines of %s:\n%s", p.name, p.Tail(30))
 		}
 	}
 }
@@ -77,24 +76,16 @@ func (c *cluster) stop() {
 // signalAll sends a signal to one node after the other, and waits until each has exited.
 func (c *cluster) signalAll(sig syscall.Signal) {
 	c.t.Helper()
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		p.signal(sig)
 	}
 }
 
 func (c *cluster) startAll() {
 	c.t.Helper()
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		p.start()
 	}
-}
-
-func (c *cluster) endpoints() string {
-	var out []string
-	for _, p := range c.nodes {
-		out = append(out, p.address)
-	}
-	return strings.Join(out, ",")
 }
 
 // client returns a client that is closed with the test.
@@ -105,7 +96,7 @@ func (c *cluster) clientWith(options client.Options) *client.Client {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	options.Endpoints = strings.Split(c.endpoints(), ",")
+	options.Endpoints = c.Endpoints()
 	cl, err := client.Open(ctx, options)
 	if err != nil {
 		c.t.Fatal(err)
@@ -117,18 +108,10 @@ func (c *cluster) clientWith(options client.Options) *client.Client {
 // waitHealthy waits until all nodes are live and every shard has its voters.
 func (c *cluster) waitHealthy() {
 	c.t.Helper()
-	var s struct {
-		Healthy bool
-		Nodes   int
-	}
-	for deadline := time.Now().Add(90 * time.Second); ; {
-		o := c.run(append([]string{"status", "--wait", "--timeout", "30s", "-o", "json"}, c.auth...)...)
-		if o.Decode(&s) == nil && s.Healthy && s.Nodes == len(c.nodes) {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("the cluster is not healthy: exit code %d\n%s\n%s", o.Code, o.Stdout, o.Stderr)
-		}
+	ctx, cancel := context.WithTimeout(c.t.Context(), 2*time.Minute)
+	defer cancel()
+	if err := c.AwaitHealthy(ctx, c.auth...); err != nil {
+		c.t.Fatal(err)
 	}
 }
 
@@ -143,35 +126,9 @@ func (c *cluster) waitFor(timeout time.Duration, what string, condition func() b
 	}
 }
 
-type shardJSON struct {
-	ID       uint64
-	Leader   uint64 // a node; 0: unknown
-	Replicas []replicaJSON
-}
+func lacksThreeVoters(s localcluster.Shard) bool { return !s.HasVoters(3) }
 
-type replicaJSON struct {
-	Node uint64
-	Role string
-}
-
-// nodes returns the nodes of the shard's replicas.
-func (s shardJSON) nodes() (nodes []uint64) {
-	for _, r := range s.Replicas {
-		nodes = append(nodes, r.Node)
-	}
-	return nodes
-}
-
-func (s shardJSON) hasReplicaOn(node uint64) bool { return slices.Contains(s.nodes(), node) }
-
-// hasVoters reports whether the shard has a number of voters, and no other replica.
-func (s shardJSON) hasVoters(count int) bool {
-	return len(s.Replicas) == count && !slices.ContainsFunc(s.Replicas, func(r replicaJSON) bool { return r.Role != "voter" })
-}
-
-func (s shardJSON) lacksThreeVoters() bool { return !s.hasVoters(3) }
-
-func (c *cluster) shardList() (all []shardJSON) {
+func (c *cluster) shardList() (all []localcluster.Shard) {
 	c.t.Helper()
 	c.mustRun(&all, "shard", "list")
 	return all
@@ -186,7 +143,7 @@ func (c *cluster) stopRebalancing() {
 	c.waitFor(30*time.Second, "no replica moves", func() bool {
 		var now strings.Builder
 		for _, s := range c.shardList() {
-			fmt.Fprintln(&now, s.nodes())
+			fmt.Fprintln(&now, s.Nodes())
 		}
 		still := now.String() == before
 		before = now.String()
@@ -195,30 +152,20 @@ func (c *cluster) stopRebalancing() {
 	})
 }
 
-type nodeJSON struct {
-	ID      uint64
-	Address string
-	Live    bool
-	State   string
-	Shards  int
-	Leaders int
-	Dead    bool
-}
-
-func (c *cluster) nodeList() (all []nodeJSON) {
+func (c *cluster) nodeList() (all []localcluster.Member) {
 	c.t.Helper()
 	c.mustRun(&all, "node", "list")
 	return all
 }
 
 // node returns a node by its ID, or the zero value if it is not listed.
-func (c *cluster) node(id uint64) nodeJSON {
+func (c *cluster) node(id uint64) localcluster.Member {
 	for _, n := range c.nodeList() {
 		if n.ID == id {
 			return n
 		}
 	}
-	return nodeJSON{}
+	return localcluster.Member{}
 }
 
 // nodeID returns the ID of a live node. IDs are allocated in the order in which nodes join,
@@ -226,7 +173,7 @@ func (c *cluster) node(id uint64) nodeJSON {
 func (c *cluster) nodeID(p *process) uint64 {
 	c.t.Helper()
 	for _, n := range c.nodeList() {
-		if n.Live && n.Address == p.address {
+		if n.Live && n.Address == p.Address {
 			return n.ID
 		}
 	}
@@ -235,11 +182,11 @@ func (c *cluster) nodeID(p *process) uint64 {
 }
 
 // leaderProcess returns the process of a shard's leader, or nil if none is known.
-func (c *cluster) leaderProcess(s shardJSON) *process {
+func (c *cluster) leaderProcess(s localcluster.Shard) *process {
 	c.t.Helper()
 	leader := c.node(s.Leader)
-	for _, p := range c.nodes {
-		if leader.Live && leader.Address == p.address {
+	for _, p := range c.Nodes {
+		if leader.Live && leader.Address == p.Address {
 			return p
 		}
 	}

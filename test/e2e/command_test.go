@@ -30,7 +30,7 @@ func run(t *testing.T, endpoints string, args ...string) output {
 }
 
 // run runs a command against the cluster, in plaintext unless args say otherwise.
-func (c *cluster) run(args ...string) output { return run(c.t, c.endpoints(), args...) }
+func (c *cluster) run(args ...string) output { return run(c.t, c.EndpointList(), args...) }
 
 // mustRun runs a command that must succeed, and decodes its JSON document into v, which may
 // be nil.

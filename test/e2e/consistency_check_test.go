@@ -66,9 +66,9 @@ func TestConsistencyCheck(t *testing.T) {
 		}
 	}
 
-	corrupt := c.nodes[2]
+	corrupt := c.Nodes[2]
 	corrupt.signal(syscall.SIGTERM)
-	overwriteValue(t, corrupt.store, testKey(0))
+	overwriteValue(t, corrupt.Store, testKey(0))
 	corrupt.start()
 	c.waitFor(time.Minute, "debug check reports the corrupt replica", func() bool {
 		o := c.run("debug", "check", "--all", "-o", "json", "--timeout", "5s")

@@ -6,12 +6,13 @@
 //	c := startCluster(t, 3, 8)                  // three nodes, eight user shards, healthy
 //	c.mustRun(nil, "kv", "put", "k", "v")       // a kiloraft command
 //	w := c.startWorkload(4)                     // clients that must not see an error
-//	c.nodes[2].kill()                           // SIGKILL; start() starts the node again
+//	c.Nodes[2].Kill()                           // SIGKILL; start() starts the node again
 //	c.waitFor(time.Minute, "…", func() bool {}) // polls a condition
 //	w.finish(t)
 //
 // The helpers are in process_test.go (one node), cluster_test.go, command_test.go (the command
 // line), workload_test.go and dataset_test.go. startSecureCluster uses mutual TLS.
+// They build on test/internal/localcluster.
 //
 // TestBadInput sends what a node must refuse, over every interface. Its inputs are in the files
 // badinput_*_test.go.

@@ -57,9 +57,9 @@ func (w *writers) finish() []string {
 func TestAcknowledgedWritesSurviveKills(t *testing.T) {
 	c := startCluster(t, 3, 8)
 	w := startWriters(c.client(), 16)
-	for _, victim := range c.nodes[:2] {
+	for _, victim := range c.Nodes[:2] {
 		time.Sleep(2 * time.Second) // load between the faults
-		victim.kill()
+		victim.Kill()
 		time.Sleep(2 * time.Second)
 		victim.start()
 		c.waitHealthy()

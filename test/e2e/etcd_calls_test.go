@@ -31,7 +31,7 @@ func etcdClientOf(t *testing.T, secure *tls.Config, nodes ...*process) *clientv3
 	t.Helper()
 	config := clientv3.Config{TLS: secure, Logger: zap.NewNop()}
 	for _, p := range nodes {
-		config.Endpoints = append(config.Endpoints, p.address)
+		config.Endpoints = append(config.Endpoints, p.Address)
 	}
 	c, err := clientv3.New(config)
 	if err != nil {
@@ -44,7 +44,7 @@ func etcdClientOf(t *testing.T, secure *tls.Config, nodes ...*process) *clientv3
 // plainConnection returns a connection that repeats no call, and takes little of a response that is not read.
 func (p *process) plainConnection() *grpc.ClientConn {
 	p.t.Helper()
-	conn, err := grpc.NewClient(p.address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
+	conn, err := grpc.NewClient(p.Address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10))
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestEtcdClientWithCertificates(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	if _, err := etcdClientOf(t, secure, c.nodes...).Put(ctx, "k", "v"); err != nil {
+	if _, err := etcdClientOf(t, secure, c.Nodes...).Put(ctx, "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	if o := c.as("app", "kv", "get", "k"); !strings.HasPrefix(o.Stdout, "v") {
@@ -116,7 +116,7 @@ func TestEtcdClientWithCertificates(t *testing.T) {
 func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 	t.Parallel() // it mostly waits
 	c := startCluster(t, 3, 2)
-	conn, key := c.nodes[0].plainConnection(), []byte("k")
+	conn, key := c.Nodes[0].plainConnection(), []byte("k")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer time.AfterFunc(time.Minute, cancel).Stop()
 	watch := &etcdpb.WatchRequest{RequestUnion: &etcdpb.WatchRequest_CreateRequest{CreateRequest: &etcdpb.WatchCreateRequest{Key: key}}}
@@ -138,8 +138,8 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 		seen, _ := pb.NewClusterClient(conn).InspectKey(ctx, &pb.InspectKeyRequest{Key: kept})
 		return seen.GetLastRevision() >= uint64(put.Header.Revision)
 	})
-	c.nodes[1].kill()
-	c.nodes[2].kill()
+	c.Nodes[1].Kill()
+	c.Nodes[2].Kill()
 	if err := calls["open watch with hasleader"].RecvMsg(&emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 		t.Fatalf("an open watch with hasleader: %v", err)
 	}
@@ -177,7 +177,7 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	c.nodes[1].start()
+	c.Nodes[1].start()
 	c.waitFor(time.Minute, "calls with hasleader are served again", func() bool {
 		return errorOf(etcdpb.NewKVClient(conn).Put(clientv3.WithRequireLeader(ctx), &etcdpb.PutRequest{Key: key})) == nil
 	})
@@ -191,7 +191,7 @@ func TestGreedyEtcdClient(t *testing.T) {
 	c := startCluster(t, 1, 2, "--memory", "64MiB")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
-	node, other := c.nodes[0], etcdClientOf(t, nil, c.nodes...)
+	node, other := c.Nodes[0], etcdClientOf(t, nil, c.Nodes...)
 	var callers sync.WaitGroup
 	var next atomic.Int64
 	for range 2048 {

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestFewFileDescriptors lets a node run with few file descriptors, and opens many more connections
@@ -16,20 +14,20 @@ import (
 func TestFewFileDescriptors(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 1)
-	p := c.nodes[0]
-	p.kill()
+	p := c.Nodes[0]
+	p.Kill()
 	prlimit, err := exec.LookPath("prlimit")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.wrapper = []string{prlimit, "--nofile=256:256"}
+	p.Wrapper = []string{prlimit, "--nofile=256:256"}
 	p.start()
 	c.waitHealthy()
 	p.waitLog("the limit on open files is low")
 
 	value := strings.Repeat("v", 100<<10)
 	for i := range 600 {
-		idle, err := net.DialTimeout("tcp", p.address, 10*time.Second)
+		idle, err := net.DialTimeout("tcp", p.Address, 10*time.Second)
 		if err != nil {
 			t.Fatalf("connection %d: %v", i, err)
 		}
@@ -40,8 +38,8 @@ func TestFewFileDescriptors(t *testing.T) {
 	}
 	c.mustGet("key-99", value)
 	select {
-	case <-p.exited():
-		t.Errorf("the node has ended:\n%s", subprocess.Tail(p.log, 5))
+	case <-p.Process().Ended():
+		t.Errorf("the node has ended:\n%s", p.Tail(5))
 	default:
 	}
 }

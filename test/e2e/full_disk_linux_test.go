@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestFullDisk fills the disk of one node of three while it receives a snapshot, and while it
@@ -20,8 +19,8 @@ import (
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 1)
-	small := c.nodes[2]
-	small.kill()
+	small := c.Nodes[2]
+	small.Kill()
 	disk := moveToTmpfs(small, "size=256m,mode=0700")
 	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")
 	content := dataset{keys: 400, valueBytes: 60 << 10} // fits into one SST of a snapshot
@@ -52,7 +51,7 @@ func TestFullDisk(t *testing.T) {
 	disk.limitNewFiles(1000)
 	small.start()
 	c.waitFor(60*time.Second, "the snapshot is ingested", func() bool {
-		ingests, _ := small.findMetric("kiloraft_ingests_total")
+		ingests, _ := small.Metric("kiloraft_ingests_total")
 		return ingests > 0
 	})
 	c.waitHealthy()
@@ -92,7 +91,7 @@ func TestAllDisksFull(t *testing.T) {
 	c.waitHealthy()
 	c.signalAll(syscall.SIGKILL)
 	var disks []*tmpfs
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		disks = append(disks, moveToTmpfs(p, "size=160m,mode=0700"))
 	}
 	c.startAll()
@@ -116,8 +115,8 @@ func TestAllDisksFull(t *testing.T) {
 	for _, disk := range disks {
 		disk.fill(0)
 	}
-	for _, p := range c.nodes { // each starts on a full disk
-		p.kill()
+	for _, p := range c.Nodes { // each starts on a full disk
+		p.Kill()
 		p.start()
 		c.mustRun(nil, "status", "--wait", "--timeout", "60s")
 	}
@@ -136,9 +135,9 @@ func TestAllDisksFull(t *testing.T) {
 	}
 	c.mustRun(nil, "kv", "del-range", "key-", "key.")
 	c.waitAccepted("first", "again")
-	for _, p := range c.nodes {
-		if strings.Contains(readFile(t, p.log), "the process ends") {
-			t.Errorf("%s has ended:\n%s", p.name, subprocess.Tail(p.log, 5))
+	for _, p := range c.Nodes {
+		if strings.Contains(readFile(t, p.LogFile), "the process ends") {
+			t.Errorf("%s has ended:\n%s", p.name, p.Tail(5))
 		}
 	}
 }

@@ -12,11 +12,10 @@ import (
 func TestInitialShardsSurviveCrashes(t *testing.T) {
 	const shards = 1000
 	c := newCluster(t)
-	ports := freePorts(t, 6)
-	for i := range 3 {
-		c.addNode(ports[2*i:], "--insecure").start()
+	for range 3 {
+		c.addNode("--insecure").start()
 	}
-	o := run(t, "", "init", "--endpoints", c.nodes[0].address, "--shards", fmt.Sprint(shards), "--timeout", "2s")
+	o := run(t, "", "init", "--endpoints", c.Nodes[0].Address, "--shards", fmt.Sprint(shards), "--timeout", "2s")
 	if o.Code == 0 {
 		t.Log("all shards were there before a node was killed")
 	}

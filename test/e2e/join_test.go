@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // TestJoinsThatCannotSucceed starts nodes that find no cluster, or the wrong one. Those with an empty
@@ -22,23 +24,23 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 	}{
 		"nothing listens at the address":               {[]string{"--join", freePorts(t, 1)[0]}, "an answer from"},
 		"another program listens at the address":       {[]string{"--join", startMailServer(t)}, "an answer from"},
-		"the advertised address leads nowhere":         {[]string{"--join", c.nodes[0].address, "--advertise", freePorts(t, 1)[0]}, "does not reach the new node"},
-		"the advertised address leads to another node": {[]string{"--join", c.nodes[0].address, "--advertise", other.nodes[0].address}, "reaches another process"},
+		"the advertised address leads nowhere":         {[]string{"--join", c.Nodes[0].Address, "--advertise", freePorts(t, 1)[0]}, "does not reach the new node"},
+		"the advertised address leads to another node": {[]string{"--join", c.Nodes[0].Address, "--advertise", other.Nodes[0].Address}, "reaches another process"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := newProcess(t, name, filepath.Join(t.TempDir(), "store"), freePorts(t, 2), append(start.flags, "--insecure")...)
 			p.start()
-			defer p.kill()
+			defer p.Kill()
 			p.waitLog(start.log)
-			expectFailure(t, run(t, p.address, "kv", "get", "x", "--timeout", "1s"), 1, "belongs to no cluster yet")
+			expectFailure(t, run(t, p.Address, "kv", "get", "x", "--timeout", "1s"), 1, "belongs to no cluster yet")
 		})
 	}
 	t.Run("the store belongs to another cluster", func(t *testing.T) {
-		other.nodes[0].kill()
-		foreign := c.copyStoppedStore(other.nodes[0], "foreign")
-		other.nodes[0].start()
+		other.Nodes[0].Kill()
+		foreign := c.copyStoppedStore(other.Nodes[0], "foreign")
+		other.Nodes[0].start()
 		self := freePorts(t, 1)[0]
-		o := run(t, "", "start", "--insecure", "--http", "", "--store", foreign, "--listen", self, "--join", self+","+c.nodes[0].address)
+		o := run(t, "", "start", "--insecure", "--http", "", "--store", foreign, "--listen", self, "--join", self+","+c.Nodes[0].Address)
 		expectFailure(t, o, 1, "foreign", "belongs to cluster", "another --store")
 	})
 	if nodes := c.nodeList(); len(nodes) != 1 {
@@ -51,29 +53,29 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 // TestInitCreatesOneCluster runs `kiloraft init` against nodes in several states.
 func TestInitCreatesOneCluster(t *testing.T) {
 	c := startCluster(t, 1, 1)
-	expectFailure(t, run(t, "", "init", "--endpoints", c.nodes[0].address), 1, "already")
-	p := c.addNode(freePorts(t, 2), "--insecure")
+	expectFailure(t, run(t, "", "init", "--endpoints", c.Nodes[0].Address), 1, "already")
+	p := c.addNode("--insecure")
 	p.start()
 	c.waitHealthy()
-	expectFailure(t, run(t, "", "init", "--endpoints", p.address), 1, "is node 2 of cluster")
-	alone := newProcess(t, "alone", filepath.Join(c.dir, "alone"), freePorts(t, 2), "--insecure", "--join", freePorts(t, 1)[0])
+	expectFailure(t, run(t, "", "init", "--endpoints", p.Address), 1, "is node 2 of cluster")
+	alone := newProcess(t, "alone", filepath.Join(c.Dir, "alone"), freePorts(t, 2), "--insecure", "--join", freePorts(t, 1)[0])
 	alone.start()
-	defer alone.kill()
+	defer alone.Kill()
 	alone.waitLog("an answer from")
-	expectFailure(t, run(t, "", "init", "--endpoints", alone.address), 1, "may have a cluster")
+	expectFailure(t, run(t, "", "init", "--endpoints", alone.Address), 1, "may have a cluster")
 }
 
 // An operator's shell names a user also after a disaster, when there is no cluster to log in to.
 func TestInitWithAUserAndReplicas(t *testing.T) {
-	p := newCluster(t).addNode(freePorts(t, 2), "--insecure")
+	p := newCluster(t).addNode("--insecure")
 	p.start()
-	expectFailure(t, run(t, "", "init", "--endpoints", p.address, "--replicas", "4"), 2, "3, 5 or 7")
-	expectFailure(t, run(t, "", "init", "--endpoints", p.address, "--replicas", "5", "--cluster-version", "7"), 1, "version 8")
-	if r := run(t, "", "init", "--endpoints", p.address, "--user", "root:pw", "--replicas", "5"); r.Code != 0 {
+	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--replicas", "4"), 2, "3, 5 or 7")
+	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--replicas", "5", "--cluster-version", "7"), 1, "version 8")
+	if r := run(t, "", "init", "--endpoints", p.Address, "--user", "root:pw", "--replicas", "5"); r.Code != 0 {
 		t.Fatalf("%+v", r)
 	}
 	var status struct{ Replicas int }
-	decodeJSON(t, run(t, "", "status", "--wait", "--endpoints", p.address, "-o", "json").Stdout, &status)
+	decodeJSON(t, run(t, "", "status", "--wait", "--endpoints", p.Address, "-o", "json").Stdout, &status)
 	if status.Replicas != 5 {
 		t.Errorf("the cluster keeps %d replicas", status.Replicas)
 	}
@@ -88,23 +90,23 @@ func TestOneCommandLineForAllNodes(t *testing.T) {
 	join := strings.Join([]string{ports[0], ports[2], ports[4]}, ",")
 	for i := range 3 {
 		name := fmt.Sprintf("node %d", i+1)
-		c.nodes = append(c.nodes, newProcess(t, name, filepath.Join(c.dir, fmt.Sprintf("store%d", i+1)), ports[2*i:], "--insecure", "--join", join))
+		c.Nodes = append(c.Nodes, newProcess(t, name, filepath.Join(c.Dir, fmt.Sprintf("store%d", i+1)), ports[2*i:], "--insecure", "--join", join))
 	}
-	c.nodes[2].start()
-	c.nodes[2].waitLog("an answer from")
-	c.nodes[0].start()
-	c.nodes[1].start()
+	c.Nodes[2].start()
+	c.Nodes[2].waitLog("an answer from")
+	c.Nodes[0].start()
+	c.Nodes[1].start()
 	c.waitHealthy()
 	c.putKeys(3)
-	id := c.nodeID(c.nodes[0])
+	id := c.nodeID(c.Nodes[0])
 
-	c.nodes[0].kill()
-	if err := os.RemoveAll(c.nodes[0].store); err != nil {
+	c.Nodes[0].Kill()
+	if err := os.RemoveAll(c.Nodes[0].Store); err != nil {
 		t.Fatal(err)
 	}
-	c.nodes[0].start()
+	c.Nodes[0].start()
 	c.waitFor(time.Minute, "the node with the new disk is a new node of the old cluster", func() bool {
-		return slices.ContainsFunc(c.nodeList(), func(n nodeJSON) bool { return n.Live && n.Address == c.nodes[0].address && n.ID != id })
+		return slices.ContainsFunc(c.nodeList(), func(n localcluster.Member) bool { return n.Live && n.Address == c.Nodes[0].Address && n.ID != id })
 	})
 	c.mustHaveKeys(3)
 }
@@ -115,9 +117,9 @@ func TestAllNodesAtNewAddresses(t *testing.T) {
 	c.putKeys(3)
 	c.signalAll(syscall.SIGTERM)
 	ports := freePorts(t, 6)
-	for i, p := range c.nodes {
-		c.nodes[i] = newProcess(t, p.name, p.store, ports[2*i:], "--insecure", "--join", ports[2*((i+1)%3)])
-		c.nodes[i].start()
+	for i, p := range c.Nodes {
+		c.Nodes[i] = newProcess(t, p.name, p.Store, ports[2*i:], "--insecure", "--join", ports[2*((i+1)%3)])
+		c.Nodes[i].start()
 	}
 	c.mustHaveKeys(3)
 	c.waitHealthy()

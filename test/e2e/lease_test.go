@@ -50,7 +50,7 @@ func TestLeaseCommands(t *testing.T) {
 		expectFailure(t, c.run(append(args, id)...), 3, "lease not found")
 	}
 	for name, want := range map[string]float64{"leases": 0, "leases_ending": 0, "leases_granted_total": 2, "leases_expired_total": 1, "leases_revoked_total": 1, "lease_keep_alives_total": 2} {
-		if got := c.nodes[0].metric("kiloraft_" + name); got != want {
+		if got := c.Nodes[0].metric("kiloraft_" + name); got != want {
 			t.Errorf("%s is %v, want %v", name, got, want)
 		}
 	}

@@ -122,8 +122,8 @@ func (c *cluster) killAndTransfer(rounds int) {
 			// histories, not about transfers.
 			c.run("shard", "transfer-leader", fmt.Sprint(2+rnd.IntN(8)), "--to", fmt.Sprint(1+rnd.IntN(3)))
 		}
-		victim := c.nodes[round%len(c.nodes)]
-		victim.kill()
+		victim := c.Nodes[round%len(c.Nodes)]
+		victim.Kill()
 		time.Sleep(2 * time.Second)
 		victim.start()
 		c.waitHealthy()

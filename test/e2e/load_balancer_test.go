@@ -27,7 +27,7 @@ func TestClientBehindALoadBalancer(t *testing.T) {
 	network := grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
 		switch {
 		case address == balancer:
-			address = c.nodes[next.Add(1)%3].address
+			address = c.Nodes[next.Add(1)%3].Address
 		case !reachable.Load():
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -68,8 +68,8 @@ func TestClientBehindALoadBalancer(t *testing.T) {
 	}
 	writeUntil(func() bool { return true })
 
-	stopped := c.nodes[0].exited()
-	if err := c.nodes[0].last.Load().Signal(syscall.SIGTERM); err != nil {
+	stopped := c.Nodes[0].Process().Ended()
+	if err := c.Nodes[0].Process().Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	writeUntil(func() bool {
@@ -91,9 +91,9 @@ func TestClientBehindALoadBalancer(t *testing.T) {
 // a node that advertises 127.0.0.1:7400.
 func TestCommandsThroughAForwardedPort(t *testing.T) {
 	other := startCluster(t, 1, 1)
-	p := newProcess(t, "node", filepath.Join(t.TempDir(), "store"), freePorts(t, 2), "--insecure", "--memory", "64MiB", "--advertise", other.endpoints())
+	p := newProcess(t, "node", filepath.Join(t.TempDir(), "store"), freePorts(t, 2), "--insecure", "--memory", "64MiB", "--advertise", other.EndpointList())
 	p.start()
-	defer p.kill()
+	defer p.Kill()
 	for _, step := range []struct{ command, want string }{
 		{"init", "created cluster"},
 		{"status --wait", "healthy"},
@@ -104,7 +104,7 @@ func TestCommandsThroughAForwardedPort(t *testing.T) {
 		{"debug key hello", "versions on node 1"},
 		{"debug check 2", "same"},
 	} {
-		if o := run(t, p.address, strings.Fields(step.command)...); o.Code != 0 || !strings.Contains(o.Stdout, step.want) {
+		if o := run(t, p.Address, strings.Fields(step.command)...); o.Code != 0 || !strings.Contains(o.Stdout, step.want) {
 			t.Fatalf("%s: %+v", step.command, o)
 		}
 	}

@@ -43,7 +43,7 @@ func lockKinds(etcd *clientv3.Client) []lockFunc {
 func TestLocksOfAllKindsExcludeEachOtherWhileANodeDies(t *testing.T) {
 	c := startCluster(t, 3, 1)
 	native := c.client()
-	etcd := etcdClientOf(t, nil, c.nodes...)
+	etcd := etcdClientOf(t, nil, c.Nodes...)
 	var all sync.WaitGroup
 	defer all.Wait()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -80,6 +80,6 @@ func TestLocksOfAllKindsExcludeEachOtherWhileANodeDies(t *testing.T) {
 	}
 	awaitTurns()
 	shards := c.shardList()
-	c.leaderProcess(shards[len(shards)-1]).kill()
+	c.leaderProcess(shards[len(shards)-1]).Kill()
 	awaitTurns()
 }

@@ -59,7 +59,7 @@ func scrapeAllMetrics(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := etcdClientOf(t, secure.Clone(), c.nodes...).Put(t.Context(), "k", "v"); err != nil {
+	if _, err := etcdClientOf(t, secure.Clone(), c.Nodes...).Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: secure, DisableKeepAlives: true}}
@@ -68,7 +68,7 @@ func scrapeAllMetrics(t *testing.T) string {
 	}
 	var text string
 	c.waitFor(time.Minute, "the metrics of a quota", func() bool {
-		text = scrapeMetricsAt(t, &web, "https://"+c.nodes[0].http+"/metrics")
+		text = scrapeMetricsAt(t, &web, "https://"+c.Nodes[0].HTTP+"/metrics")
 		return strings.Contains(text, "\nkiloraft_quota_used{")
 	})
 	return text

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // balanced reports whether every shard has as many voters as placement wants and no other
@@ -18,7 +19,7 @@ import (
 func (c *cluster) balanced(nodes int) bool {
 	replicas := map[uint64]int{}
 	for _, s := range c.shardList() {
-		if !s.hasVoters(placement.VotersWanted(shard.ID(s.ID), nodes)) {
+		if !s.HasVoters(placement.VotersWanted(shard.ID(s.ID), nodes)) {
 			return false
 		}
 		for _, r := range s.Replicas {
@@ -32,14 +33,14 @@ func (c *cluster) balanced(nodes int) bool {
 // onlyVoters reports whether every shard has a leader and all replicas are voters, so that no
 // membership change is under way.
 func (c *cluster) onlyVoters() bool {
-	return !slices.ContainsFunc(c.shardList(), func(s shardJSON) bool { return s.Leader == 0 || !s.hasVoters(len(s.Replicas)) })
+	return !slices.ContainsFunc(c.shardList(), func(s localcluster.Shard) bool { return s.Leader == 0 || !s.HasVoters(len(s.Replicas)) })
 }
 
 // waitReplaced waits until every shard has three replicas and none on a node.
 func (c *cluster) waitReplaced(node uint64) {
 	c.t.Helper()
 	c.waitFor(60*time.Second, fmt.Sprintf("the replicas of node %d are replaced", node), func() bool {
-		return !slices.ContainsFunc(c.shardList(), func(s shardJSON) bool { return s.hasReplicaOn(node) || len(s.Replicas) != 3 })
+		return !slices.ContainsFunc(c.shardList(), func(s localcluster.Shard) bool { return s.HasReplicaOn(node) || len(s.Replicas) != 3 })
 	})
 }
 
@@ -55,12 +56,12 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 	}
 	logStep("one node")
 	for range 2 {
-		c.addNode(freePorts(t, 2), "--insecure").start()
+		c.addNode("--insecure").start()
 	}
 	c.waitHealthy()
 	logStep("three nodes")
 	for range 2 {
-		c.addNode(freePorts(t, 2), "--insecure").start()
+		c.addNode("--insecure").start()
 	}
 	c.waitHealthy()
 	c.waitFor(60*time.Second, "the replicas are balanced over five nodes", func() bool { return c.balanced(5) })
@@ -75,7 +76,7 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 		s := c.shardList()[1+i]
 		var target uint64
 		for _, n := range c.nodeList() {
-			if !s.hasReplicaOn(n.ID) {
+			if !s.HasReplicaOn(n.ID) {
 				target = n.ID
 			}
 		}
@@ -85,29 +86,29 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 	logStep("three moves")
 
 	// Drain, stop and start a node, as in a rolling restart.
-	second := c.nodeID(c.nodes[1])
+	second := c.nodeID(c.Nodes[1])
 	c.mustRun(nil, "node", "drain", fmt.Sprint(second), "--timeout", "60s")
 	for _, s := range c.shardList() {
 		if s.Leader == second {
 			t.Errorf("shard %d is led by the drained node", s.ID)
 		}
 	}
-	c.nodes[1].signal(syscall.SIGTERM)
-	c.nodes[1].start()
+	c.Nodes[1].signal(syscall.SIGTERM)
+	c.Nodes[1].start()
 	c.waitHealthy()
 	c.waitFor(30*time.Second, "the drained node serves again", func() bool { return c.node(second).State == "serving" })
 	logStep("a restart of a drained node")
 
 	// Decommission two nodes, one of which created the cluster.
 	for _, i := range []int{0, 3} {
-		p := c.nodes[i]
+		p := c.Nodes[i]
 		id := c.nodeID(p)
 		c.mustRun(nil, "node", "decommission", fmt.Sprint(id), "--timeout", "90s")
 		logStep(fmt.Sprintf("node %d decommissioned", id))
 		p.waitExit()
-		expectFailure(t, run(t, "", p.args...), 1, "decommissioned", "empty store")
+		expectFailure(t, run(t, "", p.Args()...), 1, "decommissioned", "empty store")
 	}
-	c.nodes = []*process{c.nodes[1], c.nodes[2], c.nodes[4]}
+	c.Nodes = []*process{c.Nodes[1], c.Nodes[2], c.Nodes[4]}
 	c.waitHealthy()
 	if !c.balanced(3) {
 		t.Errorf("the replicas are not balanced over three nodes: %+v", c.shardList())
@@ -125,10 +126,10 @@ func TestWipedNodeIsReplaced(t *testing.T) {
 	c := startCluster(t, 3, 8)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
 	w := c.startWorkload(4)
-	wiped := c.nodes[2]
+	wiped := c.Nodes[2]
 	old := c.nodeID(wiped)
-	wiped.kill()
-	if err := os.RemoveAll(wiped.store); err != nil {
+	wiped.Kill()
+	if err := os.RemoveAll(wiped.Store); err != nil {
 		t.Fatal(err)
 	}
 	wiped.start()
@@ -150,10 +151,10 @@ func TestReturningNodeDropsReplacedReplicas(t *testing.T) {
 	c := startCluster(t, 4, 6)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
 	c.stopRebalancing()
-	dead := c.nodes[3]
+	dead := c.Nodes[3]
 	id := c.nodeID(dead)
 	c.waitFor(30*time.Second, "the fourth node has replicas", func() bool { return c.node(id).Shards > 0 })
-	dead.kill()
+	dead.Kill()
 	c.waitReplaced(id)
 	dead.start()
 	c.waitHealthy()

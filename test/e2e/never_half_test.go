@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -27,7 +28,7 @@ func TestMergesAndDeletesAreNeverHalf(t *testing.T) {
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "placement", "pause")
 	c.mustRun(nil, "shard", "split", "--at", "d/", "--at", deletedBorder, "--at", "e", "--at", "f", "--at", "g", "--at", "h")
-	c.addNode(freePorts(t, 2), "--insecure").start()
+	c.addNode("--insecure").start()
 	c.fillDeletedKeys()
 
 	expectFailure(t, c.run("shard", "merge", "--at", "d/0500"), 1, "d/0500", "border")
@@ -72,9 +73,9 @@ func (c *cluster) countDeletedKeys() int64 {
 
 // moveToFourthNode returns the command that moves the first node's replica of a key's shard to the fourth.
 func (c *cluster) moveToFourthNode(key string) []string {
-	var s shardJSON
+	var s localcluster.Shard
 	c.mustRun(&s, "shard", "show", "--key", key)
-	return []string{"shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(c.nodeID(c.nodes[0])), "--to", fmt.Sprint(c.nodeID(c.nodes[3]))}
+	return []string{"shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(c.nodeID(c.Nodes[0])), "--to", fmt.Sprint(c.nodeID(c.Nodes[3]))}
 }
 
 // raceMerges runs merges at the same time, and another command unless that is nil. A border is gone if and only if a merge at it
@@ -109,13 +110,13 @@ func (c *cluster) raceMerges(other []string, borders ...string) {
 // killCallerOfDelete kills `kv del-range` as soon as a node has begun its transaction, or it has ended.
 func (c *cluster) killCallerOfDelete() {
 	transactions := func() (n float64) {
-		for _, p := range c.nodes {
+		for _, p := range c.Nodes {
 			n += p.metric("kiloraft_parts_held") + p.metric("kiloraft_keys_swept_total")
 		}
 		return n
 	}
 	before := transactions()
-	caller := subprocess.StartInTest(c.t, subprocess.Command(c.t.Context(), binaryPath, "kv", "del-range", "--prefix", "d/", "--endpoints", c.endpoints()))
+	caller := subprocess.StartInTest(c.t, subprocess.Command(c.t.Context(), binaryPath, "kv", "del-range", "--prefix", "d/", "--endpoints", c.EndpointList()))
 	for caller.Running() && transactions() == before {
 	}
 	caller.Kill()
@@ -128,10 +129,10 @@ func (c *cluster) killCallerOfDelete() {
 // deleteWithoutMajority stops two nodes, which are a majority only of the second shard with keys to delete.
 func (c *cluster) deleteWithoutMajority() {
 	c.mustRun(nil, c.moveToFourthNode(deletedBorder)...)
-	stopped := c.nodes[2:]
+	stopped := c.Nodes[2:]
 	stopped[0].signal(syscall.SIGTERM)
 	expectFailure(c.t, c.run("shard", "merge", "--at", "d/"), 1, "a merge needs every replica")
-	stopped[1].kill()
+	stopped[1].Kill()
 
 	expectFailure(c.t, c.run("kv", "del-range", "--prefix", "d/", "--timeout", "500ms"), 1)
 	c.mustGet("d/0000", deletedValue)

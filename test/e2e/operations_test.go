@@ -8,12 +8,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // operationsState is what operations can change of a cluster: replicas, the states of nodes,
 // and the list of operations. Leaders are not part of it, because they may change by themselves.
 type operationsState struct {
-	Replicas   [][]replicaJSON // per shard
+	Replicas   [][]localcluster.Replica // per shard
 	NodeStates []string
 	Operations []map[string]any
 }
@@ -49,7 +51,7 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	s := c.shardList()[1]
 	var free uint64 // the node without a replica
 	for id := uint64(1); id <= 4; id++ {
-		if !s.hasReplicaOn(id) {
+		if !s.HasReplicaOn(id) {
 			free = id
 		}
 	}
@@ -108,7 +110,7 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	}
 	c.waitFor(30*time.Second, "the shard has moved", func() bool {
 		now := c.shardList()[1]
-		return now.hasReplicaOn(free) && !now.hasReplicaOn(source) && len(now.Replicas) == 3
+		return now.HasReplicaOn(free) && !now.HasReplicaOn(source) && len(now.Replicas) == 3
 	})
 	var ops []struct{ ID uint64 }
 	c.mustRun(&ops, "ops", "list")
@@ -120,9 +122,9 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 	// Now the source has no replica of the shard. It is drained first, and then killed.
 	c.mustRun(nil, "node", "drain", fmt.Sprint(source), "--timeout", "60s")
 	refused("move to a draining node", move(used, source), fmt.Sprintf("node %d is draining", source))
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		if c.nodeID(p) == source {
-			p.kill()
+			p.Kill()
 			break
 		}
 	}
@@ -140,7 +142,7 @@ func TestOperationsSurviveRestarts(t *testing.T) {
 	targets := map[uint64]uint64{} // by shard
 	for _, s := range c.shardList()[1:] {
 		for _, n := range c.nodeList() {
-			if !s.hasReplicaOn(n.ID) {
+			if !s.HasReplicaOn(n.ID) {
 				// The command stops waiting after 1 s. The operation goes on.
 				o := c.run("shard", "move", fmt.Sprint(s.ID), "--from", fmt.Sprint(s.Replicas[0].Node), "--to", fmt.Sprint(n.ID), "--timeout", "1s")
 				if o.Code != 0 && !strings.Contains(o.Stderr, "continues") {
@@ -175,8 +177,8 @@ func TestOperationsSurviveRestarts(t *testing.T) {
 		}
 	}
 	for _, s := range c.shardList() {
-		if target := targets[s.ID]; target != 0 && !s.hasReplicaOn(target) {
-			t.Errorf("shard %d has replicas on nodes %v, and not on %d", s.ID, s.nodes(), target)
+		if target := targets[s.ID]; target != 0 && !s.HasReplicaOn(target) {
+			t.Errorf("shard %d has replicas on nodes %v, and not on %d", s.ID, s.Nodes(), target)
 		}
 	}
 }

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // TestRecoverLostMajority kills two of three nodes for good. The store of the third one is
@@ -21,32 +23,32 @@ func TestRecoverLostMajority(t *testing.T) {
 	c.putKeys(keys)
 	c.waitReplicated(keys)
 	var ids []string
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		ids = append(ids, fmt.Sprint(c.nodeID(p)))
 	}
-	first, second, survivor := c.nodes[0], c.nodes[1], c.nodes[2]
+	first, second, survivor := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	survivor.signal(syscall.SIGTERM)
-	c.nodes = c.nodes[:2]
+	c.Nodes = c.Nodes[:2]
 	c.mustRun(nil, "kv", "put", "newer", "than the survivor", "--timeout", "1m")
-	first.kill()
-	second.kill()
+	first.Kill()
+	second.Kill()
 	survivor.start()
-	c.nodes = []*process{first, second, survivor}
-	oldStore := second.store + ".old"
-	if err := os.Rename(second.store, oldStore); err != nil {
+	c.Nodes = []*process{first, second, survivor}
+	oldStore := second.Store + ".old"
+	if err := os.Rename(second.Store, oldStore); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.RemoveAll(first.store); err != nil {
+	if err := os.RemoveAll(first.Store); err != nil {
 		t.Fatal(err)
 	}
 	debugRecover := func(args ...string) output {
-		return c.run(append([]string{"debug", "recover", "--store", survivor.store}, args...)...)
+		return c.run(append([]string{"debug", "recover", "--store", survivor.Store}, args...)...)
 	}
 	lost := []string{"--lost", ids[0], "--lost", ids[1]}
 	lostAnd := func(args ...string) []string { return append(slices.Clone(lost), args...) }
 	c.waitFor(time.Minute, "the survivor has its store open", func() bool {
-		_, open := survivor.findMetric("kiloraft_entries_total") // debug recover would compete for the store's lock
-		return open
+		_, err := survivor.Metric("kiloraft_entries_total") // debug recover would compete for the store's lock
+		return err == nil
 	})
 	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "in use by another process", "stop the node")
 	survivor.signal(syscall.SIGTERM)
@@ -57,7 +59,7 @@ func TestRecoverLostMajority(t *testing.T) {
 	expectFailure(t, debugRecover(lostAnd("--lost", ids[2], "--yes")...), 1, "the node whose store this is")
 	expectFailure(t, debugRecover(lostAnd("--shard", "99", "--yes")...), 1, "no replica of shard 99")
 	expectFailure(t, debugRecover(lost...), 1, "nothing was done: it was not confirmed") // stdin is empty
-	missing := filepath.Join(c.dir, "missing")
+	missing := filepath.Join(c.Dir, "missing")
 	expectFailure(t, c.run("debug", "recover", "--store", missing, "--lost", "1"), 1, "missing")
 	if _, err := os.Stat(missing); err == nil {
 		t.Error("a store was created")
@@ -65,16 +67,16 @@ func TestRecoverLostMajority(t *testing.T) {
 
 	// A lost node must not answer at its address. A listener that says nothing may be the lost
 	// node. A node of another cluster is not.
-	silent, err := net.Listen("tcp", first.address)
+	silent, err := net.Listen("tcp", first.Address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "nothing was done", fmt.Sprintf("a process at %s, where node %s was", first.address, ids[0]))
+	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "nothing was done", fmt.Sprintf("a process at %s, where node %s was", first.Address, ids[0]))
 	_ = silent.Close()
-	other := newProcess(t, "another cluster", filepath.Join(c.dir, "other"), []string{second.address, freePorts(t, 1)[0]}, "--insecure")
+	other := newProcess(t, "another cluster", filepath.Join(c.Dir, "other"), []string{second.Address, freePorts(t, 1)[0]}, "--insecure")
 	other.start()
-	t.Cleanup(other.kill)
-	c.waitFor(time.Minute, "the other cluster serves", func() bool { return run(t, "", "init", "--endpoints", other.address).Code == 0 })
+	t.Cleanup(other.Kill)
+	c.waitFor(time.Minute, "the other cluster serves", func() bool { return run(t, "", "init", "--endpoints", other.Address).Code == 0 })
 
 	var plans []struct {
 		Shard, Replica uint64
@@ -95,7 +97,7 @@ func TestRecoverLostMajority(t *testing.T) {
 		}
 	}
 	mustRecover("--dry-run")
-	other.kill()
+	other.Kill()
 	if plans[0].Recovered {
 		t.Error("--dry-run has recovered a shard")
 	}
@@ -107,17 +109,17 @@ func TestRecoverLostMajority(t *testing.T) {
 	expectFailure(t, debugRecover(lostAnd("--yes")...), 1, "nothing was done") // the shards have a majority now
 
 	survivor.start()
-	c.nodes = []*process{survivor}
+	c.Nodes = []*process{survivor}
 	c.mustHaveKeys(keys)
 	c.mustRun(nil, "kv", "put", "after", "recovery")
 
-	returned := newProcess(t, "node 2 with its old store", oldStore, []string{freePorts(t, 1)[0], ""}, "--insecure", "--join", survivor.address)
+	returned := newProcess(t, "node 2 with its old store", oldStore, []string{freePorts(t, 1)[0], ""}, "--insecure", "--join", survivor.Address)
 	returned.start()
-	t.Cleanup(returned.kill)
+	t.Cleanup(returned.Kill)
 	c.waitFor(time.Minute, "the returned node has removed its old replicas", func() bool {
-		return strings.Count(readFile(t, returned.log), "a replica was removed") >= 5
+		return strings.Count(readFile(t, returned.LogFile), "a replica was removed") >= 5
 	})
-	c.nodes = append(c.nodes, returned)
+	c.Nodes = append(c.Nodes, returned)
 
 	// What the recovery had given up is written back.
 	expectFailure(t, c.run("kv", "get", "newer"), 3)
@@ -146,19 +148,19 @@ func TestRecoverLostMajority(t *testing.T) {
 
 	for i := range 2 {
 		name := fmt.Sprintf("new%d", i+1)
-		p := newProcess(t, name, filepath.Join(c.dir, name), freePorts(t, 2), "--insecure", "--join", survivor.address)
+		p := newProcess(t, name, filepath.Join(c.Dir, name), freePorts(t, 2), "--insecure", "--join", survivor.Address)
 		p.start()
-		t.Cleanup(p.kill)
-		c.nodes = append(c.nodes, p)
+		t.Cleanup(p.Kill)
+		c.Nodes = append(c.Nodes, p)
 	}
 	c.waitFor(time.Minute, "every shard has three voters", func() bool {
-		var shards []shardJSON
+		var shards []localcluster.Shard
 		c.mustRun(&shards, "shard", "list", "--timeout", "30s")
-		return len(shards) == 5 && !slices.ContainsFunc(shards, shardJSON.lacksThreeVoters)
+		return len(shards) == 5 && !slices.ContainsFunc(shards, lacksThreeVoters)
 	})
 	c.mustHaveKeys(keys)
-	survivor.kill()
-	c.nodes = c.nodes[1:]
+	survivor.Kill()
+	c.Nodes = c.Nodes[1:]
 	c.mustHaveKeys(keys)
 	c.mustGet("after", "recovery")
 }
@@ -169,33 +171,33 @@ func TestRecoverLostMajority(t *testing.T) {
 func TestRecoveryUndoesSplit(t *testing.T) {
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "kv", "put", "z", "before the split")
-	first, second, survivor := c.nodes[0], c.nodes[1], c.nodes[2]
+	first, second, survivor := c.Nodes[0], c.Nodes[1], c.Nodes[2]
 	lost := []string{"--lost", fmt.Sprint(c.nodeID(first)), "--lost", fmt.Sprint(c.nodeID(second))}
 	survivor.signal(syscall.SIGTERM)
-	c.nodes = c.nodes[:2]
+	c.Nodes = c.Nodes[:2]
 	var splits []splitJSON
 	c.mustRun(&splits, "shard", "split", "--at", "m", "--timeout", "1m")
 	c.mustRun(nil, "kv", "put", "z", "in the child", "--timeout", "1m")
-	first.kill()
-	second.kill()
-	if o := c.run(append([]string{"debug", "recover", "--store", survivor.store, "--yes", "--destroyed"}, lost...)...); o.Code != 0 {
+	first.Kill()
+	second.Kill()
+	if o := c.run(append([]string{"debug", "recover", "--store", survivor.Store, "--yes", "--destroyed"}, lost...)...); o.Code != 0 {
 		t.Fatalf("%+v", o)
 	}
 	survivor.start()
-	c.nodes = []*process{survivor}
+	c.Nodes = []*process{survivor}
 	c.mustRun(nil, "kv", "put", "z", "after the recovery", "--timeout", "1m")
 
 	first.start()
 	second.start()
-	c.nodes = []*process{first, second, survivor}
+	c.Nodes = []*process{first, second, survivor}
 	c.waitFor(time.Minute, "the child is gone, and the other shards have three voters", func() bool {
 		shards := c.shardList()
-		return len(shards) == 2 && !slices.ContainsFunc(shards, func(s shardJSON) bool {
-			return s.ID == splits[0].NewShard || s.lacksThreeVoters()
+		return len(shards) == 2 && !slices.ContainsFunc(shards, func(s localcluster.Shard) bool {
+			return s.ID == splits[0].NewShard || lacksThreeVoters(s)
 		})
 	})
-	for _, p := range c.nodes {
-		if o := run(t, "", "kv", "get", "z", "--endpoints", p.address); !strings.Contains(o.Stdout, "after the recovery") {
+	for _, p := range c.Nodes {
+		if o := run(t, "", "kv", "get", "z", "--endpoints", p.Address); !strings.Contains(o.Stdout, "after the recovery") {
 			t.Errorf("%s: %+v", p.name, o)
 		}
 	}

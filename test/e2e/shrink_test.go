@@ -21,25 +21,25 @@ func TestShrinkToOneNodeAndGrow(t *testing.T) {
 	}
 	awaitMayFail("any 1 node")
 	for range 2 {
-		leaving := c.nodes[0]
+		leaving := c.Nodes[0]
 		id := fmt.Sprint(c.nodeID(leaving))
 		expectFailure(t, c.run("node", "decommission", id), 1, "--shrink")
 		c.mustRun(nil, "node", "decommission", id, "--shrink", "--timeout", "1m")
-		leaving.kill()
-		c.nodes = c.nodes[1:]
+		leaving.Kill()
+		c.Nodes = c.Nodes[1:]
 		c.mustRun(nil, "node", "decommission", id, "--shrink")
 		awaitMayFail("nothing")
 	}
-	last := c.nodes[0]
+	last := c.Nodes[0]
 	expectFailure(t, c.run("node", "decommission", fmt.Sprint(c.nodeID(last)), "--shrink"), 1, "last voter")
-	last.kill()
+	last.Kill()
 	last.start()
 	awaitMayFail("nothing")
 	c.mustHaveKeys(8)
 
-	c.dir = t.TempDir() // the numbers of the stores are used again
+	c.Dir = t.TempDir() // the numbers of the stores are used again
 	for range 2 {
-		c.addNode(freePorts(t, 2), "--insecure").start()
+		c.addNode("--insecure").start()
 	}
 	awaitMayFail("any 1 node")
 }

@@ -6,10 +6,12 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // userShard returns the only user shard of a cluster that was started with one.
-func (c *cluster) userShard() shardJSON {
+func (c *cluster) userShard() localcluster.Shard {
 	c.t.Helper()
 	all := c.shardList()
 	if len(all) != 2 {
@@ -21,7 +23,7 @@ func (c *cluster) userShard() shardJSON {
 // incomingSnapshots returns the files of the snapshots that the node is receiving.
 func (p *process) incomingSnapshots() []string {
 	p.t.Helper()
-	entries, err := os.ReadDir(filepath.Join(p.store, "incoming"))
+	entries, err := os.ReadDir(filepath.Join(p.Store, "incoming"))
 	if err != nil && !os.IsNotExist(err) {
 		p.t.Fatal(err)
 	}
@@ -38,7 +40,7 @@ func (p *process) incomingSnapshots() []string {
 func (c *cluster) waitReceivingSnapshot(p *process) {
 	c.t.Helper()
 	c.waitFor(60*time.Second, "a snapshot is being received", func() bool {
-		if _, found := p.findMetric("kiloraft_shards"); !found {
+		if _, err := p.Metric("kiloraft_shards"); err != nil {
 			return false // the node is still starting
 		}
 		return len(p.incomingSnapshots()) > 0 && p.metric("kiloraft_snapshot_received_bytes_total") >= 1<<20
@@ -53,8 +55,8 @@ func (c *cluster) waitReceivingSnapshot(p *process) {
 // Then it leads the shard, and must have every write.
 func TestLaggingNodeCatchesUpBySnapshot(t *testing.T) {
 	c := startCluster(t, 3, 1)
-	lagging := c.nodes[2]
-	lagging.kill()
+	lagging := c.Nodes[2]
+	lagging.Kill()
 	cl := c.client()
 	content := dataset{keys: 6000, valueBytes: 4 << 10}
 	content.write(t, cl)
@@ -79,15 +81,15 @@ func TestKillsDuringASnapshot(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")
-	receiver := c.nodes[2]
-	receiver.kill()
+	receiver := c.Nodes[2]
+	receiver.Kill()
 	content := dataset{keys: 400, valueBytes: 60 << 10}
 	cl := c.client()
 	content.write(t, cl)
 
 	receiver.start()
 	c.waitReceivingSnapshot(receiver)
-	receiver.kill()
+	receiver.Kill()
 	if len(receiver.incomingSnapshots()) == 0 {
 		t.Fatal("the receiver was not receiving when it was killed: it has no incomplete snapshot")
 	}
@@ -99,7 +101,7 @@ func TestKillsDuringASnapshot(t *testing.T) {
 	if sender == nil {
 		t.Fatal("the shard has no leader, and so the snapshot has no sender")
 	}
-	sender.kill()
+	sender.Kill()
 	c.waitFor(30*time.Second, "the receiver discards the incomplete snapshot", func() bool {
 		return receiver.metric("kiloraft_snapshots_discarded_total") > 0
 	})
@@ -119,7 +121,7 @@ func TestKillsDuringASnapshot(t *testing.T) {
 	content.mustBeStored(t, cl)
 	c.mustGet("between", "kills")
 	c.mustGet("without", "the sender")
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		if files := p.incomingSnapshots(); len(files) > 0 {
 			t.Errorf("%s has files of snapshots left over: %v", p.name, files)
 		}

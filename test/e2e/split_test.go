@@ -35,7 +35,7 @@ func TestSplitsUnderLoad(t *testing.T) {
 		}
 		if i%3 == 1 {
 			s := c.shardList()[1+i]
-			for _, n := range s.nodes() {
+			for _, n := range s.Nodes() {
 				if n != s.Leader && s.Leader != 0 {
 					c.mustRun(nil, "shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(n))
 					break
@@ -46,9 +46,9 @@ func TestSplitsUnderLoad(t *testing.T) {
 	if got := len(c.shardList()); got != len(before)+20 {
 		t.Errorf("%d shards, before there were %d", got, len(before))
 	}
-	c.nodes[2].kill()
+	c.Nodes[2].Kill()
 	c.mustRun(nil, "shard", "split", "--at", `\xc3\xa1`, "--timeout", "30s")
-	c.nodes[2].start()
+	c.Nodes[2].start()
 	c.waitHealthy()
 	time.Sleep(500 * time.Millisecond) // of load on all nodes
 	w.finish(t)

@@ -8,15 +8,13 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // TestRollingRestart stops one node after the other by SIGTERM, and starts it again, while clients
 // read and write. Each node hands its leaders over first, and no operation fails.
 func TestRollingRestart(t *testing.T) {
 	c := startCluster(t, 3, 6)
-	client, etcd := c.client(), etcdClientOf(t, nil, c.nodes...)
+	client, etcd := c.client(), etcdClientOf(t, nil, c.Nodes...)
 	ctx, cancel := context.WithCancel(t.Context())
 	var clients sync.WaitGroup
 	for i := range 6 {
@@ -35,7 +33,7 @@ func TestRollingRestart(t *testing.T) {
 		})
 	}
 	clients.Go(func() { putAndWatchThroughEtcd(ctx, t, etcd) })
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		p.waitReady()
 		p.signal(syscall.SIGTERM)
 		p.waitLog("leading no shard any more")
@@ -51,7 +49,7 @@ func TestRollingRestart(t *testing.T) {
 func (p *process) waitReady() {
 	p.t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
-		r, err := http.Get("http://" + p.http + "/readyz")
+		r, err := http.Get("http://" + p.HTTP + "/readyz")
 		if err != nil {
 			continue
 		}
@@ -60,5 +58,5 @@ func (p *process) waitReady() {
 			return
 		}
 	}
-	p.t.Fatalf("%s is not ready:\n%s", p.name, subprocess.Tail(p.log, 20))
+	p.t.Fatalf("%s is not ready:\n%s", p.name, p.Tail(20))
 }

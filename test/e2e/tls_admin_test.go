@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 type operationJSON struct {
@@ -36,7 +38,7 @@ func (c *secureCluster) mustRunAsAdmin(args ...string) {
 func TestAdminCommandsOverTLS(t *testing.T) {
 	t.Parallel()
 	c := startSecureCluster(t, 4, 1)
-	stalled := stallTLSHandshake(t, c.nodes[0].address)
+	stalled := stallTLSHandshake(t, c.Nodes[0].Address)
 	c.mustRunAsAdmin("placement", "pause")
 	c.mustRunAsAdmin("settings", "set", "shard.check_interval", "2h")
 
@@ -44,14 +46,14 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	id := fmt.Sprint(user.ID)
 	free := uint64(1 + 2 + 3 + 4) // becomes the ID of the node without a replica
 	var follower uint64
-	for _, n := range user.nodes() {
+	for _, n := range user.Nodes() {
 		free -= n
 		if n != user.Leader {
 			follower = n
 		}
 	}
 	replicas := func() []uint64 {
-		nodes := c.shardList()[1].nodes()
+		nodes := c.shardList()[1].Nodes()
 		slices.Sort(nodes)
 		return nodes
 	}
@@ -91,7 +93,7 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	content := dataset{keys: 200, valueBytes: 60 << 10}
 	content.write(t, c.clientAs("app"))
 	c.mustRunAsAdmin("settings", "set", "snapshot.rate", "1MiB")
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		p.waitLog("name=snapshot.rate value=1MiB")
 	}
 	expectFailure(t, c.as("ops", "node", "decommission", fmt.Sprint(free), "--timeout", "2s"), 1, "continues", "ops show", "ops cancel")
@@ -128,37 +130,37 @@ func TestAdminCommandsOverTLS(t *testing.T) {
 	// The cancelled operation may have left a learner. Placement removes it after the pause.
 	c.mustRunAsAdmin("placement", "resume")
 	c.waitFor(time.Minute, "every shard has three voters and no other replica", func() bool {
-		return !slices.ContainsFunc(c.shardList(), shardJSON.lacksThreeVoters)
+		return !slices.ContainsFunc(c.shardList(), lacksThreeVoters)
 	})
 	c.mustRunAsAdmin("settings", "set", "snapshot.rate", "1GiB")
 
 	c.mustRunAsAdmin("node", "decommission", fmt.Sprint(follower))
 	nodes := c.nodeList()
-	left := c.nodes[:0:0]
-	for _, p := range c.nodes {
-		if slices.ContainsFunc(nodes, func(n nodeJSON) bool { return n.Address == p.address }) {
+	left := c.Nodes[:0:0]
+	for _, p := range c.Nodes {
+		if slices.ContainsFunc(nodes, func(n localcluster.Member) bool { return n.Address == p.Address }) {
 			left = append(left, p)
 		} else {
 			p.waitExit()
 		}
 	}
-	if c.nodes = left; len(c.nodes) != 3 {
-		t.Fatalf("%d nodes are listed after node decommission", len(c.nodes))
+	if c.Nodes = left; len(c.Nodes) != 3 {
+		t.Fatalf("%d nodes are listed after node decommission", len(c.Nodes))
 	}
 	c.waitHealthy()
 	c.mustRunAsAdmin("debug", "check", "--all")
 
 	// debug recover refuses to treat nodes as lost that answer, also if it has no certificate to
 	// ask them for their IDs.
-	offline := c.nodes[2]
+	offline := c.Nodes[2]
 	var others []string
 	for _, n := range nodes {
-		if n.Address != offline.address {
+		if n.Address != offline.Address {
 			others = append(others, fmt.Sprint(n.ID))
 		}
 	}
 	offline.signal(syscall.SIGTERM)
-	debugRecover := []string{"debug", "recover", "--store", offline.store, "--yes", "--lost", others[0], "--lost", others[1]}
+	debugRecover := []string{"debug", "recover", "--store", offline.Store, "--yes", "--lost", others[0], "--lost", others[1]}
 	expectFailure(t, c.as("ops", debugRecover...), 1, "nothing was done", "node "+others[0]+" runs at")
 	expectFailure(t, c.run(debugRecover...), 1, "nothing was done", "does not say who it is")
 	// With one of three voters offline, neither of the others can be removed.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/shard"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
 // createCerts runs a `kiloraft cert` command.
@@ -41,7 +41,7 @@ func startSecureCluster(t *testing.T, nodes, shards int) *secureCluster {
 func startSecureClusterWith(t *testing.T, nodes, shards int, flags func(certsDir string) []string) *secureCluster {
 	t.Helper()
 	c := &secureCluster{cluster: newCluster(t)}
-	c.caDir, c.clientCerts = filepath.Join(c.dir, "ca"), filepath.Join(c.dir, "clients")
+	c.caDir, c.clientCerts = filepath.Join(c.Dir, "ca"), filepath.Join(c.Dir, "clients")
 	c.auth, c.adminAuth = c.certFlags("app"), c.certFlags("ops")
 	createCerts(t, "create-ca", "--certs-dir", c.caDir)
 	createCerts(t, "create-client", "app", "--certs-dir", c.clientCerts, "--ca-dir", c.caDir)
@@ -54,7 +54,7 @@ func startSecureClusterWith(t *testing.T, nodes, shards int, flags func(certsDir
 }
 
 func (c *secureCluster) nodeCerts(node int) string {
-	return filepath.Join(c.dir, fmt.Sprintf("certs%d", node))
+	return filepath.Join(c.Dir, fmt.Sprintf("certs%d", node))
 }
 
 func (c *secureCluster) certFlags(name string) []string {
@@ -75,7 +75,7 @@ func (c *secureCluster) clientAs(name string) *client.Client {
 // role may do.
 func TestMutualTLS(t *testing.T) {
 	c := startSecureCluster(t, 3, 4)
-	first := c.nodes[0]
+	first := c.Nodes[0]
 	for _, args := range [][]string{{"kv", "put", "k", "v"}, {"kv", "get", "k"}, {"kv", "scan"}, {"status"}, {"node", "list"}, {"shard", "list"},
 		{"settings", "list"}, {"debug", "key", "k"}, {"bench", "put", "--clients", "8", "--duration", "1s", "--warmup", "0s", "--keys", "100"}} {
 		for _, name := range []string{"app", "ops"} {
@@ -91,7 +91,7 @@ func TestMutualTLS(t *testing.T) {
 			t.Errorf("an admin: exit code %d: %s", o.Code, o.Stderr)
 		}
 		// The certificate of a node, in a file that is named for a client, is refused.
-		renamed := filepath.Join(c.dir, "renamed")
+		renamed := filepath.Join(c.Dir, "renamed")
 		if err := os.CopyFS(renamed, os.DirFS(c.nodeCerts(1))); err != nil {
 			t.Fatal(err)
 		}
@@ -111,7 +111,7 @@ func TestMutualTLS(t *testing.T) {
 		if kv, err := c.clientAs("app").Get(ctx, []byte("k")); err != nil || string(kv.Value) != "v" {
 			t.Errorf("got %q, %v", kv.Value, err)
 		}
-		_, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.endpoints(), ",")})
+		_, err := client.Open(ctx, client.Options{Endpoints: c.Endpoints()})
 		if !errors.As(err, new(*shard.DeniedError)) {
 			t.Errorf("without a certificate: %v", err)
 		}
@@ -122,7 +122,7 @@ func TestMutualTLS(t *testing.T) {
 		first.waitLog("it does not speak TLS")
 	})
 	t.Run("a certificate of another authority", func(t *testing.T) {
-		eve := filepath.Join(c.dir, "eve")
+		eve := filepath.Join(c.Dir, "eve")
 		createCerts(t, "create-ca", "--certs-dir", eve)
 		createCerts(t, "create-client", "eve", "--admin", "--certs-dir", eve)
 		expectFailure(t, c.run("kv", "get", "k", "--certs-dir", eve), 1, "denied", "is not signed by an authority that is trusted here")
@@ -133,15 +133,15 @@ func TestMutualTLS(t *testing.T) {
 		first.waitLog(`(role admin), is not signed by an authority that is trusted here`)
 		// A node with a certificate of that authority cannot join.
 		createCerts(t, "create-node", "127.0.0.1", "--certs-dir", eve)
-		o := run(t, "", "start", "--certs-dir", eve, "--store", filepath.Join(c.dir, "eve-store"), "--listen", "127.0.0.1:0", "--http", "", "--join", first.address)
-		expectFailure(t, o, 1, "--join "+first.address, "it is not signed by an authority that the node trusts")
+		o := run(t, "", "start", "--certs-dir", eve, "--store", filepath.Join(c.Dir, "eve-store"), "--listen", "127.0.0.1:0", "--http", "", "--join", first.Address)
+		expectFailure(t, o, 1, "--join "+first.Address, "it is not signed by an authority that the node trusts")
 	})
 	t.Run("an endpoint that is not in the certificate", func(t *testing.T) {
-		_, port, _ := strings.Cut(first.address, ":")
+		_, port, _ := strings.Cut(first.Address, ":")
 		expectFailure(t, run(t, "localhost:"+port, "status", "--certs-dir", c.clientCerts, "--client", "app"), 1, "is for 127.0.0.1 and not for localhost")
 	})
 	t.Run("expired certificates", func(t *testing.T) {
-		old := filepath.Join(c.dir, "old")
+		old := filepath.Join(c.Dir, "old")
 		r := certs.Request{Dir: old, CADir: c.caDir, ValidFor: time.Hour, Now: time.Now().Add(-48 * time.Hour)}
 		if _, err := certs.CreateClient(r, "old", false); err != nil {
 			t.Fatal(err)
@@ -150,11 +150,11 @@ func TestMutualTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectFailure(t, c.run("status", "--certs-dir", old), 1, "client.old.crt", "expired on 2")
-		o := run(t, "", "start", "--certs-dir", old, "--store", filepath.Join(c.dir, "old-store"), "--listen", "127.0.0.1:0", "--http", "")
+		o := run(t, "", "start", "--certs-dir", old, "--store", filepath.Join(c.Dir, "old-store"), "--listen", "127.0.0.1:0", "--http", "")
 		expectFailure(t, o, 1, "node.crt", "expired on 2")
 	})
 	t.Run("an advertised address that is not in the certificate", func(t *testing.T) {
-		o := run(t, "", "start", "--certs-dir", c.nodeCerts(1), "--store", filepath.Join(c.dir, "other-store"), "--listen", "127.0.0.1:0", "--advertise", "localhost:7400", "--http", "")
+		o := run(t, "", "start", "--certs-dir", c.nodeCerts(1), "--store", filepath.Join(c.Dir, "other-store"), "--listen", "127.0.0.1:0", "--advertise", "localhost:7400", "--http", "")
 		expectFailure(t, o, 1, "node.crt", "is for 127.0.0.1 and not for localhost")
 	})
 	c.waitHealthy()
@@ -167,12 +167,12 @@ func TestCertificatesReload(t *testing.T) {
 	if o := c.as("app", "kv", "put", "k", "v"); o.Code != 0 {
 		t.Fatal(o.Stderr)
 	}
-	next := filepath.Join(c.dir, "next-ca")
+	next := filepath.Join(c.Dir, "next-ca")
 	createCerts(t, "create-ca", "--certs-dir", next)
 	newCA := readFile(t, filepath.Join(next, "ca.crt"))
 	bothCAs := readFile(t, filepath.Join(c.caDir, "ca.crt")) + newCA
 	folders := []string{c.clientCerts}
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		folders = append(folders, c.nodeCerts(i+1))
 	}
 	// 1. All nodes and clients trust both authorities.
@@ -181,7 +181,7 @@ func TestCertificatesReload(t *testing.T) {
 	}
 	c.connectUntilLogged("certificates reloaded", 1)
 	// 2. All get certificates of the new authority, except for the client "ops".
-	for i := range c.nodes {
+	for i := range c.Nodes {
 		createCerts(t, "create-node", "127.0.0.1", "--certs-dir", c.nodeCerts(i+1), "--ca-dir", next, "--overwrite")
 	}
 	createCerts(t, "create-client", "app", "--certs-dir", c.clientCerts, "--ca-dir", next, "--overwrite")
@@ -194,7 +194,7 @@ func TestCertificatesReload(t *testing.T) {
 	expectFailure(t, c.as("ops", "status"), 1, "denied", "it is not signed by an authority that the node trusts")
 	// A node whose new certificate is invalid goes on with the old one.
 	writeFile(t, filepath.Join(c.nodeCerts(1), "node.crt"), "junk")
-	c.connectUntilLogged("new certificates are not valid", 1, c.nodes[0])
+	c.connectUntilLogged("new certificates are not valid", 1, c.Nodes[0])
 	if o := c.as("app", "kv", "get", "k"); o.Code != 0 || !strings.Contains(o.Stdout, "v") {
 		t.Errorf("with the new certificates: exit code %d: %s", o.Code, o.Stderr)
 	}
@@ -206,18 +206,13 @@ func TestCertificatesReload(t *testing.T) {
 func (c *secureCluster) connectUntilLogged(text string, count int, nodes ...*process) {
 	c.t.Helper()
 	if len(nodes) == 0 {
-		nodes = c.nodes
+		nodes = c.Nodes
 	}
 	for _, p := range nodes {
-		for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(100 * time.Millisecond) {
-			run(c.t, p.address, "node", "list", "--certs-dir", c.clientCerts, "--client", "app")
-			if strings.Count(readFile(c.t, p.log), text) >= count {
-				break
-			}
-			if time.Now().After(deadline) {
-				c.t.Fatalf("the log of %s does not contain %q %d times:\n%s", p.name, text, count, subprocess.Tail(p.log, 20))
-			}
-		}
+		waittest.Until(c.t, fmt.Sprintf("the log of %s has %q %d times", p.name, text, count), func() bool {
+			run(c.t, p.Address, "node", "list", "--certs-dir", c.clientCerts, "--client", "app")
+			return strings.Count(readFile(c.t, p.LogFile), text) >= count
+		})
 	}
 }
 

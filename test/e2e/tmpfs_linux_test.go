@@ -20,7 +20,7 @@ type tmpfs struct {
 func moveToTmpfs(p *process, options string) *tmpfs {
 	t := p.t
 	t.Helper()
-	fs := &tmpfs{t: t, dir: p.store + ".disk"}
+	fs := &tmpfs{t: t, dir: p.Store + ".disk"}
 	if err := os.Mkdir(fs.dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -32,16 +32,16 @@ func moveToTmpfs(p *process, options string) *tmpfs {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { // runs before the temporary folder is removed
-		p.kill()
+		p.Kill()
 		if err := syscall.Unmount(fs.dir, 0); err != nil {
 			t.Error(err)
 		}
 	})
 	moved := filepath.Join(fs.dir, "store")
-	if err := os.CopyFS(moved, os.DirFS(p.store)); err != nil {
+	if err := os.CopyFS(moved, os.DirFS(p.Store)); err != nil {
 		t.Fatal(err)
 	}
-	if err := errors.Join(os.Chmod(moved, 0o700), os.RemoveAll(p.store), os.Symlink(moved, p.store)); err != nil {
+	if err := errors.Join(os.Chmod(moved, 0o700), os.RemoveAll(p.Store), os.Symlink(moved, p.Store)); err != nil {
 		t.Fatal(err)
 	}
 	return fs

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 // watchTest has a client of its own, in a cluster that it shares with other tests.
@@ -53,7 +54,7 @@ func TestWatch(t *testing.T) {
 
 // total returns the sum of a metric over all nodes.
 func (c *cluster) total(name string) (sum float64) {
-	for _, p := range c.nodes {
+	for _, p := range c.Nodes {
 		sum += p.metric("kiloraft_" + name)
 	}
 	return sum
@@ -161,7 +162,7 @@ func (c *watchTest) watchThrough(steps ...func()) {
 }
 
 // firstShard returns the shard of the key "a", when it has a leader.
-func (c *watchTest) firstShard() (s shardJSON) {
+func (c *watchTest) firstShard() (s localcluster.Shard) {
 	c.waitFor(time.Minute, "a leader", func() bool { s = c.shardList()[1]; return s.Leader != 0 })
 	return s
 }
@@ -175,7 +176,7 @@ func watchAcrossSplit(c *watchTest) {
 // watchAcrossMove ends with a leader that has got the first events in a snapshot.
 func watchAcrossMove(c *watchTest) {
 	s, target := c.firstShard(), uint64(1)
-	for s.hasReplicaOn(target) {
+	for s.HasReplicaOn(target) {
 		target++
 	}
 	c.watchThrough(func() {
@@ -188,11 +189,11 @@ func watchAfterLeaderChange(c *watchTest) {
 	var killed *process
 	c.watchThrough(func() {
 		s := c.firstShard()
-		followers := slices.DeleteFunc(s.nodes(), func(n uint64) bool { return n == s.Leader })
+		followers := slices.DeleteFunc(s.Nodes(), func(n uint64) bool { return n == s.Leader })
 		c.mustRun(nil, "shard", "transfer-leader", fmt.Sprint(s.ID), "--to", fmt.Sprint(followers[0]))
 	}, func() {
 		killed = c.leaderProcess(c.firstShard())
-		killed.kill()
+		killed.Kill()
 	})
 	killed.start()
 	c.waitHealthy()
@@ -224,7 +225,7 @@ func watchBehindCompaction(c *watchTest) {
 	c.mustRun(nil, "settings", "set", "kv.retention", "1s")
 	c.waitFor(time.Minute, "the first put is compacted", func() bool { return errors.Is(errorOf(c.cl.GetAt(c.ctx, key, first.revision)), client.ErrCompacted) })
 	c.mustRun(nil, "settings", "set", "kv.retention", "10m")
-	c.awaitTotal("retention_seconds", float64(600*len(c.nodes)))
+	c.awaitTotal("retention_seconds", float64(600*len(c.Nodes)))
 	// The split drops the ring. It also makes a watch resume that began below the threshold, and has missed nothing.
 	c.mustRun(nil, "shard", "split", "--at", "b")
 	c.expect(quiet, c.put("calm", ""))
@@ -257,7 +258,7 @@ func watchCommands(c *watchTest) {
 	}
 
 	// A watch outlasts --timeout, prints each event at once, and takes Ctrl-C for a success.
-	cmd := exec.CommandContext(c.ctx, binaryPath, "watch", "--key", "live", "--timeout", "2s", "--endpoints", c.endpoints())
+	cmd := exec.CommandContext(c.ctx, binaryPath, "watch", "--key", "live", "--timeout", "2s", "--endpoints", c.EndpointList())
 	out, err := cmd.StdoutPipe()
 	c.must(err)
 	c.awaitTotal("watches", 0)

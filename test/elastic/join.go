@@ -2,14 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
+	"os"
 	"strings"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/bench"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 const (
@@ -26,6 +28,12 @@ const (
 	fillTimeout      = time.Minute
 	progressInterval = 5 * time.Second
 )
+
+// joiningNode is a node that joins the demo's cluster.
+type joiningNode struct {
+	localcluster.Node
+	began time.Time
+}
 
 // joinFigures are the results of join. Times are in seconds since the start of the node; -1 is
 // never.
@@ -58,11 +66,18 @@ func join(ctx context.Context, cluster *testCluster, r *report) error {
 		existing[h.Node] = true
 	}
 	cluster.logf("a node joins %d others; %d operations per second until it has its share, at most %v", len(before), joinRate, cluster.Scale.Join)
-	n, err := startNode(cluster.endpoints)
+	dir, err := os.MkdirTemp("", "kiloraft-elastic-")
 	if err != nil {
 		return err
 	}
-	defer n.stop()
+	defer os.RemoveAll(dir)
+	// The demo puts its own kiloraft first in PATH. The node is not detached, so that the demo can kill it.
+	joining := localcluster.Cluster[*joiningNode]{Dir: dir}
+	defer joining.Close()
+	n := &joiningNode{began: time.Now()}
+	if err := errors.Join(joining.Add(n), n.Start("kiloraft", "--insecure", "--join", strings.Join(cluster.endpoints, ","))); err != nil {
+		return fmt.Errorf("starting a node: %w", err)
+	}
 	c.Rate, c.Duration = joinRate, cluster.Scale.Join
 	load, err := cluster.withLoadUntil(ctx, c, func(ctx context.Context) error { return f.awaitShare(ctx, cluster, n, existing) })
 	if err != nil {
@@ -108,7 +123,7 @@ func (f *joinFigures) awaitShare(ctx context.Context, cluster *testCluster, n *j
 		case err != nil:
 			return err
 		case !n.Running():
-			return fmt.Errorf("the new node has exited: %v: %s", n.State(), subprocess.LastLines(n.Log(), 1))
+			return n.ExitError()
 		}
 		f.Nodes = now
 		seconds := time.Since(n.began).Seconds()

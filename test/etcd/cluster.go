@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
-	"syscall"
 
-	"github.com/kiloraft/kiloraft/internal/child"
 	"github.com/kiloraft/kiloraft/test/etcd/cli"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 const (
@@ -22,85 +19,41 @@ const (
 
 // cluster is a Kiloraft of real processes. Node i has the ID i+1.
 type cluster struct {
-	binary    string
-	dir       string // of the stores
-	logPrefix string
-	nodes     []*node
-}
-
-type node struct {
-	id      int
-	address string
-	release func() // frees the address
-	log     string
-	process *subprocess.Process // nil while it is down
+	localcluster.Cluster[*localcluster.Node]
 }
 
 // create starts the nodes, and returns when all shards are replicated. Call stop after an error, too.
-func (c *cluster) create(ctx context.Context) error {
+func (c *cluster) create(ctx context.Context, logPrefix string) error {
 	for id := 1; id <= clusterNodes; id++ {
-		address, release, err := child.HoldPort()
-		if err != nil {
-			return err
-		}
-		n := &node{id: id, address: address, release: release, log: fmt.Sprintf("%s.node%d.log", c.logPrefix, id)}
-		_ = os.Remove(n.log) // of an earlier run
-		c.nodes = append(c.nodes, n)
-		if err := c.start(n); err != nil {
-			return err
-		}
+		n := &localcluster.Node{LogFile: fmt.Sprintf("%s.node%d.log", logPrefix, id), Flags: []string{"--insecure", "--memory=64MiB"}}
+		_ = os.Remove(n.LogFile) // of an earlier run
 		// Nodes join one after the other, which determines their IDs.
-		args := []any{"status", "--wait"}
-		if id == 1 {
-			args = []any{"init", "--shards", 16}
+		args := []any{"init", "--shards", 16}
+		if id > 1 {
+			n.Flags, args = append(n.Flags, "--join", c.Nodes[0].Address), []any{"status", "--wait"}
 		}
-		if err := cli.Run(ctx, n.address, nil, args...); err != nil {
+		if err := errors.Join(c.Add(n), n.Start(c.Binary)); err != nil {
+			return err
+		}
+		if err := cli.Run(ctx, n.Address, nil, args...); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *cluster) start(n *node) (err error) {
-	cmd := subprocess.Command(context.Background(), c.binary, "start", "--insecure", "--memory=64MiB", "--http=", "--listen", n.address, "--store", filepath.Join(c.dir, fmt.Sprint("store", n.id)))
-	if n.id > 1 {
-		cmd.Args = append(cmd.Args, "--join", c.nodes[0].address)
-	}
-	cmd.SysProcAttr.Setpgid = true // keeps Ctrl-C from the node: stop ends it
-	n.process, err = subprocess.Start(cmd, n.log)
-	return err
-}
-
-// kill returns an error if the node has ended by itself.
-func (n *node) kill() error {
-	p := n.process
-	if p == nil {
-		return nil
-	}
-	n.process = nil
-	p.Kill()
-	if p.State().Sys().(syscall.WaitStatus).Signal() != syscall.SIGKILL {
-		return fmt.Errorf("node %d has ended by itself (%v); see %s", n.id, p.State(), n.log)
-	}
-	return nil
-}
-
+// stop returns an error if a node has ended before.
 func (c *cluster) stop() (err error) {
-	for _, n := range c.nodes {
-		err = errors.Join(err, n.kill())
-		n.release()
+	for _, n := range c.Nodes {
+		err = errors.Join(err, n.ExitError())
 	}
+	c.Close()
 	return err
 }
 
-func (c *cluster) endpoints() (list []string) {
-	for _, n := range c.nodes[:gateways] {
-		list = append(list, n.address)
-	}
-	return list
-}
+func (c *cluster) endpoints() []string { return c.Endpoints()[:gateways] }
 
 // runCLI runs a kiloraft command at the first node.
 func (c *cluster) runCLI(ctx context.Context, v any, args ...any) error {
-	return cli.Run(ctx, c.nodes[0].address, v, args...)
+	return cli.Run(ctx, c.Nodes[0].Address, v, args...)
 }

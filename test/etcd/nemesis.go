@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/etcd/cli"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
 const (
@@ -48,7 +49,7 @@ func (n *nemesis) during(ctx context.Context, tests func() error) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", metaShard, "--to", slices.Min(meta.nodes())); err != nil {
+	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", metaShard, "--to", slices.Min(meta.Nodes())); err != nil {
 		return err
 	}
 	if n.client, err = clientv3.New(clientv3.Config{Endpoints: n.endpoints(), Logger: zap.NewNop()}); err != nil {
@@ -125,8 +126,8 @@ func (n *nemesis) move(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	source, target := s.Replicas[rand.IntN(len(s.Replicas))].Node, 1
-	for slices.Contains(s.nodes(), target) {
+	source, target := s.Replicas[rand.IntN(len(s.Replicas))].Node, uint64(1)
+	for slices.Contains(s.Nodes(), target) {
 		target++
 	}
 	if err := n.runCLI(ctx, nil, "shard", "move", s.ID, "--from", source, "--to", target); err != nil {
@@ -157,37 +158,25 @@ func (n *nemesis) killLeader(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	victim := n.nodes[slices.Max(s.nodes())-1]
-	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", s.ID, "--to", victim.id); err != nil {
+	id := slices.Max(s.Nodes())
+	victim := n.Nodes[id-1]
+	if err := n.runCLI(ctx, nil, "shard", "transfer-leader", s.ID, "--to", id); err != nil {
 		return err
 	}
-	if err := victim.kill(); err != nil {
+	if err := victim.ExitError(); err != nil {
 		return err
 	}
+	victim.Kill()
 	n.kills++
-	fmt.Fprintf(n.log, "nemesis: killed node %d, the leader of shard %d\n", victim.id, s.ID)
+	fmt.Fprintf(n.log, "nemesis: killed node %d, the leader of shard %d\n", id, s.ID)
 	time.Sleep(downTime)
-	if err := n.start(victim); err != nil {
+	if err := victim.Start(n.Binary); err != nil {
 		return err
 	}
-	return cli.Run(ctx, victim.address, nil, "status", "--wait")
+	return cli.Run(ctx, victim.Address, nil, "status", "--wait")
 }
 
-// shardRecord is a part of what `kiloraft shard show` prints.
-type shardRecord struct {
-	ID       int
-	Start    string
-	Replicas []struct{ Node int }
-}
-
-func (n *nemesis) shard(ctx context.Context, selector any) (s shardRecord, err error) {
+func (n *nemesis) shard(ctx context.Context, selector any) (s localcluster.Shard, err error) {
 	err = n.runCLI(ctx, &s, "shard", "show", selector)
 	return s, err
-}
-
-func (s shardRecord) nodes() (ids []int) {
-	for _, r := range s.Replicas {
-		ids = append(ids, r.Node)
-	}
-	return ids
 }

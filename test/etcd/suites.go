@@ -158,9 +158,10 @@ func (c *config) runWithServers(ctx context.Context, s suite, cmd *exec.Cmd) (fa
 	if s.servers == ownServers {
 		return "", cmd.Run()
 	}
-	cluster := &cluster{binary: c.kiloraft, dir: dir, logPrefix: filepath.Join(c.bin, s.name)}
+	cluster := new(cluster)
+	cluster.Binary, cluster.Dir, cluster.Detached = c.kiloraft, dir, true
 	defer func() { err = errors.Join(err, cluster.stop()) }()
-	if err := cluster.create(ctx); err != nil {
+	if err := cluster.create(ctx, filepath.Join(c.bin, s.name)); err != nil {
 		return "", err
 	}
 	cmd.Env = append(cmd.Env, "ETCD_ENDPOINTS="+strings.Join(cluster.endpoints(), ","))

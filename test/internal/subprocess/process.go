@@ -79,20 +79,24 @@ type Test interface {
 	Logf(string, ...any)
 }
 
-// StartInTest starts cmd with a log of its own. At the end of the test it kills the process, and
-// shows the end of the log if the test has failed.
+// StartInTest starts cmd with a log of its own, and calls EndWithTest.
 func StartInTest(t Test, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p, err := Start(cmd, t.TempDir()+"/log")
 	if err != nil {
 		t.Fatal(err)
 	}
+	p.EndWithTest(t)
+	return p
+}
+
+// EndWithTest kills the process at the end of the test, and shows the end of its log if the test has failed.
+func (p *Process) EndWithTest(t Test) {
 	t.Cleanup(func() {
 		if p.Kill(); t.Failed() {
-			t.Logf("the end of the log of %v:\n%s", cmd, Tail(p.logPath, 20))
+			t.Logf("the end of the log of %v:\n%s", p.cmd, Tail(p.logPath, 20))
 		}
 	})
-	return p
 }
 
 // ID returns the ID of the process.

@@ -1,25 +1,32 @@
 package releasetest
 
 import (
+	"context"
 	"slices"
-	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
-// Cluster is nodes on loopback addresses.
+// Cluster is nodes on loopback addresses. Its methods fail the test.
 type Cluster struct {
-	T      *testing.T
-	Binary string // whose command line the methods use
-	Nodes  []*Node
+	localcluster.Cluster[*Node]
+	T *testing.T
 }
 
-// Endpoints returns the addresses of all nodes, as --endpoints takes them.
-func (c *Cluster) Endpoints() string {
-	var all []string
-	for _, n := range c.Nodes {
-		all = append(all, n.Address)
+// NewCluster returns a cluster whose methods use the command line of a binary.
+func NewCluster(t *testing.T, binary string, nodes ...*Node) *Cluster {
+	return &Cluster{localcluster.Cluster[*Node]{Binary: binary, Nodes: nodes}, t}
+}
+
+// AwaitHealthy waits until all nodes are live, and every shard has its voters.
+func (c *Cluster) AwaitHealthy() {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.T.Context(), Patience)
+	defer cancel()
+	if err := c.Cluster.AwaitHealthy(ctx); err != nil {
+		c.T.Fatal(err)
 	}
-	return strings.Join(all, ",")
 }
 
 // Run runs a command against the cluster.
@@ -27,7 +34,7 @@ func (c *Cluster) Run(args ...string) Output { return c.RunWith(c.Binary, args..
 
 // RunWith is Run with the command line of another binary.
 func (c *Cluster) RunWith(binary string, args ...string) Output {
-	return Run(c.T, binary, append([]string{"--endpoints", c.Endpoints(), "--timeout", Patience.String()}, args...)...)
+	return Run(c.T, binary, append([]string{"--endpoints", c.EndpointList(), "--timeout", Patience.String()}, args...)...)
 }
 
 // MustRun runs a command that must succeed, and decodes its JSON document into v unless that is nil.

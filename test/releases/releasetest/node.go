@@ -1,37 +1,42 @@
 package releasetest
 
 import (
-	"fmt"
-	"io"
-	"net/http"
 	"path/filepath"
-	"slices"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
-	"github.com/kiloraft/kiloraft/test/internal/subprocess"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
-// Node is a store with its addresses, on which any binary can be started.
+// Node is a store with its addresses, on which any binary can be started. Its methods fail the test.
 type Node struct {
-	*Process             // of the last start
-	T                    *testing.T
-	Store, Address, HTTP string
-	Flags                []string // of every start
+	localcluster.Node
+	T *testing.T
 }
 
 // NewNode returns a node with little memory that is not started.
 func NewNode(t *testing.T, flags ...string) *Node {
-	return &Node{T: t, Store: filepath.Join(t.TempDir(), "store"), Address: porttest.Reserve(t), HTTP: porttest.Reserve(t), Flags: append(flags, "--memory", "64MiB")}
+	return &Node{localcluster.Node{Store: filepath.Join(t.TempDir(), "store"), Address: porttest.Reserve(t), HTTP: porttest.Reserve(t),
+		Flags: append(flags, "--memory", "64MiB")}, t}
 }
 
-// Start starts a binary on the store. The flags are for this start alone.
+// Start starts a binary on the store, with a log of its own. The flags are for this start alone.
 func (n *Node) Start(binary string, flags ...string) *Node {
 	n.T.Helper()
-	args := slices.Concat([]string{"start", "--insecure", "--store", n.Store, "--listen", n.Address, "--http", n.HTTP}, n.Flags, flags)
-	n.Process = StartProcess(n.T, subprocess.Command(n.T.Context(), binary, args...))
+	n.LogFile = filepath.Join(n.T.TempDir(), "log")
+	if err := n.Node.Start(binary, append(flags, "--insecure")...); err != nil {
+		n.T.Fatal(err)
+	}
+	n.Node.Process().EndWithTest(n.T)
 	return n
 }
+
+// Process returns the process of the last start.
+func (n *Node) Process() *Process { return &Process{n.Node.Process(), n.T} }
+
+// Stop and Kill are those of Process.
+func (n *Node) Stop() { n.Process().Stop() }
+func (n *Node) Kill() { n.Process().Kill() }
 
 // Restart replaces the node's binary as an operator does.
 func (n *Node) Restart(binary string) {
@@ -44,26 +49,10 @@ func (n *Node) Restart(binary string) {
 func (n *Node) AwaitReady() {
 	n.T.Helper()
 	Eventually(n.T, func() error {
-		if !n.Running() {
-			n.T.Fatalf("the node at %s has ended", n.Address)
+		if err := n.ExitError(); err != nil {
+			n.T.Fatal(err)
 		}
 		_, err := n.Get("/readyz")
 		return err
 	})
-}
-
-var httpClient = &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true}}
-
-// Get returns an error unless the status is 200.
-func (n *Node) Get(path string) (string, error) {
-	r, err := httpClient.Get("http://" + n.HTTP + path)
-	if err != nil {
-		return "", err
-	}
-	defer r.Body.Close()
-	body, err := io.ReadAll(r.Body)
-	if err == nil && r.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s of the node at %s: %s: %s", path, n.Address, r.Status, body)
-	}
-	return string(body), err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 
@@ -54,11 +55,5 @@ func Program(t *testing.T, commit, dir string) string {
 // Eventually waits until a state is reached: check returns nil.
 func Eventually(t *testing.T, check func() error) {
 	t.Helper()
-	for deadline := time.Now().Add(Patience); ; time.Sleep(50 * time.Millisecond) {
-		if err := check(); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatalf("after %v: %v", Patience, err)
-		}
-	}
+	waittest.Eventually(t, "the check passes", check)
 }

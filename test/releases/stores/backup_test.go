@@ -18,7 +18,7 @@ import (
 )
 
 func startOneNode(t *testing.T, binary string) *releasetest.Cluster {
-	c := &releasetest.Cluster{T: t, Binary: binary, Nodes: []*releasetest.Node{releasetest.NewNode(t).Start(binary)}}
+	c := releasetest.NewCluster(t, binary, releasetest.NewNode(t).Start(binary))
 	releasetest.Eventually(t, func() error { return c.Run("init", "-o", "json").Decode(nil) })
 	c.Nodes[0].AwaitReady()
 	return c
@@ -77,7 +77,7 @@ func TestBackupsOfReleases(t *testing.T) {
 			old.MustRun(nil, "backup", "run", "--to", full, "--once")
 			first := readBackedUp(old)
 
-			args := []string{"backup", "run", "--to", continuous, "--key-file", key, "--endpoints", old.Endpoints()}
+			args := []string{"backup", "run", "--to", continuous, "--key-file", key, "--endpoints", old.EndpointList()}
 			saver := releasetest.StartProcess(t, subprocess.Command(t.Context(), old.Binary, args...))
 			awaitSaved("before the log")
 			run("kv put a 3", "kv del gone", "kv del-range --prefix z/", "kv put logged 1 --lease "+lease.ID)

@@ -4,26 +4,27 @@ package stores
 
 import (
 	"fmt"
-	"syscall"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 	"github.com/kiloraft/kiloraft/test/releases/releasetest"
 )
 
 // cluster is nodes with the IDs from 1 on. One binary runs the nodes, and the commands for them.
-type cluster struct{ releasetest.Cluster }
+type cluster struct{ *releasetest.Cluster }
 
 // newCluster returns a cluster of one node that is not started.
 func newCluster(t *testing.T, release string) *cluster {
-	return &cluster{releasetest.Cluster{T: t, Binary: releasetest.Binary(t, release), Nodes: []*releasetest.Node{releasetest.NewNode(t)}}}
+	return &cluster{releasetest.NewCluster(t, releasetest.Binary(t, release), releasetest.NewNode(t))}
 }
 
 // startNode starts a binary on a store, with the default memory.
-func startNode(t *testing.T, binary, store string) *releasetest.Node {
+func startNode(t *testing.T, binary, store string) *releasetest.Process {
 	t.Helper()
-	return (&releasetest.Node{T: t, Store: store, Address: porttest.Reserve(t)}).Start(binary)
+	n := &releasetest.Node{Node: localcluster.Node{Store: store, Address: porttest.Reserve(t)}, T: t}
+	return n.Start(binary).Process()
 }
 
 // found founds a cluster of three nodes with the binary of a release.
@@ -60,16 +61,6 @@ func (c *cluster) start(binary string) {
 	c.awaitHealthy()
 }
 
-// stop signals all nodes at once.
-func (c *cluster) stop(s syscall.Signal) {
-	for _, n := range c.Nodes {
-		_ = n.Signal(s) // it may have ended
-	}
-	for _, n := range c.Nodes {
-		n.Wait()
-	}
-}
-
 func (c *cluster) awaitLive(nodes int) {
 	c.T.Helper()
 	releasetest.Eventually(c.T, func() error {
@@ -90,13 +81,7 @@ func (c *cluster) awaitHealthy() {
 	c.MustRun(nil, "status", "--wait")
 }
 
-type shardRow struct {
-	ID         int
-	Start, End string
-	Leader     int
-}
-
-func (c *cluster) shards() (rows []shardRow) {
+func (c *cluster) shards() (rows []localcluster.Shard) {
 	c.T.Helper()
 	c.MustRun(&rows, "shard", "list")
 	return rows
@@ -126,7 +111,7 @@ func (c *cluster) layout() string {
 }
 
 // leadFrom makes one node serve all shards.
-func (c *cluster) leadFrom(node int) {
+func (c *cluster) leadFrom(node uint64) {
 	c.T.Helper()
 	c.MustRun(nil, "placement", "pause")
 	for _, s := range c.shards() {

@@ -42,7 +42,7 @@ type model struct {
 // program's outcome.
 func (m *model) write(ctx context.Context, c *cluster, program string, operations int) <-chan error {
 	m.rounds++
-	cmd := subprocess.Command(ctx, program, c.Endpoints(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
+	cmd := subprocess.Command(ctx, program, c.EndpointList(), fmt.Sprint(m.rounds), fmt.Sprint(writers), fmt.Sprint(operations))
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.StdoutPipe()
@@ -100,7 +100,7 @@ func (m *model) compare(c *cluster, at shard.Revision) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
-	kv, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.Endpoints(), ",")})
+	kv, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.EndpointList(), ",")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -13,12 +12,12 @@ import (
 )
 
 // cluster is nodes on loopback addresses. Its methods use today's command line.
-type cluster struct{ releasetest.Cluster }
+type cluster struct{ *releasetest.Cluster }
 
 type node = releasetest.Node
 
 func newCluster(t *testing.T, nodes ...*node) *cluster {
-	return &cluster{releasetest.Cluster{T: t, Binary: today, Nodes: nodes}}
+	return &cluster{releasetest.NewCluster(t, today, nodes...)}
 }
 
 // found returns a cluster of one node, which the command line of the same binary has initialized.
@@ -37,14 +36,14 @@ func startCluster(t *testing.T, binary string, nodes int) *cluster {
 	for range nodes - 1 {
 		c.join(binary)
 	}
-	c.awaitHealthy()
+	c.AwaitHealthy()
 	return c
 }
 
 // join adds a node, and waits until it has its ID.
 func (c *cluster) join(binary string) *node {
 	c.T.Helper()
-	n := releasetest.NewNode(c.T, "--join", c.Endpoints()).Start(binary)
+	n := releasetest.NewNode(c.T, "--join", c.EndpointList()).Start(binary)
 	c.Nodes = append(c.Nodes, n)
 	n.AwaitReady()
 	return n
@@ -56,28 +55,12 @@ func (c *cluster) through(nodes ...*node) *cluster { return newCluster(c.T, node
 // client returns today's client.
 func (c *cluster) client() *client.Client {
 	c.T.Helper()
-	opened, err := client.Open(c.T.Context(), client.Options{Endpoints: strings.Split(c.Endpoints(), ","), DialTimeout: releasetest.Patience, Timeout: releasetest.Patience})
+	opened, err := client.Open(c.T.Context(), client.Options{Endpoints: c.Endpoints(), DialTimeout: releasetest.Patience, Timeout: releasetest.Patience})
 	if err != nil {
 		c.T.Fatal(err)
 	}
 	c.T.Cleanup(func() { _ = opened.Close() })
 	return opened
-}
-
-// awaitHealthy waits until all nodes are live, and every shard has its voters.
-func (c *cluster) awaitHealthy() {
-	c.T.Helper()
-	releasetest.Eventually(c.T, func() error {
-		var s struct {
-			Healthy bool
-			Live    int `json:"nodes_live"`
-		}
-		o := c.Run("status", "-o", "json")
-		if err := o.Decode(&s); err != nil || s.Healthy && s.Live == len(c.Nodes) {
-			return err
-		}
-		return fmt.Errorf("the cluster is not healthy: %s", o.Stdout)
-	})
 }
 
 // upgradeStatus is the JSON document of `upgrade status`.

@@ -41,7 +41,7 @@ func TestTodayRefusesFormat1(t *testing.T) {
 	c := found(t, today, "--shards", "4")
 	told := bothVersions("build the program with the current package client, or use the current command line")
 	for _, call := range []string{"put", "get", "scan"} {
-		releasetest.Run(t, program, c.Endpoints(), call).ExpectRefusal(t, told...)
+		releasetest.Run(t, program, c.EndpointList(), call).ExpectRefusal(t, told...)
 	}
 	for _, args := range keyCommands {
 		c.RunWith(binary, append(args, "--timeout", noDeadline.String())...).ExpectRefusal(t, told...)
@@ -50,7 +50,7 @@ func TestTodayRefusesFormat1(t *testing.T) {
 		t.Errorf("the refused calls have written %d keys: %v", keys, err)
 	}
 
-	releasetest.NewNode(t, "--join", c.Endpoints()).Start(binary).Wait().ExpectRefusal(t, bothVersions("start it with the new binary")...)
+	releasetest.NewNode(t, "--join", c.EndpointList()).Start(binary).Process().Wait().ExpectRefusal(t, bothVersions("start it with the new binary")...)
 	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
 }
 
@@ -60,7 +60,7 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	told := bothVersions("start them with the new binary, which converts their stores")
 	ctx, cancel := context.WithTimeout(t.Context(), releasetest.Patience)
 	defer cancel()
-	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.Endpoints(), ","), DialTimeout: noDeadline}); err == nil {
+	if opened, err := client.Open(ctx, client.Options{Endpoints: strings.Split(c.EndpointList(), ","), DialTimeout: noDeadline}); err == nil {
 		_ = opened.Close()
 		t.Error("today's client has connected")
 	} else if releasetest.ExpectText(t, err.Error(), told...); ctx.Err() != nil {
@@ -69,7 +69,7 @@ func TestTodayIsToldOfFormat1Cluster(t *testing.T) {
 	for _, args := range keyCommands {
 		c.Run(append(args, "--timeout", noDeadline.String())...).ExpectRefusal(t, told...)
 	}
-	releasetest.NewNode(t, "--join", c.Endpoints()).Start(today).Wait().ExpectRefusal(t, told...)
+	releasetest.NewNode(t, "--join", c.EndpointList()).Start(today).Process().Wait().ExpectRefusal(t, told...)
 
 	binary := releasetest.Binary(t, history.ReleaseF564b88)
 	var nodes []struct{ ID uint64 }
@@ -109,11 +109,11 @@ func TestFormat1NodeAmongConverted(t *testing.T) {
 	for _, n := range converted.Nodes {
 		n.AwaitReady()
 	}
-	missed.Start(binary).AwaitLog(bothVersions("start it with the new binary, which converts its store")...)
+	missed.Start(binary).Process().AwaitLog(bothVersions("start it with the new binary, which converts its store")...)
 	converted.MustRun(nil, "kv", "put", "key", "after the conversion")
 
 	missed.Restart(today)
-	c.awaitHealthy()
+	c.AwaitHealthy()
 	c.CompareReplicas()
 	releasetest.ExpectText(t, c.through(missed).Run("kv", "get", "key").Stdout, "after the conversion")
 }

@@ -24,7 +24,7 @@ func TestMixedFounders(t *testing.T) {
 				c := newCluster(t, releasetest.NewNode(t), releasetest.NewNode(t), releasetest.NewNode(t))
 				slices.SortFunc(c.Nodes, func(a, b *node) int { return strings.Compare(a.Address, b.Address) })
 				for i, n := range c.Nodes {
-					n.Start(binaries[i], "--join", c.Endpoints())
+					n.Start(binaries[i], "--join", c.EndpointList())
 				}
 				for _, n := range c.Nodes {
 					n.AwaitReady()

@@ -56,7 +56,7 @@ func TestOldClientsAtALimit(t *testing.T) {
 		c.MustRun(nil, "limit", "set", "full/", "--keys", "1")
 		c.MustRun(nil, "limit", "set", "slow/", "--rate", "1")
 		c.awaitFull("full/")
-		if err := releasetest.Run(t, program, c.Endpoints()).Decode(nil); err != nil {
+		if err := releasetest.Run(t, program, c.EndpointList()).Decode(nil); err != nil {
 			t.Fatal(err)
 		}
 		c.RunWith(old.binary, "kv", "put", "full/k", "v").ExpectRefusal(t, `database space exceeded: prefix "full/" has reached its quota of 1 key`)

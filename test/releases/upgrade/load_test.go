@@ -66,7 +66,7 @@ func (c *cluster) splitFor(configs ...loadConfig) {
 
 func (c *cluster) startLoad(cfg loadConfig) *load {
 	c.T.Helper()
-	cmd := subprocess.Command(c.T.Context(), cfg.program, "-endpoints", c.Endpoints(), "-name", cfg.name,
+	cmd := subprocess.Command(c.T.Context(), cfg.program, "-endpoints", c.EndpointList(), "-name", cfg.name,
 		fmt.Sprint("-etcd=", cfg.etcd), "-workers", fmt.Sprint(cfg.workers), "-rate", fmt.Sprint(cfg.rate))
 	requests, err := cmd.StdinPipe()
 	if err != nil {

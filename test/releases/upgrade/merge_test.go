@@ -13,7 +13,7 @@ func TestOldClientAcrossMergesAndALargeDelete(t *testing.T) {
 	forEarlierVersions(t, func(t *testing.T, old earlier) {
 		program := releasetest.Program(t, old.Commit, "testdata/mergeclient")
 		c := found(t, today)
-		if err := releasetest.Run(t, program, c.Endpoints(), today).Decode(nil); err != nil {
+		if err := releasetest.Run(t, program, c.EndpointList(), today).Decode(nil); err != nil {
 			t.Fatal(err)
 		}
 		var shards []struct{ ID uint64 }

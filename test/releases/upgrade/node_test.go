@@ -9,22 +9,14 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
 )
 
 // counter returns a metric without labels.
 func counter(n *node, name string) int {
 	n.T.Helper()
-	all, err := n.Get("/metrics")
+	value, err := n.Metric("kiloraft_" + name)
 	if err != nil {
 		n.T.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(all, "\nkiloraft_"+name+" ")
-	text, _, _ := strings.Cut(rest, "\n")
-	value, err := strconv.ParseFloat(text, 64)
-	if err != nil {
-		n.T.Fatalf("the metric %s: %v", name, err)
 	}
 	return int(value)
 }

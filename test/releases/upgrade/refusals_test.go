@@ -26,7 +26,7 @@ func TestStoreOfNewerRelease(t *testing.T) {
 func expectStoreRefused(n *node, binary string, phrases ...string) {
 	n.T.Helper()
 	before := checksum(n)
-	n.Start(binary).Wait().ExpectRefusal(n.T, phrases...)
+	n.Start(binary).Process().Wait().ExpectRefusal(n.T, phrases...)
 	if checksum(n) != before {
 		n.T.Error("the store has changed")
 	}
@@ -38,8 +38,8 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 		c := startCluster(t, old.binary, 3)
 		n, others := c.Nodes[2], c.through(c.Nodes[:2]...)
 		n.Stop()
-		image := *n
-		image.Store = copyStore(n)
+		image := releasetest.NewNode(t)
+		image.Store, image.Address, image.Flags = copyStore(n), n.Address, n.Flags
 		n.Start(today).AwaitReady()
 		for _, other := range others.Nodes {
 			other.Restart(today)
@@ -56,17 +56,17 @@ func TestNoWayBackAfterFinalization(t *testing.T) {
 		expectStoreRefused(n, old.binary, "newer", fmt.Sprint("format ", storeFormatOf(clusterversion.Newest)), supported)
 
 		others.MustRun(nil, "kv", "put", "key", "after the image")
-		expectOldBinaryIsolated(others, &image, old)
-		image.Start(today).Wait().ExpectRefusal(t, fmt.Sprint("store is at cluster version ", uint32(old.Version)),
+		expectOldBinaryIsolated(others, image, old)
+		image.Start(today).Process().Wait().ExpectRefusal(t, fmt.Sprint("store is at cluster version ", uint32(old.Version)),
 			fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)), "start the node with an empty store and --join")
-		if got := storeFormat(&image); got != storeFormatOf(old.Version) {
+		if got := storeFormat(image); got != storeFormatOf(old.Version) {
 			t.Errorf("the image was raised to format %d", got)
 		}
 
 		// The image has not taken the place of the node.
 		n.Start(today).AwaitReady()
 		c.awaitVersion("finalized", clusterversion.Newest)
-		c.awaitHealthy()
+		c.AwaitHealthy()
 		c.CompareReplicas()
 		releasetest.ExpectText(t, c.through(n).Run("kv", "get", "key").Stdout, "after the image")
 	})
@@ -78,10 +78,10 @@ func expectOldBinaryIsolated(others *cluster, image *node, old earlier) {
 	t := others.T
 	t.Helper()
 	if old.Version > clusterversion.V1 {
-		image.Start(old.binary).Wait().ExpectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
+		image.Start(old.binary).Process().Wait().ExpectRefusal(t, "supports cluster versions up to "+old.Version.Describe(), fmt.Sprint("finalized at version ", uint32(clusterversion.Newest)))
 		return
 	}
-	image.Start(old.binary).AwaitLog(tooOld(old)...)
+	image.Start(old.binary).Process().AwaitLog(tooOld(old)...)
 	releasetest.Eventually(t, func() error {
 		return releasetest.Lacks(others.Run("status", "-o", "json").Stdout, append(tooOld(old), "node 3 is refused")...)
 	})
@@ -101,6 +101,6 @@ func tooOld(old earlier) []string {
 // expectJoinRefused expects that an old binary cannot join a finalized cluster, and leaves no trace in it.
 func expectJoinRefused(c *cluster, old earlier) {
 	c.T.Helper()
-	releasetest.NewNode(c.T, "--join", c.Endpoints()).Start(old.binary).Wait().ExpectRefusal(c.T, tooOld(old)...)
+	releasetest.NewNode(c.T, "--join", c.EndpointList()).Start(old.binary).Process().Wait().ExpectRefusal(c.T, tooOld(old)...)
 	c.awaitVersion("finalized", clusterversion.Newest) // with no further node
 }

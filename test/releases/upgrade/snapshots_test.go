@@ -56,7 +56,7 @@ func testSnapshots(c *cluster, receiver string, old earlier) {
 	}
 
 	receivers := c.through(c.join(receiver), c.join(receiver))
-	c.awaitHealthy()
+	c.AwaitHealthy()
 	c.awaitVersion("mixed", old.Version)
 	c.CompareReplicas()
 	releasetest.Eventually(t, func() error {
