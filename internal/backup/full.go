@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
@@ -50,15 +51,16 @@ func (c *chain) isFullDue() bool {
 		eventBytes > max(c.lastFull.Bytes, c.Tuning.FullEventBytes)
 }
 
-// tryToExpire reports whether old backups have expired. A failure does not hold the backup up.
+// tryToExpire reports whether old backups have expired, as far as the location allows. A failure does not hold the backup up.
 func (c *chain) tryToExpire(ctx context.Context) bool {
 	trouble := ""
-	if err := c.expire(ctx, c.writer.Chain(), ""); err != nil && ctx.Err() == nil {
+	err := c.expire(ctx, c.writer.Chain(), "")
+	if err != nil && ctx.Err() == nil {
 		c.Log.Error("old backups have not expired", "error", err)
 		trouble = "old backups have not expired: " + err.Error()
 	}
 	c.report.update(func(r *report) { r.unexpired = trouble })
-	return trouble == ""
+	return trouble == "" || errors.Is(err, repository.ErrKept)
 }
 
 // takeFullBackup begins a full backup or goes on with it, and returns when it is restorable.

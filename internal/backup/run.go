@@ -11,9 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 )
 
-// probeName is the file that shows at the start whether the location can be written. The repository ignores it.
-const probeName = "probe-writable"
-
 // process is one call of Run.
 type process struct {
 	Config
@@ -26,7 +23,7 @@ type process struct {
 // Run backs a cluster up.
 //
 // With Config.Once it returns when one full backup is restorable and old ones have expired. If only the expiry fails, the Result comes
-// with the error.
+// with the error. A location that denies deletes only causes a warning.
 //
 // Otherwise it fails only at the start. After that it outlasts failures of the cluster and the location, and reports them in the log and
 // in the cluster's record. It returns nil when the backup is stopped, or when ctx ends. Then it first writes the last events and
@@ -144,13 +141,7 @@ func (p *process) openRepository(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := p.Location.Put(ctx, probeName, []byte("kiloraft\n")); err != nil {
-		return err
-	}
-	if err := p.Location.Delete(ctx, probeName); err != nil {
-		p.Log.Warn("cannot delete files, so old backups will not expire", "error", err)
-	}
-	return nil
+	return p.probe(ctx)
 }
 
 // runOnce takes a single backup. It writes no record, and so holds back no garbage collection. spare is the chain of a continuous backup.
@@ -172,7 +163,10 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 	if err != nil {
 		return Result{}, err
 	}
-	if err := p.expire(ctx, c.writer.Chain(), spare); err != nil {
+	switch err := p.expire(ctx, c.writer.Chain(), spare); {
+	case errors.Is(err, repository.ErrKept):
+		p.Log.Warn("old backups have not expired", "error", err)
+	case err != nil:
 		return c.report.result(), fmt.Errorf("the backup is complete, but old ones have not expired: %w", err)
 	}
 	return c.report.result(), nil

@@ -18,4 +18,6 @@
 // A folder refuses to work while its disk is unmounted (folder_mount.go). A bucket repeats failed requests
 // for half a minute (s3.go); s3_errors.go tells which failures are transient. It never sends a request
 // without credentials, and asks a metadata address only with Options.InstanceRole (s3_credentials.go).
+// It follows its server to another region (s3_region.go), asks for server-side encryption (s3_encryption.go),
+// and warns of lifecycle rules that are harmful or missing (s3_lifecycle.go).
 package location

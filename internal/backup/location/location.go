@@ -15,6 +15,8 @@ const FileSizeMax = 128 << 20
 var (
 	// ErrNotFound says that the location has no file of that name.
 	ErrNotFound = errors.New("no such file")
+	// ErrDenied says that a bucket refuses an operation: a right is missing, or the file is locked for some time.
+	ErrDenied = errors.New("the bucket denies it")
 	// ErrTooLarge says that a file has more than FileSizeMax bytes.
 	ErrTooLarge = fmt.Errorf("the file has more than %d MiB", FileSizeMax>>20)
 )
@@ -25,7 +27,7 @@ var (
 // a file is not also the folder of another.
 type Location interface {
 	// Put writes a file, or replaces it. It repeats transient failures for a bounded time, and does
-	// not keep content.
+	// not keep content. A write-once bucket replaces nothing; there Put succeeds if the file has the content already.
 	Put(ctx context.Context, name string, content []byte) error
 	// Get returns a file, ErrNotFound or ErrTooLarge. The caller owns the result.
 	Get(ctx context.Context, name string) ([]byte, error)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"os/user"
@@ -28,10 +29,16 @@ type Options struct {
 	InstanceRole bool
 	// CAFile has certificates in PEM that are trusted instead of the system's. The default is AWS_CA_BUNDLE.
 	CAFile string
+	// Encryption is the server-side encryption that puts ask for: AES256 or aws:kms. KMSKeyID names the key of the
+	// latter. Without them, the location's ?sse= and ?sse-kms-key-id= count.
+	Encryption, KMSKeyID string
+	// Warn is told, after the first put, what is wrong with the bucket's lifecycle rules. It may be nil.
+	Warn func(text string)
 	// Getenv returns a variable of the environment. The default is os.Getenv.
 	Getenv func(name string) string
 
-	timing *timing // nil, except in tests
+	timing    *timing           // nil, except in tests
+	transport http.RoundTripper // likewise
 }
 
 // variable returns the first of the named variables that is set.

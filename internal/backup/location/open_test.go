@@ -68,6 +68,8 @@ func TestRefusedLocations(t *testing.T) {
 		"s3://bucket?secret-access-key=x": "must not hold credentials",
 		"s3://bucket?endpoint=id:" + secret + "@127.0.0.1": "must not hold credentials",
 		"s3://bucket?endpiont=x":                           `the parameter "endpiont"`,
+		"s3://bucket?sse=yes":                              "write AES256 or aws:kms",
+		"s3://bucket?sse=AES256&sse-kms-key-id=k":          "takes no key",
 		"s3://bucket?path-style=maybe":                     "must be",
 		"s3://bucket?region=EU (Frankfurt)":                "is no region",
 		"s3://bucket?endpoint=ftp://127.0.0.1":             "is no endpoint",

@@ -1,6 +1,7 @@
 package location
 
 import (
+	"bytes"
 	"context"
 	"crypto/md5"
 	"encoding/base64"
@@ -13,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -38,12 +40,13 @@ const (
 //
 // It repeats requests itself. The library would not repeat an answer that is cut, and has no limit for one that stalls.
 type bucket struct {
-	address   s3Address
-	client    minio.Core
-	transport *s3Transport
-	timing    timing
-	// credentials says where the credentials come from, for errors.
-	credentials string
+	address     s3Address
+	client      atomic.Pointer[regionalClient]
+	transport   *s3Transport
+	timing      timing
+	credentials credentialsSource
+	warn        func(text string) // may be nil
+	written     atomic.Bool       // a put has succeeded
 }
 
 func openS3(text string, options Options) (Location, error) {
@@ -51,28 +54,18 @@ func openS3(text string, options Options) (Location, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bucket{address: address, timing: defaultTiming}
+	b := &bucket{address: address, timing: defaultTiming, warn: options.Warn}
 	if options.timing != nil {
 		b.timing = *options.timing
 	}
-	if b.transport, err = newS3Transport(options, b.timing.stall); err != nil {
+	if b.transport, err = newS3Transport(options, address.bucket, b.timing.stall); err != nil {
 		return nil, err
 	}
-	source, err := findCredentials(options)
-	if err != nil {
+	if b.credentials, err = findCredentials(options); err != nil {
 		return nil, err
 	}
-	b.credentials = source.name
-	b.client.Client, err = minio.New(address.server(), &minio.Options{
-		Creds:        source.credentials,
-		Secure:       strings.HasPrefix(address.server(), "https:"),
-		Transport:    b.transport,
-		Region:       address.region,
-		BucketLookup: address.lookup,
-		MaxRetries:   1, // counts the first attempt
-	})
-	if err != nil {
-		return nil, fmt.Errorf("the endpoint %s: %w", address.server(), err)
+	if err := b.connect(address.region); err != nil {
+		return nil, err
 	}
 	return b, nil
 }
@@ -87,16 +80,37 @@ func (b *bucket) Put(ctx context.Context, name string, content []byte) error {
 	// signature covers it, so the content is hashed once, and not again for the signature.
 	sum := md5.Sum(content)
 	checksum := base64.StdEncoding.EncodeToString(sum[:])
-	return b.failed("write", name, b.repeat(ctx, func() error {
+	options := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: b.address.encryption}
+	var info minio.UploadInfo
+	err := b.repeat(ctx, func() (err error) {
 		body := &lentReader{rest: content}
 		defer body.revoke()
-		info, err := b.client.PutObject(ctx, b.address.bucket, b.address.prefix+name, body, int64(len(content)), checksum, "",
-			minio.PutObjectOptions{DisableContentSha256: true})
+		info, err = b.client.Load().PutObject(ctx, b.address.bucket, b.address.prefix+name, body, int64(len(content)),
+			checksum, "", options)
 		if err == nil && info.ETag == "" {
 			return notS3Error{status: http.StatusOK}
 		}
 		return err
-	}))
+	})
+	if err == nil && b.warn != nil && !b.written.Swap(true) {
+		b.checkLifecycle(ctx, info)
+	}
+	if errors.Is(err, ErrDenied) {
+		err = b.resolveDeniedPut(ctx, name, content, err)
+	}
+	return b.failed("write", name, err)
+}
+
+// resolveDeniedPut returns nil if the file is there. A write-once bucket denies the repetition of a put whose answer was
+// lost, be it in this call of Put or in an earlier one.
+func (b *bucket) resolveDeniedPut(ctx context.Context, name string, content []byte, denial error) error {
+	switch stored, err := b.Get(ctx, name); {
+	case err != nil:
+		return fmt.Errorf("%w; %s", denial, b.encryptionAdvice())
+	case !bytes.Equal(stored, content):
+		return fmt.Errorf("%w; the file exists, and a write-once bucket does not let it be replaced", denial)
+	}
+	return nil
 }
 
 // A lentReader reads bytes until their owner takes them back. Package http may still read the body of a request that has failed.
@@ -128,7 +142,7 @@ func (b *bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	}
 	var content []byte
 	err := b.repeat(ctx, func() error {
-		body, info, _, err := b.client.GetObject(ctx, b.address.bucket, b.address.prefix+name, minio.GetObjectOptions{})
+		body, info, _, err := b.client.Load().GetObject(ctx, b.address.bucket, b.address.prefix+name, minio.GetObjectOptions{})
 		if err != nil {
 			return err
 		}
@@ -164,7 +178,7 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 		return b.failed("delete", name, err)
 	}
 	return b.failed("delete", name, b.repeat(ctx, func() error {
-		err := b.client.RemoveObject(ctx, b.address.bucket, b.address.prefix+name, minio.RemoveObjectOptions{})
+		err := b.client.Load().RemoveObject(ctx, b.address.bucket, b.address.prefix+name, minio.RemoveObjectOptions{})
 		if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 			return nil // Google's answer for a missing object
 		}
@@ -222,7 +236,7 @@ type listing struct {
 // resume lists the keys after the last one, until the end or an error.
 func (l *listing) resume(ctx context.Context) error {
 	options := minio.ListObjectsOptions{Prefix: l.prefix, StartAfter: l.last, Recursive: true, FetchOwner: new(false)}
-	for object := range l.client.ListObjectsIter(ctx, l.address.bucket, options) {
+	for object := range l.client.Load().ListObjectsIter(ctx, l.address.bucket, options) {
 		if object.Err != nil {
 			return object.Err
 		}
@@ -251,14 +265,19 @@ func isInOrder(previous, key string) bool {
 
 // repeat calls attempt until it succeeds, fails for good, or the patience is over.
 func (b *bucket) repeat(ctx context.Context, attempt func() error) error {
-	began, pause := time.Now(), b.timing.pause
+	began, pause, regionChanges := time.Now(), b.timing.pause, 0
 	for attempts := 1; ctx.Err() == nil; attempts++ {
+		client := b.client.Load()
 		err := attempt()
 		if err == nil {
 			return nil
 		}
 		if ctx.Err() != nil {
 			break
+		}
+		if regionChanges < regionChangesMax && b.followRegion(client, err) {
+			regionChanges++
+			continue
 		}
 		transient, err := b.explain(err)
 		if !transient {

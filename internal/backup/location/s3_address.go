@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
 	"github.com/kiloraft/kiloraft/internal/input"
@@ -23,6 +24,12 @@ type s3Address struct {
 	endpoint string // scheme and host; empty for Amazon
 	region   string // empty: ask the server
 	lookup   minio.BucketLookupType
+	// dualstack chooses Amazon's names that also have IPv6. It is the library's default, but the private DNS of a VPC
+	// does not have those names.
+	dualstack bool
+
+	encryptionMethod, keyID string // as the URL has them
+	encryption              encrypt.ServerSide
 }
 
 func (a s3Address) server() string { return cmp.Or(a.endpoint, amazonEndpoint) }
@@ -49,8 +56,17 @@ func resolveS3Address(text string, options Options) (s3Address, error) {
 		return a, fmt.Errorf("%q is no region; write it like eu-central-1", a.region)
 	}
 	if endpoint := cmp.Or(input.Clean(options.Endpoint), a.endpoint, options.variable("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL")); endpoint != "" {
-		a.endpoint, err = parseEndpoint(endpoint)
+		if a.endpoint, err = parseEndpoint(endpoint); err != nil {
+			return a, err
+		}
 	}
+	// The library would leave an endpoint of Amazon's for that of the region.
+	_, host, _ := strings.Cut(a.endpoint, "://")
+	a.region = cmp.Or(regionOfHost(host), a.region)
+	a.dualstack = strings.Contains(host, ".dualstack.") ||
+		(host == "" && strings.EqualFold(options.variable("AWS_USE_DUALSTACK_ENDPOINT"), "true"))
+	a.encryption, err = parseEncryption(cmp.Or(input.Clean(options.Encryption), a.encryptionMethod),
+		cmp.Or(input.Clean(options.KMSKeyID), a.keyID))
 	return a, err
 }
 
@@ -103,6 +119,10 @@ func (a *s3Address) set(parameter string) error {
 		a.endpoint = value
 	case word == "region":
 		a.region = value
+	case word == "sse" || word == "serversideencryption" || word == "serverencmode":
+		a.encryptionMethod = value
+	case strings.HasSuffix(word, "kmskeyid") || word == "serverkmsid":
+		a.keyID = value
 	case strings.HasSuffix(word, "pathstyle"):
 		pathStyle, err := input.ParseBool(value)
 		if err != nil {
@@ -115,7 +135,8 @@ func (a *s3Address) set(parameter string) error {
 	case strings.Contains(word, "accesskey") || strings.Contains(word, "secret") || strings.Contains(word, "token"):
 		return errSecretInURL
 	default:
-		return fmt.Errorf("the location has the parameter %q; it takes endpoint, region and path-style", name)
+		return fmt.Errorf("the location has the parameter %q; it takes endpoint, region, path-style, sse and "+
+			"sse-kms-key-id", name)
 	}
 	return nil
 }

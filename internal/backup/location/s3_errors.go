@@ -19,6 +19,11 @@ func (e notS3Error) Error() string {
 	return fmt.Sprintf("the server answers %d %s, but not as S3 does; check the endpoint's port", e.status, http.StatusText(e.status))
 }
 
+// A deniedError is ErrDenied in the server's words.
+type deniedError struct{ error }
+
+func (deniedError) Is(target error) bool { return target == ErrDenied }
+
 // explain returns whether another attempt may succeed, and the error as a user should read it.
 func (b *bucket) explain(err error) (transient bool, _ error) {
 	if response, ok := errors.AsType[minio.ErrorResponse](err); ok {
@@ -29,8 +34,9 @@ func (b *bucket) explain(err error) (transient bool, _ error) {
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, foreign := errors.AsType[notS3Error](err)
+	_, redirected := errors.AsType[redirectError](err)
 	switch {
-	case foreign, errors.Is(err, ErrTooLarge), errors.Is(err, errUnsorted):
+	case foreign, redirected, errors.Is(err, ErrTooLarge), errors.Is(err, errUnsorted):
 		return false, err
 	case untrusted:
 		return false, fmt.Errorf("%w; if a private authority has signed it, name that authority's certificate in AWS_CA_BUNDLE", err)
@@ -52,27 +58,26 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 	advise := func(format string, args ...any) error {
 		return errors.New(answer + "; " + fmt.Sprintf(format, args...))
 	}
+	if isWrongRegion(response) {
+		return false, advise("check the endpoint and the bucket's region, which the server gives as %.*q",
+			answerRunesMax, response.Region)
+	}
 	switch response.Code {
 	case minio.NoSuchKey:
 		return false, ErrNotFound
 	case minio.NoSuchBucket:
 		return false, fmt.Errorf("the bucket %s does not exist; create it, or check its name and the endpoint", b.address.bucket)
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId", "ExpiredToken":
-		return false, advise("check the credentials from %s", b.credentials)
+		return false, advise("check the credentials from %s", b.credentials.name)
 	case minio.AccessDenied, "AllAccessDisabled":
-		return false, advise("the credentials from %s lack that right; a backup puts, gets, lists and deletes objects", b.credentials)
+		return false, deniedError{advise("the credentials from %s lack that right; a backup puts, gets, lists and deletes objects",
+			b.credentials.name)}
 	case "RequestTimeTooSkewed":
 		return false, advise("set this machine's clock")
 	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":
 		return false, advise("the bucket is full; make room in it")
 	case "InvalidObjectState":
 		return false, advise("the file is archived; bring it back to a storage class that can be read")
-	case "PermanentRedirect", minio.AuthorizationHeaderMalformed, minio.InvalidRegion, "IllegalLocationConstraintException":
-		if response.Region == "" {
-			return false, advise("check the bucket's region")
-		}
-		// If no region was named, the library has taken this one for the next attempt.
-		return b.address.region == "", advise("the bucket's region is %.*q", answerRunesMax, response.Region)
 	case "BadDigest", "IncompleteBody", "RequestTimeout", "OperationAborted", "SlowDown", "Throttling":
 		return true, errors.New(answer)
 	}
@@ -83,6 +88,9 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 		return false, advise("the bucket is full; make room in it")
 	case http.StatusRequestTimeout, http.StatusTooManyRequests:
 		return true, errors.New(answer)
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusMethodNotAllowed, http.StatusConflict,
+		http.StatusPreconditionFailed: // servers do not agree on how they refuse to change a locked object
+		return false, deniedError{errors.New(answer)}
 	default:
 		return status >= http.StatusInternalServerError && status != http.StatusNotImplemented, errors.New(answer)
 	}

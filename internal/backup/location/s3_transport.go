@@ -17,18 +17,19 @@ import (
 
 const (
 	idleConnectionsMax = 16
-	// errorBytesMax bounds what is read of the answer 404.
+	// errorBytesMax bounds what is read of the answer 404, and of a redirect.
 	errorBytesMax = 64 << 10
 )
 
 // An s3Transport sends the requests of a bucket. It ends those that stall, and refuses the answers of other servers that the
 // library would take for a missing object or an empty bucket.
 type s3Transport struct {
-	http     *http.Transport
+	http     http.RoundTripper
+	bucket   string
 	answered atomic.Bool // some request has had an answer
 }
 
-func newS3Transport(options Options, stall time.Duration) (*s3Transport, error) {
+func newS3Transport(options Options, bucket string, stall time.Duration) (*s3Transport, error) {
 	dialer := net.Dialer{Timeout: stall}
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment,
@@ -53,7 +54,7 @@ func newS3Transport(options Options, stall time.Duration) (*s3Transport, error) 
 			return nil, fmt.Errorf("the authority for S3: %w", err)
 		}
 	}
-	return &s3Transport{http: transport}, nil
+	return &s3Transport{http: cmp.Or[http.RoundTripper](options.transport, transport), bucket: bucket}, nil
 }
 
 func (t *s3Transport) RoundTrip(request *http.Request) (*http.Response, error) {
@@ -62,7 +63,13 @@ func (t *s3Transport) RoundTrip(request *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	t.answered.Store(true)
-	if err := checkIsS3(response); err != nil {
+	switch response.StatusCode {
+	case http.StatusMovedPermanently, http.StatusFound, http.StatusTemporaryRedirect, http.StatusPermanentRedirect:
+		err = readRedirect(response, t.bucket)
+	default:
+		err = checkIsS3(response)
+	}
+	if err != nil {
 		_ = response.Body.Close()
 		return nil, err
 	}

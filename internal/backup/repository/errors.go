@@ -7,6 +7,8 @@ import (
 
 // Errors that callers tell apart with errors.Is. The returned errors have texts of their own, which name no flags.
 var (
+	// ErrKept: the location has denied deletes of expired files. Expire again later.
+	ErrKept         = errors.New("the location keeps expired files")
 	ErrNoRepository = errors.New("the location has no repository")
 	ErrNotEmpty     = errors.New("the location has files, but no repository")
 	ErrForeign      = errors.New("the repository belongs to another cluster")

@@ -37,7 +37,8 @@ type Expired struct {
 // It finds the chain's newest full backup that ended before Keep, and deletes what precedes its start. Other chains go
 // whole when their last timestamp is that old. The two newest full backups stay with their events, and so does one that is
 // under way. It first reads back the full backup that takes the place of the deleted ones. If that is damaged, it deletes
-// nothing and fails with ErrDamaged. An interrupted Expire leaves files that the next one deletes.
+// nothing and fails with ErrDamaged. An interrupted Expire leaves files that the next one deletes. So does one
+// whose deletes are denied; it deletes what it may, and fails with ErrKept.
 func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, error) {
 	s, err := r.Survey(ctx)
 	if err != nil {
@@ -54,30 +55,30 @@ func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, erro
 		obsolete = slices.DeleteFunc(obsolete, func(other *Chain) bool { return !other.hasExpiredWhole() && other.mayBeContinuous(ctx) })
 	}
 
-	var expired Expired
+	d := &deletion{bySeries: map[series]int{}}
 	if !trim {
 		base = c.usable()[0]
 	}
 	if len(obsolete) > 0 || trim && base.name != c.FullBackups[0].name {
 		if err := c.readBack(ctx, base); err != nil {
-			return expired, fmt.Errorf("nothing expires, because the full backup that would remain is unreadable: %w", err)
+			return d.Expired, fmt.Errorf("nothing expires, because the full backup that would remain is unreadable: %w", err)
 		}
 	}
 	if trim {
 		precedes, err := c.precedes(ctx, base)
 		if err == nil {
-			err = c.delete(ctx, base.name, precedes, &expired)
+			err = c.delete(ctx, base.name, precedes, d)
 		}
 		if err != nil {
-			return expired, err
+			return d.Expired, err
 		}
 	}
 	for _, other := range obsolete {
-		if err := other.deleteWhole(ctx, &expired); err != nil {
-			return expired, err
+		if err := other.deleteWhole(ctx, d); err != nil {
+			return d.Expired, err
 		}
 	}
-	return expired, nil
+	return d.Expired, d.err()
 }
 
 // oldestToKeep returns the full backup before which the chain is deleted, if there is one.

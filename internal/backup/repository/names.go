@@ -176,3 +176,11 @@ func parseName(path string) fileName {
 	}
 	return name
 }
+
+// ProbePrefix begins the names of files that only show whether the location can be written. A repository ignores them.
+const ProbePrefix = "probe-writable"
+
+// NewProbeName returns a name that no file has. Names sort by their times.
+func NewProbeName(now time.Time) string {
+	return fmt.Sprintf("%s-%016x-%016x", ProbePrefix, uint64(instantOf(now)), uint64(newFileID()))
+}

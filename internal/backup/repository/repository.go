@@ -98,10 +98,13 @@ func noRepository(l location.Location, otherFile string) error {
 func Create(ctx context.Context, l location.Location, key *Key, cluster shard.ClusterID, now time.Time) (*Repository, error) {
 	r, err := Open(ctx, l, key)
 	if errors.Is(err, ErrNoRepository) && !errors.Is(err, ErrNotEmpty) {
-		if err := writeHeader(ctx, l, key, header{cluster: cluster, created: instantOf(now)}); err != nil {
-			return nil, err
+		failure := writeHeader(ctx, l, key, header{cluster: cluster, created: instantOf(now)})
+		if failure != nil && !errors.Is(failure, location.ErrDenied) { // a write-once bucket denies the second of two
+			return nil, failure
 		}
-		r, err = Open(ctx, l, key)
+		if r, err = Open(ctx, l, key); err != nil && failure != nil {
+			return nil, failure
+		}
 	}
 	if err == nil {
 		r.writer, err = cluster, r.checkCluster(cluster)

@@ -58,7 +58,7 @@ func (s *Survey) add(file location.File) {
 		name := parseName(path)
 		isKnown := len(s.Chains) > 0 && s.Chains[len(s.Chains)-1].ID == ChainID(folder)
 		if name == nil || !isKnown && !chainPattern.MatchString(folder) {
-			if len(s.strays) < straysMax && !isClutter(file.Name) {
+			if len(s.strays) < straysMax && !isClutter(file.Name) && !strings.HasPrefix(file.Name, ProbePrefix) {
 				s.strays = append(s.strays, file.Name)
 			}
 			return

@@ -43,7 +43,10 @@ func (l *locationFlags) addS3Flags() {
 	f.Var(l.cc.PathFlag(&l.s3.CredentialsFile), "s3-credentials-file", "`FILE` like ~/.aws/credentials, in place of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	f.BoolVar(&l.s3.InstanceRole, "s3-instance-role", false, "take credentials from the metadata address of the machine or container")
 	f.Var(l.cc.PathFlag(&l.s3.CAFile), "s3-ca-file", "`FILE` with the authority of the server's certificate (default AWS_CA_BUNDLE)")
-	names := []string{"s3-endpoint", "s3-region", "s3-credentials-file", "s3-instance-role", "s3-ca-file"}
+	f.Var(cli.WordFlag(&l.s3.Encryption), "s3-sse", "ask for server-side encryption by `METHOD`: AES256 or aws:kms")
+	f.Var(cli.WordFlag(&l.s3.KMSKeyID), "s3-sse-kms-key-id", "`ID` or ARN of the key for aws:kms")
+	names := []string{"s3-endpoint", "s3-region", "s3-credentials-file", "s3-instance-role", "s3-ca-file",
+		"s3-sse", "s3-sse-kms-key-id"}
 	cli.GroupFlags(l.cmd, "S3", names...)
 	cli.GiveVariables(l.cmd, names...)
 }

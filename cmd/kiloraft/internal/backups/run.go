@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"time"
 
@@ -42,6 +43,7 @@ type backupRun struct {
 	to       *locationFlags
 	config   backup.Config
 	logLevel string
+	log      *slog.Logger // set before the first put
 }
 
 func runCommand(cc *cli.Context) *cobra.Command {
@@ -83,6 +85,7 @@ Each cluster needs a location of its own; one that was restored may go on in the
 func (b *backupRun) run(ctx context.Context) (err error) {
 	started := time.Now()
 	b.RelaxGC(goBytesMax)
+	b.to.s3.Warn = func(text string) { b.log.Warn(text) }
 	if b.config.Location, b.config.Key, err = b.to.open(ctx); err != nil {
 		return err
 	}
@@ -114,6 +117,7 @@ func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection
 		config.Log = (&output.Streams{Stderr: m}).Logger(b.logLevel)
 		config.Progress = func(p backup.Progress) { m.report("copying keys", amount{done: p.Bytes, total: p.TotalBytes}) }
 	}
+	b.log = config.Log
 	return backup.Run(ctx, config)
 }
 

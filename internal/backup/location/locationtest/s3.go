@@ -26,10 +26,15 @@ const pageKeys = 3
 
 // S3 is a handler with as much of S3's API as a location uses, in path style. It checks the access key and Content-MD5, but
 // no signature. Its zero value has an empty Bucket.
-type S3 struct{ objects store }
+type S3 struct {
+	// WriteOnce denies puts without a checksum, and puts and deletes of a file that exists.
+	WriteOnce bool
+	objects   store
+}
 
 func (s *S3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	bucket, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	_, exists := s.objects.get(key)
 	switch {
 	case !strings.Contains(r.Header.Get("Authorization"), "Credential="+AccessKey+"/"):
 		WriteError(w, http.StatusForbidden, "InvalidAccessKeyId")
@@ -39,6 +44,10 @@ func (s *S3) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprint(w, xml.Header, "<LocationConstraint/>")
 	case key == "":
 		s.list(w, r.URL.Query())
+	case s.WriteOnce && r.Method != http.MethodGet && exists:
+		WriteError(w, http.StatusForbidden, "RetentionPolicyNotMet")
+	case s.WriteOnce && r.Method == http.MethodPut && r.Header.Get("Content-Md5") == "":
+		WriteError(w, http.StatusBadRequest, "InvalidRequest")
 	case r.Method == http.MethodPut:
 		s.put(w, r, key)
 	case r.Method == http.MethodDelete:

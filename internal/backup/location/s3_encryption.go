@@ -1,0 +1,34 @@
+package location
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/minio/minio-go/v7/pkg/encrypt"
+)
+
+// parseEncryption returns what puts ask of the server, or nil. A key's ID implies aws:kms.
+func parseEncryption(method, keyID string) (encrypt.ServerSide, error) {
+	isKMS, isAES := strings.EqualFold(method, "aws:kms"), strings.EqualFold(method, "AES256")
+	switch {
+	case method == "" && keyID == "":
+		return nil, nil
+	case method == "" || isKMS:
+		return encrypt.NewSSEKMS(keyID, nil)
+	case !isAES:
+		return nil, fmt.Errorf("%q is no server-side encryption; write AES256 or aws:kms", method)
+	case keyID != "":
+		return nil, errors.New("server-side encryption with AES256 takes no key's ID; write aws:kms")
+	}
+	return encrypt.NewSSE(), nil
+}
+
+// encryptionAdvice is for a put that was denied. S3 does not say which condition of a policy has failed.
+func (b *bucket) encryptionAdvice() string {
+	if b.address.encryption == nil {
+		return "if the bucket demands server-side encryption, give --s3-sse AES256 or --s3-sse aws:kms"
+	}
+	return "the bucket may demand another --s3-sse or --s3-sse-kms-key-id, " +
+		"and a key of KMS needs the right kms:GenerateDataKey"
+}
