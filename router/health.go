@@ -23,7 +23,7 @@ import (
 // health is the health check of one connection. It belongs to the turn.
 type health struct {
 	healthTimer timer         // set while the connection is watched
-	pingTimer   timer         // set while a relayed connection is asked; see pingRelayed
+	pingTimer   timer         // set while the stream itself is asked; see pingStream
 	receivedAt  time.Duration // last response
 	unanswered  bool          // nothing arrived since a frame was offered, at offeredAt
 	offeredAt   time.Duration
@@ -70,9 +70,9 @@ func (r *Router) checkHealth(conn *connection) {
 	case !waiting && !conn.unanswered: // watched again from the next frame on
 	case r.now < due:
 		r.timers.set(&conn.healthTimer, due)
-	case conn.relay != "":
+	case conn.relay != "" || subscribed:
 		conn.probing = true
-		r.pingRelayed(conn)
+		r.pingStream(conn)
 	default:
 		conn.probing = true
 		askedAt, bytes := r.now, conn.stream.Bytes()
@@ -82,6 +82,18 @@ func (r *Router) checkHealth(conn *connection) {
 			})
 		})
 	}
+}
+
+// pingStream is the health check that asks on the stream itself. Behind a load balancer a new connection would test
+// another relay. And after lost packets TCP may hold a stream up for many seconds while new connections work: a
+// subscription has no timeout that would take it elsewhere.
+func (r *Router) pingStream(conn *connection) {
+	askedAt, bytes := r.now, conn.stream.Bytes()
+	conn.sendControl(watchControl{})
+	conn.pingTimer.owner = timerFunc(func() {
+		r.probed(conn, conn.receivedAt >= askedAt || conn.stream.Bytes() != bytes, Info{}, errNoAnswer)
+	})
+	r.timers.set(&conn.pingTimer, r.now+probeTimeout)
 }
 
 // pingIfSilent asks for a sign of life on a connection that has only subscriptions. These cannot tell a dead node from

@@ -287,17 +287,6 @@ func (r *Router) drainExpired(conn *connection) {
 	r.keepProbing(n)
 }
 
-// pingRelayed is the health check of a relayed connection. It asks on the stream itself: behind a load
-// balancer a new connection would test another relay.
-func (r *Router) pingRelayed(conn *connection) {
-	askedAt, bytes := r.now, conn.stream.Bytes()
-	conn.sendControl(watchControl{})
-	conn.pingTimer.owner = timerFunc(func() {
-		r.probed(conn, conn.receivedAt >= askedAt || conn.stream.Bytes() != bytes, Info{}, errNoAnswer)
-	})
-	r.timers.set(&conn.pingTimer, r.now+probeTimeout)
-}
-
 // Relay is the path to a node through one of the endpoints.
 type Relay struct {
 	Endpoint string

@@ -283,3 +283,13 @@ func TestWatchMetersItsMemory(t *testing.T) {
 		t.Errorf("error %v, %d bytes, %+v", w.err, sum, w.attemptFor("ü"))
 	}
 }
+
+// After lost packets TCP can hold up one stream for long, while its node answers on every new connection.
+func TestWatchLeavesAStalledStream(t *testing.T) {
+	w := newWatchHarness(t, 1, 50)
+	first := w.attemptFor("a")
+	w.net.Stall(first.address)
+	if w.env.Advance(7 * time.Second); w.attemptFor("a") == first {
+		t.Error("the watch still waits on the stalled stream")
+	}
+}
