@@ -17,8 +17,8 @@ import (
 //
 //   - A value names only a lease that has a record. So no key outlives its lease.
 //   - The end of a lease deletes keys only while the record says that it is ending. The model checks which.
-//   - A lease that nobody revokes does not end before its TTL has passed since the grant, and since each
-//     answered keep-alive was sent.
+//   - A lease that nobody revokes does not end before its TTL has passed since each answered grant or keep-alive
+//     was sent, and since the leader that proposed the grant has applied it.
 //   - What clients are told about a lease was true at some moment of their call.
 type leaseLog struct {
 	lives map[shard.LeaseID][]*leaseLife // oldest first: an ID may be granted again
@@ -66,8 +66,8 @@ func (l *leaseLog) current(id shard.LeaseID) *leaseLife {
 	return nil
 }
 
-// applyRecord follows a put or a delete of a lease's record.
-func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration) error {
+// applyRecord follows a put or a delete of a lease's record. inherited: a later leader has committed it.
+func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration, inherited bool) error {
 	id := leaseOfRecord(c.Key)
 	life := l.current(id)
 	if c.Kind == shard.KindDelete {
@@ -85,7 +85,9 @@ func (l *leaseLog) applyRecord(c *shard.Command, m *model, now time.Duration) er
 	if life == nil {
 		ttl, _ := binary.Uvarint(c.Value[2:])
 		life = &leaseLife{ttl: time.Duration(ttl) / (exactClockRate + clockDriftMaxPPM) * exactClockRate, grantedAt: now, endingAt: notYet, removedAt: notYet}
-		life.promisedUntil = now + life.ttl
+		if !inherited { // otherwise the TTL has begun in the earlier term, and only the answer promises something
+			life.promisedUntil = now + life.ttl
+		}
 		l.lives[id] = append(l.lives[id], life)
 	}
 	switch ending := c.Value[1]&leaseRecordEnding != 0; {
@@ -129,6 +131,16 @@ func (l *leaseLog) keptAlive(id shard.LeaseID, sent time.Duration) error {
 		return fmt.Errorf("lease %v was kept alive by a call at %v, after its end", id, sent)
 	}
 	life := all[len(all)-1]
+	life.promisedUntil = max(life.promisedUntil, sent+life.ttl)
+	return life.checkPromise(id)
+}
+
+// granted checks the answer to a grant. Of several lives of an ID it is unknown which one the answer is about.
+func (l *leaseLog) granted(id shard.LeaseID, sent time.Duration) error {
+	if len(l.lives[id]) != 1 {
+		return nil
+	}
+	life := l.lives[id][0]
 	life.promisedUntil = max(life.promisedUntil, sent+life.ttl)
 	return life.checkPromise(id)
 }

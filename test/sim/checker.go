@@ -20,6 +20,7 @@ type Checker struct {
 	trace        *Trace
 	cluster      *Cluster // set by NewCluster
 	leaders      map[shardTerm]shard.ReplicaID
+	lastTerms    map[shard.ID]uint64 // that have a leader
 	logs         map[shard.ID]map[uint64]*appliedEntry
 	states       map[logIndex]firstReport
 	contents     map[logIndex]firstReport
@@ -89,7 +90,8 @@ type shardOnNode struct {
 
 // NewChecker returns a checker that has seen nothing.
 func NewChecker(loop *Loop, trace *Trace) *Checker {
-	return &Checker{loop: loop, trace: trace, leaders: make(map[shardTerm]shard.ReplicaID), logs: make(map[shard.ID]map[uint64]*appliedEntry),
+	return &Checker{loop: loop, trace: trace, leaders: make(map[shardTerm]shard.ReplicaID),
+		lastTerms: make(map[shard.ID]uint64), logs: make(map[shard.ID]map[uint64]*appliedEntry),
 		states: make(map[logIndex]firstReport), contents: make(map[logIndex]firstReport), durableIndex: make(map[replicaOnNode]uint64),
 		writes: newWriteLog(), versions: newVersionLog(), policy: newPolicyLog(), installing: make(map[shardOnNode]bool), removed: make(map[replicaKey]string), splits: make(map[shard.ID]logIndex),
 		merges: newMergeLog(), highWater: make(map[shard.ID]highWater),
@@ -137,6 +139,7 @@ func (ck *Checker) checkLeader(id shard.ID, l raftgroup.Leadership) {
 		return
 	}
 	key := shardTerm{id, l.Term}
+	ck.lastTerms[id] = max(ck.lastTerms[id], l.Term)
 	switch first, known := ck.leaders[key]; {
 	case !known:
 		ck.leaders[key] = l.Leader

@@ -46,6 +46,7 @@ func (wc *workloadClient) scheduleLeaseOp() {
 // doLease runs a command about one lease. finish gets the lease of the answer, if that has one.
 func (wc *workloadClient) doLease(kind shard.Kind, q shard.LeaseRequest, finish func(shard.Lease, error)) {
 	c := wc.workload.cluster
+	sent := c.loop.now
 	wc.do(shard.Command{Kind: kind, Leases: &q}, router.Options{Timeout: wc.timeoutMax}, 0, func(encoded shard.Result, err error) {
 		var lease shard.Lease
 		if err == nil && kind != shard.KindRevoke {
@@ -55,6 +56,9 @@ func (wc *workloadClient) doLease(kind shard.Kind, q shard.LeaseRequest, finish 
 				return
 			}
 			lease = res.Leases[0]
+		}
+		if err == nil && kind == shard.KindGrant {
+			c.checker.check(c.checker.writes.leases.granted(lease.ID, sent))
 		}
 		c.trace.Detail(c.loop.now, wc.env.name, "command of kind %d about lease %v %v: %+v, %v", kind, q.ID, q.IDs, lease, err)
 		finish(lease, err)

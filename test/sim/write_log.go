@@ -143,7 +143,8 @@ func (ck *Checker) checkOperation(o *observedMachine, position raftgroup.Positio
 		return
 	}
 	if c.System() {
-		ck.check(ck.writes.leases.applyRecord(c, ck.writes.model, ck.loop.now))
+		inherited := ck.lastTerms[o.shard] > position.Term
+		ck.check(ck.writes.leases.applyRecord(c, ck.writes.model, ck.loop.now, inherited))
 		return
 	}
 	ck.check(ck.writes.apply(here, h, c, res))
