@@ -26,7 +26,8 @@ import (
 // whoever led and hears of no leader releases all members, with every election timeout.
 //
 // So does the node of a leader that hears nobody, or gets every answer too late. Clients do not reach that
-// leader. It steps down soon after the support of a majority has run out (stepDownIfUnsupported).
+// leader. It steps down soon after the support of a majority has run out (stepDownIfUnsupported), and
+// at once if its node has resigned.
 type leadershipTerms struct {
 	led          uint64 // the last term in which this replica has sent something as a leader
 	leaderless   uint64 // ticks since this replica has known a leader
@@ -178,7 +179,8 @@ func (g *Group) stepDownIfUnsupported() {
 	if voters.complete() {
 		t.unsupported = 0
 	}
-	if t.unsupported > uint64(max(cfg.ElectionTicks/2, int(cfg.SupportDuration/supportRequests/cfg.Tick))) {
+	resigned := g.host.support.resigned.Load() && voters.voters > 1
+	if resigned || t.unsupported > uint64(max(cfg.ElectionTicks/2, int(cfg.SupportDuration/supportRequests/cfg.Tick))) {
 		t.unsupported = 0
 		g.leaveTerm()
 	}

@@ -112,7 +112,7 @@ func (g *Group) mayCampaign() bool { return !g.host.support.silent() && !g.bound
 
 // campaign makes the replica stand for election, if it may.
 func (g *Group) campaign() error {
-	if !g.mayCampaign() {
+	if !g.mayCampaign() || g.host.support.resigned.Load() {
 		return nil
 	}
 	return g.raft.Campaign()
@@ -143,6 +143,11 @@ func (g *Group) tickFollower() {
 	if p := g.promise; p.term != 0 {
 		g.standInTurn(p.leader, 0)
 		g.endPromise()
+	}
+	if g.host.support.resigned.Load() {
+		g.standAt = 0
+		g.releaseIfLeaderless()
+		return
 	}
 	if g.standAt != 0 && g.clock >= g.standAt {
 		g.standAt = 0

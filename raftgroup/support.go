@@ -63,6 +63,9 @@ type nodeSupport struct {
 
 	// asked is the number of the last request. Each worker notes it when it gets to it.
 	asked atomic.Uint64
+
+	resignation resignation
+	resigned    atomic.Bool // see resign.go
 }
 
 // recordState says whether the duration is on disk.
@@ -114,7 +117,7 @@ func (s *nodeSupport) load() error {
 // something before it was started.
 func (s *nodeSupport) silent() bool { return s.h.env.Now() < s.silentUntil }
 
-// ask asks all other nodes for support, unless a worker hangs.
+// ask asks all other nodes for support, unless a worker hangs or the node has resigned.
 func (s *nodeSupport) ask() {
 	h := s.h
 	if h.closed.Load() {
@@ -125,10 +128,11 @@ func (s *nodeSupport) ask() {
 	for _, w := range h.workers {
 		alive = alive && w.reached.Load() == n
 	}
-	if alive {
+	now, nodes := h.env.Now(), h.cfg.Nodes()
+	resigned := alive && s.resigns(nodes, now)
+	if alive && !resigned {
 		s.asked.Store(n + 1)
-		now := h.env.Now()
-		for _, node := range h.cfg.Nodes() {
+		for _, node := range nodes {
 			if node != h.cfg.Node {
 				s.send(node, supportMessage{incarnation: h.cfg.Incarnation, sentAt: uint64(now)})
 			}

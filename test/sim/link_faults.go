@@ -14,8 +14,8 @@ type linkFault struct {
 	snapshotDelay time.Duration // of each frame of a snapshot, in addition
 }
 
-// TCP's timeout doubles with each loss in a row, from retransmitMin on.
-const retransmitMin = 200 * time.Millisecond
+// TCP's timeout doubles with each loss in a row. No stall outlasts retransmitMax by much: keep-alives end the connection.
+const retransmitMin, retransmitMax = 200 * time.Millisecond, 15 * time.Second
 
 // setupRoundTrips is what TCP and TLS take before the first request on a new connection.
 const setupRoundTrips = 2
@@ -38,7 +38,7 @@ func (n *Network) lag(source string, p links.Path, target string) (delay, retran
 	for _, hop := range hops {
 		f := n.linkFaults[hop]
 		delay += f.delay
-		for timeout := retransmitMin; f.lossPerMille > 0 && timeout < time.Minute; timeout *= 2 {
+		for timeout := retransmitMin; f.lossPerMille > 0 && timeout < retransmitMax; timeout *= 2 {
 			if !n.loop.chance(f.lossPerMille) {
 				break
 			}

@@ -12,8 +12,9 @@ import (
 
 // These bounds are promised in docs/guarantees.md.
 const (
-	// outageMax bounds the outage when a link or a node fails, and slowOutageMax when a node is only slow.
-	outageMax, slowOutageMax = 5 * time.Second, 15 * time.Second
+	// outageMax bounds the outage when a link or a node fails, slowOutageMax when a node is only slow, and
+	// lossyOutageMax when it loses packets.
+	outageMax, slowOutageMax, lossyOutageMax = 5 * time.Second, 10 * time.Second, 15 * time.Second
 	// promptMax bounds the time of every call, once the cluster has adapted to a fault.
 	promptMax = time.Second
 	// leaseGrace is what a new leader of the meta shard leaves every lease.

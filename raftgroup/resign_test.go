@@ -1,0 +1,74 @@
+package raftgroup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// stall makes some links lose everything but raft's messages for two of every three requests for support. No support ends.
+func (c *cluster) stall(link func(from, to shard.NodeID) bool) {
+	const interval = defaultSupportDuration / supportRequests
+	c.filter = func(from, to shard.NodeID, e *envelope) bool {
+		return e.isRaft() || !link(from, to) || c.env.Now()%(3*interval) < interval
+	}
+}
+
+// resignations runs the cluster for d, and counts how often a node has resigned.
+func (c *cluster) resignations(n *testNode, d time.Duration) (count int) {
+	was := false
+	c.within(d, func() bool {
+		is := n.host.support.resigned.Load()
+		if is && !was {
+			count++
+		}
+		was = is
+		return false
+	})
+	return count
+}
+
+func TestNodeWithBadLinksResigns(t *testing.T) {
+	c := newCluster(t, 301, 3)
+	l, _, _ := c.startShard()
+	c.stall(func(from, to shard.NodeID) bool { return from == l.id || to == l.id })
+	if !c.within(7*time.Second, func() bool { return c.leader(5) != nil && c.leader(5) != l }) {
+		t.Fatal("the node still leads")
+	}
+	next := c.leader(5)
+	if c.within(time.Minute, func() bool { return c.leader(5) != next }) {
+		t.Error("its successor was replaced, too")
+	}
+}
+
+func TestOneBadLinkMakesNobodyResign(t *testing.T) {
+	c := newCluster(t, 302, 3)
+	l, a, _ := c.startShard()
+	c.stall(func(from, to shard.NodeID) bool { return from+to == l.id+a.id })
+	if n := c.resignations(l, time.Minute); n > 0 || c.leader(5) != l {
+		t.Errorf("the leader's node has resigned %d times", n)
+	}
+}
+
+func TestOneSilenceMakesNobodyResign(t *testing.T) {
+	c := newCluster(t, 303, 3)
+	l, _, _ := c.startShard()
+	c.isolate(l.id)
+	n := c.resignations(l, 8*time.Second)
+	c.heal()
+	if n += c.resignations(l, 20*time.Second); n > 0 {
+		t.Errorf("the node has resigned %d times", n)
+	}
+}
+
+func TestResigningGetsRareIfAllLinksAreBad(t *testing.T) {
+	c := newCluster(t, 304, 3)
+	l, _, _ := c.startShard()
+	c.stall(func(_, _ shard.NodeID) bool { return true })
+	early := c.resignations(l, 6*time.Minute)
+	if late := c.resignations(l, 10*time.Minute); early < 3 || late > 2 {
+		t.Errorf("the node has resigned %d times in six minutes, and %d times in the next ten", early, late)
+	}
+	c.put(5, "k=w")
+}
