@@ -8,9 +8,17 @@ func (p *Policy) Export() ([]byte, error) {
 	if p.Revision == 0 {
 		return nil, nil
 	}
-	exported := *p
-	exported.TokenKey = make([]byte, len(p.TokenKey))
-	return exported.Encode()
+	return p.withoutTokens().Encode()
+}
+
+// withoutTokens returns a copy without what only the tokens of this cluster need.
+func (p *Policy) withoutTokens() *Policy {
+	c := p.Clone()
+	c.TokenKey = make([]byte, len(p.TokenKey))
+	for i := range c.Users {
+		c.Users[i].PasswordRevision = 0
+	}
+	return c
 }
 
 // DecodeExport decodes what Export returned. The result is for Replace: its token key is known to everybody.
@@ -36,7 +44,7 @@ func (p *Policy) Replace(source *Policy, tokenKey []byte) {
 
 // content returns bytes that are equal for policies that differ only in their revisions and token keys.
 func (p *Policy) content() []byte {
-	c := *p
-	c.Revision, c.TokenKey = 0, make([]byte, len(p.TokenKey))
+	c := p.withoutTokens()
+	c.Revision = 0
 	return c.encode()
 }

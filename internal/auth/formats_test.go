@@ -29,3 +29,24 @@ func TestFormatOfPoliciesAndTokens(t *testing.T) {
 	s.Bytes("a token", []byte(NewView(on).NewToken("app", on.User("app").PasswordHash, 1_800_000_000)))
 	s.Check()
 }
+
+func TestFormatOfPasswordRevisions(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_password_revisions", *update)
+	earlier, p := samplePolicy(t), samplePolicy(t)
+	p.User("app").PasswordRevision = 300
+	record, err := p.Encode()
+	must(t, err)
+	decoded, err := DecodePolicy(s.Bytes("a policy", record))
+	must(t, err)
+	view := NewView(decoded)
+	if decoded.User("app").PasswordRevision != 300 || view.Rights("app").SamePassword(NewView(earlier).Rights("app")) {
+		t.Errorf("decoded %+v", decoded)
+	}
+	s.Bytes("a token", []byte(view.NewToken("app", p.User("app").PasswordHash, 1_800_000_000)))
+	s.Check()
+
+	exported, _ := p.Export()
+	if want, _ := earlier.Export(); !bytes.Equal(exported, want) {
+		t.Error("earlier releases cannot read the export")
+	}
+}

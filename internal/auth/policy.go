@@ -33,6 +33,9 @@ type User struct {
 	PasswordHash []byte   // bcrypt's; if it is empty, no password matches
 	NoPassword   bool     // the user never gets a password
 	Roles        []string // sorted; Root needs no entry in Policy.Roles
+	// PasswordRevision is the revision at which the password was set, so that the same hash does not revive earlier
+	// tokens. It is 0 if that was before cluster version 8, or by Replace.
+	PasswordRevision uint64
 }
 
 // Role is a named set of permissions.
@@ -76,6 +79,9 @@ func (p *Policy) Role(name string) *Role {
 	}
 	return nil
 }
+
+// password returns bytes that change whenever the password is set.
+func (u *User) password() []byte { return u.appendPasswordRevision(slices.Clip(u.PasswordHash)) }
 
 // HasRole reports whether the user has a role.
 func (u *User) HasRole(role string) bool {

@@ -43,7 +43,10 @@ func (p *Policy) encode() []byte {
 		if u.NoPassword {
 			flags = flagNoPassword
 		}
-		b = codec.AppendBytes(append(codec.AppendBytes(b, u.Name), flags), u.PasswordHash)
+		if u.PasswordRevision != 0 {
+			flags |= flagPasswordRevision
+		}
+		b = u.appendPasswordRevision(codec.AppendBytes(append(codec.AppendBytes(b, u.Name), flags), u.PasswordHash))
 		b = codec.AppendUvarints(b, uint64(len(u.Roles)))
 		for _, role := range u.Roles {
 			b = codec.AppendBytes(b, role)
@@ -52,7 +55,18 @@ func (p *Policy) encode() []byte {
 	return b
 }
 
-const flagNoPassword = 1
+// The flags of a user.
+const (
+	flagNoPassword       = 1
+	flagPasswordRevision = 2 // it follows the hash; since cluster version 8
+)
+
+func (u *User) appendPasswordRevision(b []byte) []byte {
+	if u.PasswordRevision == 0 {
+		return b
+	}
+	return codec.AppendUvarints(b, u.PasswordRevision)
+}
 
 // DecodePolicy decodes a record. The policy refers to it.
 //
@@ -75,10 +89,13 @@ func DecodePolicy(record []byte) (*Policy, error) {
 	}
 	for users := r.Uvarint(); users > 0 && r.Err() == nil; users-- {
 		name, flags, hash := string(r.Bytes()), r.Byte(), r.Bytes()
-		if flags&^flagNoPassword != 0 {
+		if flags&^(flagNoPassword|flagPasswordRevision) != 0 {
 			r.Fail("a user has the flags %#x", flags)
 		}
-		must(p.AddUser(name, hash, flags == flagNoPassword))
+		must(p.AddUser(name, hash, flags&flagNoPassword != 0))
+		if flags&flagPasswordRevision != 0 && r.Err() == nil {
+			p.User(name).PasswordRevision = r.Uvarint()
+		}
 		for n := r.Uvarint(); n > 0 && r.Err() == nil; n-- {
 			must(p.GrantRole(name, string(r.Bytes())))
 		}

@@ -8,17 +8,17 @@ import (
 
 // Rights is what one caller may do under one policy. It is immutable. A nil *Rights may do nothing.
 type Rights struct {
-	user         string
-	root         bool
-	passwordHash []byte
-	read, write  spanSet
+	user        string
+	root        bool
+	password    []byte // User.password
+	read, write spanSet
 }
 
 // Unrestricted is the rights of admins and nodes, and of everybody while authentication is off. They are root's, and no user's.
 var Unrestricted = &Rights{root: true}
 
 func newRights(p *Policy, u *User) *Rights {
-	r := &Rights{user: u.Name, root: u.HasRole(Root), passwordHash: u.PasswordHash}
+	r := &Rights{user: u.Name, root: u.HasRole(Root)}
 	if r.root {
 		return r
 	}
@@ -75,7 +75,7 @@ func (r *Rights) Includes(earlier *Rights) bool {
 
 // SamePassword reports whether two rights of one user were derived under the same password.
 func (r *Rights) SamePassword(other *Rights) bool {
-	return r != nil && other != nil && bytes.Equal(r.passwordHash, other.passwordHash)
+	return r != nil && other != nil && bytes.Equal(r.password, other.password)
 }
 
 // span is the keys in [start, end). A nil end is unbounded.

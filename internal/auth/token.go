@@ -1,7 +1,8 @@
 package auth
 
-// A token is the user's name, its expiry, and an HMAC-SHA256 over these and the hash of the password that was verified. So no node
-// stores tokens, and every node that has the policy can check them, also after a restart.
+// A token is the user's name, its expiry, and an HMAC-SHA256 over these, the hash of the password that was verified, and
+// the revision at which that was set. So no node stores tokens, and every node that has the policy can check them, also
+// after a restart.
 
 import (
 	"crypto/hmac"
@@ -28,7 +29,9 @@ var tokenEncoding = base64.RawURLEncoding.Strict()
 // expires, in seconds. Authentication must be on.
 func (v *View) NewToken(user string, passwordHash []byte, expires uint64) string {
 	claims := codec.AppendBytes(codec.AppendUvarints([]byte{tokenFormat}, expires), user)
-	return tokenEncoding.EncodeToString(append(claims, v.sign(claims, passwordHash)...))
+	verified := v.userOrNobody(user)
+	verified.PasswordHash = passwordHash
+	return tokenEncoding.EncodeToString(append(claims, v.sign(claims, &verified)...))
 }
 
 // CheckToken returns the rights of a token's user and its expiry, or "invalid auth token". now is the Unix time in seconds.
@@ -44,19 +47,23 @@ func (v *View) CheckToken(token string, now uint64) (rights *Rights, expires uin
 		return nil, 0, rpctypes.ErrGRPCInvalidAuthToken
 	}
 	// The signature is computed for an unknown user too, so that the time does not tell which names exist.
-	var passwordHash []byte
-	if u := v.policy.User(string(name)); u != nil {
-		passwordHash = u.PasswordHash
-	}
-	if !hmac.Equal(signature, v.sign(raw[:len(raw)-sha256.Size], passwordHash)) || len(passwordHash) == 0 || now >= expires {
+	u := v.userOrNobody(string(name))
+	if !hmac.Equal(signature, v.sign(raw[:len(raw)-sha256.Size], &u)) || len(u.PasswordHash) == 0 || now >= expires {
 		return nil, 0, rpctypes.ErrGRPCInvalidAuthToken
 	}
 	return v.Rights(string(name)), expires, nil
 }
 
-func (v *View) sign(claims, passwordHash []byte) []byte {
+func (v *View) userOrNobody(name string) User {
+	if u := v.policy.User(name); u != nil {
+		return *u
+	}
+	return User{}
+}
+
+func (v *View) sign(claims []byte, u *User) []byte {
 	mac := hmac.New(sha256.New, v.policy.TokenKey)
 	mac.Write(claims)
-	mac.Write(passwordHash)
+	mac.Write(u.password())
 	return mac.Sum(nil)
 }

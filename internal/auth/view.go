@@ -41,7 +41,7 @@ func (v *View) Rights(user string) *Rights {
 		shared, _ = v.roles.LoadOrStore(roles.String(), newRights(v.policy, u))
 	}
 	own := *shared.(*Rights)
-	own.user, own.passwordHash = u.Name, u.PasswordHash
+	own.user, own.password = u.Name, u.password()
 	r, _ := v.users.LoadOrStore(u.Name, &own)
 	return r.(*Rights)
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 )
 
@@ -17,6 +18,7 @@ var errHashNotBase64 = status.Error(codes.InvalidArgument, "kiloraft: the hashed
 
 // passwordRequest is a request that sets a password.
 type passwordRequest interface {
+	GetName() string
 	GetPassword() string
 	GetHashedPassword() string
 }
@@ -43,6 +45,17 @@ func decodeHash(encoded string) ([]byte, error) {
 	return hash, auth.CheckHash(hash)
 }
 
+// setPassword is change for an edit that sets the password of the request's user.
+func (s *authService) setPassword(ctx context.Context, q passwordRequest, edit func(*auth.Policy) error) error {
+	return s.change(ctx, q, func(p *auth.Policy) error {
+		err := edit(p)
+		if err == nil && s.cfg.Gate != nil && s.cfg.Gate.IsActive(clusterversion.V8) {
+			p.User(q.GetName()).PasswordRevision = p.Revision
+		}
+		return err
+	})
+}
+
 func (s *authService) UserAdd(ctx context.Context, q *pb.AuthUserAddRequest) (_ *pb.AuthUserAddResponse, err error) {
 	var hash []byte
 	noPassword := q.GetOptions().GetNoPassword()
@@ -51,7 +64,7 @@ func (s *authService) UserAdd(ctx context.Context, q *pb.AuthUserAddRequest) (_ 
 			return nil, err
 		}
 	}
-	err = s.change(ctx, q, func(p *auth.Policy) error { return p.AddUser(q.Name, hash, noPassword) })
+	err = s.setPassword(ctx, q, func(p *auth.Policy) error { return p.AddUser(q.Name, hash, noPassword) })
 	return &pb.AuthUserAddResponse{Header: s.authHeader()}, err
 }
 
@@ -60,7 +73,7 @@ func (s *authService) UserChangePassword(ctx context.Context, q *pb.AuthUserChan
 	if err != nil {
 		return nil, err
 	}
-	err = s.change(ctx, q, func(p *auth.Policy) error { return p.SetPassword(q.Name, hash) })
+	err = s.setPassword(ctx, q, func(p *auth.Policy) error { return p.SetPassword(q.Name, hash) })
 	return &pb.AuthUserChangePasswordResponse{Header: s.authHeader()}, err
 }
 
