@@ -29,7 +29,7 @@ import (
 
 // newCall returns another call on the connection of c.
 func newCall(c *call) *call {
-	return &call{Context: c.Context, method: c.method, memory: c.memory.Connection().NewReservation()}
+	return &call{Context: c.Context, method: c.method, caller: c.caller, memory: c.memory.Connection().NewReservation()}
 }
 
 func TestLargeAnswersWaitForEachOther(t *testing.T) {

@@ -79,7 +79,7 @@ func (s *authService) change(ctx context.Context, request any, edit func(*auth.P
 			return refusalUnder(current)
 		}
 		return edit(next)
-	}, func(_ *auth.Policy, err error) { outcome <- statusOf(err) })
+	}, func(_ *auth.Policy, err error) { outcome <- statusOf(ctx, err) })
 	var err error
 	select { // not for ctx: the change goes on without its caller, and the audit log needs its outcome
 	case err = <-outcome:

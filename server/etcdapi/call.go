@@ -154,7 +154,7 @@ func (c *call) checkCaller() error {
 // checkError withholds the error of a handler from a caller who has lost a right. An error tells of keys like a response, for example
 // by the branch that a transaction has taken. Unavailable does not, and must not wait for a stale node once more.
 func (c *call) checkError(err error) error {
-	if err == nil || c.Err() != nil || status.Code(statusOf(err)) == codes.Unavailable {
+	if err == nil || c.Err() != nil || status.Code(statusOf(c, err)) == codes.Unavailable {
 		return err
 	}
 	if why := c.checkCaller(); why != nil {
@@ -170,7 +170,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	if refusesEachWatch(m.name, err) && s.cfg.Authenticator != nil {
 		caller, handle = s.cfg.Authenticator.Unidentified(ctx), s.refuseWatches
 	} else if err != nil {
-		return statusOf(err)
+		return statusOf(ctx, err)
 	}
 	c := &call{
 		Context: ctx, server: s, method: m, caller: caller, requestBytesMax: m.requestBytesMax, rates: s.cfg.Rates,
@@ -218,7 +218,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 	case ctx.Err() != nil:
 		return status.FromContextError(ctx.Err()).Err()
 	case c.Err() != nil:
-		return statusOf(context.Cause(c))
+		return statusOf(c, context.Cause(c))
 	default:
 		return s.statusOfCall(c, err)
 	}
@@ -226,7 +226,7 @@ func (s *Server) serveCall(m *method, stream grpc.ServerStream, handle func(*cal
 
 // statusOfCall is statusOf, but chooses between "no leader" and "request timed out" by what the node knows and the caller expects.
 func (s *Server) statusOfCall(c *call, cause error) error {
-	switch err := statusOf(cause); {
+	switch err := statusOf(c, cause); {
 	case c.method.clientStreams && errors.Is(cause, client.ErrBusy):
 		return rpctypes.ErrGRPCTimeout // after "too many requests" etcd's client gives up its watches
 	case err != rpctypes.ErrGRPCNoLeader && err != rpctypes.ErrGRPCTimeout:

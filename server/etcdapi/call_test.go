@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -277,6 +278,7 @@ func TestAPartitionedNodeEndsStreams(t *testing.T) {
 }
 
 func TestStatusOf(t *testing.T) {
+	root := authn.NewContext(t.Context(), authn.Trusted)
 	for _, c := range []struct {
 		err  error
 		code codes.Code
@@ -295,11 +297,30 @@ func TestStatusOf(t *testing.T) {
 		{&client.InvalidError{Field: "key", Reason: "is long"}, codes.InvalidArgument, "put: key is long"},
 		{&shard.InternalError{Reason: "a bug"}, codes.Unavailable, "put: internal: a bug"},
 	} {
-		if got := status.Convert(statusOf(fmt.Errorf("put: %w", c.err))); got.Code() != c.code || got.Message() != c.text {
+		if got := status.Convert(statusOf(root, fmt.Errorf("put: %w", c.err))); got.Code() != c.code || got.Message() != c.text {
 			t.Errorf("%v becomes %v", c.err, got)
 		}
-		if got := statusOf(errors.Join(c.err, client.ErrUndetermined)); status.Code(got) != codes.Unavailable {
+		if got := statusOf(root, errors.Join(c.err, client.ErrUndetermined)); status.Code(got) != codes.Unavailable {
 			t.Errorf("%v after an attempt with an open outcome becomes %v", c.err, got)
+		}
+	}
+}
+
+func TestErrorsNameKeysOnlyToReadersOfAll(t *testing.T) {
+	border := shard.Descriptor{Span: shard.Span{Start: shard.UserKey([]byte("secret")), End: shard.UserSpan().End}}
+	for _, cause := range []error{
+		&shard.WrongShardError{Descriptors: []shard.Descriptor{border}},
+		&shard.NotReadyError{Reason: `the shard of key "secret" has not answered`},
+		shard.InputBatch.Invalidf(`writes key "secret" twice in one list`),
+		&shard.InternalError{Reason: "secret"},
+		&client.InvalidError{Field: "key", Reason: "is long"},
+		shard.ErrRestoring,
+	} {
+		err := &client.OpError{Op: "scan", Key: []byte("secret"), Err: cause}
+		whole := status.Convert(statusOf(authn.NewContext(t.Context(), authn.Trusted), err))
+		got := status.Convert(statusOf(t.Context(), err))
+		if got.Code() != whole.Code() || !strings.Contains(whole.Message(), "secret") || strings.Contains(got.Proto().String(), "secret") {
+			t.Errorf("root gets %v, and another caller %v", whole, got.Proto())
 		}
 	}
 }

@@ -8,6 +8,7 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -16,6 +17,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -36,8 +39,8 @@ var errorTable = []struct{ own, etcd error }{
 }
 
 // statusOf returns the gRPC status of an error that a handler returns. A status is returned as it is. An error that etcd does not
-// have keeps its own text.
-func statusOf(err error) error {
+// have keeps its own text, as far as the caller of ctx may know it.
+func statusOf(ctx context.Context, err error) error {
 	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok || err == nil {
 		return err
 	}
@@ -57,9 +60,48 @@ func statusOf(err error) error {
 	}
 	own := status.Convert(api.Status(err))
 	if own.Code() == codes.Internal { // a write may have taken effect
-		return status.Error(codes.Unavailable, own.Message())
+		own = status.New(codes.Unavailable, own.Message())
+	}
+	if !mayKnowCauses(ctx) {
+		return concealed(err, own.Code())
 	}
 	return own.Err()
+}
+
+// mayKnowCauses reports whether the caller of ctx may get the text of any error of the node's client. That client has all
+// rights. Its errors may name a key or the border of a shard, or tell the size of a stored value.
+func mayKnowCauses(ctx context.Context) bool {
+	return authn.FromContext(ctx).Rights().Allows(auth.Read, nil, nil)
+}
+
+// becauseOf returns the text of a cause in parentheses after a space, or "" if the caller of ctx may not know it.
+func becauseOf(ctx context.Context, cause error) string {
+	if !mayKnowCauses(ctx) {
+		return ""
+	}
+	return fmt.Sprintf(" (%v)", cause)
+}
+
+// concealed returns what a caller that may not know causes learns of an error that etcd does not have. What is not known to
+// be free of stored data keeps only its code.
+func concealed(err error, code codes.Code) error {
+	invalid, isInvalid := errors.AsType[*shard.InvalidError](err)
+	denied, isDenied := errors.AsType[*shard.DeniedError](err)
+	text := "kiloraft: the cluster has not served the request; a user who may read all keys gets the reason"
+	switch {
+	case shard.RefusedInput(err) == shard.InputBatch:
+		text = "kiloraft: the request is too large to be atomic; divide it"
+	case isInvalid: // of the caller's own input
+		return api.Status(invalid)
+	case isDenied:
+		return api.Status(denied)
+	}
+	for _, plain := range []error{shard.ErrRestoring, shard.ErrTooManyLeases, context.Canceled} {
+		if errors.Is(err, plain) {
+			return api.Status(plain)
+		}
+	}
+	return status.Error(code, text)
 }
 
 // limitStatus returns etcd's error for the refusal of a limit. Its text must stay as it is, so the prefix or user is in the details.

@@ -84,7 +84,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		if !s.hasLargeDeletes() {
 			advice += ", or delete large ranges outside of it"
 		}
-		err = &client.InvalidError{Field: "transaction", Reason: fmt.Sprintf("is too large to be atomic (%v); %s", err, advice)}
+		err = &client.InvalidError{Field: "transaction", Reason: "is too large to be atomic" + becauseOf(ctx, err) + "; " + advice}
 	}
 	return response, err
 }

@@ -63,7 +63,8 @@ func (t *txn) rehearseDelete(ctx context.Context, step *txnStep, earlier []txnSt
 	case errors.Is(err, client.ErrCompacted):
 		err = errPlanAgain
 	case ok && errors.Is(err, context.DeadlineExceeded) && !t.view.s.monitor.leaderless():
-		err = status.Errorf(codes.Unavailable, "nothing was deleted, because the range could not be read: %v; see `kiloraft doctor`", gaveUp)
+		err = status.Errorf(codes.Unavailable, "nothing was deleted, because the range could not be read%s; see `kiloraft doctor`",
+			becauseOf(ctx, gaveUp))
 	}
 	return keys > 0, err
 }

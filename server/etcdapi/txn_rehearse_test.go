@@ -14,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -34,7 +35,7 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 	s.largePages, s.largeCounts = &notingPacer{}, &notingPacer{}
 	s.pageBytesMax = 1 << 20
 	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
-	return s, &call{Context: t.Context(), method: &method{ofAuth: true}, memory: budget.Connection(t.Context()).NewReservation()}
+	return s, &call{Context: t.Context(), method: &method{}, caller: authn.Trusted, memory: budget.Connection(t.Context()).NewReservation()}
 }
 
 func deleteOp(start, end string) *pb.RequestOp {
@@ -77,7 +78,7 @@ func TestDeleteNamesTheShardWithoutALeader(t *testing.T) {
 			ctx, cancel := context.WithTimeout(c, 2*time.Second)
 			defer cancel()
 			_, err := s.Txn(ctx, &pb.TxnRequest{Success: list})
-			if err = statusOf(err); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "nothing was deleted") ||
+			if err = statusOf(c, err); status.Code(err) != codes.Unavailable || !strings.Contains(err.Error(), "nothing was deleted") ||
 				!strings.Contains(err.Error(), fmt.Sprint("shard ", last.Descriptor.ID)) {
 				t.Error(err)
 			}
