@@ -117,21 +117,23 @@ func (g *gate) http(need rpc.Rule, h http.Handler) http.Handler {
 }
 
 // metrics serves users, and callers with a certificate. A certificate need not name a user, and needs no valid copy of the
-// policy: metrics are needed most when the cluster has no majority. A user who may not list the limits gets withoutLimits.
+// policy: metrics are needed most when the cluster has no majority. A caller who may not list the limits gets withoutLimits.
 func (g *gate) metrics(all, withoutLimits http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		ctx := gateway.IncomingContext(r)
 		caller := g.authenticator.ByCertificate(ctx)
-		rights := caller.CertificateRights()
-		if _, shown := caller.Certificate(); !shown || !callerHasRole(caller, rpc.Clients) {
+		var isRoot bool
+		if _, shown := caller.Certificate(); shown && callerHasRole(caller, rpc.Clients) {
+			isRoot = caller.CertificateIsRoot()
+		} else {
 			admitted, err := g.admitBy(ctx, r.URL.Path, rpc.Clients|rpc.AnyUser)
 			if err != nil {
 				gateway.Refuse(w, metricsRefusal(err))
 				return
 			}
-			rights = admitted.Rights()
+			isRoot = admitted.Rights().IsRoot()
 		}
-		if rights != nil && !rights.IsRoot() {
+		if !isRoot {
 			withoutLimits.ServeHTTP(w, r)
 			return
 		}

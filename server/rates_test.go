@@ -260,18 +260,23 @@ func TestRatesOnEveryPath(t *testing.T) {
 	n.expectNamesOnlyForOperators()
 }
 
-// expectNamesOnlyForOperators reads /metrics on the cluster port, with a certificate that names no user and later one that is not root.
+// expectNamesOnlyForOperators reads /metrics with a certificate that names no user, then one that is not root, then root.
 func (n *ratedNode) expectNamesOnlyForOperators() {
 	named := func(c webClient) bool {
 		return strings.Contains(c.expect("/metrics", "", http.StatusOK, "kiloraft_quotas_full"), `prefix="a/"`)
 	}
 	scraper := newWebClient(n.t, n.address, n.tlsConfig("client.client"))
-	if !named(scraper) {
-		n.t.Error("a scraper gets no limits")
+	if named(scraper) {
+		n.t.Error("a certificate without a user gets the limits")
 	}
 	n.users.addUser("client")
 	if named(scraper) {
 		n.t.Error("a user's certificate gets the limits")
+	}
+	asRoot := &etcdpb.AuthUserGrantRoleRequest{User: "client", Role: "root"}
+	succeed(etcdpb.NewAuthClient(n.admin).UserGrantRole(n.t.Context(), asRoot))
+	if !named(scraper) {
+		n.t.Error("root's certificate gets no limits")
 	}
 	n.users.addUser("admin")
 	if !named(n.web) {

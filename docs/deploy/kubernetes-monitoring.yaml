@@ -4,6 +4,8 @@
 #   kubectl create secret generic kiloraft-prometheus --from-file=prometheus
 #   kubectl apply -f kubernetes-monitoring.yaml
 #
+# While authentication is on, the alerts on quotas and rates need a user "prometheus" with the role root.
+#
 # The alerts are the spec of a PrometheusRule, and Grafana's sidecar finds the dashboard in a ConfigMap:
 #
 #   { printf 'apiVersion: monitoring.coreos.com/v1\nkind: PrometheusRule\nmetadata: {name: kiloraft}\nspec:\n'

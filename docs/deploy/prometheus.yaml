@@ -3,6 +3,8 @@
 #   kiloraft cert create-client prometheus --ca-dir ca --certs-dir /etc/prometheus/kiloraft
 #   chown -R prometheus /etc/prometheus/kiloraft
 #
+# While authentication is on, the alerts on quotas and rates need a user "prometheus" with the role root.
+#
 # Each cluster is one job whose name begins with "kiloraft". The alerts and the dashboard tell clusters apart by it.
 rule_files:
   - prometheus-alerts.yaml

@@ -77,14 +77,13 @@ func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	return shown.identify(ctx, view)
 }
 
-// CertificateRights returns the rights of the user whom the caller's certificate names, by the node's copy of the policy, however stale.
-// They are nil for admins and nodes, if there is no such user, and while authentication is off.
-func (c Caller) CertificateRights() *auth.Rights {
+// CertificateIsRoot reports whether the caller's certificate has root's rights, by the node's copy of the policy, however
+// stale. It ignores tokens. The caller is the result of ByCertificate.
+func (c Caller) CertificateIsRoot() bool {
 	view, _ := c.authenticator.view()
-	if c.hasTrustedRole() || !view.Policy().Enabled {
-		return nil
-	}
-	return view.Rights(c.certificate.Name)
+	c.basis = unidentified
+	c, _ = c.identify(context.Background(), view)
+	return c.Rights().IsRoot()
 }
 
 // HasNodeRole reports whether the connection of ctx is a node's. It ignores tokens.
