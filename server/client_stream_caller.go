@@ -24,7 +24,7 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 	ctx := s.Context()
 	info := nodeInfoOf(o.node, func(session shard.Session, number uint64) (executor, error) {
 		stream, err := o.node.Store().OpenUserStream(session, number, streamCaller{caller, ctx})
-		if err == nil && api.IsBackup(ctx) && mayBackUp(caller) {
+		if err == nil && api.IsBackup(ctx) && caller.IsOperator() {
 			stream.ExemptFromRates()
 		}
 		return stream, err
@@ -32,11 +32,6 @@ func (o *clientStreams) serveClient(s *api.RawStream, caller authn.Caller) error
 	defer caller.OnLoss(info.refuse)()
 	info.clientVersion, info.refusals = api.ClientVersion(ctx), o.node.Refusals()
 	return serveOperations(&checkedStream{ctx, s, caller.Check}, info, o.stop)
-}
-
-// mayBackUp reports whether a caller is an admin or root. A client's certificate has all keys while authentication is off, and is neither.
-func mayBackUp(caller authn.Caller) bool {
-	return caller.IsOperator() || caller.Rights().IsRoot() && caller.PortKind() == authn.InsecurePort
 }
 
 // serveNobody serves the stream of a caller that is no user although authentication is on. The stream is accepted, and its requests

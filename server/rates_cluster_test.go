@@ -113,11 +113,14 @@ func (x *limitsTest) requestsAreChargedOnce(t *testing.T) {
 			"batch that another shard coordinates": func() error {
 				return failure(native.Batch(x.ctx, client.BatchRequest{Then: []client.BatchOp{client.PutOp([]byte("b"), nil), client.PutOp(key, nil)}}))
 			},
-			"count of all keys": func() error { return failure(native.Count(x.ctx, nil, nil, 0)) },
+			"count": func() error { return failure(native.Count(x.ctx, key, []byte(ratedPrefix+"l"), 0)) },
 		} {
 			if each, sum := x.cost(t, call); sum != 1 {
 				t.Errorf("a native %s through node %d costs %v", name, node, each)
 			}
+		}
+		if each, sum := x.cost(t, func() error { return failure(native.Count(x.ctx, nil, nil, 0)) }); sum != 0 {
+			t.Errorf("everybody is an operator with --insecure, but a count of all keys costs %v", each)
 		}
 		relayed += native.Router().Stats().ConnectionsRelayed
 	}

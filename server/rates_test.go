@@ -343,6 +343,11 @@ func TestWideReadsPassATenantsDebt(t *testing.T) {
 	if err := etcdRange(operator, "a/", "a0"); err != rpctypes.ErrTooManyRequests {
 		t.Errorf("the prefix itself, for an admin: %v", err)
 	}
+	usage := &pb.UsageRequest{Prefix: []byte("a/")}
+	succeed(pb.NewClusterClient(operator).Usage(ctx, usage))
+	if _, err := pb.NewClusterClient(other).Usage(ctx, usage); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("the usage, for a caller that has all keys and is no operator: %v", err)
+	}
 }
 
 // untilRefused cancels a call of a native client when it has been refused, and returns its error.

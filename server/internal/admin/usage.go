@@ -58,7 +58,7 @@ func (s *Service) admitUsage(ctx context.Context, query usage.Query) error {
 		return err
 	}
 	charge, ok := s.cfg.Rates.Begin(caller.User())
-	if !ok || caller.Rights().IsRoot() { // an operator looks for the source of a flood while its prefix is at its rate
+	if !ok || caller.IsOperator() { // an operator looks for the source of a flood while its prefix is at its rate
 		return nil
 	}
 	charge.Add(read)
