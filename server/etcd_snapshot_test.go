@@ -108,7 +108,7 @@ func TestEtcdSnapshot(t *testing.T) {
 			succeed(etcd.Delete(ctx, key(7*round+1)))
 			succeed(etcd.Put(ctx, key(round-1), "just read"))
 		}}).save(t, c))
-		r := succeed(etcdsnapshot.Open(ctx, path))
+		r := succeed(etcdsnapshot.Open(ctx, path, etcdsnapshot.Options{}))
 		defer r.Close()
 		want := succeed(etcd.Get(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(r.Revision))).Kvs
 		succeed(0, r.Keys(ctx, func(kv *mvccpb.KeyValue) error {

@@ -13,10 +13,11 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
-// FromSnapshot imports a file of `etcdctl snapshot save`. It fails with the errors of this package, those of the target, and
-// etcdsnapshot.ErrDamaged.
-func FromSnapshot(ctx context.Context, cfg Config, path string) (Result, error) {
-	r, err := etcdsnapshot.Open(ctx, path)
+// FromSnapshot imports what etcdsnapshot.Open finds at a path. It fails with the errors of that, of this package, and of
+// the target.
+func FromSnapshot(ctx context.Context, cfg Config, path string, o etcdsnapshot.Options) (Result, error) {
+	o.Warn = cfg.Warn
+	r, err := etcdsnapshot.Open(ctx, path, o)
 	if err != nil {
 		return Result{}, fmt.Errorf("snapshot %s: %w", path, err)
 	}

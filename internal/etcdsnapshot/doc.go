@@ -1,4 +1,5 @@
-// Package etcdsnapshot writes and reads the files of `etcdctl snapshot save`.
+// Package etcdsnapshot writes and reads the files of `etcdctl snapshot save`. It also reads a member's file
+// member/snap/db, which is the same without the checksum.
 //
 // A file is a bbolt database, followed by its SHA-256. These buckets matter here:
 //
@@ -19,4 +20,5 @@
 //	pages.go                       bbolt's pages
 //	write.go, pages_write.go       sort the records in a spool, and stream the database from there
 //	read.go, pages_read.go         walk the buckets, and sort the places of the records by key
+//	find.go, compression.go        find the database in what a backup tool has left, by its content
 package etcdsnapshot

@@ -20,7 +20,7 @@ import (
 )
 
 // ErrDamaged is wrapped by all errors about the content of a file. Use another one.
-var ErrDamaged = errors.New("not an intact file of `etcdctl snapshot save`")
+var ErrDamaged = errors.New("no intact snapshot of etcd")
 
 // Reader reads a snapshot. It holds the leases in memory, and no keys. It is not safe for concurrent use.
 type Reader struct {
@@ -29,26 +29,26 @@ type Reader struct {
 	// Saved is when Kiloraft wrote this file, or the one from which its etcd was restored; zero: it did not.
 	Saved time.Time
 
-	file    *os.File
-	db      *database
-	buckets map[string]*tree
+	file      *os.File
+	db        *database
+	buckets   map[string]*tree
+	unchecked bool // the file has no checksum
 }
 
-// Open verifies the checksum of a file, and opens it. It never changes the file. The caller closes the Reader.
-func Open(ctx context.Context, path string) (*Reader, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	return OpenFile(ctx, f)
-}
-
-// OpenFile is Open for a file that needs no name. The Reader closes the file, and so does a failure.
+// OpenFile verifies the checksum of a snapshot, and opens it. The Reader closes the file, and so does a failure.
 func OpenFile(ctx context.Context, f *os.File) (*Reader, error) {
+	return openFile(ctx, f, func(*Reader, int64) error { return errNoChecksum })
+}
+
+// openFile calls checkBare for a file that has no checksum, with its size.
+func openFile(ctx context.Context, f *os.File, checkBare func(*Reader, int64) error) (*Reader, error) {
 	r := &Reader{file: f}
 	size, err := r.verifyChecksum(ctx)
 	if err == nil {
 		err = r.readSummary(f, size)
+	}
+	if err == nil && r.unchecked {
+		err = checkBare(r, size)
 	}
 	if err != nil {
 		r.Close()
@@ -57,19 +57,39 @@ func OpenFile(ctx context.Context, f *os.File) (*Reader, error) {
 	return r, nil
 }
 
+var errNoChecksum = damaged("it has no checksum at its end, and may be cut off")
+
+// checkIsMembers fails for a database that may be a snapshot without its end. A snapshot has its checksum right after
+// its last page. A member's file mostly has room to grow there, with zeros or a page that was never committed.
+func (r *Reader) checkIsMembers(size int64) error {
+	end, next := int64(r.db.meta.pages)*int64(r.db.meta.pageBytes), make([]byte, pageHeaderBytes)
+	if end < size {
+		if _, err := r.file.ReadAt(next, end); err != nil {
+			return err
+		}
+		if id := decodePageHeader(next).id; id == 0 || id == r.db.meta.pages {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w; if it is the file member/snap/db of an etcd, give --skip-hash-check", errNoChecksum)
+}
+
 // Close closes the file.
 func (r *Reader) Close() { _ = r.file.Close() }
 
-// verifyChecksum returns the size of the database.
+// verifyChecksum returns the size of the database. It sets unchecked if the file has only whole pages.
 func (r *Reader) verifyChecksum(ctx context.Context) (int64, error) {
 	info, err := r.file.Stat()
 	if err != nil {
 		return 0, err
 	}
 	const sectorBytes, chunkBytes = 512, 16 << 20
+	if r.unchecked = info.Size()%sectorBytes == 0; r.unchecked {
+		return info.Size(), nil
+	}
 	size := info.Size() - sha256.Size
 	if size <= 0 || size%sectorBytes != 0 {
-		return 0, damaged("it has no checksum at its end; it may be cut off, or copied from etcd's data directory")
+		return 0, errNoChecksum
 	}
 	sum, content := sha256.New(), io.NewSectionReader(r.file, 0, info.Size())
 	for left := size; left > 0; left -= chunkBytes {

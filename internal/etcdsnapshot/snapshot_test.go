@@ -79,7 +79,7 @@ func withChecksum(database []byte) []byte {
 func read(t *testing.T, file []byte) (*Reader, map[string]*mvccpb.KeyValue, error) {
 	path := filepath.Join(t.TempDir(), "db")
 	must(0, os.WriteFile(path, file, 0o600))
-	r, err := Open(t.Context(), path)
+	r, err := Open(t.Context(), path, Options{Warn: func(text string) { t.Error(text) }})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -28,7 +28,7 @@ func TestVotersAreMembersThatAreNoLearners(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := must(Open(t.Context(), path))
+	r := must(Open(t.Context(), path, Options{}))
 	defer r.Close()
 	if voters, err := r.Voters(); voters != 2 || err != nil {
 		t.Errorf("%d voters, %v", voters, err)

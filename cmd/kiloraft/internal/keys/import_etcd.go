@@ -21,6 +21,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
+	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
@@ -37,6 +38,8 @@ type etcdImport struct {
 	snapshot string
 	into     []string
 	once     bool
+
+	skipHashCheck bool
 
 	progress *output.Progress
 	phase    etcdimport.Phase
@@ -57,7 +60,7 @@ A running etcd is followed after the copy. When the import says that it is caugh
 
 A new cluster is loaded in bulk: keys keep their revisions and versions, nothing is served before all are there, and the same command resumes an interrupted load. With --replace, and in a cluster that was written before, keys get new revisions in the order of their creation.
 
-New revisions begin far above etcd's, and 20,000 higher with each second of the clock. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values.
+New revisions begin far above etcd's, and 20,000 higher with each second of the clock. So a later import of the same snapshot reuses none. Leases keep their ID and time to live. TMPDIR needs space for all keys and values, and for a snapshot that is compressed or comes from a pipe.
 
 Users keep their passwords. If authentication is on in etcd, the import switches it on in Kiloraft at the very end. A running etcd reveals its users to root only, in a snapshot, for which TMPDIR needs space, too.`,
 		Example: `  kiloraft import etcd --endpoints 127.0.0.1:2379 --into 127.0.0.1:7400
@@ -75,12 +78,14 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 	}
 	f := cmd.Flags()
 	f.StringSliceVar(&m.etcd.Endpoints, "endpoints", nil, "`ADDRESSES` or URLs of the etcd to read")
-	f.Var(cc.PathFlag(&m.snapshot), "snapshot", "read a `FILE` of etcdctl snapshot save instead")
+	f.Var(cc.PathFlag(&m.snapshot), "snapshot",
+		"read a snapshot or member/snap/db instead, from a `FILE`, archive or folder; - is standard input")
+	f.BoolVar(&m.skipHashCheck, "skip-hash-check", false, "take a --snapshot that ends where its checksum would begin")
 	f.Var(cc.PathFlag(&m.tls.ca), "etcd-cacert", "`FILE` with the CA of etcd's certificates")
 	f.Var(cc.PathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
 	f.Var(cc.PathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of root, or of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
-	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
+	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+cli.DefaultEndpoint+")")
 	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names; also its users and roles, if etcd has any")
 	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
@@ -94,6 +99,9 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 
 // checkSource checks the flags of the source, and completes m.etcd.
 func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
+	if m.snapshot == "-" && m.IsTerminal(m.Stdin) {
+		return cli.Usagef("--snapshot - reads standard input, which is a terminal; pipe the snapshot into it")
+	}
 	if m.snapshot != "" {
 		for _, flag := range []string{"endpoints", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user"} {
 			if cmd.Flags().Changed(flag) {
@@ -135,7 +143,7 @@ func (m *etcdImport) checkSource(cmd *cobra.Command) (err error) {
 func (m *etcdImport) resumeCommand() string {
 	return cli.CommandLine{"import", "etcd"}.With("endpoints", strings.Join(m.etcd.Endpoints, ",")).With("snapshot", m.snapshot).
 		With("etcd-cacert", m.tls.ca).With("etcd-cert", m.tls.cert).With("etcd-key", m.tls.key).With("etcd-user", m.etcd.User).
-		With("into", strings.Join(m.into, ",")).WithSwitch("once", m.once).
+		With("into", strings.Join(m.into, ",")).WithSwitch("once", m.once).WithSwitch("skip-hash-check", m.skipHashCheck).
 		WithSwitch("skip-unsupported", m.config.SkipUnsupported).WithSwitch("skip-users", m.config.SkipUsers).String()
 }
 
@@ -208,7 +216,8 @@ func (m *etcdImport) run(ctx context.Context) error {
 // transfer imports. A signal, which ends signalled, finishes an import that has caught up. It abandons any other.
 func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, error) {
 	if m.snapshot != "" {
-		return etcdimport.FromSnapshot(signalled, m.config, m.snapshot)
+		return etcdimport.FromSnapshot(signalled, m.config, m.snapshot,
+			etcdsnapshot.Options{Stdin: m.Stdin, SkipHashCheck: m.skipHashCheck})
 	}
 	finish := make(chan struct{})
 	if m.once {
