@@ -141,27 +141,43 @@ func (c *chain) listShards(ctx context.Context) (repository.Section, error) {
 	return shards, nil
 }
 
-// findRecovered returns a shard whose ConfVersion has jumped above those of all earlier shards that it overlaps. A child inherits the
-// ConfVersion of its parent, and a merged shard the higher one of two.
+// findRecovered returns a shard whose ConfVersion has jumped, and has not got that from another shard.
+//
+// A child inherits the ConfVersion of its parent, and a merged shard the higher one of two. So merges and splits spread
+// the jump of an old recovery over a run of neighbors, and leave none of them lower. Each recovery jumps by a random
+// multiple of shard.RecoveryJump, which tells a new one from those that the run had.
 func findRecovered(earlier, later repository.Shards) (repository.Shard, bool) {
 	for n, s := range later {
-		i, found := slices.BinarySearchFunc(earlier, s.Start, func(e repository.Shard, key []byte) int { return bytes.Compare(e.Start, key) })
-		if !found {
-			i--
-		}
-		if i < 0 {
+		below := func(other repository.Shard) bool { return other.ConfVersion+shard.RecoveryJump <= s.ConfVersion }
+		own := overlapping(earlier, later, n, n+1)
+		if len(own) == 0 || slices.ContainsFunc(own, func(e repository.Shard) bool { return !below(e) }) {
 			continue
 		}
-		var inherited uint64
-		for _, e := range earlier[i:] {
-			if n+1 < len(later) && bytes.Compare(e.Start, later[n+1].Start) >= 0 {
-				break
-			}
-			inherited = max(inherited, e.ConfVersion)
+		first, end := n, n+1
+		for first > 0 && !below(later[first-1]) {
+			first--
 		}
-		if s.ConfVersion >= inherited+shard.RecoveryJump {
+		for end < len(later) && !below(later[end]) {
+			end++
+		}
+		isSource := func(e repository.Shard) bool { return !below(e) && e.ConfVersion < s.ConfVersion+shard.RecoveryJump }
+		if !slices.ContainsFunc(overlapping(earlier, later, first, end), isSource) {
 			return s, true
 		}
 	}
 	return repository.Shard{}, false
+}
+
+// overlapping returns the earlier shards that have keys of later[first:end].
+func overlapping(earlier, later repository.Shards, first, end int) repository.Shards {
+	compare := func(e repository.Shard, key []byte) int { return bytes.Compare(e.Start, key) }
+	if end < len(later) {
+		i, _ := slices.BinarySearchFunc(earlier, later[end].Start, compare)
+		earlier = earlier[:i]
+	}
+	i, found := slices.BinarySearchFunc(earlier, later[first].Start, compare)
+	if !found {
+		i = max(i-1, 0)
+	}
+	return earlier[i:]
 }
