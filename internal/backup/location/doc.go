@@ -15,7 +15,8 @@
 //
 // An error names the file, the location and the cause, and never a secret.
 //
-// A folder refuses to work while its disk is unmounted (folder_mount.go). A bucket repeats failed requests
+// A folder refuses to work while its disk is unmounted (folder_mount.go), and keeps its files with one owner
+// (folder_owner.go). A bucket repeats failed requests
 // for half a minute (s3.go); s3_errors.go tells which failures are transient. It never sends a request
 // without credentials, and asks a metadata address only with Options.InstanceRole (s3_credentials.go).
 // It follows its server to another region (s3_region.go), asks for server-side encryption (s3_encryption.go),

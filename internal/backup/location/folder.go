@@ -21,6 +21,7 @@ import (
 const (
 	// folderMode keeps other users out, as the mode of os.CreateTemp does: a backup has all keys.
 	folderMode = 0o700
+	fileMode   = 0o600
 	// temporaryPrefix begins the name of a file that is being written. All lie directly in the root,
 	// so that one short listing finds those of a killed process.
 	temporaryPrefix = ".kiloraft-tmp-"
@@ -39,6 +40,9 @@ type folder struct {
 	root     string // absolute
 	namesMax int    // listedNamesMax, except in tests
 
+	closed         func(error) // Options.Closed
+	reportedClosed sync.Map    // has the folders directly in the root for which closed was called
+
 	// tree is held while folders are created and while empty ones are removed. So a Put never relies
 	// on a folder that another has not yet synced.
 	tree sync.Mutex
@@ -50,8 +54,8 @@ type folder struct {
 	}
 }
 
-func openFolder(root string) (Location, error) {
-	f := &folder{root: root, namesMax: listedNamesMax}
+func openFolder(root string, closed func(error)) (Location, error) {
+	f := &folder{root: root, namesMax: listedNamesMax, closed: closed}
 	info, err := os.Stat(root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -111,6 +115,7 @@ func (f *folder) write(name string, content []byte) error {
 	if err != nil {
 		return err
 	}
+	f.adopt(file.Name(), fileMode)
 	if _, err = file.Write(content); err == nil {
 		err = file.Sync()
 	}
@@ -139,6 +144,7 @@ func (f *folder) moveIn(temporary, name string) (err error) {
 		}
 		dir := f.path(name[:i])
 		if err = os.Mkdir(dir, folderMode); err == nil {
+			f.adopt(dir, folderMode)
 			created = append(created, dir)
 		} else if errors.Is(err, fs.ErrExist) {
 			err = nil
@@ -195,7 +201,7 @@ func (f *folder) get(ctx context.Context, name string) ([]byte, error) {
 	if err == nil {
 		f.saw(name)
 	}
-	if !isAbsent(err) {
+	if !isAbsent(err) && !f.skipClosed(name, err) {
 		return content, err
 	}
 	if err := f.checkAnchor(); err != nil {
@@ -281,7 +287,7 @@ func (f *folder) visit(ctx context.Context, name, prefix, after string, yield fu
 		return f.walk(ctx, name, prefix, after, yield)
 	}
 	switch info, err := os.Stat(f.path(name)); { // follows a link, as Get does
-	case isAbsent(err):
+	case isAbsent(err), f.skipClosed(name, err):
 	case err != nil:
 		return err
 	case info.Mode().IsRegular() && name > after && !yield(File{Name: name, Size: info.Size()}):
@@ -311,7 +317,7 @@ func (f *folder) namesAfter(ctx context.Context, dir, prefix, last string) (name
 // readNames passes on the names in dir that a listing of prefix wants, in no order.
 func (f *folder) readNames(ctx context.Context, dir, prefix string, take func(name string)) error {
 	file, err := os.OpenFile(f.path(dir), os.O_RDONLY|syscall.O_DIRECTORY, 0)
-	if isAbsent(err) {
+	if isAbsent(err) || f.skipClosed(dir, err) {
 		return ctx.Err()
 	}
 	if err != nil {
@@ -416,7 +422,7 @@ func explainFileError(err error) error {
 	case syscall.EROFS:
 		return fmt.Errorf("%w; mount it for writing", errno)
 	case syscall.EACCES, syscall.EPERM:
-		return fmt.Errorf("%w: the folder is read-only or closed for user %d; check its owner and mode", errno, os.Geteuid())
+		return fmt.Errorf("%w: the folder is read-only or closed for user %d; check its mode, or give it to that user with `chown -R`", errno, os.Geteuid())
 	case syscall.ESTALE, syscall.ENOTCONN, syscall.ENODEV, syscall.EHOSTDOWN, syscall.EIO:
 		return fmt.Errorf("%w; check the disk, and that it is mounted", errno)
 	}

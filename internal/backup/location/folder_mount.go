@@ -28,6 +28,8 @@ func (f *folder) ensureRoot() error {
 		return fmt.Errorf("the folder %s does not exist; mount its disk, or create it", parent)
 	case err != nil && !errors.Is(err, fs.ErrExist):
 		return err
+	case err == nil:
+		f.adopt(f.root, folderMode)
 	}
 	if err := syncFolder(parent); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/input"
 )
 
-// Options say how to reach a location. All but Getenv concern S3 only.
+// Options say how to reach a location. All but Getenv and Closed concern S3 only.
 type Options struct {
 	// Endpoint is the URL of a server other than Amazon's. Without it, the location's ?endpoint= counts,
 	// then AWS_ENDPOINT_URL_S3, then AWS_ENDPOINT_URL.
@@ -36,6 +36,9 @@ type Options struct {
 	Warn func(text string)
 	// Getenv returns a variable of the environment. The default is os.Getenv.
 	Getenv func(name string) string
+	// Closed makes what this user may not read in the subfolders of a folder count as absent, and is told once for each
+	// subfolder. That suits a writer. A reader leaves it nil, or it might take an old backup for the newest.
+	Closed func(error)
 
 	timing    *timing           // nil, except in tests
 	transport http.RoundTripper // likewise
@@ -95,7 +98,7 @@ func Open(_ context.Context, text string, options Options) (Location, error) {
 	if err != nil {
 		return nil, err
 	}
-	return openFolder(root)
+	return openFolder(root, options.Closed)
 }
 
 // fileURLPath returns the path of a URL, given what follows "file:".

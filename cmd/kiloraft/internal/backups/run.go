@@ -86,6 +86,9 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 	started := time.Now()
 	b.RelaxGC(goBytesMax)
 	b.to.s3.Warn = func(text string) { b.log.Warn(text) }
+	b.to.s3.Closed = func(err error) {
+		b.log.Warn("some files cannot be read; the backup does without them, and they never expire", "error", err)
+	}
 	if b.config.Location, b.config.Key, err = b.to.open(ctx); err != nil {
 		return err
 	}
