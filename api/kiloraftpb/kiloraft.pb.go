@@ -9245,6 +9245,7 @@ type Backup struct {
 	RestorableUnixNanos int64                  `protobuf:"varint,6,opt,name=restorable_unix_nanos,json=restorableUnixNanos,proto3" json:"restorable_unix_nanos,omitempty"` // by the process's clock; 0: nothing is restorable yet
 	Trouble             string                 `protobuf:"bytes,7,opt,name=trouble,proto3" json:"trouble,omitempty"`                                                       // why the backup does not advance, or why its last chain broke; empty: nothing
 	Copy                *FullCopy              `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`                                                             // absent: no full backup is being copied
+	TroubleIsBreak      bool                   `protobuf:"varint,11,opt,name=trouble_is_break,json=troubleIsBreak,proto3" json:"trouble_is_break,omitempty"`               // trouble says why a chain broke, so the next owner keeps it; dropped before cluster version 8
 	// Set by the node that writes the record, by its clock:
 	BeganUnixNanos   int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
 	UpdatedUnixNanos int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
@@ -9336,6 +9337,13 @@ func (x *Backup) GetCopy() *FullCopy {
 		return x.Copy
 	}
 	return nil
+}
+
+func (x *Backup) GetTroubleIsBreak() bool {
+	if x != nil {
+		return x.TroubleIsBreak
+	}
+	return false
 }
 
 func (x *Backup) GetBeganUnixNanos() int64 {
@@ -11586,7 +11594,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\x06R\trestoreId\x121\n" +
 	"\x06leases\x18\x02 \x03(\v2\x19.kiloraft.v1.GrantedLeaseR\x06leases\"\x16\n" +
-	"\x14ImportLeasesResponse\"\xee\x02\n" +
+	"\x14ImportLeasesResponse\"\x98\x03\n" +
 	"\x06Backup\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -11596,6 +11604,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x15restorable_unix_nanos\x18\x06 \x01(\x03R\x13restorableUnixNanos\x12\x18\n" +
 	"\atrouble\x18\a \x01(\tR\atrouble\x12)\n" +
 	"\x04copy\x18\b \x01(\v2\x15.kiloraft.v1.FullCopyR\x04copy\x12(\n" +
+	"\x10trouble_is_break\x18\v \x01(\bR\x0etroubleIsBreak\x12(\n" +
 	"\x10began_unix_nanos\x18\t \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
 	"\x12updated_unix_nanos\x18\n" +
 	" \x01(\x03R\x10updatedUnixNanos\"J\n" +

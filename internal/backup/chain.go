@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -23,11 +22,6 @@ type breakError struct {
 }
 
 func (e *breakError) Error() string { return fmt.Sprintf("chain %s broke: %s", e.chain, e.cause) }
-
-// describesBreak reports whether the trouble in a record is the text of a breakError.
-func describesBreak(trouble string) bool {
-	return strings.HasPrefix(trouble, "chain ") && strings.Contains(trouble, " broke: ")
-}
 
 func isBreak(err error) bool {
 	_, broken := errors.AsType[*breakError](err)

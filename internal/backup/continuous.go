@@ -17,11 +17,16 @@ var errStopped = errors.New("the backup was stopped")
 func (p *process) runContinuously(ctx context.Context, seen recordState) (Result, error) {
 	p.retry.forever.Store(true)
 	var result Result
+	evictor := &evictor{process: p}
 	for {
-		o, err := p.standBy(ctx, seen)
+		o, err := p.standBy(ctx, seen, evictor)
 		if err == nil {
+			inherited := o.report.result()
 			err = o.run(ctx)
 			result, seen = o.report.result(), o.record.state
+			if !result.Time.Equal(inherited.Time) {
+				evictor.fruitless = 0
+			}
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -37,14 +42,16 @@ func (p *process) runContinuously(ctx context.Context, seen recordState) (Result
 }
 
 // standBy returns when this process has become the owner. That is at once if the record has no other, and else when the record has
-// not changed for Tuning.Takeover.
-func (p *process) standBy(ctx context.Context, seen recordState) (*owner, error) {
+// not changed for Tuning.Takeover, or the evictor has taken it.
+func (p *process) standBy(ctx context.Context, seen recordState, evictor *evictor) (*owner, error) {
+	evictor.restart()
 	changed, announced := time.Now(), ""
 	for {
 		var current recordState
 		err := p.retry.do(ctx, "read the record of the backup", func(ctx context.Context) (err error) {
 			if current, err = p.readRecord(ctx); err != nil {
 				changed = time.Now() // the owner may be unable to write it
+				evictor.restart()
 			}
 			return err
 		})
@@ -70,6 +77,8 @@ func (p *process) standBy(ctx context.Context, seen recordState) (*owner, error)
 		case name != announced:
 			announced = name
 			p.Log.Info("standing by: another process has the backup", "owner", name, "takeover_after", p.Tuning.Takeover)
+		default:
+			evictor.observe(ctx, current)
 		}
 		if err := sleep(ctx, p.Tuning.Interval/2); err != nil {
 			return nil, err
@@ -79,13 +88,21 @@ func (p *process) standBy(ctx context.Context, seen recordState) (*owner, error)
 
 // takeOver makes this process the owner of a record. It fails with errRecordLost if that has changed.
 //
+// A process that cannot write the location leaves the record to others.
+//
 // It reads the files before it writes the record. The counter that they are compared with must be the one that the cluster came back
 // with, and the write that raises it must also end a broken chain.
 func (p *process) takeOver(ctx context.Context, state recordState) (*owner, error) {
 	o := &owner{process: p, report: new(report)}
 	o.record = &record{process: p, content: o.describe, lock: make(chan struct{}, 1), state: state}
-	err := p.retry.do(ctx, "read the backup", func(ctx context.Context) error {
-		err := o.resume(ctx, state)
+	err := p.retry.do(ctx, "take the backup over", func(ctx context.Context) error {
+		var err error
+		if state.backup != nil && state.backup.Owner != p.Owner {
+			err = p.probe(ctx)
+		}
+		if err == nil {
+			err = o.resume(ctx, state)
+		}
 		if err != nil && p.recordHasChanged(ctx, state) {
 			return errRecordLost
 		}
@@ -132,7 +149,7 @@ func (o *owner) resume(ctx context.Context, state recordState) error {
 	if state.backup.RestorableRevision != 0 || found != nil && len(found.Windows) > 0 {
 		o.report.inherit(survey, found)
 	}
-	if describesBreak(state.backup.Trouble) {
+	if state.backup.TroubleIsBreak {
 		o.report.setBreak(state.backup.Trouble)
 	}
 	if found == nil {

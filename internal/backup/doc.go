@@ -19,7 +19,8 @@
 //
 // A continuous backup has a record in the meta shard. Its position holds back garbage collection, and its restorable timestamp
 // is what `status` shows. The owner writes it by compare-and-put, at least every 5 s (record.go). A standby takes over after 15 s without
-// a change, or at once if the owner has given it up (continuous.go). Two writers only duplicate files, so a wrong takeover is harmless.
+// a change, or at once if the owner has given it up (continuous.go). It also evicts an owner that saves nothing (eviction.go).
+// Two writers only duplicate files, so a wrong takeover is harmless.
 //
 // # What breaks a chain
 //

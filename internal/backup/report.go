@@ -66,6 +66,7 @@ func (r *report) describe(failure string) *pb.Backup {
 		failure = r.stall()
 	}
 	b := &pb.Backup{Chain: string(r.chain), Position: uint64(r.position), Trouble: strings.ToValidUTF8(cmp.Or(failure, r.unexpired, r.broke), "?")}
+	b.TroubleIsBreak = failure == "" && r.unexpired == "" && r.broke != ""
 	if r.restorable.Revision != 0 && !r.repositoryGone {
 		b.RestorableRevision, b.RestorableUnixNanos = uint64(r.restorable.Revision), max(r.restorable.Time.UnixNano(), 1)
 	}

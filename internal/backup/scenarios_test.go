@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/clustertest"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -162,8 +163,24 @@ func TestHoldRunsOut(t *testing.T) {
 	old, before := h.awaitRecord("it exists", func(*pb.Backup) bool { return true }), h.read(0)
 	h.set("backup.hold", "0")
 	h.awaitCompacted(h.write(50))
-	h.start()
+	p = h.start()
 	h.expectNewChain(old, before, "has discarded events")
+
+	p.stop()
+	h.start()
+	if b := h.awaitRestorable(); !strings.Contains(b.Trouble, "has discarded events") {
+		t.Errorf("the next owner has forgotten the cause: {%v}", b)
+	}
+}
+
+// Older nodes could not read the record.
+func TestBreakIsNotMarkedBeforeVersion8(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{Version: clusterversion.V7})
+	res := must(h.admin.UpdateBackup(h.ctx, &pb.UpdateBackupRequest{Backup: &pb.Backup{Trouble: "t", TroubleIsBreak: true}}))
+	if !res.Updated || res.Backup.TroubleIsBreak {
+		t.Errorf("the answer is {%v}", res)
+	}
 }
 
 // recoverShard does to the user shard of a stopped node what `kiloraft debug recover` does.

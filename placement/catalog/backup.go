@@ -48,6 +48,7 @@ type BackupReport struct {
 	Restorable             shard.Revision
 	RestorableAt           int64 // nanoseconds since 1970 by the process's clock; 0: nothing is restorable
 	Trouble                string
+	TroubleIsBreak         bool // Trouble says why a chain broke; it needs cluster version 8
 
 	Copying                 bool // a full backup
 	CopiedBytes, TotalBytes uint64
@@ -114,18 +115,23 @@ const (
 	backupStopped = iota
 	backupFollowing
 	backupCopying
+	backupBroken = 4 // is added to one of the two before: TroubleIsBreak
 )
 
 func appendBackupRecord(b []byte, record BackupRecord) []byte {
 	b = binary.BigEndian.AppendUint64(codec.AppendUvarints(append(b, backupFormat), record.Version.Counter), record.Version.Nonce)
 	x := record.Backup
-	switch {
-	case x == nil:
+	if x == nil {
 		return append(b, backupStopped)
-	case x.Copying:
-		b = codec.AppendUvarints(append(b, backupCopying), x.CopiedBytes, x.TotalBytes)
-	default:
-		b = append(b, backupFollowing)
+	}
+	var broken byte
+	if x.TroubleIsBreak {
+		broken = backupBroken
+	}
+	if x.Copying {
+		b = codec.AppendUvarints(append(b, backupCopying+broken), x.CopiedBytes, x.TotalBytes)
+	} else {
+		b = append(b, backupFollowing+broken)
 	}
 	b = appendTexts(b, x.Owner, x.Location, x.Chain, x.Trouble)
 	return appendTimes(codec.AppendUvarints(b, uint64(x.Position), uint64(x.Restorable)), x.RestorableAt, x.Began, x.Updated, x.Advanced)
@@ -141,9 +147,10 @@ func decodeBackupRecord(value []byte) (BackupRecord, error) {
 	record := BackupRecord{Version: BackupVersion{Counter: r.Uvarint(), Nonce: r.Uint64()}}
 	switch state := r.Byte(); state {
 	case backupStopped:
-	case backupFollowing, backupCopying:
+	case backupFollowing, backupCopying, backupFollowing + backupBroken, backupCopying + backupBroken:
 		x := &Backup{}
-		if x.Copying = state == backupCopying; x.Copying {
+		x.TroubleIsBreak, x.Copying = state&backupBroken != 0, state&backupCopying != 0
+		if x.Copying {
 			x.CopiedBytes, x.TotalBytes = r.Uvarint(), r.Uvarint()
 		}
 		readTexts(&r, &x.Owner, &x.Location, &x.Chain, &x.Trouble)

@@ -140,6 +140,17 @@ func TestFormatOfBackupRecords(t *testing.T) {
 	s.Check()
 }
 
+func TestFormatOfBrokenBackup(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_record_of_broken_backup", *update)
+	for i, name := range []string{"following", "copying"} {
+		want := BackupRecord{Backup: &Backup{BackupReport: BackupReport{Trouble: "t", TroubleIsBreak: true, Copying: i == 1}}}
+		if got, err := decodeBackupRecord(s.Bytes(name, appendBackupRecord(nil, want))); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("decoded %+v, %v; want %+v", got, err, want)
+		}
+	}
+	s.Check()
+}
+
 func TestAcceptedBackupRecords(t *testing.T) {
 	l := goldentest.NewList(t, "records_of_backup_and_restore", *update)
 	backup, restore, prefixes := appendBackupRecord(nil, sampleBackup), AppendRestoreRecord(nil, &sampleRestore), appendPrefixRestores(nil, samplePrefixRestores)

@@ -37,6 +37,9 @@ func (s *Service) UpdateBackup(ctx context.Context, q *pb.UpdateBackupRequest) (
 	if q.Backup == nil || q.Backup.RestorableUnixNanos < 0 {
 		return nil, invalidf("backup", "is missing, or restorable up to a time before 1970")
 	}
+	if s.cfg.Node.ClusterVersions().Require(clusterversion.V8) != nil {
+		q.Backup.TroubleIsBreak = false
+	}
 	expected := catalog.BackupVersion{Counter: q.Expected.GetCounter(), Nonce: q.Expected.GetNonce()}
 	return await.MetaWrite(ctx, func(done func(*pb.UpdateBackupResponse, error)) {
 		s.cfg.Catalog.UpdateBackup(expected, toBackupReport(q.Backup), time.Now(), func(record catalog.BackupRecord, updated bool, err error) {
@@ -88,6 +91,7 @@ func toBackupReport(b *pb.Backup) catalog.BackupReport {
 		Owner: b.Owner, Location: b.Location, Chain: b.Chain, Position: shard.Revision(b.Position),
 		Restorable: shard.Revision(b.RestorableRevision), RestorableAt: b.RestorableUnixNanos, Trouble: b.Trouble,
 		Copying: b.Copy != nil, CopiedBytes: b.Copy.GetBytesDone(), TotalBytes: b.Copy.GetBytesTotal(),
+		TroubleIsBreak: b.TroubleIsBreak,
 	}
 }
 
@@ -99,7 +103,7 @@ func fromBackup(b *catalog.Backup) *pb.Backup {
 	m := &pb.Backup{
 		Owner: b.Owner, Location: b.Location, Chain: b.Chain, Position: uint64(b.Position),
 		RestorableRevision: uint64(b.Restorable), RestorableUnixNanos: b.RestorableAt, Trouble: b.Trouble,
-		BeganUnixNanos: b.Began, UpdatedUnixNanos: b.Updated,
+		BeganUnixNanos: b.Began, UpdatedUnixNanos: b.Updated, TroubleIsBreak: b.TroubleIsBreak,
 	}
 	if b.Copying {
 		m.Copy = &pb.FullCopy{BytesDone: b.CopiedBytes, BytesTotal: b.TotalBytes}
