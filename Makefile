@@ -1,7 +1,7 @@
 # Kiloraft's targets. A fresh machine needs Go and make, nothing else:
 # `make demo` and `make test` fetch and build all there is to fetch and build.
 .DEFAULT_GOAL := help
-.PHONY: help build release profile demo test e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
+.PHONY: help build release profile demo test test-all e2e race sim sim-availability sim-planted chaos chaos-upgrade upgrade-load etcd-suites etcd-apps backup-drill console-test screenshot releases lint generate bench bench-elastic compare fuzz badinput crash soak clean
 
 GO        ?= go
 VERSION   ?= $(shell sed -n 's/^const sourceVersion = "\(.*\)"$$/\1/p' cmd/kiloraft/version.go)
@@ -45,15 +45,21 @@ profile: build ## record the CPU profile with which releases are optimized (a mi
 demo: build ## build, then run a three-node cluster in a temporary folder until Ctrl-C
 	@bin/kiloraft demo $(ARGS)
 
-# The longest packages begin first, and the others run beside them.
-test: ## test the packages, a few simulated clusters and real processes; other targets have the longer suites
-	$(GO) test $(ARGS) ./test/e2e ./test/sim ./...
+# Tests with processes mostly wait, so more run at once than there are cores. The longest packages begin first.
+TEST_FLAGS := -p 4 -parallel 4 -timeout 20m
+
+test: ## test the packages, a few simulated clusters and real processes, without the long tests (4 minutes)
+	@$(GO) build -C internal/tools -o $(CURDIR)/bin/gotest ./gotest
+	bin/gotest -long bin/long-tests -- -short $(TEST_FLAGS) $(ARGS) ./test/e2e ./test/sim ./server ./...
+
+test-all: test ## make test, and then the long tests that it has skipped
+	@test ! -s bin/long-tests || bin/gotest -- $(TEST_FLAGS) $(ARGS) $$(cat bin/long-tests)
 
 e2e: ## run the tests with real processes alone
-	$(GO) test -count=1 $(ARGS) ./test/e2e/...
+	$(GO) test -count=1 $(TEST_FLAGS) $(ARGS) ./test/e2e/...
 
-race: ## run these tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race $(ARGS) ./...
+race: ## run all tests under the race detector, or those of PACKAGES (needs a C compiler; ARGS=-short: not the long ones)
+	CGO_ENABLED=1 $(GO) test -race -timeout 60m $(ARGS) $(or $(PACKAGES),./...)
 
 sim: ## simulate SEEDS (500) whole clusters from seed START (1) on, or replay SEED=n and print the timeline (TRACE=file: everything; ORDER=file: a hash per seed)
 	@$(GO) test -c -o bin/sim.test ./test/sim
@@ -122,6 +128,7 @@ lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal
 	bin/staticcheck -tags releases ./...
 	@GO=$(GO) internal/tools/lint-modules $(CURDIR)/bin/staticcheck
 	$(GO) test -count=1 ./internal/lint/... ./internal/planted/...
+	$(GO) test -C internal/tools ./gotest
 
 generate: ## reproduce the generated code with pinned tools, and the reference pages
 	$(GO) generate ./...

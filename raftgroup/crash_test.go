@@ -13,6 +13,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -315,6 +316,7 @@ func (r *crashRun) run() {
 // goes on with everything that was committed. KILORAFT_CRASH_SEEDS=n does n runs, and checks
 // every operation.
 func TestCrashPoints(t *testing.T) {
+	cputest.Long(t)
 	// Whatever has nothing to do with splits is checked in the run without them.
 	seeds, sampling, splitSampling := 1, crashSampling{wal: 6, rest: 1, cluster: 5}, crashSampling{wal: 40, rest: 10, cluster: 25}
 	if raceDetector { // it makes each check ten times as long

@@ -7,6 +7,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -162,6 +163,7 @@ func (c *cluster) healAll() {
 
 // TestLeasesAtRandom: see leasesAtRandom.
 func TestLeasesAtRandom(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(100) {
 		if err := leasesAtRandom(t, seed); err != nil {
 			t.Fatal(err)

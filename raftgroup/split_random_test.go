@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -122,6 +123,7 @@ func TestChildThatCannotStart(t *testing.T) {
 
 // Splits, membership changes, crashes and partitions at random.
 func TestSplitsAtRandom(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { splitsAtRandom(t, seed) })
 	}

@@ -8,6 +8,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -119,6 +120,7 @@ func (c *cluster) replaceVoters(id shard.ID, done *bool) {
 // While voters are replaced, one node at a time fails, and sometimes returns without what it had
 // not synced. Whenever all others live and hear each other they must have a leader.
 func TestOneFailureNeverStrands(t *testing.T) {
+	cputest.Long(t)
 	for seed := range uint64(8) {
 		if err := oneFailureAtATime(t, seed); err != nil {
 			t.Errorf("seed %d: %v", seed, err)

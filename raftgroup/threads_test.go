@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/shard"
@@ -203,6 +204,7 @@ func (c *trio) put(id shard.ID, op string) int {
 
 // The number of goroutines does not depend on the number of groups.
 func TestNoGoroutinePerGroup(t *testing.T) {
+	cputest.Long(t)
 	count := func(groups int) int {
 		c := newTrio(t, groups, memory, "", 20*time.Millisecond)
 		defer c.close(t)

@@ -1,9 +1,14 @@
 package lint
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
+)
 
 // TestModule runs every rule on the whole module.
 func TestModule(t *testing.T) {
+	cputest.Long(t)
 	const root = "../.."
 	m, err := Load(root)
 	if err != nil {

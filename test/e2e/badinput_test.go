@@ -16,6 +16,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -36,6 +37,8 @@ type badInputGroup struct {
 // package shard, an exit code or an HTTP status. It must go on serving, and its content must not
 // change.
 func TestBadInput(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	s := startServer(t)
 	var groups []string
 	total := 0
@@ -177,6 +180,7 @@ func errorOf[T any](_ T, err error) error { return err }
 // locked, and one on a copy of it, whose incarnation is in use. Both exit, and the cluster stays
 // healthy.
 func TestSecondProcessOfANodeIsRefused(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	original := c.Nodes[2]
 	original.Kill()
@@ -192,6 +196,7 @@ func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 }
 
 func TestEndpointsOfTwoClustersAreRefused(t *testing.T) {
+	t.Parallel()
 	a, b := startCluster(t, 1, 1), startCluster(t, 1, 1)
 	o := run(t, a.EndpointList()+","+b.EndpointList(), "kv", "put", "k", "v")
 	expectFailure(t, o, 1, "cluster")

@@ -10,11 +10,14 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // TestBadInputOfWatches has clients ask for too much. The node's memory is bounded meanwhile, and is released afterwards.
 func TestBadInputOfWatches(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	s := startServer(t)
 	s.runWatchTest("Options", badWatchOptions)
 	s.runWatchTest("ManyOnOneStream", manyWatchesOnOneStream)

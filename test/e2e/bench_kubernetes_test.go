@@ -7,7 +7,6 @@ import (
 
 // The benchmark runs with TLS, in both ways to name the certificates, beside another key that it leaves alone.
 func TestBenchKubernetes(t *testing.T) {
-	t.Parallel()
 	const bench = `kiloraft bench kubernetes --nodes 50 --lease-interval 500ms --warmup 0s --compact-interval 200ms --timeout 1m`
 	o := run(t, "", "demo", "--secure", "--nodes", "1", "--shards", "2", "--exec", `set -e
 		kiloraft kv put other value >&2

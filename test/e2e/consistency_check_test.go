@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/internal/env/prod"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -49,6 +50,8 @@ func (c *cluster) waitReplicasEqual() (shards []shardCheck) {
 // pass. A replica with changed data is reported by the command, the status and a metric. The
 // cluster does not repair it.
 func TestConsistencyCheck(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.putKeys(50)
 	c.waitReplicated(50)

@@ -14,6 +14,7 @@ import (
 // TestKubernetesManifest runs the command line of docs/deploy/kubernetes.yaml in three pods, whose
 // names resolve late. They create one cluster.
 func TestKubernetesManifest(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	createCerts(t, "create-ca", "--certs-dir", filepath.Join(dir, "ca"))
 	createCerts(t, append([]string{"create-node", "--certs-dir", filepath.Join(dir, "certs"), "--ca-dir", filepath.Join(dir, "ca")}, manifestHosts(t)...)...)

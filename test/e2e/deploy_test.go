@@ -151,6 +151,7 @@ func readVariables(t *testing.T, file string) map[string]string {
 }
 
 func TestUnitAlwaysRestarts(t *testing.T) {
+	t.Parallel()
 	if unit := readUnit(t, "kiloraft.service"); unit["Unit.StartLimitIntervalSec"] != "0" || unit["Service.Restart"] != "always" {
 		t.Errorf("systemd gives up on a node that ends repeatedly: %v", unit)
 	}
@@ -170,6 +171,7 @@ func TestUnitAdvertisesAnAddressOfJoin(t *testing.T) {
 
 // systemd ignores a setting that is misspelled or in the wrong section.
 func TestSystemdAcceptsTheUnit(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("systemd-analyze"); err != nil {
 		t.Skip("systemd-analyze is not installed") //lacking: systemd
 	}

@@ -3,6 +3,7 @@
 //
 // # Writing a test
 //
+//	t.Parallel()                                // after cputest.Long(t), if it runs under load
 //	c := startCluster(t, 3, 8)                  // three nodes, eight user shards, healthy
 //	c.mustRun(nil, "kv", "put", "k", "v")       // a kiloraft command
 //	w := c.startWorkload(4)                     // clients that must not see an error
@@ -20,7 +21,7 @@
 // The files manual_*_test.go type the commands of all pages, check their links, and generate the reference pages.
 //
 // Each cluster has free ports and a temporary folder. Its processes are killed when the test ends,
-// and also if the test process dies.
+// and also if the test process dies. Demos compete for the same ports, so only one test of a demo is parallel.
 package e2e
 
 //go:generate go test -count=1 -run ^TestManualReference$ . -update

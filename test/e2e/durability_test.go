@@ -55,6 +55,7 @@ func (w *writers) finish() []string {
 // TestAcknowledgedWritesSurviveKills runs writers while it kills one node, restarts it, does
 // the same to another one, and kills all nodes. Every acknowledged write must be there.
 func TestAcknowledgedWritesSurviveKills(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	w := startWriters(c.client(), 16)
 	for _, victim := range c.Nodes[:2] {

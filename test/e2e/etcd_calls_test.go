@@ -24,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // etcdClientOf returns etcd's client for some nodes. It is closed with the test.
@@ -96,6 +97,7 @@ func putAndWatchThroughEtcd(ctx context.Context, t *testing.T, c *clientv3.Clien
 
 // TestEtcdClientWithCertificates loads the files of `kiloraft cert` as etcdctl and kube-apiserver do.
 func TestEtcdClientWithCertificates(t *testing.T) {
+	t.Parallel()
 	c := startSecureCluster(t, 1, 1)
 	file := func(name string) string { return filepath.Join(c.clientCerts, name) }
 	secure, err := transport.TLSInfo{TrustedCAFile: file("ca.crt"), CertFile: file("client.app.crt"), KeyFile: file("client.app.key")}.ClientConfig()
@@ -186,6 +188,7 @@ func TestEtcdCallsEndWithoutAMajority(t *testing.T) {
 // TestGreedyEtcdClient asks a small node for 40 GB on 1,000 streams, and reads nothing. Its calls wait for
 // memory until the node closes its connection. Other clients work before and meanwhile.
 func TestGreedyEtcdClient(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	const objects, objectBytes, streams = 10_000, 4 << 10, 1000
 	c := startCluster(t, 1, 2, "--memory", "64MiB")

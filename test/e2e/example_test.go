@@ -11,12 +11,16 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // TestElasticExample runs docs/examples/elastic.sh against a demo of four nodes. The script
 // checks every step itself. The test checks that each output of a command is one JSON
 // document.
 func TestElasticExample(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	script, err := filepath.Abs("../../docs/examples/elastic.sh")
 	if err != nil {
 		t.Fatal(err)

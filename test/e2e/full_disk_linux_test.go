@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // TestFullDisk fills the disk of one node of three while it receives a snapshot, and while it
@@ -17,6 +18,7 @@ import (
 // ends the process. Until the disk has free space the others go on without it. After
 // that the node catches up.
 func TestFullDisk(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	small := c.Nodes[2]
@@ -86,6 +88,7 @@ func (c *cluster) waitAccepted(key, value string) {
 // process ends. Each can be killed and started on its full disk. Everything can be deleted, and then
 // there is space again. Nothing that was acknowledged is lost.
 func TestAllDisksFull(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.waitHealthy()

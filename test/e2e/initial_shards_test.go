@@ -5,11 +5,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // TestInitialShardsSurviveCrashes asks for more shards than a cluster begins with, and kills all nodes
 // while the shards are split. The cluster gets all of them, once, with three replicas each.
 func TestInitialShardsSurviveCrashes(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	const shards = 1000
 	c := newCluster(t)
 	for range 3 {

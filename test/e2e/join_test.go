@@ -17,6 +17,7 @@ import (
 // TestJoinsThatCannotSucceed starts nodes that find no cluster, or the wrong one. Those with an empty
 // store wait, and say for what. No cluster changes.
 func TestJoinsThatCannotSucceed(t *testing.T) {
+	t.Parallel()
 	c, other := startCluster(t, 1, 1), startCluster(t, 1, 1)
 	for name, start := range map[string]struct {
 		flags []string
@@ -52,6 +53,7 @@ func TestJoinsThatCannotSucceed(t *testing.T) {
 
 // TestInitCreatesOneCluster runs `kiloraft init` against nodes in several states.
 func TestInitCreatesOneCluster(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 1)
 	expectFailure(t, run(t, "", "init", "--endpoints", c.Nodes[0].Address), 1, "already")
 	p := c.addNode("--insecure")
@@ -67,6 +69,7 @@ func TestInitCreatesOneCluster(t *testing.T) {
 
 // An operator's shell names a user also after a disaster, when there is no cluster to log in to.
 func TestInitWithAUserAndReplicas(t *testing.T) {
+	t.Parallel()
 	p := newCluster(t).addNode("--insecure")
 	p.start()
 	expectFailure(t, run(t, "", "init", "--endpoints", p.Address, "--replicas", "4"), 2, "3, 5 or 7")
@@ -85,6 +88,7 @@ func TestInitWithAUserAndReplicas(t *testing.T) {
 // included, as a StatefulSet does. They create one cluster. Then the first node loses its disk, and
 // the same command line joins it to that cluster.
 func TestOneCommandLineForAllNodes(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t)
 	ports := freePorts(t, 6)
 	join := strings.Join([]string{ports[0], ports[2], ports[4]}, ",")
@@ -113,6 +117,7 @@ func TestOneCommandLineForAllNodes(t *testing.T) {
 
 // TestAllNodesAtNewAddresses restarts all nodes with their stores at addresses that only --join has.
 func TestAllNodesAtNewAddresses(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.putKeys(3)
 	c.signalAll(syscall.SIGTERM)

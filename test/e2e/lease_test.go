@@ -8,6 +8,7 @@ import (
 )
 
 func TestLeaseCommands(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 4)
 	type leaseJSON struct {
 		ID       string   `json:"id"`

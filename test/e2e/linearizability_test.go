@@ -16,6 +16,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 type registerInput struct {
@@ -133,6 +134,8 @@ func (c *cluster) killAndTransfer(rounds int) {
 // TestHistoryIsLinearizable runs concurrent clients during kills and leader transfers, and
 // checks the history of every key.
 func TestHistoryIsLinearizable(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	r := &historyRecorder{client: c.client(), start: time.Now()}
 	for id := range 12 {

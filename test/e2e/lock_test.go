@@ -41,6 +41,7 @@ func lockKinds(etcd *clientv3.Client) []lockFunc {
 }
 
 func TestLocksOfAllKindsExcludeEachOtherWhileANodeDies(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	native := c.client()
 	etcd := etcdClientOf(t, nil, c.Nodes...)

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 
@@ -27,6 +28,8 @@ import (
 // Benchmarks are small and take a second. `make` and `go` only say what they would do. While a backup runs, `sleep` takes
 // as long as the backup needs.
 func TestManual(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	total := 0
 	for i, p := range readPages(t) {
 		lines := p.commands()

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
@@ -48,6 +49,8 @@ func (c *cluster) waitReplaced(node uint64) {
 // shrinks it to three by moves, drains and decommissions. Clients write and read all the time,
 // and no operation fails.
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 1, 8)
 	w := c.startWorkload(6)
 	started := time.Now()
@@ -123,6 +126,8 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 // the replicas of the old ID are replaced under load, without a failed operation. Then the old
 // ID is decommissioned.
 func TestWipedNodeIsReplaced(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
 	w := c.startWorkload(4)
@@ -148,6 +153,8 @@ func TestWipedNodeIsReplaced(t *testing.T) {
 // TestReturningNodeDropsReplacedReplicas restarts a dead node after all its replicas were
 // replaced. The node removes them, and can get new ones.
 func TestReturningNodeDropsReplacedReplicas(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 4, 6)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
 	c.stopRebalancing()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
@@ -24,6 +25,7 @@ var deletedValue = strings.Repeat("v", 100)
 // TestMergesAndDeletesAreNeverHalf asks for merges and large deletes that cannot succeed, or not at once. Each is refused
 // with its reason, or completes.
 func TestMergesAndDeletesAreNeverHalf(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "placement", "pause")

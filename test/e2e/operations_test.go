@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -46,6 +47,8 @@ func (c *cluster) mustNotChange(what string, f func()) {
 // out. Each is refused with the same message and exit code with and without --dry-run, and
 // changes nothing. In between it starts the same valid operation six times at once.
 func TestInvalidOperationsAreRefused(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 4, 2)
 	c.stopRebalancing()
 	s := c.shardList()[1]
@@ -137,6 +140,8 @@ func TestInvalidOperationsAreRefused(t *testing.T) {
 // TestOperationsSurviveRestarts kills all nodes while shards are being moved. The moves go on
 // after the restart, and all succeed.
 func TestOperationsSurviveRestarts(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 4, 8)
 	c.stopRebalancing()
 	targets := map[uint64]uint64{} // by shard

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 func (c *cluster) must(err error) {
@@ -52,6 +54,8 @@ func (c *cluster) awaitDoctor(texts ...string) {
 }
 
 func TestOutdatedStoresStayRefused(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 2)
 	p := c.Nodes[2]
 	id := c.nodeID(p)

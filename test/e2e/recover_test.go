@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -18,6 +19,8 @@ import (
 // recovered, and the node serves all its keys. New nodes join and get replicas. One of the lost
 // nodes returns with its old store, and removes the replicas in it.
 func TestRecoverLostMajority(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 4)
 	const keys = 60
 	c.putKeys(keys)
@@ -169,6 +172,7 @@ func TestRecoverLostMajority(t *testing.T) {
 // store. Then both lost nodes return, where the split's child has a majority. The child must go, because
 // the recovered shard serves its keys.
 func TestRecoveryUndoesSplit(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "kv", "put", "z", "before the split")
 	first, second, survivor := c.Nodes[0], c.Nodes[1], c.Nodes[2]

@@ -12,6 +12,7 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 const (
@@ -137,6 +138,8 @@ func (g *groupClients) readAndReplace(ctx context.Context, in groupInput, order 
 
 // TestTransactionsAreStrictlySerializable runs transactions over several shards during kills and leader transfers.
 func TestTransactionsAreStrictlySerializable(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 8)
 	g := &groupClients{historyRecorder{client: c.client(), start: time.Now()}}
 	for id := range 12 {

@@ -19,6 +19,7 @@ type keyVersions struct {
 // TestSettingsReachEveryNode sets a short kv.retention. Without a restart every replica advances
 // its GC threshold and removes the versions below it.
 func TestSettingsReachEveryNode(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 4)
 	var written struct {
 		Revision uint64 `json:"revision"`
@@ -62,6 +63,7 @@ func TestSettingsReachEveryNode(t *testing.T) {
 // TestConditionalWritesAndRanges runs kv commands with conditions, ranges and revisions on
 // several shards.
 func TestConditionalWritesAndRanges(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 1, 4)
 	var written, again struct {
 		Revision uint64 `json:"revision"`

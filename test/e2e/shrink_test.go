@@ -5,10 +5,13 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 // TestShrinkToOneNodeAndGrow removes a live node and then the founder, kills the last one, and adds two others.
 func TestShrinkToOneNodeAndGrow(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 2)
 	c.putKeys(8)

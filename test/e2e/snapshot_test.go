@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -54,6 +55,8 @@ func (c *cluster) waitReceivingSnapshot(p *process) {
 // logs keep. After its restart the node gets a snapshot that is large enough to be ingested.
 // Then it leads the shard, and must have every write.
 func TestLaggingNodeCatchesUpBySnapshot(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	lagging := c.Nodes[2]
 	lagging.Kill()
@@ -78,6 +81,7 @@ func TestLaggingNodeCatchesUpBySnapshot(t *testing.T) {
 // and another one is sent without help. No write is lost, the replicas are equal, and no
 // file is left over.
 func TestKillsDuringASnapshot(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startCluster(t, 3, 1)
 	c.mustRun(nil, "settings", "set", "snapshot.rate", "1MiB")

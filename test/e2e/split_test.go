@@ -5,6 +5,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 type splitJSON struct {
@@ -18,6 +20,8 @@ type splitJSON struct {
 // transfers and the kill of a node in between. No operation fails. No acknowledged write is lost,
 // also after all nodes were killed.
 func TestSplitsUnderLoad(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 3, 1)
 	w := c.startWorkload(6)
 	before := c.shardList()

@@ -13,6 +13,7 @@ import (
 // TestRollingRestart stops one node after the other by SIGTERM, and starts it again, while clients
 // read and write. Each node hands its leaders over first, and no operation fails.
 func TestRollingRestart(t *testing.T) {
+	t.Parallel()
 	c := startCluster(t, 3, 6)
 	client, etcd := c.client(), etcdClientOf(t, nil, c.Nodes...)
 	ctx, cancel := context.WithCancel(t.Context())

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -36,6 +37,7 @@ func (c *secureCluster) mustRunAsAdmin(args ...string) {
 // TestAdminCommandsOverTLS runs the commands for shards, nodes, operations and placement on a
 // cluster with mutual TLS. Each command that needs the role admin is tried as a client first.
 func TestAdminCommandsOverTLS(t *testing.T) {
+	cputest.Long(t)
 	t.Parallel()
 	c := startSecureCluster(t, 4, 1)
 	stalled := stallTLSHandshake(t, c.Nodes[0].Address)

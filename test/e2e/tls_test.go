@@ -74,6 +74,7 @@ func (c *secureCluster) clientAs(name string) *client.Client {
 // TestMutualTLS connects to a cluster with valid and invalid certificates, and checks what each
 // role may do.
 func TestMutualTLS(t *testing.T) {
+	t.Parallel()
 	c := startSecureCluster(t, 3, 4)
 	first := c.Nodes[0]
 	for _, args := range [][]string{{"kv", "put", "k", "v"}, {"kv", "get", "k"}, {"kv", "scan"}, {"status"}, {"node", "list"}, {"shard", "list"},
@@ -163,6 +164,7 @@ func TestMutualTLS(t *testing.T) {
 // TestCertificatesReload replaces the authority and all certificates of a running cluster. No
 // node restarts, and the cluster stays healthy.
 func TestCertificatesReload(t *testing.T) {
+	t.Parallel()
 	c := startSecureCluster(t, 3, 2)
 	if o := c.as("app", "kv", "put", "k", "v"); o.Code != 0 {
 		t.Fatal(o.Stderr)

@@ -81,7 +81,6 @@ func TestUsersAndRoles(t *testing.T) {
 }
 
 func TestDemoWithAuthenticationOn(t *testing.T) {
-	t.Parallel()
 	o := run(t, "", "demo", "--nodes", "2", "--shards", "2", "--exec", `set -e
 		echo secret | kiloraft user add root; kiloraft user grant-role root root; kiloraft auth enable
 		kiloraft status; kiloraft kv put k v || true

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/test/internal/localcluster"
 )
 
@@ -42,6 +43,8 @@ func (c cluster) runWatchTest(name string, test func(*watchTest)) {
 }
 
 func TestWatch(t *testing.T) {
+	cputest.Long(t)
+	t.Parallel()
 	c := startCluster(t, 4, 2)
 	c.stopRebalancing()
 	c.runWatchTest("Commands", watchCommands)

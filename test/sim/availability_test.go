@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -72,6 +73,7 @@ var lastingFaults = map[string]lastingFault{
 }
 
 func TestServiceWhileAFaultLasts(t *testing.T) {
+	cputest.Long(t)
 	names := slices.Sorted(maps.Keys(lastingFaults))
 	if raceDetector {
 		names = []string{"CutLink"}

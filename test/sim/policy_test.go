@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -56,6 +57,7 @@ func policyConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
 }
 
 func TestPolicyScenarios(t *testing.T) {
+	cputest.Long(t)
 	names := append(slices.Sorted(maps.Keys(policyScenarios)), policyUnderFaults)
 	if raceDetector {
 		names = names[:1]

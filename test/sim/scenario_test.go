@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/router"
@@ -102,6 +103,7 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 }
 
 func TestScenarios(t *testing.T) {
+	cputest.Long(t)
 	names := slices.Sorted(maps.Keys(scenarios))
 	if raceDetector {
 		names = names[:1]

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
 var (
@@ -23,6 +25,7 @@ const (
 )
 
 func TestSurface(t *testing.T) {
+	cputest.Long(t)
 	if *record != "" {
 		text := strings.Join(surfaceOf(t, *source), "\n") + "\n"
 		if err := os.WriteFile(filepath.Join("testdata/releases", *record+".txt"), []byte(text), 0o644); err != nil {
