@@ -8,6 +8,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -69,9 +70,10 @@ func (t test) String() string {
 }
 
 type report struct {
-	out          io.Writer
-	verbose      bool
-	began, shown time.Time
+	out     io.Writer
+	verbose bool
+	began   time.Time
+	silence *time.Timer
 
 	output          map[test][]string // of the tests that run
 	running         map[string]int    // packages, with the number of their tests that have passed
@@ -80,23 +82,45 @@ type report struct {
 }
 
 func newReport(out io.Writer, verbose bool) *report {
-	now := time.Now()
-	return &report{out: out, verbose: verbose, began: now, shown: now, output: map[test][]string{}, running: map[string]int{}}
+	return &report{out: out, verbose: verbose, began: time.Now(), silence: time.NewTimer(silenceMax),
+		output: map[test][]string{}, running: map[string]int{}}
 }
 
 func (r *report) read(events io.Reader) {
-	for lines := bufio.NewReader(events); ; {
-		line, err := lines.ReadBytes('\n')
-		var e event
-		if json.Unmarshal(line, &e) == nil {
-			r.add(e)
-		} else {
-			fmt.Fprintf(r.out, "%s", line)
+	lines := make(chan []byte)
+	go func() {
+		defer close(lines)
+		for reader := bufio.NewReader(events); ; {
+			line, err := reader.ReadBytes('\n')
+			lines <- line
+			if err != nil {
+				return
+			}
 		}
-		if err != nil {
-			return
+	}()
+	for {
+		select {
+		case line, ok := <-lines:
+			var e event
+			if !ok {
+				return
+			} else if json.Unmarshal(line, &e) == nil {
+				r.add(e)
+			} else {
+				fmt.Fprintf(r.out, "%s", line)
+			}
+		case <-r.silence.C:
+			r.showRunning()
 		}
 	}
+}
+
+func (r *report) showRunning() {
+	var all []string
+	for _, pkg := range slices.Sorted(maps.Keys(r.running)) {
+		all = append(all, fmt.Sprintf("%v (%d passed)", test{pkg: pkg}, r.running[pkg]))
+	}
+	r.show("...   %s", cmp.Or(strings.Join(all, ", "), "compiling"))
 }
 
 func (r *report) add(e event) {
@@ -119,13 +143,6 @@ func (r *report) add(e event) {
 		} else {
 			r.endTest(t, e.Action)
 		}
-	}
-	if time.Since(r.shown) > silenceMax {
-		var all []string
-		for _, pkg := range slices.Sorted(maps.Keys(r.running)) {
-			all = append(all, fmt.Sprintf("%v (%d passed)", test{pkg: pkg}, r.running[pkg]))
-		}
-		r.show("...   %s", strings.Join(all, ", "))
 	}
 }
 
@@ -169,8 +186,8 @@ func (r *report) endPackage(p test, e event) {
 }
 
 func (r *report) show(format string, args ...any) {
-	r.shown = time.Now()
-	seconds := int(r.shown.Sub(r.began).Seconds())
+	r.silence.Reset(silenceMax)
+	seconds := int(time.Since(r.began).Seconds())
 	fmt.Fprintf(r.out, "%2d:%02d  %s\n", seconds/60, seconds%60, fmt.Sprintf(format, args...))
 }
 
