@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -131,3 +132,33 @@ func decodeSupportDuration(b []byte) (time.Duration, error) {
 	}
 	return d, r.Done()
 }
+
+// PolicyCopy returns the node's copy of the meta shard's record of users and roles, which is empty if the cluster had none. It
+// returns false if the node has never stored a copy.
+func (e *Engine) PolicyCopy() ([]byte, bool, error) {
+	return readRecord(e.db, policyCopyKey(), decodePolicyCopy)
+}
+
+// PutPolicyCopy stages the node's copy. The store's minimum must be cluster version 5 or later.
+func (b *Batch) PutPolicyCopy(value []byte) { b.set(policyCopyKey(), appendPolicyCopy(nil, value)) }
+
+// DeletePolicyCopy stages the removal of the node's copy.
+func (b *Batch) DeletePolicyCopy() { b.delete(policyCopyKey()) }
+
+func appendPolicyCopy(b, value []byte) []byte { return append(append(b, recordFormat), value...) }
+
+func decodePolicyCopy(b []byte) ([]byte, error) {
+	r := newReader(b)
+	r.Format(recordFormat)
+	value := slices.Clone(r.Rest())
+	return value, r.Done()
+}
+
+// LimitsCopy returns the node's copy of the meta shard's record of limits. It is empty if the node has stored none.
+func (e *Engine) LimitsCopy() ([]byte, error) {
+	value, _, err := readRecord(e.db, limitsCopyKey(), decodePolicyCopy)
+	return value, err
+}
+
+// PutLimitsCopy stages the node's copy, wrapped like that of the policy. The store's minimum must be cluster version 7 or later.
+func (b *Batch) PutLimitsCopy(value []byte) { b.set(limitsCopyKey(), appendPolicyCopy(nil, value)) }

@@ -39,8 +39,13 @@ func (c *Catalog) readInitial(name, what string, done func(int, error)) {
 
 // EndInitialShards removes the record: the cluster has all the shards that it was asked for.
 func (c *Catalog) EndInitialShards(done func(error)) {
-	r := &request{c: c, what: "removing the number of initial shards", end: done}
+	c.endInitial(initialShards, "removing the number of initial shards", done)
+}
+
+// endInitial removes a record that readInitial reads.
+func (c *Catalog) endInitial(name, what string, done func(error)) {
+	r := &request{c: c, what: what, end: done}
 	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindDelete, Key: counterKey(initialShards)}, func(shard.Result) { done(nil) })
+		r.do(shard.Command{Kind: shard.KindDelete, Key: counterKey(name)}, func(shard.Result) { done(nil) })
 	})
 }

@@ -1,7 +1,5 @@
 package catalog
 
-import "github.com/kiloraft/kiloraft/shard"
-
 // initialVoters is the record with the number of voters that every shard of a new cluster needs before clients are
 // served. It exists until they have them. Its value has the form of a counter. It belongs to cluster version 8.
 const initialVoters = "initial/voters"
@@ -18,8 +16,5 @@ func (c *Catalog) InitialVoters(done func(voters int, err error)) {
 
 // EndInitialVoters removes the record: the cluster may serve.
 func (c *Catalog) EndInitialVoters(done func(error)) {
-	r := &request{c: c, what: "removing the number of initial voters", end: done}
-	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindDelete, Key: counterKey(initialVoters)}, func(shard.Result) { done(nil) })
-	})
+	c.endInitial(initialVoters, "removing the number of initial voters", done)
 }
