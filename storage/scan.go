@@ -122,7 +122,7 @@ type scan struct {
 	options   ScanOptions
 	versioned bool
 	countOnly bool
-	eachSize  func(key []byte, bytes int) // of SizesAt, instead of rows
+	eachSize  func([]byte, versionOutline) // of sizes, instead of rows
 
 	count      uint64 // with countOnly, instead of rows
 	rows       []shard.Row
