@@ -284,7 +284,7 @@ func (f *watchedFile) SyncData() error {
 }
 
 // Fd makes Pebble reserve the blocks of a WAL, as on a real disk. So the store writes the file ahead
-// (storage/wal_file.go), and a crash leaves zeros after the log.
+// (storage/internal/disk/wal_file.go), and a crash leaves zeros after the log.
 func (f *watchedFile) Fd() uintptr {
 	if fileKind(f.path) == "WAL" {
 		return 1 // nobody uses it

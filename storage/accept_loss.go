@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // With Config.AcceptLoss, Open cuts damaged logs off at the damage. What remains are the commits up to some
@@ -22,15 +24,15 @@ import (
 // damagedDirPrefix and a number name the folder that keeps the files of a damaged store. Only an operator deletes it.
 const damagedDirPrefix = "damaged-"
 
-// cutDamagedLogs makes the store's logs pass checkLogs. It changes nothing if they do.
+// cutDamagedLogs makes the store's logs pass disk.CheckLogs. It changes nothing if they do.
 func (e *Engine) cutDamagedLogs() error {
 	fs, dir := e.cfg.FS, e.cfg.Dir
-	c, err := checkLogs(fs, dir, e.cfg.SetAside)
-	if err != nil || len(c.damage) == 0 {
+	c, err := disk.CheckLogs(fs, dir, e.cfg.SetAside)
+	if err != nil || len(c.Damage) == 0 {
 		return err
 	}
-	damage := strings.Join(c.damage, "; ")
-	if c.manifest.records == 0 {
+	damage := strings.Join(c.Damage, "; ")
+	if c.Manifest.Records == 0 {
 		return fmt.Errorf("%s; without the first record of the manifest no table can be found", damage)
 	}
 	if err := e.Condemn(damage + "; `kiloraft debug accept-loss` has begun to cut its logs, and has not finished"); err != nil {
@@ -44,29 +46,29 @@ func (e *Engine) cutDamagedLogs() error {
 	if err != nil {
 		return err
 	}
-	if !c.walsFollowManifest {
-		c.wals = nil
+	if !c.WALsFollowManifest {
+		c.WALs = nil
 	}
 	// The damage goes last, so that a repetition after a crash finds it again.
 	for _, name := range names {
-		file, ok := walNumber(name)
-		if ok && !slices.ContainsFunc(c.wals, func(w logLength) bool { return w.file == file }) {
+		file, ok := disk.WALNumber(name)
+		if ok && !slices.ContainsFunc(c.WALs, func(w disk.LogLength) bool { return w.File == file }) {
 			err = errors.Join(err, fs.Remove(fs.PathJoin(dir, name)))
 		}
 	}
 	if err = errors.Join(err, syncDirectory(fs, dir)); err != nil {
 		return err
 	}
-	if len(c.wals) > 0 {
-		last := c.wals[len(c.wals)-1]
-		if err := cutFile(fs, kept, dir, walName(last.file), last.bytes); err != nil {
+	if len(c.WALs) > 0 {
+		last := c.WALs[len(c.WALs)-1]
+		if err := cutFile(fs, kept, dir, disk.WALName(last.File), last.Bytes); err != nil {
 			return err
 		}
 	}
-	if err := cutFile(fs, kept, dir, c.manifest.name, c.manifest.intact); err != nil {
+	if err := cutFile(fs, kept, dir, c.Manifest.Name, c.Manifest.Intact); err != nil {
 		return err
 	}
-	if err := fs.Remove(fs.PathJoin(dir, syncedFileName)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
+	if err := fs.Remove(fs.PathJoin(dir, disk.SyncedFileName)); err != nil && !errors.Is(err, iofs.ErrNotExist) {
 		return err
 	}
 	e.cut = fmt.Sprintf("%s. The logs were cut there, and %s has the files as they were", damage, kept)
@@ -88,7 +90,7 @@ func keepFiles(fs vfs.FS, dir string, names []string) (kept string, err error) {
 	}
 	for _, name := range names {
 		info, err := fs.Stat(fs.PathJoin(dir, name))
-		if err == nil && !info.IsDir() && name != ballastFileName && name != "LOCK" {
+		if err == nil && !info.IsDir() && name != disk.BallastFileName && name != "LOCK" {
 			err = vfs.LinkOrCopy(fs, fs.PathJoin(dir, name), fs.PathJoin(kept, name))
 		}
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // requireCutAfter accepts the loss of a damaged store, which then has the first keys of putKey and no others.
@@ -67,10 +68,10 @@ func TestAcceptLossOfTheManifestsEnd(t *testing.T) {
 		}
 	}
 	files := readStoreFiles(t, killed(fs))
-	manifest, wals := files.newest("MANIFEST"), e.fs.recorder.current().wals
+	manifest, wals := files.newest("MANIFEST"), e.fs.Recorder.Current().WALs
 	files = files.flipped(manifest, len(files[manifest])-1, 0)
 	requireCutAfter(t, "its WAL is still there", files, 3)
-	requireCutAfter(t, "its WAL is gone", files.with(walName(wals[len(wals)-2].file), nil), 1)
+	requireCutAfter(t, "its WAL is gone", files.with(disk.WALName(wals[len(wals)-2].File), nil), 1)
 
 	fs = files.flipped(manifest, 10, 0).disk(t)
 	if _, err := Open(Config{Dir: "store", FS: fs, AcceptLoss: true}); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "first record") {

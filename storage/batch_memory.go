@@ -10,14 +10,12 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
-const (
-	// pebbleRetainedBytes is the capacity up to which Pebble keeps the buffer of a closed batch.
-	pebbleRetainedBytes = 1 << 20
-	// recordOverheadBytes bounds what a record takes in a batch besides its key and value.
-	recordOverheadBytes = 1 + 2*5
-)
+// recordOverheadBytes bounds what a record takes in a batch besides its key and value.
+const recordOverheadBytes = 1 + 2*5
 
 // largeBuffers has *[]byte. Go's collector empties it when they are not used.
 var largeBuffers sync.Pool
@@ -25,7 +23,7 @@ var largeBuffers sync.Pool
 // reserve moves b into a recycled buffer, if there is one and a record would make b grow beyond what Pebble reuses.
 func (b *Batch) reserve(recordBytes int) {
 	needed := b.pebble.Len() + recordBytes + recordOverheadBytes
-	if needed <= pebbleRetainedBytes || needed <= cap(b.pebble.Repr()) {
+	if needed <= disk.RetainedBatchBytes || needed <= cap(b.pebble.Repr()) {
 		return
 	}
 	if buffer, _ := largeBuffers.Get().(*[]byte); buffer != nil && cap(*buffer) >= needed {
@@ -36,7 +34,7 @@ func (b *Batch) reserve(recordBytes int) {
 // closeCommitted closes a batch whose commit has ended, and recycles its buffer. A batch that was too large for a memtable
 // has none: Pebble has taken it away, and still reads it.
 func closeCommitted(p *pebble.Batch) {
-	if p.Len() <= pebbleRetainedBytes {
+	if p.Len() <= disk.RetainedBatchBytes {
 		p.Close()
 		return
 	}

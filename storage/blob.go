@@ -22,7 +22,7 @@ import (
 //
 // Invariant: a store writes no blob file, and no attribute, before version 4 is active.
 //
-// blob_damage.go finds damage to blob files. blob_upkeep.go does the work that Pebble does not begin by itself.
+// disk/blob_damage.go finds damage to blob files. blob_upkeep.go does the work that Pebble does not begin by itself.
 const (
 	// separatedBytesMin is the length from which a version's record is separated.
 	separatedBytesMin = 1 << 10

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 const largeValueBytes = 4 << 10
@@ -109,12 +110,12 @@ func TestBlobFilesBeginWithVersion4(t *testing.T) {
 		mustCompact(t, e)
 		rev += 2
 		putLarge(t, e, 20, 1, rev)
-		before, _ := hasBlobFiles(fs, "store")
+		before, _ := disk.HasBlobFiles(fs, "store")
 		crashed := open(t, Config{FS: fs.CrashClone(vfs.CrashCloneCfg{})})
 		requireLarge(t, crashed, 20, allAt(rev))
 		mustCompact(t, crashed)
 		requireLarge(t, crashed, 20, allAt(rev))
-		if after, _ := hasBlobFiles(crashed.cfg.FS, "store"); before != wantBlobs || after != wantBlobs {
+		if after, _ := disk.HasBlobFiles(crashed.cfg.FS, "store"); before != wantBlobs || after != wantBlobs {
 			t.Fatalf("%s: blob files before the crash: %v, after it: %v", state, before, after)
 		}
 		if s := crashed.Stats(); wantBlobs && s.BlobBytes < 2*20*largeValueBytes {
@@ -153,7 +154,7 @@ type blobReadsFS struct {
 }
 
 func (fs *blobReadsFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
-	if isBlobFile(name) {
+	if disk.IsBlobFile(name) {
 		fs.reads.Add(1)
 	}
 	return fs.FS.Open(name, options...)
@@ -296,8 +297,8 @@ func TestSnapshotIsSeparatedLater(t *testing.T) {
 func awaitTableStats(t *testing.T, e *Engine) {
 	t.Helper()
 	for pending := true; pending; time.Sleep(time.Millisecond) {
-		err := e.withFiles(func(files lsmFiles) error {
-			pending = slices.ContainsFunc(files.tables, func(t tableFile) bool { return t.entries == 0 })
+		err := disk.WithFiles(e.db, func(files disk.LSMFiles) error {
+			pending = slices.ContainsFunc(files.Tables, func(t disk.TableFile) bool { return t.Entries == 0 })
 			return nil
 		})
 		if err != nil {
@@ -366,7 +367,7 @@ func storeWithBlobFile(t *testing.T) (files storeFiles, name string) {
 	putLarge(t, e, 20, 1, 1)
 	closeEngine(t, e)
 	files = readStoreFiles(t, e.cfg.FS)
-	return files, files.newest(blobSuffix)
+	return files, files.newest(".blob")
 }
 
 func TestStoreWithoutItsBlobFileIsRefused(t *testing.T) {
@@ -438,24 +439,24 @@ func TestCorruptBlobFileInACopy(t *testing.T) {
 // A compaction that runs out of space within a blob file leaves nothing of it. A rewrite does not begin without space for its file.
 func TestBlobFilesLeaveDiskSpace(t *testing.T) {
 	t.Parallel()
-	disk := &fullFS{MemFS: vfs.NewMem()}
-	disk.setFree(1 << 30)
-	e := open(t, Config{FS: disk})
-	fs := &compactionFS{FS: disk, engine: e}
-	f, err := fs.Create("1.blob", compactionCategory)
+	mem := &fullFS{MemFS: vfs.NewMem()}
+	mem.setFree(1 << 30)
+	e := open(t, Config{FS: mem})
+	fs := &compactionFS{FS: mem, engine: e}
+	f, err := fs.Create("1.blob", disk.CompactionCategory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
 	reserve := compactionReserveMemtables * e.memtableBytes
-	disk.setFree(reserve - 1)
+	mem.setFree(reserve - 1)
 	_, err = f.Write(make([]byte, 2*diskCheckBytes))
-	if _, statErr := disk.Stat("1.blob"); !errors.Is(err, errDiskNearlyFull) || statErr == nil {
+	if _, statErr := mem.Stat("1.blob"); !errors.Is(err, errDiskNearlyFull) || statErr == nil {
 		t.Errorf("the write: %v; the file: %v", err, statErr)
 	}
-	disk.setFree(reserve + 1<<20)
+	mem.setFree(reserve + 1<<20)
 	fs.rewrittenBytes.Store(2 << 20)
-	if _, err := fs.Create("2.blob", blobRewriteCategory); !errors.Is(err, errDiskNearlyFull) {
+	if _, err := fs.Create("2.blob", disk.BlobRewriteCategory); !errors.Is(err, errDiskNearlyFull) {
 		t.Errorf("the rewrite: %v", err)
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // blobUpkeep does two things for blob files that Pebble does not begin by itself.
@@ -147,8 +149,8 @@ func (e *Engine) stepPass(ctx context.Context) error {
 	passAt, cursor := u.passAt, u.cursor
 	u.mu.Unlock()
 	var run []tableFile
-	err := e.withFiles(func(files lsmFiles) error {
-		run = nextRun(files.tables, cursor)
+	err := disk.WithFiles(e.db, func(files disk.LSMFiles) error {
+		run = nextRun(files.Tables, cursor)
 		return nil
 	})
 	if err == nil && len(run) > 0 {
@@ -161,40 +163,43 @@ func (e *Engine) stepPass(ctx context.Context) error {
 	case len(run) == 0:
 		u.passAt = time.Time{}
 	default:
-		u.cursor = passCursor{run[0].level, run[len(run)-1].last}
+		u.cursor = passCursor{run[0].Level, run[len(run)-1].Last}
 	}
 	return err
 }
 
 // nextRun returns the first tables after a cursor that need a compaction and are neighbours in a level.
-func nextRun(tables []tableFile, cursor passCursor) (run []tableFile) {
+func nextRun(tables []disk.TableFile, cursor passCursor) (run []tableFile) {
 	var size uint64
-	for _, t := range tables {
-		behind := t.level == 0 || t.level < cursor.level ||
-			t.level == cursor.level && (comparer.Compare(t.first, cursor.key) < 0 || bytes.Equal(t.last, cursor.key))
+	for _, table := range tables {
+		t := tableFile(table)
+		behind := t.Level == 0 || t.Level < cursor.level ||
+			t.Level == cursor.level && (comparer.Compare(t.First, cursor.key) < 0 || bytes.Equal(t.Last, cursor.key))
 		wanted := !behind && t.needsSeparation()
-		if len(run) > 0 && (!wanted || t.level != run[0].level || size >= passStepBytes) {
+		if len(run) > 0 && (!wanted || t.Level != run[0].Level || size >= passStepBytes) {
 			break
 		}
 		if wanted {
-			run, size = append(run, t), size+t.bytes
+			run, size = append(run, t), size+t.Bytes
 		}
 	}
 	return run
 }
 
+type tableFile disk.TableFile
+
 // needsSeparation reports whether a table of versions has mostly large values in itself, or hides garbage in blob files.
 func (t *tableFile) needsSeparation() bool {
-	if bytes.Compare(t.first, versionsLower) < 0 {
+	if bytes.Compare(t.First, versionsLower) < 0 {
 		return false
 	}
-	return t.virtual && t.separatedBytes > 0 || !t.hasOneKey() && t.entries > 0 && t.valueBytes >= t.separatedBytes+t.entries*separatedBytesMin
+	return t.Virtual && t.SeparatedBytes > 0 || !t.hasOneKey() && t.Entries > 0 && t.ValueBytes >= t.SeparatedBytes+t.Entries*separatedBytesMin
 }
 
-func (t *tableFile) hasOneKey() bool { return comparer.Compare(t.absentKey(), t.last) >= 0 }
+func (t *tableFile) hasOneKey() bool { return comparer.Compare(t.absentKey(), t.Last) >= 0 }
 
 // absentKeyBefore returns a key that no record has: the table's first key without its revision.
-func (t *tableFile) absentKeyBefore() []byte { return bytes.Clone(t.first[:comparer.Split(t.first)]) }
+func (t *tableFile) absentKeyBefore() []byte { return bytes.Clone(t.First[:comparer.Split(t.First)]) }
 
 // absentKey returns a key that no record has: the one without a revision that follows the versions of the table's first key.
 func (t *tableFile) absentKey() []byte {
@@ -209,7 +214,7 @@ func (e *Engine) compactRun(ctx context.Context, run []tableFile) error {
 			b.delete(run[i].absentKeyBefore())
 		}
 		b.delete(run[i].absentKey())
-		targets[i] = run[i].number
+		targets[i] = run[i].Number
 	}
 	setTargets := func(tables []uint64) {
 		e.upkeep.mu.Lock()
@@ -221,6 +226,6 @@ func (e *Engine) compactRun(ctx context.Context, run []tableFile) error {
 	if err := e.Commit(b); err != nil {
 		return err
 	}
-	defer e.compactions.hurry()()
+	defer e.compactions.Hurry()()
 	return e.db.Compact(ctx, run[0].absentKeyBefore(), append(run[len(run)-1].absentKey(), sentinel), false)
 }

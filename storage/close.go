@@ -27,8 +27,8 @@ func (e *Engine) Close() error {
 // closeDatabase closes all that Open has opened, except the lock.
 func (e *Engine) closeDatabase() error {
 	err := e.db.Close()
-	e.fs.recorder.close()
-	e.stalls.close()
+	e.fs.Recorder.Close()
+	e.stalls.Close()
 	return err
 }
 

@@ -73,7 +73,7 @@ func (e *Engine) RaiseActive(v clusterversion.Version, done func()) error {
 // recordSyncs begins to keep the file SYNCED, if the active version has it.
 func (e *Engine) recordSyncs() {
 	if e.gate.IsActive(clusterversion.V3) {
-		e.fs.recorder.start(e.cfg.FS, e.cfg.Dir, e.cfg.Logger)
+		e.fs.Recorder.Start(e.cfg.FS, e.cfg.Dir, e.cfg.Logger)
 	}
 }
 

@@ -6,12 +6,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-)
 
-// What Pebble passes to Create for the files of compactions and of rewrites of blob files. Flushes have another category.
-const (
-	compactionCategory  vfs.DiskWriteCategory = "pebble-compaction"
-	blobRewriteCategory vfs.DiskWriteCategory = "pebble-blob-file-rewrite"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // compactionPause is the time after which a compaction that was postponed is tried again.
@@ -36,19 +32,19 @@ func (fs *compactionFS) Unwrap() vfs.FS { return fs.FS }
 func (fs *compactionFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	space := spaceCheck{engine: fs.engine, memtables: compactionReserveMemtables}
 	switch category {
-	case compactionCategory:
-	case blobRewriteCategory:
+	case disk.CompactionCategory:
+	case disk.BlobRewriteCategory:
 		space.extraBytes = fs.rewrittenBytes.Load()
 	default:
 		return fs.FS.Create(name, category)
 	}
 	if err := space.write(1); err != nil {
-		fs.engine.ballast.release()
+		fs.engine.ballast.Release()
 		time.Sleep(compactionPause)
 		return nil, err
 	}
 	f, err := fs.FS.Create(name, category)
-	if err != nil || category == blobRewriteCategory {
+	if err != nil || category == disk.BlobRewriteCategory {
 		return f, err
 	}
 	return &compactionFile{File: f, fs: fs.FS, name: name, space: space}, nil
@@ -68,7 +64,7 @@ func (f *compactionFile) Write(p []byte) (int, error) {
 	switch {
 	case err == nil:
 		return f.File.Write(p)
-	case isBlobFile(f.name): // Pebble would remove it at the next start
+	case disk.IsBlobFile(f.name): // Pebble would remove it at the next start
 		return 0, errors.Join(err, f.fs.Remove(f.name))
 	}
 	return 0, err

@@ -1,10 +1,16 @@
 package storage
 
 import (
+	"errors"
 	"fmt"
+	iofs "io/fs"
 	"log/slog"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // A corrupt table ends the whole store. Stopping the replicas that read it would not be enough: a table holds the
@@ -23,6 +29,12 @@ func (e *Engine) dataCorruption(info pebble.DataCorruptionInfo) {
 	e.failCorrupt(fmt.Errorf("%s is corrupt: %w", e.fs.PathBase(info.Path), info.Details))
 }
 
+// damagedBlobFile is disk.BlobFS.Damaged.
+func (e *Engine) damagedBlobFile(path string, cause error) error {
+	e.dataCorruption(pebble.DataCorruptionInfo{Path: path, Details: cause})
+	return fmt.Errorf("%w: %s: %s", ErrDamaged, e.fs.PathBase(path), cause.Error())
+}
+
 // failCorrupt condemns the store, and fails the engine.
 func (e *Engine) failCorrupt(cause error) {
 	err := fmt.Errorf("%w: %w", ErrDamaged, cause)
@@ -38,3 +50,17 @@ func (e *Engine) failCorrupt(cause error) {
 const ReplaceAdvice = "Replace this store: move its folder away, start the node with an empty one and --join, and run " +
 	"`kiloraft node decommission ID` with its old ID, which `kiloraft node list` shows. If no other node has the data, " +
 	"restore a backup, or see `kiloraft debug accept-loss --help`"
+
+// refuseDamagedLogs returns an error that wraps ErrDamaged if the store has lost synced writes.
+func refuseDamagedLogs(fs vfs.FS, dir string, isCopy bool) error {
+	c, err := disk.CheckLogs(fs, dir, isCopy)
+	switch {
+	case errors.Is(err, iofs.ErrNotExist): // the manifest
+		return fmt.Errorf("%w: %s: %w", ErrDamaged, dir, err)
+	case err != nil:
+		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
+	case len(c.Damage) > 0:
+		return fmt.Errorf("%w: %s: %s; writes that were acknowledged may be missing", ErrDamaged, dir, strings.Join(c.Damage, "; "))
+	}
+	return nil
+}

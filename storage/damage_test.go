@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -15,8 +17,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 const v3 = clusterversion.V3
@@ -104,12 +106,12 @@ func killedAfterPuts(t *testing.T, v clusterversion.Version, writers, puts, valu
 		})
 	}
 	all.Wait()
-	files, wals := readStoreFiles(t, killed(fs)), e.fs.recorder.current().wals
+	files, wals := readStoreFiles(t, killed(fs)), e.fs.Recorder.Current().WALs
 	for _, w := range wals[:len(wals)-1] {
-		delete(files, walName(w.file))
+		delete(files, disk.WALName(w.File))
 	}
 	name := files.newest(".log")
-	return files.with(name, files[name][:wals[len(wals)-1].bytes]) // without the remains of an older log
+	return files.with(name, files[name][:wals[len(wals)-1].Bytes]) // without the remains of an older log
 }
 
 // requireRefused checks that a store is refused at every start, and is left as it was.
@@ -147,7 +149,7 @@ func TestDamagedWALIsRefused(t *testing.T) {
 				at := (len(wal) - 1) * i / 11
 				requireRefused(t, fmt.Sprintf("a flip in byte %d of %d", at, len(wal)), files.flipped(name, at, i))
 			}
-			for _, at := range []int{0, len(wal) / 2, len(wal) / logBlockBytes * logBlockBytes, len(wal) - 1} {
+			for _, at := range []int{0, len(wal) / 2, len(wal) &^ (32<<10 - 1), len(wal) - 1} {
 				requireRefused(t, fmt.Sprintf("cut at %d", at), files.with(name, wal[:at]))
 				requireRefused(t, fmt.Sprintf("zeros from %d", at), files.with(name, append(wal[:at:at], make([]byte, len(wal)-at)...)))
 			}
@@ -171,7 +173,7 @@ func TestEveryBitOfASmallWAL(t *testing.T) {
 func TestDamagedWALIsRefusedWithoutTheFileSynced(t *testing.T) {
 	for _, valueBytes := range []int{100, 5000, 40_000} {
 		files := killedAfterPuts(t, v2, 1, 12, valueBytes)
-		if _, written := files[syncedFileName]; written {
+		if _, written := files[disk.SyncedFileName]; written {
 			t.Fatal("version 2 writes the file")
 		}
 		name := files.newest(".log")
@@ -337,36 +339,26 @@ func TestWALInAValueIsNoWitness(t *testing.T) {
 func TestMalformedFileSyncedProvesNothing(t *testing.T) {
 	files := killedAfterPuts(t, v3, 1, 3, 10)
 	for at := range 80 {
-		if err := refuseDamagedLogs(files.flipped(syncedFileName, at, 7).disk(t), "store", false); err != nil {
+		if err := refuseDamagedLogs(files.flipped(disk.SyncedFileName, at, 7).disk(t), "store", false); err != nil {
 			t.Fatalf("byte %d: %v", at, err)
 		}
 	}
-	for _, content := range [][]byte{nil, {}, files[syncedFileName][:20], make([]byte, syncedFileBytes)} {
-		open(t, Config{FS: files.with(syncedFileName, content).disk(t)})
+	for _, content := range [][]byte{nil, {}, files[disk.SyncedFileName][:20], make([]byte, len(files[disk.SyncedFileName]))} {
+		open(t, Config{FS: files.with(disk.SyncedFileName, content).disk(t)})
 	}
 }
 
-var sampleSyncedLengths = syncedLengths{logLength{7, 300}, []logLength{{8, 1 << 33}, {12, 0}}}
-
-func TestFormatOfTheFileSynced(t *testing.T) {
-	s := goldentest.NewSamples(t, "v3_synced_file", *update)
-	s.Text("name", "%s", syncedFileName)
-	s.Text("WALs at most", "%d", syncedWALsMax)
-	s.Bytes("a manifest and two WALs", appendSyncedLengths(nil, sampleSyncedLengths))
-	s.Check()
-}
-
-func FuzzSyncedLengths(f *testing.F) {
-	fuzzDecoder(f, decodeSyncedLengths, appendSyncedLengths, appendSyncedLengths(nil, sampleSyncedLengths),
-		appendSyncedLengths(nil, syncedLengths{wals: make([]logLength, syncedWALsMax)}))
-}
-
-func FuzzScanWAL(f *testing.F) {
-	f.Add([]byte{6: walShortTypes, 7: 2, 10: 0})
-	f.Add([]byte{4: 0xff, 5: 0xff, 6: walTypes, 7: 1, 30: 0})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if scan, err := scanWAL(bytes.NewReader(b), 1); err != nil || scan.intact > uint64(len(b)) {
-			t.Errorf("%+v of %d bytes, %v", scan, len(b), err)
-		}
-	})
+// A store on a real disk opens again although its WAL ends in zeros, as after a crash.
+func TestWALWithZerosAtItsEnd(t *testing.T) {
+	dir, copied := t.TempDir(), t.TempDir()
+	e := open(t, Config{Dir: dir, FS: vfs.Default})
+	commitSync(t, e, func(b *Batch) { b.PutVersion(userKey("k"), 1, VersionHeader{}, []byte("v")) })
+	if err := os.CopyFS(filepath.Join(copied, "store"), os.DirFS(dir)); err != nil {
+		t.Fatal(err)
+	}
+	v := open(t, Config{Dir: filepath.Join(copied, "store"), FS: vfs.Default}).NewView()
+	defer v.Close()
+	if value, _, found, err := v.Get(userKey("k"), shard.MaxRevision); !found || err != nil || string(value) != "v" {
+		t.Errorf("%q, %v, %v", value, found, err)
+	}
 }

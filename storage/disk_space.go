@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // A write to the WAL cannot be refused: if it fails, the process ends. So whatever can wait leaves
@@ -71,7 +73,7 @@ func (e *Engine) DiskSpace() (capacity, available uint64) {
 // level below, before it frees any.
 func (e *Engine) diskHasRoomForBacklog() bool {
 	_, available := e.DiskSpace()
-	return available >= 3*unpacedSublevels*e.memtableBytes
+	return available >= 3*disk.UnpacedSublevels*e.memtableBytes
 }
 
 // diskHasRoomForFlush reports whether a flush that nothing needs may take space.
@@ -87,6 +89,6 @@ func (e *Engine) RestoreBallast() {
 		return
 	}
 	if _, available := e.DiskSpace(); available > 0 {
-		e.ballast.restore(int64(e.memtableBytes), int64(available))
+		e.ballast.Restore(int64(e.memtableBytes), int64(available)-int64(diskReserveMemtables*e.memtableBytes))
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // slowSyncFS takes a time for each sync.
@@ -32,12 +34,12 @@ func (f *slowSyncFile) SyncData() error {
 
 func TestHangingDiskFailsTheEngine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk, failed := &slowSyncFS{FS: vfs.NewMem()}, make(chan error, 1)
+		slow, failed := &slowSyncFS{FS: vfs.NewMem()}, make(chan error, 1)
 		cfg := quietConfig()
-		cfg.Dir, cfg.FS, cfg.Fatal = "", disk, func(err error) { failed <- err }
+		cfg.Dir, cfg.FS, cfg.Fatal = "", slow, func(err error) { failed <- err }
 		e := newEngine(cfg)
-		defer e.stalls.close()
-		wal, err := e.pebbleOptions().FS.Create(walName(1), vfs.WriteCategoryUnspecified)
+		defer e.stalls.Close()
+		wal, err := e.pebbleOptions().FS.Create(disk.WALName(1), vfs.WriteCategoryUnspecified)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -50,43 +52,26 @@ func TestHangingDiskFailsTheEngine(t *testing.T) {
 			}
 		}
 
-		disk.delay = 1900 * time.Millisecond
+		slow.delay = 1900 * time.Millisecond
 		for range 50 {
 			_ = wal.SyncData()
 			expect("on a disk that is only slow", false, false)
 		}
 
-		disk.delay = DiskStallMax - time.Second
+		slow.delay = DiskStallMax - time.Second
 		go wal.SyncData()
 		time.Sleep(5 * time.Second)
 		expect("after 5 s", true, false)
-		time.Sleep(disk.delay)
+		time.Sleep(slow.delay)
 		expect("after the disk has recovered in time", false, false)
 
-		disk.delay = DiskStallMax + 4*time.Second
+		slow.delay = DiskStallMax + 4*time.Second
 		go wal.SyncData()
-		time.Sleep(disk.delay - time.Second)
+		time.Sleep(slow.delay - time.Second)
 		expect("after the limit", true, true)
 		time.Sleep(2 * time.Second)
-		if err := e.failure(); err == nil || !strings.Contains(err.Error(), "the disk hangs: a syncdata of "+walName(1)) {
+		if err := e.failure(); err == nil || !strings.Contains(err.Error(), "the disk hangs: a syncdata of "+disk.WALName(1)) {
 			t.Error(err)
-		}
-	})
-}
-
-// A process that is paused during a sync finds it very old when it goes on.
-func TestPauseIsNoStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		cfg := quietConfig()
-		cfg.FS, cfg.Fatal = vfs.NewMem(), func(err error) { t.Error(err) }
-		e := newEngine(cfg)
-		began := time.Now()
-		for _, gap := range []time.Duration{2 * time.Second, time.Hour, time.Millisecond, time.Minute} {
-			time.Sleep(gap)
-			e.stalls.report(vfs.DiskSlowInfo{Path: walName(1), OpType: vfs.OpTypeSyncData, Duration: time.Since(began)})
-			if stall := e.DiskStall(); stall != 0 {
-				t.Errorf("a stall of %v after %v", stall, gap)
-			}
 		}
 	})
 }

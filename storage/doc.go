@@ -75,11 +75,11 @@
 // belong to a new cluster version (cluster_version.go).
 //
 // Besides Pebble's own files the store's folder contains the format file KILORAFT, which has the
-// minimum cluster version (format_file.go), a file BALLAST that is deleted when the disk is full (ballast.go), a folder
+// minimum cluster version (format_file.go), a file BALLAST that is deleted when the disk is full (disk/ballast.go), a folder
 // "incoming" for snapshots that are being received and for the tables of a restore (restore_rows.go), and a folder "set-aside" for copies of the
 // store from before a recovery removed replicas (set_aside.go).
 //
-// From cluster version 3 on the file SYNCED says how far the logs were synced (synced_lengths.go). Folders
+// From cluster version 3 on the file SYNCED says how far the logs were synced (disk/synced_lengths.go). Folders
 // "damaged-N" keep the files of a store whose logs Config.AcceptLoss has cut (accept_loss.go). Open refuses
 // a store that has the file CONDEMNED (condemn.go).
 //
@@ -124,18 +124,23 @@
 // # Invariants
 //
 //   - The order of commits is the order in the WAL, and a crash keeps a prefix of it. What
-//     must not survive without something else is committed with it or after it. (wal_file.go
+//     must not survive without something else is committed with it or after it. (disk/wal_file.go
 //     explains what a sync of the WAL costs.)
 //   - Nothing is retried after a failed write or sync, except a write that a full disk has
-//     refused (ballast.go). After a failed fsync the kernel may have discarded the pages, and a
+//     refused (disk/ballast.go). After a failed fsync the kernel may have discarded the pages, and a
 //     second one that succeeds proves nothing about them.
 //   - A store whose WAL or manifest ends before a point that is known to have been synced is not
-//     opened, and not changed (damage.go). A crash alone never causes that.
-//   - A store in which a corrupt table or blob file was read is not opened again (corruption.go, blob_damage.go).
+//     opened, and not changed (disk/damage.go). A crash alone never causes that.
+//   - A store in which a corrupt table or blob file was read is not opened again (corruption.go, disk/blob_damage.go).
 //   - A replica's term, vote and commit index are written only on that replica's own turn, or
 //     while no group runs it.
 //   - The done callback of a commit never runs within CommitSync.
 //   - The package knows nothing of groups, terms or elections beyond the bytes that it keeps.
+//
+// # Pebble
+//
+// Package disk (internal/disk) has the file systems below Pebble, and what depends on its private formats and habits.
+// facts_test.go pins what this package expects of its API.
 //
 // # Simulation
 //

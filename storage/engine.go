@@ -13,14 +13,15 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // Engine is an open store. It is safe for concurrent use, except for Close.
 type Engine struct {
-	cfg         Config   // its FS is the caller's with health checks and the ballast
-	fs          *walFS   // cfg.FS with WAL files that are written ahead
-	ballast     *ballast // nil if simulated
-	compactions compactionScheduler
+	cfg         Config        // its FS is the caller's with health checks and the ballast
+	fs          *disk.WALFS   // cfg.FS with WAL files that are written ahead
+	ballast     *disk.Ballast // nil if simulated
+	compactions disk.CompactionScheduler
 	blobs       blobPolicy
 	upkeep      blobUpkeep
 	db          *pebble.DB
@@ -35,7 +36,7 @@ type Engine struct {
 	failed   atomic.Pointer[error] // the first failure; set once
 	reported chan struct{}         // closed when Config.Fatal has returned
 
-	stalls     stallDetector
+	stalls     disk.StallDetector
 	condemning sync.Once
 	cut        string // see AcceptedDamage
 
@@ -60,10 +61,11 @@ type Engine struct {
 func newEngine(cfg Config) *Engine {
 	e := &Engine{cfg: cfg, reported: make(chan struct{}), gate: clusterversion.NewGate(clusterversion.State{Newest: cfg.NewestVersion})}
 	if !cfg.Simulated {
-		e.stalls.log, e.stalls.fail = cfg.Logger, e.failUnlogged
-		e.cfg.FS, e.ballast = withBallast(&descriptorFS{FS: e.stalls.watch(cfg.FS), log: cfg.Logger}, cfg.Dir, cfg.Logger)
+		e.stalls.Log, e.stalls.Fail = cfg.Logger, e.failUnlogged
+		patient := disk.WaitForDescriptors(e.stalls.Watch(cfg.FS), cfg.Logger)
+		e.cfg.FS, e.ballast = disk.WithBallast(patient, cfg.Dir, cfg.Logger)
 	}
-	e.fs = &walFS{FS: e.cfg.FS, dir: cfg.Dir}
+	e.fs = &disk.WALFS{FS: e.cfg.FS, Dir: cfg.Dir}
 	e.entryCache.budget = memory.Divide(cfg.MemoryBytes).EntryCache
 	e.blobs.gate, e.blobs.ageMin, e.upkeep.policy = e.gate, cfg.blobAgeMin, &e.blobs
 	e.sim.changed.L = &e.sim.background
@@ -75,7 +77,7 @@ func newEngine(cfg Config) *Engine {
 
 func (e *Engine) pebbleOptions() *pebble.Options {
 	var o *pebble.Options
-	checked := &blobFS{e.fs, e}
+	checked := &disk.BlobFS{FS: e.fs, Damaged: e.damagedBlobFile}
 	guarded := &compactionFS{FS: checked, engine: e}
 	if e.cfg.Simulated {
 		o = simulatedOptions()
@@ -84,7 +86,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 		capacity, _ := e.DiskSpace()
 		o = serverOptions(e.cfg.MemoryBytes, capacity)
 		o.FS = guarded
-		e.compactions.diskHasRoom = e.diskHasRoomForBacklog
+		e.compactions.DiskHasRoom = e.diskHasRoomForBacklog
 		o.Experimental.CompactionScheduler = &e.compactions
 		o.MaxOpenFiles = e.cfg.TablesOpenMax
 	}
@@ -98,7 +100,7 @@ func (e *Engine) pebbleOptions() *pebble.Options {
 	o.Logger = pebbleLogger{e}
 	o.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
-		ManifestCreated: e.fs.recorder.switchManifest,
+		ManifestCreated: e.fs.Recorder.SwitchManifest,
 		TableIngested:   e.position.noteIngest,
 		DataCorruption:  e.dataCorruption,
 

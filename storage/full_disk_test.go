@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // fullFS is a disk that is full while it holds the ballast and full is set.
@@ -25,7 +26,7 @@ type fullFS struct {
 }
 
 func (d *fullFS) check(name string) error {
-	if _, err := d.MemFS.Stat("store/" + ballastFileName); d.full.Load() && err == nil {
+	if _, err := d.MemFS.Stat("store/" + disk.BallastFileName); d.full.Load() && err == nil {
 		return &fs.PathError{Op: "write", Path: name, Err: syscall.ENOSPC}
 	}
 	return nil
@@ -67,16 +68,16 @@ func (f *fullFile) Write(b []byte) (int, error) {
 // On a full disk the ballast makes room for a running store and for one that starts. Nothing that
 // was committed is lost. With free space there is a ballast again.
 func TestBallast(t *testing.T) {
-	disk := &fullFS{MemFS: vfs.NewMem()}
-	disk.setFree(1 << 30)
+	mem := &fullFS{MemFS: vfs.NewMem()}
+	mem.setFree(1 << 30)
 	exists := func() bool {
-		_, err := disk.MemFS.Stat("store/" + ballastFileName)
+		_, err := mem.MemFS.Stat("store/" + disk.BallastFileName)
 		return err == nil
 	}
-	e := open(t, Config{FS: disk})
+	e := open(t, Config{FS: mem})
 	e.RestoreBallast()
-	if !exists() || e.ballast.bytes < int64(e.memtableBytes) {
-		t.Fatalf("the ballast has %d bytes, a memtable %d", e.ballast.bytes, e.memtableBytes)
+	if info, err := mem.MemFS.Stat("store/" + disk.BallastFileName); err != nil || info.Size() < int64(e.memtableBytes) {
+		t.Fatalf("the ballast is smaller than a memtable: %v", err)
 	}
 	write := func(n int) {
 		commitSync(t, e, func(b *Batch) {
@@ -84,26 +85,26 @@ func TestBallast(t *testing.T) {
 		})
 	}
 	for n := range 4 {
-		disk.full.Store(n%2 == 1)
+		mem.full.Store(n%2 == 1)
 		if n == 3 {
 			closeEngine(t, e)
-			e = open(t, Config{FS: disk})
+			e = open(t, Config{FS: mem})
 		}
 		write(n)
-		if disk.full.Load() == exists() {
+		if mem.full.Load() == exists() {
 			t.Fatalf("write %d: the ballast exists: %v", n, exists())
 		}
-		disk.full.Store(false)
-		disk.setFree(1 << 20)
+		mem.full.Store(false)
+		mem.setFree(1 << 20)
 		e.RestoreBallast()
 		if n%2 == 1 && exists() {
 			t.Error("the ballast was created on a disk that is nearly full")
 		}
-		disk.setFree(1 << 30)
+		mem.setFree(1 << 30)
 		e.RestoreBallast()
 	}
 	closeEngine(t, e)
-	e = open(t, Config{FS: disk})
+	e = open(t, Config{FS: mem})
 	if rows := dump(t, e, userSpan("", "")); len(rows) != 4 {
 		t.Errorf("%d of 4 keys are left", len(rows))
 	}
@@ -131,10 +132,10 @@ func (p postponed) Handle(_ context.Context, r slog.Record) error {
 // that. Flushes are not, and the engine goes on. With free space, a compaction gives back the space
 // of what was deleted.
 func TestCompactionsLeaveDiskSpace(t *testing.T) {
-	disk := &fullFS{MemFS: vfs.NewMem()}
-	disk.setFree(1 << 30)
+	mem := &fullFS{MemFS: vfs.NewMem()}
+	mem.setFree(1 << 30)
 	log := postponed{slog.DiscardHandler, make(chan struct{}, 1)}
-	e := open(t, Config{FS: disk, Logger: slog.New(log)})
+	e := open(t, Config{FS: mem, Logger: slog.New(log)})
 	e.RestoreBallast()
 	span := userSpan("a", "b")
 	overwrite := func() {
@@ -142,20 +143,20 @@ func TestCompactionsLeaveDiskSpace(t *testing.T) {
 		mustFlush(t, e)
 	}
 	overwrite()
-	disk.setFree(compactionReserveMemtables*e.memtableBytes - 1)
+	mem.setFree(compactionReserveMemtables*e.memtableBytes - 1)
 	overwrite()
 	before, _ := e.SpanBytes(span)
 	commit(t, e, func(b *Batch) { b.deleteRange(spanBounds(span)) })
 	compacted := make(chan error, 1)
 	go func() { compacted <- e.CompactReplica(context.Background(), testShard, span) }()
 	<-log.seen
-	if e.ballast.bytes > 0 {
+	if _, err := mem.MemFS.Stat("store/" + disk.BallastFileName); err == nil {
 		t.Error("a compaction was postponed while there was a ballast")
 	}
 	if after, _ := e.SpanBytes(span); after < before {
 		t.Errorf("a compaction on the full disk left %d of %d bytes", after, before)
 	}
-	disk.setFree(1 << 30)
+	mem.setFree(1 << 30)
 	err := <-compacted
 	if errors.Is(err, errDiskNearlyFull) { // the postponed one was this one
 		err = e.CompactReplica(context.Background(), testShard, span)
@@ -207,5 +208,11 @@ func testLargestKeys(t *testing.T, e *Engine) {
 	keys, err := e.LargestKeys(3)
 	if err != nil || len(keys) != 1 || string(keys[0].Key) != string(userKey("large")) || keys[0].Bytes < 20<<20 {
 		t.Errorf("%+v, %v", keys, err)
+	}
+}
+
+func TestPacingEndsHalfwayToAStall(t *testing.T) {
+	if stop := serverOptions(1<<30, 0).L0StopWritesThreshold; stop < 2*disk.UnpacedSublevels {
+		t.Errorf("writes stop at %d sublevels, and compactions rest up to %d", stop, disk.UnpacedSublevels)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // LargeKey is a key with the size of tables that hold nothing but its versions, and of their values in blob files.
@@ -18,14 +20,14 @@ type LargeKey struct {
 // who asks.
 func (e *Engine) LargestKeys(n int) ([]LargeKey, error) {
 	sizes := map[string]uint64{}
-	err := e.withFiles(func(files lsmFiles) error {
-		for _, t := range files.tables {
-			key, revision, err := parseDataKey(t.first)
+	err := disk.WithFiles(e.db, func(files disk.LSMFiles) error {
+		for _, t := range files.Tables {
+			key, revision, err := parseDataKey(t.First)
 			if err != nil || revision == 0 {
 				continue // a local record, the end of a range tombstone, or a record of the meta shard
 			}
-			if other, _, err := parseDataKey(t.last); err == nil && bytes.Equal(key, other) {
-				sizes[string(key)] += t.bytes
+			if other, _, err := parseDataKey(t.Last); err == nil && bytes.Equal(key, other) {
+				sizes[string(key)] += t.Bytes
 			}
 		}
 		return nil

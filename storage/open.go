@@ -5,12 +5,12 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"log/slog"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // Reasons for which Open refuses a directory. In each case it has changed nothing there, except that it finds a
@@ -62,7 +62,7 @@ func Open(cfg Config) (*Engine, error) {
 	}
 	if err != nil {
 		lock.Close()
-		e.stalls.close()
+		e.stalls.Close()
 		return nil, err
 	}
 	return e, nil
@@ -105,7 +105,7 @@ func (e *Engine) openLocked(format formatFile) error {
 			return err
 		}
 	}
-	found, err := hasBlobFiles(fs, dir)
+	found, err := disk.HasBlobFiles(fs, dir)
 	if err != nil {
 		return fmt.Errorf("%w: %s: %w", ErrUnusable, dir, err)
 	}
@@ -119,7 +119,7 @@ func (e *Engine) openLocked(format formatFile) error {
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
 	}
 	e.db = db
-	if err := e.checkBlobFiles(); err != nil {
+	if err := disk.CheckBlobFiles(db, e.fs, dir); err != nil {
 		db.Close()
 		return fmt.Errorf("%w: %s: %w", openErrorKind(err), dir, err)
 	}
@@ -176,11 +176,7 @@ func checkPebbleFormat(fs vfs.FS, dir string) error {
 }
 
 func openErrorKind(err error) error {
-	if pebble.IsCorruptionError(err) || errors.Is(err, pebble.ErrDBDoesNotExist) || errors.Is(err, pebble.ErrDBNotPristine) {
-		return ErrDamaged
-	}
-	// Pebble's comparison of the tables with the manifest does not mark its errors.
-	if errors.Is(err, iofs.ErrNotExist) || strings.Contains(err.Error(), "object size mismatch") {
+	if disk.IsDamage(err) {
 		return ErrDamaged
 	}
 	return ErrUnusable

@@ -5,6 +5,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // A position says how far a store has come. It is Pebble's next sequence number: every record of a
@@ -33,12 +35,11 @@ func (e *Engine) SyncedPosition() uint64 { return e.position.synced.Load() }
 
 // load reads the position of a database that has just been opened. It is durable, because
 // pebble.Open flushes what it replays.
-func (p *positions) load(db *pebble.DB) error {
-	only := db.NewSnapshot() // Pebble shows its sequence number only as that of the earliest snapshot
-	p.opened = uint64(db.Metrics().Snapshots.EarliestSeqNum)
+func (p *positions) load(db *pebble.DB) (err error) {
+	p.opened, err = disk.NextSeqNum(db)
 	p.written.Store(p.opened)
 	p.synced.Store(p.opened)
-	return only.Close()
+	return err
 }
 
 // noteCommit takes note of a committed batch. It returns a position that is durable once the WAL is

@@ -58,7 +58,7 @@ func (e *Engine) StageRemoval(b *Batch, id shard.ID, next shard.ReplicaID) error
 // so frees disk space. It blocks until that is done or ctx ends. On a disk that is nearly full it
 // may wait for space, or fail; the engine goes on. A simulated engine compacts by itself.
 func (e *Engine) CompactReplica(ctx context.Context, id shard.ID, span shard.Span) error {
-	defer e.compactions.hurry()()
+	defer e.compactions.Hurry()()
 	if e.cfg.Simulated {
 		return nil
 	}

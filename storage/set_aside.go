@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // Nothing brings back what a store deletes. A replica that a recovery has removed may hold writes
@@ -17,7 +18,7 @@ import (
 // copy is made in a folder of its own, from which `kiloraft debug restore` writes them back.
 //
 // The copy consists of hard links to Pebble's files, which never change, and of a copy of the WAL up to its
-// last sync (walFS.Open). It takes next to no space at first. As compactions replace the store's files, it grows
+// last sync (disk.WALFS.Open). It takes next to no space at first. As compactions replace the store's files, it grows
 // up to the size that the store had. Nothing but an operator deletes it.
 //
 // A copy has the identity, the votes and the logs of a time that is over. A node that ran on it
@@ -67,14 +68,14 @@ func (e *Engine) SetAside() (dir string, err error) {
 	if err := e.syncWAL(); err != nil {
 		return "", err
 	}
-	synced := e.fs.recorder.current() // the copy has at least that much of each log
-	e.fs.copying.Store(true)
-	defer e.fs.copying.Store(false)
+	synced := e.fs.Recorder.Current() // the copy has at least that much of each log
+	e.fs.Copying.Store(true)
+	defer e.fs.Copying.Store(false)
 	if err := e.db.Checkpoint(dir + setAsideTemp); err != nil {
 		return "", fmt.Errorf("set the store aside: %w", err)
 	}
 	if e.gate.IsActive(clusterversion.V3) {
-		if err := writeSyncedFile(e.fs, e.fs.PathJoin(dir+setAsideTemp, syncedFileName), bytes.NewReader(appendSyncedLengths(nil, synced))); err != nil {
+		if err := writeSyncedFile(e.fs, e.fs.PathJoin(dir+setAsideTemp, disk.SyncedFileName), bytes.NewReader(disk.AppendSyncedLengths(nil, synced))); err != nil {
 			return "", err
 		}
 	}
@@ -143,7 +144,7 @@ func (e *Engine) SetAsideCopies() (copies int, bytes uint64) {
 			if err != nil || seen[name] {
 				continue
 			}
-			seen[name] = strings.HasSuffix(name, ".sst") || isBlobFile(name)
+			seen[name] = strings.HasSuffix(name, ".sst") || disk.IsBlobFile(name)
 			size.bytes += uint64(info.Size())
 		}
 	}

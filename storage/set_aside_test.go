@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // TestSetAside makes two copies of a store. Each has what was committed before it, whatever the
@@ -116,8 +117,8 @@ func TestSetAsideWhileTheWALGrows(t *testing.T) {
 	}
 
 	// The copy is protected like the store.
-	wals := e.fs.recorder.current().wals
-	wal := fs.PathJoin(dir, walName(wals[len(wals)-1].file))
+	wals := e.fs.Recorder.Current().WALs
+	wal := fs.PathJoin(dir, disk.WALName(wals[len(wals)-1].File))
 	if err := fs.Rename(wal, "away"); err != nil {
 		t.Fatal(err)
 	}

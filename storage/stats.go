@@ -7,6 +7,7 @@ import (
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // Stats holds figures for metrics and status. Counters begin at 0 when the engine is
@@ -34,7 +35,7 @@ func (e *Engine) Stats() Stats {
 		WALBytes:         m.WAL.BytesWritten,
 		Commits:          e.commits.Load(),
 		Records:          e.records.Load(),
-		DiskBytes:        diskBytes(m),
+		DiskBytes:        disk.UsedBytes(m),
 		TableBytes:       tableBytes(m),
 		BlobBytes:        int64(m.BlobFiles.LiveSize),
 		BlobGarbageBytes: int64(float64(m.BlobFiles.LiveSize) * blobGarbage(m)),
@@ -56,14 +57,7 @@ func (e *Engine) WALSyncs() (count uint64, total time.Duration) {
 	if e.syncTimes != nil && e.syncTimes.Write(&read) == nil {
 		total = time.Duration(read.GetHistogram().GetSampleSum()) // Pebble's histogram is in nanoseconds
 	}
-	return e.fs.syncs.Load(), total
-}
-
-// diskBytes is Pebble's DiskSpaceUsage with two corrections. That has only the blob files that were written since the
-// engine was opened, and it has the current WAL with the size at which the file was opened.
-func diskBytes(m *pebble.Metrics) int64 {
-	blobs := m.BlobFiles.LiveSize - m.BlobFiles.Local.LiveSize // right also if the latter has fallen below 0
-	return int64(m.DiskSpaceUsage() + blobs + m.WAL.Size - min(m.WAL.Size, m.WAL.PhysicalSize))
+	return e.fs.Syncs.Load(), total
 }
 
 func tableBytes(m *pebble.Metrics) (n int64) {
@@ -85,3 +79,10 @@ func (e *Engine) SpanBytes(span shard.Span) (uint64, error) {
 	lower, upper := spanBounds(span)
 	return e.db.EstimateDiskUsage(lower, upper)
 }
+
+// DiskStallMax is the time after which an operation that hangs fails the engine.
+const DiskStallMax = disk.StallMax
+
+// DiskStall returns for how long a write or a sync has been hanging, or 0. A stall shows after 3 to 5 s, and
+// for up to 4 s after its end. It takes no lock of Pebble. A simulated engine has no stalls.
+func (e *Engine) DiskStall() time.Duration { return e.stalls.Longest() }

@@ -3,6 +3,8 @@ package storage
 import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kiloraft/kiloraft/storage/internal/disk"
 )
 
 // These are the guards of Open, for code that reads a store which Open refuses.
@@ -13,4 +15,4 @@ func Lock(fs vfs.FS, dir string) (*pebble.Lock, error) { return lockDirectory(fs
 
 // CheckManifest returns an error if Pebble would open the store in dir without its newest files, because its
 // manifest is corrupt before the last record.
-func CheckManifest(fs vfs.FS, dir string) error { return checkManifest(fs, dir) }
+func CheckManifest(fs vfs.FS, dir string) error { return disk.CheckManifest(fs, dir) }

@@ -13,7 +13,7 @@ var layers = [][]string{
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
 	{"internal/limits", "internal/links", "internal/refusals"},
-	{"internal/ratelimit"},
+	{"storage/internal/disk", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},
 	{"raftgroup", "router", "internal/describe", "internal/upgrade", "internal/backupstatus", "internal/limitstatus"},
 	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},

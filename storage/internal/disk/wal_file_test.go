@@ -1,15 +1,11 @@
-package storage
+package disk
 
 import (
 	"bytes"
 	"errors"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // reservingFS is a disk in memory whose files reserve blocks, as those of a real one do.
@@ -43,7 +39,7 @@ func TestWALIsWrittenAhead(t *testing.T) {
 		}
 	}
 	disk := &reservingFS{FS: vfs.NewMem()}
-	fs := &walFS{FS: disk}
+	fs := &WALFS{FS: disk}
 	f, err := fs.Create("1.log", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
@@ -94,7 +90,7 @@ func TestWALIsWrittenAhead(t *testing.T) {
 }
 
 func TestWALWithLargeSyncsIsWrittenOnce(t *testing.T) {
-	f, err := (&walFS{FS: &reservingFS{FS: vfs.NewMem()}}).Create("1.log", vfs.WriteCategoryUnspecified)
+	f, err := (&WALFS{FS: &reservingFS{FS: vfs.NewMem()}}).Create("1.log", vfs.WriteCategoryUnspecified)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,20 +108,5 @@ func TestWALWithLargeSyncsIsWrittenOnce(t *testing.T) {
 		if info, _ := f.Stat(); (info.Size() > end) != (size == 100) {
 			t.Errorf("after syncs of %d bytes the log has %d bytes and its file %d", size, end, info.Size())
 		}
-	}
-}
-
-// A store on a real disk opens again although its WAL ends in zeros, as after a crash.
-func TestWALWithZerosAtItsEnd(t *testing.T) {
-	dir, copied := t.TempDir(), t.TempDir()
-	e := open(t, Config{Dir: dir, FS: vfs.Default})
-	commitSync(t, e, func(b *Batch) { b.PutVersion(userKey("k"), 1, VersionHeader{}, []byte("v")) })
-	if err := os.CopyFS(filepath.Join(copied, "store"), os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
-	v := open(t, Config{Dir: filepath.Join(copied, "store"), FS: vfs.Default}).NewView()
-	defer v.Close()
-	if value, _, found, err := v.Get(userKey("k"), shard.MaxRevision); !found || err != nil || string(value) != "v" {
-		t.Errorf("%q, %v, %v", value, found, err)
 	}
 }

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"runtime"
@@ -27,16 +27,16 @@ type compactionLoad struct {
 	restPerWork float64
 }
 
-// compactionScheduler runs as many compactions at once as Pebble allows, like Pebble's own
+// CompactionScheduler runs as many compactions at once as Pebble allows, like Pebble's own
 // pebble.ConcurrencyLimitScheduler. The limit may grow while a compaction waits, so both look at it ten times per
 // second. This one does so only while compactions run: the looks would be a tenth of what wakes an idle node.
 // It also paces them (compaction_pacer.go), and gives them at most half of the cores meanwhile.
 //
 // Pebble holds its locks when it calls TrySchedule and UpdateGetAllowedWithoutPermission. So mu is taken after them.
 // granting is taken before them.
-type compactionScheduler struct {
+type CompactionScheduler struct {
 	db          compactedDB
-	diskHasRoom func() bool // for the backlog of paced compactions; nil: always
+	DiskHasRoom func() bool // for the backlog of paced compactions; nil: always
 
 	granting sync.Mutex // held while waiting compactions are started, or the load is read
 	load     compactionLoad
@@ -46,16 +46,16 @@ type compactionScheduler struct {
 	timer   *time.Timer // calls grant; nil while there is no need to look again
 	closed  bool
 	paced   bool // as of the last reading of the load
-	hurried int  // callers of hurry that are not done
+	hurried int  // callers of Hurry that are not done
 }
 
 // Register implements pebble.CompactionScheduler.
-func (s *compactionScheduler) Register(_ int, db pebble.DBForCompaction) {
+func (s *CompactionScheduler) Register(_ int, db pebble.DBForCompaction) {
 	s.db, s.load.at = db.(compactedDB), time.Now()
 }
 
 // Unregister implements pebble.CompactionScheduler. It waits for a grant that is under way.
-func (s *compactionScheduler) Unregister() {
+func (s *CompactionScheduler) Unregister() {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
@@ -64,7 +64,7 @@ func (s *compactionScheduler) Unregister() {
 }
 
 // TrySchedule implements pebble.CompactionScheduler. A compaction that is refused waits for grant.
-func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
+func (s *CompactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle) {
 	if !s.begin() {
 		return false, nil
 	}
@@ -72,7 +72,7 @@ func (s *compactionScheduler) TrySchedule() (bool, pebble.CompactionGrantHandle)
 }
 
 // UpdateGetAllowedWithoutPermission implements pebble.CompactionScheduler. The limit may have grown.
-func (s *compactionScheduler) UpdateGetAllowedWithoutPermission() {
+func (s *CompactionScheduler) UpdateGetAllowedWithoutPermission() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.timer != nil {
@@ -81,7 +81,7 @@ func (s *compactionScheduler) UpdateGetAllowedWithoutPermission() {
 }
 
 // begin counts another compaction, and reports whether the limit allows it. If not, grant looks again.
-func (s *compactionScheduler) begin() bool {
+func (s *CompactionScheduler) begin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -101,7 +101,7 @@ func (s *compactionScheduler) begin() bool {
 	return false
 }
 
-func (s *compactionScheduler) lookAgain() {
+func (s *CompactionScheduler) lookAgain() {
 	s.mu.Lock()
 	s.timer = nil
 	s.mu.Unlock()
@@ -109,7 +109,7 @@ func (s *compactionScheduler) lookAgain() {
 }
 
 // end is called when a compaction that was counted has ended, or was not needed.
-func (s *compactionScheduler) end() {
+func (s *CompactionScheduler) end() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running--
@@ -117,7 +117,7 @@ func (s *compactionScheduler) end() {
 
 // grant starts compactions that wait, as far as the limit allows. Each is counted before it starts: TrySchedule may
 // be called at the same time.
-func (s *compactionScheduler) grant() {
+func (s *CompactionScheduler) grant() {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	for s.begin() {
@@ -128,9 +128,9 @@ func (s *compactionScheduler) grant() {
 	}
 }
 
-// hurry suspends pacing until done is called. Pebble starts a manual compaction only when no other one can start, so a
+// Hurry suspends pacing until done is called. Pebble starts a manual compaction only when no other one can start, so a
 // backlog of paced ones would hold it up for as long as the writes last.
-func (s *compactionScheduler) hurry() (done func()) {
+func (s *CompactionScheduler) Hurry() (done func()) {
 	add := func(n int) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -141,7 +141,7 @@ func (s *compactionScheduler) hurry() (done func()) {
 }
 
 // restPerWork returns the pace for the database's present load. A database that is closing waits for its compactions.
-func (s *compactionScheduler) restPerWork() float64 {
+func (s *CompactionScheduler) restPerWork() float64 {
 	s.granting.Lock()
 	defer s.granting.Unlock()
 	s.mu.Lock()
@@ -154,7 +154,7 @@ func (s *compactionScheduler) restPerWork() float64 {
 		m := s.db.Metrics()
 		written := float64(m.WAL.BytesIn-s.load.walBytes) / elapsed.Seconds()
 		s.load = compactionLoad{at: time.Now(), walBytes: m.WAL.BytesIn}
-		if s.diskHasRoom == nil || s.diskHasRoom() {
+		if s.DiskHasRoom == nil || s.DiskHasRoom() {
 			s.load.restPerWork = restPerWork(int(m.Levels[0].Sublevels), written)
 		}
 		s.mu.Lock()
@@ -166,7 +166,7 @@ func (s *compactionScheduler) restPerWork() float64 {
 
 // compactionGrant is the permission for one compaction.
 type compactionGrant struct {
-	scheduler *compactionScheduler
+	scheduler *CompactionScheduler
 	pacer     compactionPacer
 }
 

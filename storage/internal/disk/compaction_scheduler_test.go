@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"fmt"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/cockroachkvs"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -41,7 +40,7 @@ func TestCompactionScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q := &compactionQueue{}
 		q.limit.Store(1)
-		s := &compactionScheduler{}
+		s := &CompactionScheduler{}
 		s.Register(1, q)
 		refused := func() {
 			if ok, _ := s.TrySchedule(); ok {
@@ -86,7 +85,7 @@ func TestCompactionScheduler(t *testing.T) {
 func TestCompactionsThatStartTogether(t *testing.T) {
 	q := &compactionQueue{}
 	q.limit.Store(1)
-	s := &compactionScheduler{}
+	s := &CompactionScheduler{}
 	s.Register(1, q)
 	defer s.Unregister()
 	_, first := s.TrySchedule()
@@ -107,9 +106,8 @@ func TestCompactionsThatStartTogether(t *testing.T) {
 func TestCompactionsOfPebble(t *testing.T) {
 	const limit = 2
 	var running, most atomic.Int32
-	o := serverOptions(0, 0)
-	o.Experimental.CompactionScheduler = &compactionScheduler{}
-	o.FS, o.Logger = vfs.NewMem(), pebbleLogger{newEngine(quietConfig())}
+	o := testOptions(vfs.NewMem())
+	o.Experimental.CompactionScheduler = &CompactionScheduler{}
 	o.MemTableSize, o.L0CompactionThreshold, o.LBaseMaxBytes = 64<<10, 2, 256<<10
 	o.CompactionConcurrencyRange = func() (int, int) { return 1, limit }
 	o.EventListener = &pebble.EventListener{
@@ -124,7 +122,7 @@ func TestCompactionsOfPebble(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := func(i int) []byte { return cockroachkvs.EncodeMVCCKey(nil, fmt.Appendf(nil, "%05d", i), 1, 0) }
+	key := func(i int) []byte { return fmt.Appendf(nil, "%05d", i) }
 	var writers sync.WaitGroup
 	for w := range 4 {
 		writers.Go(func() {

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"errors"
@@ -25,6 +25,9 @@ type descriptorFS struct {
 	log    *slog.Logger
 	logged atomic.Bool
 }
+
+// WaitForDescriptors returns a file system that waits for a file descriptor if none is left.
+func WaitForDescriptors(fs vfs.FS, log *slog.Logger) vfs.FS { return &descriptorFS{FS: fs, log: log} }
 
 // Unwrap implements vfs.FS.
 func (fs *descriptorFS) Unwrap() vfs.FS { return fs.FS }

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"math"
@@ -24,24 +24,23 @@ func (db *loadedDB) Metrics() *pebble.Metrics {
 }
 
 func TestCompactionsRestOnlyForWrites(t *testing.T) {
-	stop := int32(serverOptions(1<<30, 0).L0StopWritesThreshold)
 	for name, c := range map[string]struct {
 		db               loadedDB
 		yield            time.Duration
 		closing, lowDisk bool
 		seconds          float64 // that a second of work takes
 	}{
-		"busy machine":       {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, seconds: 9},
-		"L0 grows":           {db: loadedDB{walBytesPerSecond: 1e7, sublevels: 15}, yield: time.Millisecond, seconds: 3},
-		"halfway to a stall": {db: loadedDB{walBytesPerSecond: 1e7, sublevels: stop / 2}, yield: time.Millisecond, seconds: 1},
-		"free core":          {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Microsecond, seconds: 1},
-		"few writes":         {db: loadedDB{walBytesPerSecond: 5e5}, yield: time.Millisecond, seconds: 1},
-		"little space":       {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, lowDisk: true, seconds: 1},
-		"closing":            {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, closing: true, seconds: 1},
+		"busy machine": {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, seconds: 9},
+		"L0 grows":     {db: loadedDB{walBytesPerSecond: 1e7, sublevels: 15}, yield: time.Millisecond, seconds: 3},
+		"L0 is deep":   {db: loadedDB{walBytesPerSecond: 1e7, sublevels: UnpacedSublevels}, yield: time.Millisecond, seconds: 1},
+		"free core":    {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Microsecond, seconds: 1},
+		"few writes":   {db: loadedDB{walBytesPerSecond: 5e5}, yield: time.Millisecond, seconds: 1},
+		"little space": {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, lowDisk: true, seconds: 1},
+		"closing":      {db: loadedDB{walBytesPerSecond: 1e7}, yield: time.Millisecond, closing: true, seconds: 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c.db.began = time.Now()
-			g := compactionGrant{scheduler: &compactionScheduler{diskHasRoom: func() bool { return !c.lowDisk }}}
+			g := compactionGrant{scheduler: &CompactionScheduler{DiskHasRoom: func() bool { return !c.lowDisk }}}
 			if g.scheduler.Register(0, &c.db); c.closing {
 				g.scheduler.Unregister()
 			}
@@ -63,7 +62,7 @@ func TestCompactionsRestOnlyForWrites(t *testing.T) {
 // The compaction that frees a replica's space neither rests nor waits for the places of those that do.
 func TestHurriedCompactionsAreNotPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q, s := &compactionQueue{}, &compactionScheduler{}
+		q, s := &compactionQueue{}, &CompactionScheduler{}
 		q.limit.Store(1 << 20)
 		s.Register(0, &loadedDB{DBForCompaction: q, began: time.Now(), walBytesPerSecond: 1e7})
 		defer s.Unregister()
@@ -72,7 +71,7 @@ func TestHurriedCompactionsAreNotPaced(t *testing.T) {
 		for ok := true; ok; {
 			ok, _ = s.TrySchedule()
 		}
-		done := s.hurry()
+		done := s.Hurry()
 		if !s.begin() || s.restPerWork() != 0 {
 			t.Error("compactions are paced in a hurry")
 		}

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"encoding/binary"
@@ -34,11 +34,11 @@ const (
 	tagFirstWAL = 2 // a number
 )
 
-// manifestScan is what the content of a manifest says about it.
-type manifestScan struct {
-	name     string // "": the store has no manifest
-	intact   uint64 // bytes up to the end of the last record before the first one that cannot be read
-	records  int    // in these bytes
+// ManifestScan is what the content of a manifest says about it.
+type ManifestScan struct {
+	Name     string // "": the store has no manifest
+	Intact   uint64 // bytes up to the end of the last record before the first one that cannot be read
+	Records  int    // in these bytes
 	firstWAL uint64 // by these records, the WALs with lower numbers are flushed
 	damage   error  // the manifest is corrupt before its last record
 }
@@ -51,39 +51,39 @@ type manifestScan struct {
 //
 // The two cases can be distinguished. Each record is synced before the next one is written,
 // so no record begins after one that a crash has cut short.
-func scanManifest(fs vfs.FS, dir string) (manifestScan, error) {
+func scanManifest(fs vfs.FS, dir string) (ManifestScan, error) {
 	desc, err := pebble.Peek(dir, fs)
 	if err != nil || !desc.Exists {
-		return manifestScan{}, err
+		return ManifestScan{}, err
 	}
 	f, err := fs.Open(desc.ManifestFilename)
 	if err != nil {
-		return manifestScan{}, err
+		return ManifestScan{}, err
 	}
 	defer f.Close()
 	b, err := io.ReadAll(f)
 	if err != nil {
-		return manifestScan{}, err
+		return ManifestScan{}, err
 	}
-	scan := manifestScan{name: fs.PathBase(desc.ManifestFilename)}
+	scan := ManifestScan{Name: fs.PathBase(desc.ManifestFilename)}
 	at, record := 0, []byte(nil)
 	for data, next, kind := manifestChunk(b, at); kind != 0; data, next, kind = manifestChunk(b, at) {
 		at, record = next, append(record, data...)
 		if kind == fullRecord || kind == lastOfRecord {
-			scan.intact, scan.firstWAL = uint64(at), max(scan.firstWAL, firstWALOf(record))
-			scan.records, record = scan.records+1, record[:0]
+			scan.Intact, scan.firstWAL = uint64(at), max(scan.firstWAL, firstWALOf(record))
+			scan.Records, record = scan.Records+1, record[:0]
 		}
 	}
 	for p := at + 1; p < len(b) && scan.damage == nil; p++ {
 		if _, _, kind := manifestChunk(b, p); kind == fullRecord || kind == firstOfRecord {
-			scan.damage = fmt.Errorf("%s: the record at byte %d cannot be read, and one at byte %d can", scan.name, at, p)
+			scan.damage = fmt.Errorf("%s: the record at byte %d cannot be read, and one at byte %d can", scan.Name, at, p)
 		}
 	}
 	return scan, nil
 }
 
-// checkManifest returns an error if the manifest is corrupt before its last record.
-func checkManifest(fs vfs.FS, dir string) error {
+// CheckManifest returns an error if the manifest is corrupt before its last record.
+func CheckManifest(fs vfs.FS, dir string) error {
 	scan, err := scanManifest(fs, dir)
 	return errors.Join(err, scan.damage)
 }
@@ -122,6 +122,8 @@ func manifestChunk(b []byte, at int) (data []byte, next int, kind byte) {
 	}
 	return b[at+chunkHeaderBytes : next], next, kind
 }
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // hasChunkChecksum reports whether a chunk of a manifest or a WAL has the right checksum.
 func hasChunkChecksum(chunk []byte) bool {

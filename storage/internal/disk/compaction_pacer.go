@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import "time"
 
@@ -10,10 +10,10 @@ import "time"
 // Invariants:
 //   - A compaction rests only while the store takes many writes, its disk has room, and another thread wants its core.
 //   - It rests at most restPerWorkMax times as long as it works, plus one rest. That bound falls as L0 grows. It is 0 at
-//     unpacedSublevels, long before Pebble stops writes.
+//     UnpacedSublevels, long before Pebble stops writes.
 const (
 	restPerWorkMax         = 8
-	unpacedSublevels       = 20
+	UnpacedSublevels       = 20
 	pacedWALBytesPerSecond = 1 << 20
 
 	contendedYield = 50 * time.Microsecond // a yield that takes longer has let another thread run
@@ -26,7 +26,7 @@ func restPerWork(sublevels int, walBytesPerSecond float64) float64 {
 	if walBytesPerSecond < pacedWALBytesPerSecond {
 		return 0
 	}
-	return restPerWorkMax * max(1-float64(sublevels)/unpacedSublevels, 0)
+	return restPerWorkMax * max(1-float64(sublevels)/UnpacedSublevels, 0)
 }
 
 // compactionPacer paces one compaction, on its goroutine.

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"context"
@@ -15,33 +15,30 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Damage to a blob file must end the store as damage to a table does (corruption.go). Pebble 2.1 falls short of that:
+// Damage to a blob file must end the store as damage to a table does (storage/corruption.go). Pebble 2.1 falls short of that:
 //
 //   - pebble.Open compares only tables with the manifest.
 //   - An iterator that meets a corrupt block returns an error, but sends no DataCorruption event.
 //   - A missing file, a corrupt footer, and any failed read or write in a rewrite make Pebble panic.
 //
-// So Open compares the blob files with the manifest, and blobFS checks what Pebble reads before Pebble does.
+// So CheckBlobFiles compares them with the manifest, and BlobFS checks what Pebble reads before Pebble does.
 
 const blobSuffix = ".blob"
 
-func isBlobFile(name string) bool { return strings.HasSuffix(name, blobSuffix) }
+// IsBlobFile reports whether a name or a path is that of a blob file.
+func IsBlobFile(name string) bool { return strings.HasSuffix(name, blobSuffix) }
 
-func (e *Engine) blobPath(number uint64) string {
-	return e.fs.PathJoin(e.cfg.Dir, fmt.Sprintf("%06d%s", number, blobSuffix))
-}
-
-// hasBlobFiles reports whether a store's folder has a blob file.
-func hasBlobFiles(fs vfs.FS, dir string) (bool, error) {
+// HasBlobFiles reports whether a store's folder has a blob file.
+func HasBlobFiles(fs vfs.FS, dir string) (bool, error) {
 	names, err := fs.List(dir)
-	return slices.ContainsFunc(names, isBlobFile), err
+	return slices.ContainsFunc(names, IsBlobFile), err
 }
 
-// checkBlobFiles returns an error unless each blob file exists and has its size.
-func (e *Engine) checkBlobFiles() error {
-	return e.withFiles(func(files lsmFiles) error {
+// CheckBlobFiles returns an error unless each blob file exists and has its size.
+func CheckBlobFiles(db *pebble.DB, fs vfs.FS, dir string) error {
+	return WithFiles(db, func(files LSMFiles) error {
 		for _, f := range files.blobs {
-			info, err := e.fs.Stat(e.blobPath(f.number))
+			info, err := fs.Stat(fs.PathJoin(dir, fmt.Sprintf("%06d%s", f.number, blobSuffix)))
 			if err != nil {
 				return err
 			}
@@ -53,40 +50,35 @@ func (e *Engine) checkBlobFiles() error {
 	})
 }
 
-// blobFS checks the blob files that are read through it.
-type blobFS struct {
+// BlobFS checks the blob files that are read through it.
+type BlobFS struct {
 	vfs.FS
-	engine *Engine
+	// Damaged reports damage, and returns an error in which Pebble does not recognize it.
+	Damaged func(path string, cause error) error
 }
 
 // Unwrap implements vfs.FS.
-func (fs *blobFS) Unwrap() vfs.FS { return fs.FS }
+func (fs *BlobFS) Unwrap() vfs.FS { return fs.FS }
 
 // Open implements vfs.FS.
-func (fs *blobFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+func (fs *BlobFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(path, options...)
 	switch {
-	case !isBlobFile(path):
+	case !IsBlobFile(path):
 		return f, err
 	case errors.Is(err, iofs.ErrNotExist):
-		return nil, fs.damaged(path, err)
+		return nil, fs.Damaged(path, err)
 	case err != nil:
 		return nil, err
 	}
 	size, err := checkBlobFooter(f)
 	if pebble.IsCorruptionError(err) {
-		err = fs.damaged(path, err)
+		err = fs.Damaged(path, err)
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return &checkedBlobFile{File: f, fs: fs, path: path, size: size}, nil
-}
-
-// damaged reports damage, and returns an error in which Pebble does not recognize it.
-func (fs *blobFS) damaged(path string, cause error) error {
-	fs.engine.dataCorruption(pebble.DataCorruptionInfo{Path: path, Details: cause})
-	return fmt.Errorf("%w: %s: %s", ErrDamaged, fs.PathBase(path), cause.Error())
 }
 
 // checkBlobFooter reads the footer of a blob file, and returns the size of the file. f stays open.
@@ -111,7 +103,7 @@ func (keptOpen) Close() error { return nil }
 // checkedBlobFile is a blob file with a sound footer. Each of Pebble's reads is of that footer, or of one block and its trailer.
 type checkedBlobFile struct {
 	vfs.File
-	fs   *blobFS
+	fs   *BlobFS
 	path string
 	size int64
 }
@@ -124,7 +116,7 @@ func (f *checkedBlobFile) ReadAt(p []byte, offset int64) (int, error) {
 	}
 	handle := block.Handle{Offset: uint64(offset), Length: uint64(n - block.TrailerLen)}
 	if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, p, handle); err != nil {
-		return 0, f.fs.damaged(f.path, err)
+		return 0, f.fs.Damaged(f.path, err)
 	}
 	return n, nil
 }

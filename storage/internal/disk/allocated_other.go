@@ -1,6 +1,6 @@
 //go:build !unix
 
-package storage
+package disk
 
 import iofs "io/fs"
 

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"encoding/binary"
@@ -9,15 +9,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The ballast is a file that only takes up space. It is deleted when a write finds the disk full,
+// Ballast is a file that only takes up space. It is deleted when a write finds the disk full,
 // and the write is repeated. So a store whose disk was filled, by whomever, can still start, replay
 // its WAL and flush it, and serve the deletes that free space. The ballast is as large as a
 // memtable: that is what a flush needs before it can delete a WAL.
 //
 // A failed write may be repeated, because the file system has refused it before it took any data.
 // A failed sync may not, and ends the process as on any other disk.
-type ballast struct {
-	fs   vfs.FS // below the one that calls release
+type Ballast struct {
+	fs   vfs.FS // below the one that calls Release
 	log  *slog.Logger
 	path string
 
@@ -26,23 +26,24 @@ type ballast struct {
 	failed bool  // it cannot be created
 }
 
-// ballastFileName does not end in a number and a type, so Pebble ignores the file.
-const ballastFileName = "BALLAST"
+// BallastFileName does not end in a number and a type, so Pebble ignores the file.
+const BallastFileName = "BALLAST"
 
-// withBallast returns a file system that deletes the ballast when the disk is full, and then
+// WithBallast returns a file system that deletes the ballast when the disk is full, and then
 // repeats the write that failed.
-func withBallast(fs vfs.FS, dir string, log *slog.Logger) (vfs.FS, *ballast) {
-	b := &ballast{fs: fs, log: log, path: fs.PathJoin(dir, ballastFileName)}
+func WithBallast(fs vfs.FS, dir string, log *slog.Logger) (vfs.FS, *Ballast) {
+	b := &Ballast{fs: fs, log: log, path: fs.PathJoin(dir, BallastFileName)}
 	if info, err := fs.Stat(b.path); err == nil {
 		b.bytes = info.Size()
 		if allocated, known := allocatedBytes(info); known {
-			b.bytes = min(b.bytes, allocated) // restore replaces a sparse file
+			b.bytes = min(b.bytes, allocated) // Restore replaces a sparse file
 		}
 	}
-	return vfs.OnDiskFull(fs, b.release), b
+	return vfs.OnDiskFull(fs, b.Release), b
 }
 
-func (b *ballast) release() {
+// Release deletes the file.
+func (b *Ballast) Release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.bytes == 0 {
@@ -56,12 +57,12 @@ func (b *ballast) release() {
 	b.log.Warn("storage: the disk is full; the ballast file was deleted so that the store can go on; free some space", slog.String("file", b.path))
 }
 
-// restore creates the file with a size, unless it is there or would take a large part of the space
-// that is available. It needs no sync: after a crash the file is there, or is created again.
-func (b *ballast) restore(bytes, available int64) {
+// Restore creates the file with a size, unless it is there or would take more than the spare
+// bytes of the disk. It needs no sync: after a crash the file is there, or is created again.
+func (b *Ballast) Restore(bytes, spare int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.bytes >= bytes || b.failed || available+b.bytes < bytes*(1+diskReserveMemtables) {
+	if b.bytes >= bytes || b.failed || spare+b.bytes < bytes {
 		return
 	}
 	if err := b.create(bytes); err != nil {
@@ -73,7 +74,7 @@ func (b *ballast) restore(bytes, available int64) {
 	b.bytes = bytes
 }
 
-func (b *ballast) create(bytes int64) error {
+func (b *Ballast) create(bytes int64) error {
 	f, err := b.fs.Create(b.path, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"fmt"
@@ -23,15 +23,15 @@ const (
 	// stallReportGap is the time without a report after which an operation has ended, or the process
 	// was paused.
 	stallReportGap = 4 * time.Second
-	// DiskStallMax is the time after which an operation that hangs fails the engine.
-	DiskStallMax = 30 * time.Second
+	// StallMax is the time after which an operation that hangs fails the engine.
+	StallMax = 30 * time.Second
 )
 
-// stallDetector finds operations of the disk that hang. It is safe for concurrent use.
-type stallDetector struct {
-	log    *slog.Logger
-	fail   func(error)
-	checks io.Closer // nil if simulated
+// StallDetector finds operations of the disk that hang. It is safe for concurrent use.
+type StallDetector struct {
+	Log    *slog.Logger
+	Fail   func(error) // gets an operation that has hung for StallMax
+	checks io.Closer   // nil if simulated
 
 	mu  sync.Mutex
 	ops []slowOp
@@ -52,32 +52,33 @@ func (o *slowOp) stall() time.Duration {
 	return 0
 }
 
-// watch returns fs with health checks that report to d.
-func (d *stallDetector) watch(fs vfs.FS) vfs.FS {
+// Watch returns fs with health checks that report to d.
+func (d *StallDetector) Watch(fs vfs.FS) vfs.FS {
 	fs, d.checks = vfs.WithDiskHealthChecks(fs, stallThreshold, nil, d.report)
 	return fs
 }
 
-func (d *stallDetector) close() {
+// Close ends the health checks.
+func (d *StallDetector) Close() {
 	if d.checks != nil {
 		_ = d.checks.Close() // it never fails
 	}
 }
 
-func (d *stallDetector) report(info vfs.DiskSlowInfo) {
+func (d *StallDetector) report(info vfs.DiskSlowInfo) {
 	before, stall := d.note(info)
 	switch {
-	case stall >= DiskStallMax:
-		d.fail(fmt.Errorf("the disk hangs: a %s of %s has not ended in %v", info.OpType, info.Path, stall.Round(time.Second)))
+	case stall >= StallMax:
+		d.Fail(fmt.Errorf("the disk hangs: a %s of %s has not ended in %v", info.OpType, info.Path, stall.Round(time.Second)))
 	case stall > 0 && before == 0:
 		// The log may lie on the same disk, and the next report must not wait for it.
-		go d.log.Warn("storage: the disk hangs; if that goes on, the process ends", slog.String("operation", info.OpType.String()),
-			slog.String("file", info.Path), slog.Duration("limit", DiskStallMax))
+		go d.Log.Warn("storage: the disk hangs; if that goes on, the process ends", slog.String("operation", info.OpType.String()),
+			slog.String("file", info.Path), slog.Duration("limit", StallMax))
 	}
 }
 
 // note returns the stall of an operation before its report, and with it.
-func (d *stallDetector) note(info vfs.DiskSlowInfo) (before, stall time.Duration) {
+func (d *StallDetector) note(info vfs.DiskSlowInfo) (before, stall time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	now := time.Now()
@@ -93,14 +94,12 @@ func (d *stallDetector) note(info vfs.DiskSlowInfo) (before, stall time.Duration
 	return 0, 0
 }
 
-func (d *stallDetector) forgetLocked(now time.Time) {
+func (d *StallDetector) forgetLocked(now time.Time) {
 	d.ops = slices.DeleteFunc(d.ops, func(o slowOp) bool { return now.Sub(o.lastReport) >= stallReportGap })
 }
 
-// DiskStall returns for how long a write or a sync has been hanging, or 0. A stall shows after 3 to 5 s, and
-// for up to 4 s after its end. It takes no lock of Pebble. A simulated engine has no stalls.
-func (e *Engine) DiskStall() (longest time.Duration) {
-	d := &e.stalls
+// Longest returns for how long a write or a sync has been hanging, or 0.
+func (d *StallDetector) Longest() (longest time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.forgetLocked(time.Now())

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package storage
+package disk
 
 // yieldCore does nothing here, so compactions never rest.
 func yieldCore() {}

@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"encoding/binary"
@@ -31,101 +31,103 @@ import (
 // The manifest and each WAL are a file number and a length, 8 bytes each, big endian. Zeros fill the rest.
 // The file exists from cluster version 3 on.
 const (
-	syncedFileName = "SYNCED"
+	SyncedFileName = "SYNCED"
+	syncedFormat   = 1
 	// syncedFileBytes is one sector, which a disk writes whole or not at all.
 	syncedFileBytes = 512
-	// syncedWALsMax bounds the WALs in the file. A store has about memtablesMax that are not flushed.
+	// syncedWALsMax bounds the WALs in the file. A store has about three that are not flushed.
 	syncedWALsMax = 24
 )
 
-// logLength is a number of bytes at the beginning of a manifest or a WAL.
-type logLength struct{ file, bytes uint64 }
+// LogLength is a number of bytes at the beginning of a manifest or a WAL.
+type LogLength struct{ File, Bytes uint64 }
 
-// syncedLengths is the content of the file SYNCED.
-type syncedLengths struct {
-	manifest logLength
-	wals     []logLength // oldest first
+// SyncedLengths is the content of the file SYNCED.
+type SyncedLengths struct {
+	manifest LogLength
+	WALs     []LogLength // oldest first
 }
 
 // wal returns how many bytes of a WAL were synced.
-func (s *syncedLengths) wal(file uint64) (bytes uint64, known bool) {
-	for _, w := range s.wals {
-		if w.file == file {
-			return w.bytes, true
+func (s *SyncedLengths) wal(file uint64) (bytes uint64, known bool) {
+	for _, w := range s.WALs {
+		if w.File == file {
+			return w.Bytes, true
 		}
 	}
 	return 0, false
 }
 
-func appendSyncedLengths(b []byte, s syncedLengths) []byte {
+// AppendSyncedLengths appends the content of the file SYNCED.
+func AppendSyncedLengths(b []byte, s SyncedLengths) []byte {
 	start := len(b)
-	appendLength := func(l logLength) {
-		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, l.file), l.bytes)
+	appendLength := func(l LogLength) {
+		b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, l.File), l.Bytes)
 	}
-	b = append(b, recordFormat)
+	b = append(b, syncedFormat)
 	appendLength(s.manifest)
-	b = append(b, byte(len(s.wals)))
-	for _, w := range s.wals {
+	b = append(b, byte(len(s.WALs)))
+	for _, w := range s.WALs {
 		appendLength(w)
 	}
 	b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
 	return append(b, walZeros[:syncedFileBytes-(len(b)-start)]...)
 }
 
-func decodeSyncedLengths(b []byte) (syncedLengths, error) {
+func decodeSyncedLengths(b []byte) (SyncedLengths, error) {
 	r := codec.NewReader(b)
-	r.Format(recordFormat)
-	s := syncedLengths{manifest: logLength{r.Uint64(), r.Uint64()}}
+	r.Format(syncedFormat)
+	s := SyncedLengths{manifest: LogLength{r.Uint64(), r.Uint64()}}
 	count := r.Byte()
 	if count > syncedWALsMax {
 		r.Fail("%d WALs", count)
 	}
 	for i := byte(0); i < count && r.Err() == nil; i++ {
-		s.wals = append(s.wals, logLength{r.Uint64(), r.Uint64()})
+		s.WALs = append(s.WALs, LogLength{r.Uint64(), r.Uint64()})
 	}
 	r.Rest()
-	if r.Err() == nil && !slices.Equal(b, appendSyncedLengths(nil, s)) {
+	if r.Err() == nil && !slices.Equal(b, AppendSyncedLengths(nil, s)) {
 		r.Fail("the checksum or the size is wrong")
 	}
 	if err := r.Done(); err != nil {
-		return syncedLengths{}, err
+		return SyncedLengths{}, err
 	}
 	return s, nil
 }
 
 // readSyncedLengths reads the file SYNCED of a store. A file that is missing or malformed names no log.
-func readSyncedLengths(fs vfs.FS, dir string) (syncedLengths, error) {
-	f, err := fs.Open(fs.PathJoin(dir, syncedFileName))
+func readSyncedLengths(fs vfs.FS, dir string) (SyncedLengths, error) {
+	f, err := fs.Open(fs.PathJoin(dir, SyncedFileName))
 	if errors.Is(err, iofs.ErrNotExist) {
-		return syncedLengths{}, nil
+		return SyncedLengths{}, nil
 	}
 	if err != nil {
-		return syncedLengths{}, err
+		return SyncedLengths{}, err
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, syncedFileBytes))
 	if err != nil {
-		return syncedLengths{}, err
+		return SyncedLengths{}, err
 	}
 	s, _ := decodeSyncedLengths(b)
 	return s, nil
 }
 
-// syncRecorder follows the syncs of a store's logs. From start on it keeps the file SYNCED. It is safe for
+// SyncRecorder follows the syncs of a store's logs. From Start on it keeps the file SYNCED. It is safe for
 // concurrent use.
-type syncRecorder struct {
+type SyncRecorder struct {
 	mu             sync.Mutex
-	lengths        syncedLengths
-	newestManifest logLength // which Pebble may not have switched to yet
-	file           vfs.File  // nil before start
+	lengths        SyncedLengths
+	newestManifest LogLength // which Pebble may not have switched to yet
+	file           vfs.File  // nil before Start
 	buffer         []byte
 	log            *slog.Logger
 	warned         bool
 }
 
-// start creates the file. Failures are only logged, here and later: without the file the store is as
+// Start creates the file. Failures are only logged, here and later: without the file the store is as
 // durable as with it.
-func (r *syncRecorder) start(fs vfs.FS, dir string, log *slog.Logger) {
+func (r *SyncRecorder) Start(fs vfs.FS, dir string, log *slog.Logger) {
 	r.mu.Lock()
 	started := r.log != nil
 	r.log = log
@@ -133,7 +135,7 @@ func (r *syncRecorder) start(fs vfs.FS, dir string, log *slog.Logger) {
 	if started {
 		return
 	}
-	f, err := fs.Create(fs.PathJoin(dir, syncedFileName), vfs.WriteCategoryUnspecified)
+	f, err := fs.Create(fs.PathJoin(dir, SyncedFileName), vfs.WriteCategoryUnspecified)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.warnLocked(err); err == nil {
@@ -143,18 +145,18 @@ func (r *syncRecorder) start(fs vfs.FS, dir string, log *slog.Logger) {
 }
 
 // noteManifest takes note of a completed sync of a manifest.
-func (r *syncRecorder) noteManifest(l logLength) {
+func (r *SyncRecorder) noteManifest(l LogLength) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.newestManifest = l; l.file == r.lengths.manifest.file {
+	if r.newestManifest = l; l.File == r.lengths.manifest.File {
 		r.lengths.manifest = l
 		r.writeLocked()
 	}
 }
 
-// switchManifest is Pebble's ManifestCreated event. Before it a crash may lose the new manifest, and a later
+// SwitchManifest is Pebble's ManifestCreated event. Before it a crash may lose the new manifest, and a later
 // one may get its number.
-func (r *syncRecorder) switchManifest(info pebble.ManifestCreateInfo) {
+func (r *SyncRecorder) SwitchManifest(info pebble.ManifestCreateInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if info.Err == nil {
@@ -164,34 +166,34 @@ func (r *syncRecorder) switchManifest(info pebble.ManifestCreateInfo) {
 }
 
 // addWAL takes note of a new WAL. Pebble has closed the one before.
-func (r *syncRecorder) addWAL(file uint64) {
+func (r *SyncRecorder) addWAL(file uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if len(r.lengths.wals) == syncedWALsMax {
-		r.lengths.wals = slices.Delete(r.lengths.wals, 0, 1)
+	if len(r.lengths.WALs) == syncedWALsMax {
+		r.lengths.WALs = slices.Delete(r.lengths.WALs, 0, 1)
 	}
-	r.lengths.wals = append(r.lengths.wals, logLength{file: file})
+	r.lengths.WALs = append(r.lengths.WALs, LogLength{File: file})
 }
 
 // noteWAL takes note of a completed sync of the newest WAL.
-func (r *syncRecorder) noteWAL(l logLength) {
+func (r *SyncRecorder) noteWAL(l LogLength) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if newest := &r.lengths.wals[len(r.lengths.wals)-1]; newest.file == l.file && newest.bytes < l.bytes {
+	if newest := &r.lengths.WALs[len(r.lengths.WALs)-1]; newest.File == l.File && newest.Bytes < l.Bytes {
 		*newest = l
 		r.writeLocked()
 	}
 }
 
-// current returns a copy of the lengths.
-func (r *syncRecorder) current() syncedLengths {
+// Current returns a copy of the lengths.
+func (r *SyncRecorder) Current() SyncedLengths {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return syncedLengths{r.lengths.manifest, slices.Clone(r.lengths.wals)}
+	return SyncedLengths{r.lengths.manifest, slices.Clone(r.lengths.WALs)}
 }
 
-// close makes the file durable.
-func (r *syncRecorder) close() {
+// Close makes the file durable.
+func (r *SyncRecorder) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.file != nil {
@@ -200,17 +202,17 @@ func (r *syncRecorder) close() {
 	}
 }
 
-func (r *syncRecorder) writeLocked() {
+func (r *SyncRecorder) writeLocked() {
 	if r.file != nil {
-		r.buffer = appendSyncedLengths(r.buffer[:0], r.lengths)
+		r.buffer = AppendSyncedLengths(r.buffer[:0], r.lengths)
 		_, err := r.file.WriteAt(r.buffer, 0)
 		r.warnLocked(err)
 	}
 }
 
-func (r *syncRecorder) warnLocked(err error) {
+func (r *SyncRecorder) warnLocked(err error) {
 	if err != nil && !r.warned {
 		r.warned = true
-		r.log.Warn("storage: the file "+syncedFileName+" cannot be written; damage to the newest writes may pass for a crash at the next start", slog.Any("error", err))
+		r.log.Warn("storage: the file "+SyncedFileName+" cannot be written; damage to the newest writes may pass for a crash at the next start", slog.Any("error", err))
 	}
 }

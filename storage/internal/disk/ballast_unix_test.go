@@ -1,6 +1,6 @@
 //go:build unix
 
-package storage
+package disk
 
 import (
 	"errors"
@@ -37,12 +37,12 @@ func TestBallastTakesSpace(t *testing.T) {
 		"Preallocate fails":        unreservingFS{vfs.Default, errors.ErrUnsupported},
 	} {
 		dir := t.TempDir()
-		path := disk.PathJoin(dir, ballastFileName)
+		path := disk.PathJoin(dir, BallastFileName)
 		if err := errors.Join(os.WriteFile(path, nil, 0o600), os.Truncate(path, size)); err != nil { // a sparse one is replaced
 			t.Fatal(err)
 		}
-		_, b := withBallast(disk, dir, slog.New(slog.DiscardHandler))
-		b.restore(size, 1<<40)
+		_, b := WithBallast(disk, dir, slog.New(slog.DiscardHandler))
+		b.Restore(size, 1<<40)
 		f, err := os.Open(path)
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)

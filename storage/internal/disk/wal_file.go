@@ -1,4 +1,4 @@
-package storage
+package disk
 
 import (
 	"io"
@@ -32,47 +32,47 @@ const walLargeSyncBytes = 32 << 10
 
 var walZeros [walAheadBytes]byte
 
-// walFS records the syncs of the store's WALs and manifests, and writes the WALs ahead. It leaves the
+// WALFS records the syncs of the store's WALs and manifests, and writes the WALs ahead. It leaves the
 // files in other folders alone, which are those of copies.
-type walFS struct {
+type WALFS struct {
 	vfs.FS
-	dir      string
-	syncs    atomic.Uint64 // of WALs
-	recorder syncRecorder
-	copying  atomic.Bool // SetAside is at work
+	Dir      string
+	Syncs    atomic.Uint64 // of WALs
+	Recorder SyncRecorder
+	Copying  atomic.Bool // the store is being copied
 }
 
 // Unwrap implements vfs.FS.
-func (fs *walFS) Unwrap() vfs.FS { return fs.FS }
+func (fs *WALFS) Unwrap() vfs.FS { return fs.FS }
 
 // ownName returns the name of a file in the store's folder, and "" for any other path.
-func (fs *walFS) ownName(path string) string {
-	if name := fs.PathBase(path); path == fs.PathJoin(fs.dir, name) {
+func (fs *WALFS) ownName(path string) string {
+	if name := fs.PathBase(path); path == fs.PathJoin(fs.Dir, name) {
 		return name
 	}
 	return ""
 }
 
 // Create implements vfs.FS.
-func (fs *walFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *WALFS) Create(path string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(path, category)
 	if err != nil {
 		return nil, err
 	}
 	name := fs.ownName(path)
-	if number, ok := walNumber(name); ok {
+	if number, ok := WALNumber(name); ok {
 		return fs.newWAL(f, number), nil
 	}
 	if number, ok := manifestNumber(name); ok {
-		return &manifestFile{File: f, recorder: &fs.recorder, written: logLength{file: number}}, nil
+		return &manifestFile{File: f, recorder: &fs.Recorder, written: LogLength{File: number}}, nil
 	}
 	return f, nil
 }
 
 // ReuseForWrite implements vfs.FS.
-func (fs *walFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *WALFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.ReuseForWrite(oldPath, newPath, category)
-	number, ok := walNumber(fs.ownName(newPath))
+	number, ok := WALNumber(fs.ownName(newPath))
 	if err != nil || !ok {
 		return f, err
 	}
@@ -83,21 +83,21 @@ func (fs *walFS) ReuseForWrite(oldPath, newPath string, category vfs.DiskWriteCa
 	return w, nil
 }
 
-func (fs *walFS) newWAL(f vfs.File, number uint64) *walFile {
-	fs.recorder.addWAL(number)
+func (fs *WALFS) newWAL(f vfs.File, number uint64) *walFile {
+	fs.Recorder.addWAL(number)
 	return &walFile{File: f, fs: fs, number: number}
 }
 
 // Open implements vfs.FS. While the store is copied, a WAL is read up to its last sync. Pebble's
 // Checkpoint copies a WAL while it grows. It would pass the end of the log, copy the zeros or the
 // old log that lie there, and then meet newer chunks: a copy with a hole, which looks damaged.
-func (fs *walFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
+func (fs *WALFS) Open(path string, options ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(path, options...)
-	number, ok := walNumber(fs.ownName(path))
-	if err != nil || !ok || !fs.copying.Load() {
+	number, ok := WALNumber(fs.ownName(path))
+	if err != nil || !ok || !fs.Copying.Load() {
 		return f, err
 	}
-	lengths := fs.recorder.current()
+	lengths := fs.Recorder.Current()
 	if synced, known := lengths.wal(number); known {
 		return &prefixFile{f, io.LimitReader(f, int64(synced))}, nil
 	}
@@ -116,14 +116,14 @@ func (f *prefixFile) Read(p []byte) (int, error) { return f.prefix.Read(p) }
 // manifestFile is a manifest that is open for writing. Pebble uses it from one goroutine at a time.
 type manifestFile struct {
 	vfs.File
-	recorder *syncRecorder
-	written  logLength
+	recorder *SyncRecorder
+	written  LogLength
 }
 
 // Write implements vfs.File.
 func (f *manifestFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
-	f.written.bytes += uint64(n)
+	f.written.Bytes += uint64(n)
 	return n, err
 }
 
@@ -140,7 +140,7 @@ func (f *manifestFile) Sync() error {
 // beginning to its end.
 type walFile struct {
 	vfs.File
-	fs        *walFS
+	fs        *WALFS
 	number    uint64
 	end       int64 // of the log
 	written   int64 // the file's blocks up to here were written once
@@ -191,11 +191,11 @@ func (f *walFile) SyncData() error { return f.noteSync(f.File.SyncData()) }
 
 // noteSync takes note of a sync that has ended with err, and returns err.
 func (f *walFile) noteSync(err error) error {
-	f.fs.syncs.Add(1)
+	f.fs.Syncs.Add(1)
 	f.syncBytes += (f.end - f.synced - f.syncBytes) / 8
 	f.synced = f.end
 	if err == nil {
-		f.fs.recorder.noteWAL(logLength{f.number, uint64(f.end)})
+		f.fs.Recorder.noteWAL(LogLength{f.number, uint64(f.end)})
 	}
 	return err
 }

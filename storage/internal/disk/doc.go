@@ -1,0 +1,26 @@
+// Package disk is what lies between Pebble and the disk, and what depends on Pebble's private parts. It knows nothing
+// of the engine's keys.
+//
+// Package storage stacks these file systems, from Pebble down:
+//
+//	BlobFS              checks blob files before Pebble reads them          blob_damage.go
+//	WALFS               writes WALs ahead, and records what was synced      wal_file.go, synced_lengths.go
+//	WithBallast         frees space when the disk is full                   ballast.go
+//	WaitForDescriptors  waits when no file descriptor is left               descriptors.go
+//	StallDetector       finds operations that hang                          disk_stall.go
+//
+// CheckLogs tells damage from a crash before Pebble opens a store (damage.go). CompactionScheduler paces compactions.
+//
+// # A new version of Pebble
+//
+// Pebble's API promises none of this:
+//
+//   - the names and formats of WALs and manifests, and their order of syncs (wal_scan.go, manifest.go, damage.go);
+//   - how it reads blob files, and which damage to them it overlooks (blob_damage.go);
+//   - the locks that it holds when it calls a scheduler (compaction_scheduler.go);
+//   - how long its description of the LSM may be read (lsm_files.go);
+//   - the names, sizes, error texts and metrics in pebble.go.
+//
+// pebble_test.go checks them against the linked Pebble. No test can see the locks or the order of syncs, so it also
+// fails at any other version than the one whose source was read for those.
+package disk
