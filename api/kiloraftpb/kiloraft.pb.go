@@ -9247,10 +9247,11 @@ type Backup struct {
 	Copy                *FullCopy              `protobuf:"bytes,8,opt,name=copy,proto3" json:"copy,omitempty"`                                                             // absent: no full backup is being copied
 	TroubleIsBreak      bool                   `protobuf:"varint,11,opt,name=trouble_is_break,json=troubleIsBreak,proto3" json:"trouble_is_break,omitempty"`               // trouble says why a chain broke, so the next owner keeps it; dropped before cluster version 8
 	// Set by the node that writes the record, by its clock:
-	BeganUnixNanos   int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
-	UpdatedUnixNanos int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	BeganUnixNanos    int64 `protobuf:"varint,9,opt,name=began_unix_nanos,json=beganUnixNanos,proto3" json:"began_unix_nanos,omitempty"`
+	UpdatedUnixNanos  int64 `protobuf:"varint,10,opt,name=updated_unix_nanos,json=updatedUnixNanos,proto3" json:"updated_unix_nanos,omitempty"`
+	AdvancedUnixNanos int64 `protobuf:"varint,12,opt,name=advanced_unix_nanos,json=advancedUnixNanos,proto3" json:"advanced_unix_nanos,omitempty"` // when restorable_unix_nanos last changed; 0 from earlier releases
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Backup) Reset() {
@@ -9356,6 +9357,13 @@ func (x *Backup) GetBeganUnixNanos() int64 {
 func (x *Backup) GetUpdatedUnixNanos() int64 {
 	if x != nil {
 		return x.UpdatedUnixNanos
+	}
+	return 0
+}
+
+func (x *Backup) GetAdvancedUnixNanos() int64 {
+	if x != nil {
+		return x.AdvancedUnixNanos
 	}
 	return 0
 }
@@ -11594,7 +11602,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"restore_id\x18\x01 \x01(\x06R\trestoreId\x121\n" +
 	"\x06leases\x18\x02 \x03(\v2\x19.kiloraft.v1.GrantedLeaseR\x06leases\"\x16\n" +
-	"\x14ImportLeasesResponse\"\x98\x03\n" +
+	"\x14ImportLeasesResponse\"\xc8\x03\n" +
 	"\x06Backup\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
 	"\blocation\x18\x02 \x01(\tR\blocation\x12\x14\n" +
@@ -11607,7 +11615,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x10trouble_is_break\x18\v \x01(\bR\x0etroubleIsBreak\x12(\n" +
 	"\x10began_unix_nanos\x18\t \x01(\x03R\x0ebeganUnixNanos\x12,\n" +
 	"\x12updated_unix_nanos\x18\n" +
-	" \x01(\x03R\x10updatedUnixNanos\"J\n" +
+	" \x01(\x03R\x10updatedUnixNanos\x12.\n" +
+	"\x13advanced_unix_nanos\x18\f \x01(\x03R\x11advancedUnixNanos\"J\n" +
 	"\bFullCopy\x12\x1d\n" +
 	"\n" +
 	"bytes_done\x18\x01 \x01(\x04R\tbytesDone\x12\x1f\n" +

@@ -114,6 +114,7 @@ func (p *process) takeOver(ctx context.Context, state recordState) (*owner, erro
 	} else if err != nil {
 		return nil, err
 	}
+	p.clock.continueFrom(state.backup)
 	if _, err := o.record.write(ctx); err != nil {
 		return nil, err
 	}
@@ -270,5 +271,6 @@ func (o *owner) release(shutdown context.Context, flushErr error) {
 func (o *owner) describe() *pb.Backup {
 	b := o.report.describe(o.retry.trouble())
 	b.Owner, b.Location = o.Owner, o.locationText()
+	b.Trouble = cmp.Or(b.Trouble, o.clock.trouble())
 	return b
 }

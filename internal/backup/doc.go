@@ -11,6 +11,7 @@
 //	events.go       collect the watch; at each timestamp write what is closed into a file
 //	state.go        each minute: list shards and leases
 //	full.go         a full backup (copy.go) each day, or when the events outgrow the last one; then the expiry
+//	clock.go        the time of the timestamps, checked against the cluster's at each write of the record
 //	audit.go        between full backups: check that the files which a restore needs are still there
 //
 // A single backup is a chain of its own that ends with its first full backup. It needs no record, and works with older nodes.

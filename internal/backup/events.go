@@ -244,6 +244,9 @@ func (c *chain) writeEvents(ctx context.Context, b eventBatch) error {
 	for _, s := range b.stamps {
 		events.Timestamps = append(events.Timestamps, s.Timestamp)
 	}
+	if err := c.writer.MarkSetbacks(ctx, events.Timestamps); err != nil {
+		return err
+	}
 	if events.Counter, err = c.fence(ctx); err != nil {
 		return err
 	}

@@ -103,7 +103,12 @@ func (r *record) writeLocked(ctx context.Context) error {
 		}
 	}
 	r.unanswered = &pb.UpdateBackupRequest{Expected: r.state.version, Backup: r.content()}
-	return r.sendLocked(ctx)
+	asked := time.Now()
+	if err := r.sendLocked(ctx); err != nil {
+		return err
+	}
+	r.process.compareClocks(r.state.backup.GetUpdatedUnixNanos(), asked)
+	return nil
 }
 
 func (r *record) sendLocked(ctx context.Context) error {

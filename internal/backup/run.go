@@ -15,6 +15,7 @@ import (
 type process struct {
 	Config
 	retry      *retrier
+	clock      *clock                 // Config.now reads it
 	version    clusterversion.Version // that was active at the start
 	repository *repository.Repository
 	leases     leaseCache
@@ -33,6 +34,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		return Result{}, err
 	}
 	p := &process{Config: cfg, retry: &retrier{log: cfg.Log, backoff: cfg.Tuning.Interval / 10}}
+	p.clock = &clock{machine: cfg.now}
+	p.now = p.clock.now
 	record, err := p.start(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil && !cfg.Once:
@@ -163,6 +166,7 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 	if err != nil {
 		return Result{}, err
 	}
+	p.askForClock(ctx)
 	switch err := p.expire(ctx, c.writer.Chain(), spare); {
 	case errors.Is(err, repository.ErrKept):
 		p.Log.Warn("old backups have not expired", "error", err)
@@ -174,7 +178,7 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 
 // expire deletes old backups. A chain has just got a new one.
 func (p *process) expire(ctx context.Context, chain, spare repository.ChainID) error {
-	expired, err := p.repository.Expire(ctx, repository.ExpireOptions{Chain: chain, Spare: spare, Keep: p.Keep, Now: p.now()})
+	expired, err := p.repository.Expire(ctx, repository.ExpireOptions{Chain: chain, Spare: spare, Keep: p.Keep, Now: p.clock.earliest()})
 	if expired.Files > 0 {
 		p.Log.Info("old backups have expired", "full_backups", expired.FullBackups, "chains", expired.Chains, "files", expired.Files, "bytes", expired.Bytes)
 	}

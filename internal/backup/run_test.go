@@ -97,7 +97,7 @@ func TestOnceExpiresOldOnesAndSparesTheContinuousBackup(t *testing.T) {
 	for day := range 4 {
 		h.write(20)
 		result, err := Run(h.ctx, h.config(once, func(cfg *Config) {
-			cfg.Keep, cfg.now = time.Hour, func() time.Time { return time.Now().AddDate(0, 0, day+1) }
+			cfg.Keep = time.Nanosecond
 		}))
 		h.check(err)
 		h.expect(string(result.Chain), h.read(result.Revision))

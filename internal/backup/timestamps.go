@@ -129,6 +129,11 @@ func (q *timestampQueue) firstAbove(r client.Revision) (stamp, bool) {
 
 // takeTimestamp reads a timestamp. It breaks the chain if the newest revision has gone back.
 func (c *chain) takeTimestamp(ctx context.Context) (t repository.Timestamp, err error) {
+	if c.clock.isDoubtful() {
+		if _, err := c.fence(ctx); err != nil { // compares the clocks
+			return t, err
+		}
+	}
 	before := c.timestamps.reached(0)
 	err = c.retry.do(ctx, "ask for the newest revision", func(ctx context.Context) (err error) {
 		t, err = c.readTimestamp(ctx)

@@ -107,6 +107,7 @@ var All = []Entry{
 		Version: V8, Release: "0.8.0", PebbleFormat: 24,
 		Changes: []string{
 			// One line for each change.
+			"a backup marks where its clock went back, and reads when its record advanced; both need no finalization",
 			"a batch without operations on ranges may lie in more than 64 shards",
 			"nodes report the refusals that keep recurring, which needs no finalization",
 			"format 2 of the record of full prefixes, with the end of each one's reserve",

@@ -104,6 +104,9 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 		return nil, identity{}, err
 	}
 	if !c.repeats(earlier) {
+		if err := c.checkDistance(ctx); err != nil {
+			return nil, identity{}, err
+		}
 		plan, err := survey.PlanFor(ctx, c.Goal, c.Target.Client.Cluster())
 		if err != nil {
 			return nil, identity{}, err

@@ -28,6 +28,7 @@ type Chain struct {
 	manifests []manifestEntry // also partial ones
 	states    []stateEntry
 	expiries  []listedFile
+	setbacks  []listedFile
 
 	stretches []stretch
 	firstKept manifestName // what precedes it has expired, and may be half deleted
@@ -165,8 +166,8 @@ func (c *Chain) basesOf(r shard.Revision) []FullBackup {
 
 func (c *Chain) findWindows(ctx context.Context) error {
 	var stateBegins shard.Revision
-	for _, f := range c.stateAt(shard.MaxRevision, 0) { // the first file of each section
-		if slices.Contains(sections, f.section) {
+	for i, f := range c.states {
+		if isFirst := i == 0 || c.states[i-1].section != f.section; isFirst && slices.Contains(sections, f.section) {
 			stateBegins = max(stateBegins, f.revision)
 		}
 	}

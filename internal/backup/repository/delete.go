@@ -23,13 +23,13 @@ const (
 	denialsMax = 16
 )
 
-// decodeExpiry reads a mark of expiry. Its name says everything.
-func decodeExpiry(*codec.Reader) struct{} { return struct{}{} }
+// decodeMark reads a mark of expiry or of a setback. Its name says everything.
+func decodeMark(*codec.Reader) struct{} { return struct{}{} }
 
 // readExpiry sets firstKept. Only a sealed mark counts, so that no stray file hides a backup.
 func (c *Chain) readExpiry(ctx context.Context) error {
 	for _, mark := range slices.Backward(c.expiries) {
-		_, err := readFile(ctx, c.repository, fullName(c.ID, mark.name), decodeExpiry)
+		_, err := readFile(ctx, c.repository, fullName(c.ID, mark.name), decodeMark)
 		if err == nil {
 			c.firstKept = mark.name.(expiryName).firstKept()
 		}

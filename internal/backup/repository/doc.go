@@ -22,6 +22,7 @@
 //	CHAIN/full/S/manifest-N-TIME-ID     the N range files of the full backup that began at revision S
 //	CHAIN/full/S/partial-N-TIME-ID      the same of a full backup that is under way
 //	CHAIN/state/SECTION-R-TIME-ID       what has no revisions: settings, policy, shards, leases or limits
+//	CHAIN/setback/R-FROM-TO-ID          the clock went back at revision R (plan_time.go)
 //	CHAIN/expired/S-TIME-ID             all before that full backup has expired, and may be half deleted
 //
 // Numbers have 19 decimal digits, so that names sort. Times are Unix nanoseconds; that of an events

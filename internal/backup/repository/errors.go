@@ -25,6 +25,8 @@ var (
 	ErrOutsideWindows = errors.New("the goal is not restorable")
 	// ErrRivals refuses a goal without a chain, because two clusters have it. The text has a chain of each.
 	ErrRivals = errors.New("several clusters have backed up side by side")
+	// ErrUncertainTime refuses a goal that only a clock would decide. The text has the revisions to choose from.
+	ErrUncertainTime = errors.New("the times of the backup do not name one revision")
 	// ErrTailLost refuses a restore without a goal, because there are newer events than it can reach. The
 	// text has the newest revision that is restorable. It has to be asked for.
 	ErrTailLost = errors.New("the newest events are not restorable")

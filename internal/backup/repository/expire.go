@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -24,6 +25,8 @@ type ExpireOptions struct {
 	Spare ChainID
 	Keep  time.Duration // every moment of this long before Now stays restorable
 	Now   time.Time
+
+	stepMax time.Duration // see ranAfter; 0 is pauseMax, and tests leap by days
 }
 
 // Expired is what Expire has deleted.
@@ -35,7 +38,7 @@ type Expired struct {
 // Expire deletes old files. Call it only after a new full backup, so that the backups of a dead cluster stay.
 //
 // It finds the chain's newest full backup that ended before Keep, and deletes what precedes its start. Other chains go
-// whole when their last timestamp is that old. The two newest full backups stay with their events, and so does one that is
+// whole when their last timestamp is that old. Old is what both Now and the files say is old (age.go). The two newest full backups stay with their events, and so does one that is
 // under way. It first reads back the full backup that takes the place of the deleted ones. If that is damaged, it deletes
 // nothing and fails with ErrDamaged. An interrupted Expire leaves files that the next one deletes. So does one
 // whose deletes are denied; it deletes what it may, and fails with ErrKept.
@@ -49,8 +52,14 @@ func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, erro
 		return Expired{}, refuse(ErrNothingRestorable, "nothing expires: chain %s has no complete full backup", o.Chain)
 	}
 	horizon, copyHorizon := instantOf(o.Now.Add(-o.Keep)), instantOf(o.Now.Add(-max(o.Keep, copyGrace)))
-	base, trim := c.oldestToKeep(horizon, copyHorizon)
-	obsolete := s.obsoleteChains(c, o.Spare, horizon, copyHorizon)
+	stepMax := cmp.Or(o.stepMax, pauseMax)
+	base, trim := c.oldestToKeep(copyHorizon, func(f FullBackup) bool {
+		return f.name.time < horizon && c.ranAfter(f.End, f.name.time, stepMax) >= o.Keep
+	})
+	ages := s.chainAges(c, stepMax)
+	obsolete := s.obsoleteChains(c, copyHorizon, func(other *Chain) bool {
+		return other.ID != o.Spare && other.lastActive < horizon && ages[other] >= o.Keep
+	})
 	if s.Chain(o.Spare) != nil {
 		obsolete = slices.DeleteFunc(obsolete, func(other *Chain) bool { return !other.hasExpiredWhole() && other.mayBeContinuous(ctx) })
 	}
@@ -82,11 +91,11 @@ func (r *Repository) Expire(ctx context.Context, o ExpireOptions) (Expired, erro
 }
 
 // oldestToKeep returns the full backup before which the chain is deleted, if there is one.
-func (c *Chain) oldestToKeep(horizon, copyHorizon instant) (FullBackup, bool) {
+func (c *Chain) oldestToKeep(copyHorizon instant, isOld func(FullBackup) bool) (FullBackup, bool) {
 	limit := c.oldestCopy(copyHorizon)
 	usable := c.usable()
 	for _, f := range usable[min(fullBackupsMin, len(usable))-1:] {
-		if f.name.time < horizon && f.Start <= limit {
+		if f.Start <= limit && isOld(f) {
 			return f, true
 		}
 	}
@@ -104,7 +113,7 @@ func (c *Chain) oldestCopy(horizon instant) shard.Revision {
 	return shard.MaxRevision
 }
 
-func (s *Survey) obsoleteChains(current *Chain, spare ChainID, horizon, copyHorizon instant) (obsolete []*Chain) {
+func (s *Survey) obsoleteChains(current *Chain, copyHorizon instant, isOld func(*Chain) bool) (obsolete []*Chain) {
 	kept := len(current.usable())
 	for _, c := range slices.Backward(s.Chains) {
 		if c == current {
@@ -112,7 +121,7 @@ func (s *Survey) obsoleteChains(current *Chain, spare ChainID, horizon, copyHori
 		}
 		needed := kept < fullBackupsMin && len(c.usable()) > 0
 		copying := c.oldestCopy(copyHorizon) != shard.MaxRevision || len(c.FullBackups) == 0 && c.lastActive >= copyHorizon
-		if !c.hasExpiredWhole() && (needed || copying || c.ID == spare || c.lastActive >= horizon) {
+		if !c.hasExpiredWhole() && (needed || copying || !isOld(c)) {
 			kept += len(c.usable())
 		} else {
 			obsolete = append(obsolete, c)
@@ -189,6 +198,8 @@ func (c *Chain) precedes(ctx context.Context, base FullBackup) (func(fileName) b
 		case stateName:
 			kept, found := state[n.section]
 			return found && n.compare(kept) < 0
+		case setbackName:
+			return n.revision < start
 		case expiryName:
 			return n.firstKept().compare(base.name) < 0
 		}

@@ -12,7 +12,7 @@ import (
 const day = 24 * time.Hour
 
 func (w *world) expireOptions(keep time.Duration) ExpireOptions {
-	return ExpireOptions{Chain: w.writer.Chain(), Keep: keep, Now: w.now}
+	return ExpireOptions{Chain: w.writer.Chain(), Keep: keep, Now: w.now, stepMax: 2 * day}
 }
 
 func (w *world) expire(keep time.Duration) Expired {
@@ -39,7 +39,8 @@ func TestExpireKeepsWhatKeepNeeds(t *testing.T) {
 	}
 	w.wantWindows(7, 13)
 	w.wantSound()
-	w.wantRestored(Goal{Time: w.now.Add(-2*day - time.Hour)}, 7)
+	_, err := w.restore(Goal{Time: w.now.Add(-2*day - time.Hour)})
+	wantError(t, err, ErrUncertainTime, "revision 7 of")
 
 	w.now = w.now.AddDate(10, 0, 0)
 	w.expire(day)
@@ -107,6 +108,31 @@ func TestIdleClusterExpires(t *testing.T) {
 		t.Errorf("files after each day: %v", files)
 	}
 	w.wantRestored(Goal{Time: w.now.Add(-time.Hour)}, 2)
+}
+
+func TestNothingExpiresByALeapOfTheClock(t *testing.T) {
+	const keep = 100 * time.Second
+	for _, isSingle := range []bool{false, true} {
+		w := newWorld(t, nil)
+		var expired Expired
+		for i := range 16 {
+			if w.now = w.now.Add(8 * time.Second); i == 4 || i == 6 {
+				w.now = w.now.Add(30 * day)
+			}
+			if isSingle {
+				w.newChain()
+			}
+			w.write("a=1")
+			w.fullBackup()
+			expired = must(w.repository.Expire(t.Context(), ExpireOptions{Chain: w.writer.Chain(), Keep: keep, Now: w.now}))
+			if i < 10 && expired.FullBackups > 0 {
+				t.Fatalf("single %t: after %d s: %+v", isSingle, 10*i, expired)
+			}
+		}
+		if expired.FullBackups == 0 {
+			t.Errorf("single %t: in the end: %+v", isSingle, expired)
+		}
+	}
 }
 
 func TestOtherChainsExpire(t *testing.T) {

@@ -83,6 +83,16 @@ func TestPayloadsAndNames(t *testing.T) {
 	s.Check()
 }
 
+func TestNameOfASetback(t *testing.T) {
+	s := goldentest.NewSamples(t, "v8_backup_setback", *update)
+	name := setbackName{100, instantOf(at(1)), instantOf(testStart), 0xabc}
+	s.Text("a name", "%s", name.path())
+	s.Check()
+	if got := parseName(name.path()); got != name {
+		t.Errorf("it is read as %v", got)
+	}
+}
+
 func TestTokenKeyIsNotWritten(t *testing.T) {
 	_, buffer, err := samplePolicy().encode()
 	if strings.Contains(string(must(buffer, err)), "TTTT") {

@@ -13,7 +13,7 @@ func FuzzPayloads(f *testing.F) {
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		_, _ = fromPayload("", payload, decodeHeader)
 		_, _ = fromPayload("", payload, decodeHeir)
-		_, _ = fromPayload("", payload, decodeExpiry)
+		_, _ = fromPayload("", payload, decodeMark)
 		_, _ = fromPayload("", payload, decodeSettings)
 		_, _ = fromPayload("", payload, decodePolicy)
 		_, _ = fromPayload("", payload, decodeShards)

@@ -159,6 +159,7 @@ func (w *world) writeEvents(info Events) string {
 		}
 		b.AddEvent(e)
 	}
+	check(w.writer.MarkSetbacks(w.t.Context(), info.Timestamps))
 	return w.put(must(w.writer.SealEvents(&b, info, w.leases)))
 }
 

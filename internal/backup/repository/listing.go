@@ -39,6 +39,8 @@ func (c *Chain) add(name fileName, size int64) {
 		c.states, revision = append(c.states, stateEntry{n, size}), n.revision
 	case expiryName:
 		c.expiries = append(c.expiries, listedFile{n, size})
+	case setbackName:
+		c.setbacks = append(c.setbacks, listedFile{n, size})
 	}
 	c.highest = max(c.highest, revision)
 }
@@ -60,8 +62,8 @@ func (c *Chain) has(name fileName) (found bool) {
 		_, found = slices.BinarySearchFunc(c.states, n, func(e stateEntry, n stateName) int {
 			return cmp.Or(cmp.Compare(e.section, n.section), e.compare(n))
 		})
-	case expiryName:
-		found = slices.ContainsFunc(c.expiries, func(f listedFile) bool { return f.name == name })
+	case expiryName, setbackName:
+		found = slices.ContainsFunc(slices.Concat(c.setbacks, c.expiries), func(f listedFile) bool { return f.name == name })
 	}
 	return found
 }
@@ -94,6 +96,6 @@ func (c *Chain) files() iter.Seq[listedFile] {
 				return
 			}
 		}
-		slices.Values(c.expiries)(yield)
+		slices.Values(slices.Concat(c.setbacks, c.expiries))(yield)
 	}
 }

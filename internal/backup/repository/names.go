@@ -129,6 +129,17 @@ func (n expiryName) firstKept() manifestName {
 	return manifestName{start: n.start, time: n.time, id: n.id}
 }
 
+// A setbackName says that the clock went back at a revision. A search among the names of events would miss that.
+type setbackName struct {
+	revision shard.Revision
+	from, to instant
+	id       fileID
+}
+
+func (n setbackName) path() string {
+	return fmt.Sprintf("setback/%019d-%019d-%019d-%016x", n.revision, n.from, n.to, n.id)
+}
+
 type stateName struct {
 	section  string
 	revision shard.Revision
@@ -143,6 +154,11 @@ func (n stateName) path() string {
 // compare orders the files of one section.
 func (n stateName) compare(o stateName) int {
 	return cmp.Or(cmp.Compare(n.revision, o.revision), cmp.Compare(n.time, o.time), cmp.Compare(n.id, o.id))
+}
+
+// isUpTo reports whether the file is not later than a revision at a time. The time counts only within that revision.
+func (n stateName) isUpTo(revision shard.Revision, t instant) bool {
+	return n.revision < revision || (n.revision == revision && n.time <= t)
 }
 
 // parseName returns the fields of a name within a chain, or nil if no writer makes such a name.
@@ -168,6 +184,8 @@ func parseName(path string) fileName {
 		name = manifestName{revision(1), fields[2] == "partial", number(3), instant(number(4)), fileID(id)}
 	case folder == "expired" && n == 4:
 		name = expiryName{revision(1), instant(number(2)), fileID(id)}
+	case folder == "setback" && n == 5:
+		name = setbackName{revision(1), instant(number(2)), instant(number(3)), fileID(id)}
 	case folder == "state" && n == 5:
 		name = stateName{fields[1], revision(2), instant(number(3)), fileID(id)}
 	}

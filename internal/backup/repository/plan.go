@@ -11,9 +11,6 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// timestampAgeMax is how far the timestamp that a time chooses may lie before it without a note.
-const timestampAgeMax = time.Minute
-
 // A Goal says what to restore. The zero value is the newest revision.
 type Goal struct {
 	Chain    ChainID        // "": the newest chain that has the revision or the time
@@ -44,7 +41,7 @@ type Plan struct {
 }
 
 // Plan chooses the revision of a goal, and reads its state. It fails with ErrNothingRestorable, ErrOutsideWindows,
-// ErrTailLost, ErrNewerFormat, ErrDamaged or an error of the location.
+// ErrUncertainTime, ErrTailLost, ErrNewerFormat, ErrDamaged or an error of the location.
 func (s *Survey) Plan(ctx context.Context, goal Goal) (*Plan, error) {
 	if goal.Revision != 0 && !goal.Time.IsZero() {
 		return nil, errors.New("a restore goes to a revision or to a time, not to both")
@@ -125,9 +122,22 @@ func (p *Plan) chooseNewest(ctx context.Context, chains []*Chain) error {
 		}
 		p.chain, p.Revision, p.Time = c, w.Last, w.LastTime
 		p.noteRivals(chains, w)
-		return nil
+		return c.checkNotOvertaken(ctx, chains, w)
 	}
 	return ErrNothingRestorable
+}
+
+// checkNotOvertaken fails if a single backup counts as the newest only by its clock. A continuous one with higher revisions
+// has gone on beside it, unless the cluster has gone back in time.
+func (c *Chain) checkNotOvertaken(ctx context.Context, chains []*Chain, chosen Window) error {
+	for _, other := range chains {
+		n := len(other.Windows)
+		if n > 0 && other.Windows[n-1].Last > chosen.Last && !c.mayBeContinuous(ctx) && other.mayBeContinuous(ctx) {
+			return refuse(ErrUncertainTime, "the newest revision is not certain: the single backup in chain %s is dated later, "+
+				"and has %v; the continuous one in chain %s has %v", c.ID, chosen, other.ID, other.Windows[n-1])
+		}
+	}
+	return nil
 }
 
 // noteRivals tells of data that may be newer than the end of the chosen window.
@@ -191,33 +201,6 @@ func (p *Plan) chooseRevision(ctx context.Context, s *Survey, windows []Window, 
 	return outside(fmt.Sprint("revision ", r), windows, func(w Window) bool { return r < w.First })
 }
 
-func (p *Plan) chooseTime(ctx context.Context, s *Survey, windows []Window, t time.Time) error {
-	for _, w := range slices.Backward(windows) {
-		if w.FirstTime.IsZero() || t.Before(w.FirstTime) {
-			continue
-		}
-		c := s.Chain(w.Chain)
-		events, _ := c.stretchAt(w.Last)
-		found, err := c.findTime(ctx, events, t)
-		if err != nil {
-			return err
-		}
-		if found.Revision < w.First {
-			continue
-		}
-		p.chain, p.Revision, p.Time, p.stateTime = c, found.Revision, found.Time, instantOf(t)
-		if t.Sub(found.Time) > timestampAgeMax {
-			p.notef("the backup took no timestamp between %s and %s, so the writes in between are not restored",
-				formatTime(found.Time.Truncate(time.Millisecond)), formatTime(t))
-		}
-		if found.ambiguous {
-			p.notef("the clock of the backup was set back, and showed %s more than once; this is the first time", formatTime(t))
-		}
-		return nil
-	}
-	return outside("the time "+formatTime(t), windows, func(w Window) bool { return t.Before(w.FirstTime) })
-}
-
 // outside refuses a goal, and names the windows on either side of it.
 func outside(goal string, windows []Window, precedes func(Window) bool) error {
 	next := slices.IndexFunc(windows, precedes)
@@ -246,13 +229,16 @@ func (p *Plan) load(ctx context.Context) (err error) {
 			p.notef("%v; an older full backup and its events are used instead", f.Problem)
 		}
 	}
+	if err := p.checkLastWitnesses(ctx); err != nil {
+		return err
+	}
 	if p.State, err = c.readState(ctx, p.stateFiles); err != nil {
 		return err
 	}
 	if p.Policy.Skipped {
 		p.notef("this backup was taken without users and roles: a cluster that is restored from it has none, and its authentication is off")
 	}
-	return p.checkLastWitnesses(ctx)
+	return nil
 }
 
 // checkLastWitnesses looks for lost state in the last events file before the goal, and in the one after it. Open may
@@ -263,10 +249,14 @@ func (p *Plan) checkLastWitnesses(ctx context.Context) error {
 	for next > 0 && (events[next-1].upTo > p.Revision || events[next-1].time > p.stateTime) {
 		next--
 	}
-	for _, entry := range events[max(next-1, 0):min(next+1, len(events))] {
+	for i := max(next-1, 0); i < min(next+1, len(events)); i++ {
+		entry := events[i]
 		f, err := p.chain.readEvents(ctx, entry.eventsName)
 		if err != nil && !isUnreadable(err) { // Open fails if it needs the file
 			return err
+		}
+		if i < next && entry.time != 0 {
+			p.takeStateDatedAhead(f)
 		}
 		if err := p.checkWitnessed(f); err != nil {
 			return err
@@ -275,12 +265,23 @@ func (p *Plan) checkLastWitnesses(ctx context.Context) error {
 	return nil
 }
 
+// takeStateDatedAhead takes the state that a file from before the goal knows, although it is dated well after the goal.
+// Within one revision only times order the state, so they stay ahead when the clock is corrected.
+func (p *Plan) takeStateDatedAhead(f eventsFile) {
+	for _, name := range f.witnessed {
+		state, ok := name.(stateName)
+		if ok && state.revision == p.Revision && time.Duration(state.time-p.stateTime) > pauseMax {
+			p.stateFiles[state.section] = state
+		}
+	}
+}
+
 // checkWitnessed fails if an events file knows of state that the plan should have taken. Otherwise the loss of a
 // file would bring back a user who was deleted.
 func (p *Plan) checkWitnessed(f eventsFile) error {
 	for _, name := range f.witnessed {
 		state, ok := name.(stateName)
-		if ok && state.revision <= p.Revision && state.time <= p.stateTime && state.compare(p.stateFiles[state.section]) > 0 &&
+		if ok && state.isUpTo(p.Revision, p.stateTime) && state.compare(p.stateFiles[state.section]) > 0 &&
 			!p.chain.hasExpired(state) {
 			return missing(fullName(p.Chain, state))
 		}
@@ -311,5 +312,5 @@ func inParentheses(t time.Time) string {
 	if t.IsZero() {
 		return ""
 	}
-	return " (" + formatTime(t.Truncate(time.Millisecond)) + ")"
+	return " (" + formatMillis(t) + ")"
 }

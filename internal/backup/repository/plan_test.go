@@ -118,13 +118,14 @@ func TestTime(t *testing.T) {
 	w.step("a=7")
 	w.fullBackup()
 
-	for seconds, want := range map[float64]shard.Revision{1: 1, 2.999: 1, 3: 2, 3.5: 2, 4: 3, 599: 3, 600: 6, 602: 8, 604: 8} {
+	for seconds, want := range map[float64]shard.Revision{1: 1, 2.999: 1, 3: 2, 3.5: 2, 4: 3, 5: 3, 600: 6, 602: 8, 604: 8} {
 		got := w.wantRestored(Goal{Time: at(seconds)}, want)
 		if got.Time.After(at(seconds)) {
 			t.Errorf("%v s: the timestamp is at %v", seconds, got.Time)
 		}
 	}
-	wantNote(t, w.wantRestored(Goal{Time: at(599)}, 3).Notes, "no timestamp between 2020-03-01T12:00:04Z and")
+	_, err := w.restore(Goal{Time: at(599)})
+	wantError(t, err, ErrUncertainTime, "did not run then", "revision 3 of", "revision 6 of")
 
 	const first, second = "revisions 1 to 6 (2020-03-01T12:00:01Z to 2020-03-01T12:10:00Z)", "revisions 8 to 8 (2020-03-01T12:10:02Z to"
 	for goal, texts := range map[time.Time][]string{
@@ -139,21 +140,65 @@ func TestTime(t *testing.T) {
 	}
 }
 
+func TestTimeWithWrongClocks(t *testing.T) {
+	const hour, refused = 3600, 0
+	for name, test := range map[string]struct {
+		clock []float64 // at the revisions from 2 on
+		want  map[float64]shard.Revision
+	}{
+		"a takeover":          {[]float64{3, 20, 21}, map[float64]shard.Revision{15: 2, 20: 3}},
+		"ahead and corrected": {[]float64{3, hour, hour + 1, 9, 10, 11}, map[float64]shard.Revision{3: 2, 7: refused, 10.5: 6, hour: refused}},
+		"ahead for good":      {[]float64{3, hour, hour + 1}, map[float64]shard.Revision{7: refused, hour: 3}},
+		"behind for a moment": {[]float64{3, -20, -19, 9, 10}, map[float64]shard.Revision{2: refused, 7: refused, 9: 5}},
+		"behind for good":     {[]float64{3, 4, 5, 6, 3.2, 4.2, 5.2, 6.2, 7.2}, map[float64]shard.Revision{4.5: refused, 7.2: 10}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, nil)
+			w.fullBackup()
+			for _, seconds := range test.clock {
+				w.now = at(seconds - 1)
+				w.step("a=1")
+			}
+			for seconds, want := range test.want {
+				if want != refused {
+					w.wantRestored(Goal{Time: at(seconds)}, want)
+					continue
+				}
+				_, err := w.restore(Goal{Time: at(seconds)})
+				wantError(t, err, ErrUncertainTime, "the nearest are revision")
+			}
+			w.wantSound()
+		})
+	}
+}
+
+func TestStateOutlastsAClockThatWasAhead(t *testing.T) {
+	for _, isIdle := range []bool{true, false} {
+		w := newWorld(t, nil)
+		w.fullBackup()
+		w.now = at(3600)
+		w.set("x", "ahead")
+		w.flush()
+		if w.now = at(10); !isIdle {
+			w.write("a=1")
+		}
+		w.flush()
+		w.flush()
+		if got := w.wantRestored(Goal{Time: at(11.5)}, w.revision).Settings["x"]; got != "ahead" {
+			t.Errorf("idle %t: the setting is %q", isIdle, got)
+		}
+	}
+}
+
 func TestClockIsSetBack(t *testing.T) {
 	w := newWorld(t, nil)
 	w.fullBackup()
-	for _, seconds := range []float64{10, 20, 5, 15, 25} { // revisions 2 to 6
-		w.now = at(seconds - 1)
-		w.step("a=1")
-	}
-	wantNote(t, w.wantRestored(Goal{Time: at(16)}, 2).Notes, "set back")
-	w.wantRestored(Goal{Time: at(21)}, 5)
-
+	w.now = at(25)
 	w.set("x", "first")
 	w.now = at(3)
 	w.writer = w.survey().Chains[0].Writer()
 	w.set("x", "second")
-	if got := w.wantRestored(Goal{}, 6).Settings["x"]; got != "second" {
+	if got := w.wantRestored(Goal{}, 1).Settings["x"]; got != "second" {
 		t.Errorf("the setting is %q", got)
 	}
 }
@@ -216,6 +261,18 @@ func TestNewestChain(t *testing.T) {
 		w.writer = running
 		w.step("a=4")
 		w.wantRestored(Goal{}, 5)
+	})
+	t.Run("a single backup whose clock is ahead", func(t *testing.T) {
+		w, _ := begin(t)
+		running, now := w.writer, w.now
+		w.now = now.Add(time.Hour)
+		w.newChain()
+		w.fullBackup()
+		w.writer = running
+		w.write("a=4")
+		w.writeEvents(Events{After: 4, UpTo: 5, Timestamps: []Timestamp{{5, now.Add(time.Second)}}, Counter: 7})
+		_, err := w.restore(Goal{})
+		wantError(t, err, ErrUncertainTime, "revisions 4 to 4", "revisions 4 to 5")
 	})
 	t.Run("its first full backup has not ended", func(t *testing.T) {
 		w, _ := begin(t)

@@ -220,7 +220,7 @@ type stateFiles map[string]stateName
 func (c *Chain) stateAt(revision shard.Revision, t instant) stateFiles {
 	files := stateFiles{}
 	for _, f := range c.states {
-		if _, found := files[f.section]; f.revision <= revision && (f.time <= t || !found && f.section != sectionLimits) {
+		if _, found := files[f.section]; f.isUpTo(revision, t) || (f.revision == revision && !found && f.section != sectionLimits) {
 			files[f.section] = f.stateName
 		}
 	}

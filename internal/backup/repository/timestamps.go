@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -29,46 +30,81 @@ func (c *Chain) timeOf(ctx context.Context, s stretch, r shard.Revision) (time.T
 	return time.Time{}, nil
 }
 
-// A timeSearch is the result of findTime. Its revision is 0 if the time lies outside the stretch.
-type timeSearch struct {
-	Timestamp
-	ambiguous bool // a clock was set back, and showed the time again later
+// A passage is a place at which the backup's clock has passed a time: two timestamps in a row, of which only the second
+// is later. The second is zero at the end of the events.
+type passage struct {
+	window        Window
+	before, after Timestamp
 }
 
-// findTime returns the last timestamp before the first that exceeds t. So nothing that began after t is at or
-// below its revision, also if a clock was set back. It reads two files at most.
-func (c *Chain) findTime(ctx context.Context, s stretch, t time.Time) (timeSearch, error) {
-	var result timeSearch
-	limit, earlier, goal := shard.MaxRevision, s.files, instantOf(t)
-	consider := func(entry eventsEntry) error {
-		f, err := c.readEvents(ctx, entry.eventsName)
-		for _, stamp := range f.timestamps {
-			if stamp.Time.After(t) || stamp.Revision > limit {
-				limit = min(limit, stamp.Revision)
-				break
-			}
-			if stamp.Revision > result.Revision || stamp.Revision == result.Revision && stamp.Time.After(result.Time) {
-				result.Timestamp = stamp
-			}
-		}
-		return err
-	}
+func (p passage) isEnd() bool { return p.after.Time.IsZero() }
 
-	if i := slices.IndexFunc(s.files, func(f eventsEntry) bool { return f.time > goal }); i >= 0 {
-		if err := consider(s.files[i]); err != nil {
-			return timeSearch{}, err
-		}
-		earlier = s.files[:i]
-		result.ambiguous = slices.ContainsFunc(s.files[i+1:], func(f eventsEntry) bool {
-			return f.after >= s.files[i].upTo && f.upTo > f.after && f.time != 0 && f.time <= goal
-		})
-	} else if lastTimed(s.files).time != goal {
-		return timeSearch{}, nil
+// isExact reports whether the backup was looking at the time. Otherwise it paused, or its clock leapt over the time.
+func (p passage) isExact(t time.Time) bool {
+	if p.isEnd() {
+		return p.before.Time.Equal(t)
 	}
-	if last := lastTimed(earlier); last.time != 0 && last.upTo > result.Revision {
-		if err := consider(last); err != nil {
-			return timeSearch{}, err
+	return p.after.Time.Sub(p.before.Time) <= exactPauseMax || t.Sub(p.before.Time) <= time.Second
+}
+
+// agrees reports whether two passages can be the same moment.
+func (p passage) agrees(o passage) bool {
+	reaches := func(a, b passage) bool { return a.isEnd() || a.after.Revision >= b.before.Revision }
+	return reaches(p, o) && reaches(o, p)
+}
+
+// findPassages returns the passages of a time in the events of a window, in order. It reads the files on both sides of
+// each, and of each later time at which the names go back: a name has only its file's latest timestamp.
+func (c *Chain) findPassages(ctx context.Context, w Window, t time.Time) (passages []passage, err error) {
+	s, _ := c.stretchAt(w.Last)
+	var timed []*eventsEntry
+	for i := range s.files {
+		if s.files[i].time != 0 {
+			timed = append(timed, &s.files[i])
 		}
 	}
-	return result, nil
+	slices.SortFunc(timed, func(a, b *eventsEntry) int { return compareEnds(*a, *b) })
+	goal := instantOf(t)
+	isBorder := func(i int) bool { // before the file i
+		return i < len(timed) && timed[i].time > goal &&
+			(i == 0 || timed[i-1].time <= goal || timed[i-1].time > timed[i].time)
+	}
+	var stamps []Timestamp
+	var reach shard.Revision // of the last file after a border; a second writer's may overlap it
+	for i, entry := range timed {
+		if isBorder(i) {
+			reach = entry.upTo
+		}
+		switch isLast := i == len(timed)-1; {
+		case isBorder(i), isBorder(i + 1), entry.after < reach, isLast && entry.time == goal:
+			f, err := c.readEvents(ctx, entry.eventsName)
+			if err != nil {
+				return nil, err
+			}
+			stamps = append(stamps, f.timestamps...)
+		case isLast:
+			stamps = append(stamps, Timestamp{entry.upTo, entry.time.asTime()})
+		}
+	}
+	slices.SortFunc(stamps, func(a, b Timestamp) int {
+		return cmp.Or(cmp.Compare(a.Revision, b.Revision), a.Time.Compare(b.Time))
+	})
+	for i, stamp := range stamps {
+		p := passage{window: w, before: stamp}
+		if i+1 < len(stamps) {
+			p.after = stamps[i+1]
+		}
+		if !stamp.Time.After(t) && (p.isEnd() || p.after.Time.After(t)) {
+			passages = append(passages, p)
+		}
+	}
+	return passages, nil
+}
+
+// wasSetBackOver reports whether the chain has a mark of a clock that was set back over a time, or close to it.
+func (c *Chain) wasSetBackOver(t time.Time) bool {
+	return slices.ContainsFunc(c.setbacks, func(f listedFile) bool {
+		mark := f.name.(setbackName)
+		return instantOf(t.Add(pauseMax)) >= mark.to && instantOf(t.Add(-pauseMax)) <= mark.from
+	})
 }

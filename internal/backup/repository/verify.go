@@ -161,8 +161,8 @@ func (c *Chain) checkFile(file fetchedFile) (named []fileName, err error) {
 		_, err = openFetched(c, file, decodeRange)
 	case manifestName:
 		_, err = openFetched(c, file, decodeManifest)
-	case expiryName:
-		_, err = openFetched(c, file, decodeExpiry)
+	case expiryName, setbackName:
+		_, err = openFetched(c, file, decodeMark)
 	case stateName:
 		err = new(State).openSection(c, name, file.content)
 	}

@@ -27,6 +27,7 @@ import (
 type Writer struct {
 	repository *Repository
 	chain      ChainID
+	time       instant // of the last timestamp, or 0; owned by MarkSetbacks
 
 	mu struct {
 		sync.Mutex
@@ -56,7 +57,7 @@ func (s *Survey) NewChain(now time.Time) *Writer {
 // Writer returns a Writer that continues the chain.
 func (c *Chain) Writer() *Writer {
 	w := c.repository.newWriter(c.ID)
-	w.mu.state = c.stateAt(shard.MaxRevision, lastInstant)
+	w.mu.state, w.time = c.stateAt(shard.MaxRevision, lastInstant), lastTimed(c.events).time
 	if n := len(c.FullBackups); n > 0 {
 		w.mu.manifest = c.FullBackups[n-1].name
 	}
@@ -69,6 +70,20 @@ func (w *Writer) Chain() ChainID { return w.chain }
 // Put writes a file durably. It may be repeated.
 func (w *Writer) Put(ctx context.Context, f File) error {
 	return w.repository.location.Put(ctx, f.Name, f.content)
+}
+
+// MarkSetbacks writes a mark wherever the next timestamps of the chain go back. It precedes their events file. Calls must
+// not overlap.
+func (w *Writer) MarkSetbacks(ctx context.Context, timestamps []Timestamp) error {
+	for _, t := range timestamps {
+		if mark := (setbackName{t.Revision, w.time, instantOf(t.Time), newFileID()}); mark.to < mark.from {
+			if err := w.write(ctx, mark, newPayload()); err != nil {
+				return err
+			}
+		}
+		w.time = instantOf(t.Time)
+	}
+	return nil
 }
 
 // SealEvents makes an events file. The overflow files of the Builder must be durable before it is put.

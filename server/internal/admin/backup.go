@@ -103,7 +103,7 @@ func fromBackup(b *catalog.Backup) *pb.Backup {
 	m := &pb.Backup{
 		Owner: b.Owner, Location: b.Location, Chain: b.Chain, Position: uint64(b.Position),
 		RestorableRevision: uint64(b.Restorable), RestorableUnixNanos: b.RestorableAt, Trouble: b.Trouble,
-		BeganUnixNanos: b.Began, UpdatedUnixNanos: b.Updated, TroubleIsBreak: b.TroubleIsBreak,
+		BeganUnixNanos: b.Began, UpdatedUnixNanos: b.Updated, AdvancedUnixNanos: b.Advanced, TroubleIsBreak: b.TroubleIsBreak,
 	}
 	if b.Copying {
 		m.Copy = &pb.FullCopy{BytesDone: b.CopiedBytes, BytesTotal: b.TotalBytes}

@@ -35,7 +35,7 @@ func backupStatus(backup *catalog.Backup, restore *catalog.RestoreRecord, prefix
 		if !restorable {
 			at = time.Unix(0, backup.Advanced)
 		}
-		b.AgeSeconds = max(now.Sub(at), 0).Seconds()
+		b.AgeSeconds = now.Sub(at).Abs().Seconds() // a clock that was set back must not silence the alarm
 	}
 	if restore.Phase.Running() {
 		b.Restore = fromRestore(restore)

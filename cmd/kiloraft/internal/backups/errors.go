@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
+	"github.com/kiloraft/kiloraft/internal/restore"
 )
 
 // explain adds the next step to an error, and gives a backup that does not exist its exit code.
@@ -45,6 +46,10 @@ func (l *locationFlags) nextStep(err error) string {
 		return "use the binary that wrote it, or a later one"
 	case is(repository.ErrTailLost):
 		return "to do without the rest, give that as --revision"
+	case is(repository.ErrUncertainTime):
+		return "give the one that you mean as --revision, with its --chain"
+	case is(restore.ErrDistance):
+		return "give --time the one that is right, and set the other clock"
 	case is(repository.ErrOutsideWindows):
 		return fmt.Sprintf("`%v` shows all", l.reading("backup", "list"))
 	case is(repository.ErrDamaged) && l.cmd.Name() != "verify":

@@ -1,0 +1,120 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+)
+
+const (
+	// clockSkewMax is how far two clocks may differ, and still agree.
+	clockSkewMax = 2 * time.Second
+	// clockAnswerMax is how long an answer may take if the time in it is to count.
+	clockAnswerMax = time.Second
+)
+
+// clock is the time of the timestamps. It is the machine's, unless the cluster's differs and continues the earlier
+// timestamps better. So a leap of one of the two clocks does not enter the backup, and neither does a standby's wrong
+// clock. It is safe for concurrent use.
+type clock struct {
+	machine func() time.Time
+
+	mu     sync.Mutex
+	offset time.Duration // that is added to the machine's time
+	skew   time.Duration // of the machine against the cluster, as last seen
+	// shown is the time that was decided at the monotonic time decided. Both are zero at first.
+	shown, decided time.Time
+	// lead is how far the previous owner's timestamps were ahead of the cluster's clock; nil once that is used.
+	lead *time.Duration
+}
+
+func (c *clock) now() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine().Round(0).Add(c.offset)
+}
+
+// earliest returns the earlier of the machine's time and the cluster's.
+func (c *clock) earliest() time.Time {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.machine().Round(0).Add(-max(c.skew, 0))
+}
+
+// continueFrom prepares a takeover. The record may be nil.
+func (c *clock) continueFrom(b *pb.Backup) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b.GetRestorableUnixNanos() != 0 && b.AdvancedUnixNanos != 0 {
+		c.lead = new(time.Duration(b.RestorableUnixNanos - b.AdvancedUnixNanos))
+	}
+}
+
+// isDoubtful reports whether the clock should be compared before it is read: the machine's has leapt, the machine was
+// suspended, or a takeover has had no quick answer.
+func (c *clock) isDoubtful() bool {
+	now := c.now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.lead != nil || (!c.decided.IsZero() && (now.Sub(c.shown)-time.Since(c.decided)).Abs() > clockSkewMax)
+}
+
+// compare takes the time of a node, which has read it after asked. It reports whether the two clocks have begun to differ.
+func (c *clock) compare(unixNanos int64, asked time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	machine, cluster := c.machine().Round(0), time.Unix(0, unixNanos)
+	if unixNanos == 0 || time.Since(asked) > clockAnswerMax {
+		return false
+	}
+	expected := machine
+	if c.lead != nil {
+		expected = cluster.Add(*c.lead)
+	} else if !c.decided.IsZero() {
+		expected = c.shown.Add(time.Since(c.decided))
+	}
+	agreed, skew := c.skew.Abs() <= clockSkewMax, machine.Sub(cluster)
+	switch {
+	case skew.Abs() <= clockSkewMax, machine.Sub(expected).Abs() <= cluster.Sub(expected).Abs():
+		c.offset = 0
+	case (skew + c.offset).Abs() > clockSkewMax: // or else the delays of answers would move it back and forth
+		c.offset = -skew
+	}
+	c.skew, c.shown, c.decided, c.lead = skew, machine.Add(c.offset), time.Now(), nil
+	return agreed && skew.Abs() > clockSkewMax
+}
+
+// trouble is empty while the two clocks agree.
+func (c *clock) trouble() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.skew.Abs() <= clockSkewMax {
+		return ""
+	}
+	side, taken := "ahead of", "its own"
+	if c.skew < 0 {
+		side = "behind"
+	}
+	if c.offset != 0 {
+		taken = "the cluster's"
+	}
+	return fmt.Sprintf("the clock of the backup's machine is %v %s the cluster's, and its timestamps are by %s; set the wrong one",
+		c.skew.Abs().Round(time.Second), side, taken)
+}
+
+func (p *process) compareClocks(unixNanos int64, asked time.Time) {
+	if p.clock.compare(unixNanos, asked) {
+		p.Log.Warn(p.clock.trouble())
+	}
+}
+
+// askForClock is for a single backup, which writes no record. Earlier releases do not tell their time, and an expiry
+// does not rest on it alone, so a failure does no harm.
+func (p *process) askForClock(ctx context.Context) {
+	asked := time.Now()
+	status, _ := call(ctx, p.Cluster.Status, &pb.StatusRequest{})
+	p.compareClocks(status.GetBackup().GetNowUnixNanos(), asked)
+}
