@@ -102,19 +102,24 @@ func samples(t *testing.T) (snapshot, member []byte) {
 func TestOpenFindsTheDatabase(t *testing.T) {
 	snapshot, member := samples(t)
 	other := gzipped(files{"ca.crt": []byte("text"), "empty": nil}.tar())
+	defragmented := slices.Clone(member[:len(member)-pageBytes]) // it has no room to grow, and an earlier transaction
+	earlier, _ := decodeMeta(defragmented[pageBytes+pageHeaderBytes:])
+	earlier.root, earlier.transaction = firstTreePage, 0
+	copy(defragmented[pageBytes+pageHeaderBytes:], earlier.append(nil))
 	for name, content := range map[string][]byte{
-		"plain":              snapshot,
-		"gzip":               gzipped(snapshot),
-		"zstd":               pack(snapshot, func(w io.Writer) io.WriteCloser { return must(zstd.NewWriter(w)) }),
-		"zlib":               pack(snapshot, func(w io.Writer) io.WriteCloser { return zlib.NewWriter(w) }),
-		"lzw":                pack(snapshot, func(w io.Writer) io.WriteCloser { return lzw.NewWriter(w, lzw.LSB, 8) }),
-		"zip":                files{"/backup/x": snapshot, "/etc/kubernetes/x.rkestate": []byte("{}")}.zip(),
-		"tar.gz":             gzipped(files{"a.tar.gz": other, "snapshot.db": snapshot, "z.tar.gz": other}.tar()),
-		"nested":             gzipped(files{"a.zip": files{"b.gz": gzipped(snapshot)}.zip()}.tar()),
-		"earlier deltas":     files{"Full-0-100-5": snapshot, "Incr-00000090-00000100-4.gz": nil}.tar(),
-		"member":             member,
-		"member, compressed": gzipped(member),
-		"member's directory": files{"member/snap/db": member[:len(member)-pageBytes], "member/wal/0.wal": nil}.tar(),
+		"member, defragmented": defragmented,
+		"plain":                snapshot,
+		"gzip":                 gzipped(snapshot),
+		"zstd":                 pack(snapshot, func(w io.Writer) io.WriteCloser { return must(zstd.NewWriter(w)) }),
+		"zlib":                 pack(snapshot, func(w io.Writer) io.WriteCloser { return zlib.NewWriter(w) }),
+		"lzw":                  pack(snapshot, func(w io.Writer) io.WriteCloser { return lzw.NewWriter(w, lzw.LSB, 8) }),
+		"zip":                  files{"/backup/x": snapshot, "/etc/kubernetes/x.rkestate": []byte("{}")}.zip(),
+		"tar.gz":               gzipped(files{"a.tar.gz": other, "snapshot.db": snapshot, "z.tar.gz": other}.tar()),
+		"nested":               gzipped(files{"a.zip": files{"b.gz": gzipped(snapshot)}.zip()}.tar()),
+		"earlier deltas":       files{"Full-0-100-5": snapshot, "Incr-00000090-00000100-4.gz": nil}.tar(),
+		"member":               member,
+		"member, compressed":   gzipped(member),
+		"member's directory":   files{"member/snap/db": member[:len(member)-pageBytes], "member/wal/0.wal": nil}.tar(),
 	} {
 		findEverywhere(t, content, Options{}, func(warnings string, err error) {
 			if err != nil || strings.Contains(warnings, "WAL") != strings.HasPrefix(name, "member") {

@@ -18,6 +18,8 @@ const (
 type database struct {
 	file io.ReaderAt
 	meta meta
+	// hasHistory is set if the two meta pages name different trees. In a snapshot they never do.
+	hasHistory bool
 }
 
 // node is a page with its overflow, or the leaf within a bucket's value.
@@ -51,7 +53,9 @@ func openDatabase(file io.ReaderAt, size int64) (*database, error) {
 			return nil, err
 		}
 		m, valid := decodeMeta(b[:])
-		if valid && (offset == 0 || offset == int64(m.pageBytes)) && (d.meta == meta{} || m.transaction > d.meta.transaction) {
+		valid = valid && (offset == 0 || offset == int64(m.pageBytes))
+		d.hasHistory = valid && d.meta != meta{} && m.root != d.meta.root
+		if valid && (d.meta == meta{} || m.transaction > d.meta.transaction) {
 			d.meta = m
 		}
 		if offset > 0 && offset == int64(d.meta.pageBytes) {

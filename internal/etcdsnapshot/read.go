@@ -62,6 +62,9 @@ var errNoChecksum = damaged("it has no checksum at its end, and may be cut off")
 // checkIsMembers fails for a database that may be a snapshot without its end. A snapshot has its checksum right after
 // its last page. A member's file mostly has room to grow there, with zeros or a page that was never committed.
 func (r *Reader) checkIsMembers(size int64) error {
+	if r.db.hasHistory {
+		return nil
+	}
 	end, next := int64(r.db.meta.pages)*int64(r.db.meta.pageBytes), make([]byte, pageHeaderBytes)
 	if end < size {
 		if _, err := r.file.ReadAt(next, end); err != nil {

@@ -24,6 +24,8 @@ const (
 	weedAddress = "127.0.0.1:8333"
 	// readerKey may read and list, but not write.
 	readerKey = "reader"
+	// lockedBucket has versions and Object Lock.
+	lockedBucket = "locked"
 	// pageKeys is the most that S3 lists in one answer.
 	pageKeys = 1000
 )
@@ -34,10 +36,11 @@ var proxyFaults = []locationtest.Fault{
 	locationtest.SlowAnswer, locationtest.FlippedUpload,
 }
 
-// s3Server is SeaweedFS with one bucket, and a proxy with faults in front of it.
+// s3Server is SeaweedFS with two buckets, and a proxy with faults in front of it.
 type s3Server struct {
 	direct, proxied string // endpoints
 	proxy           *locationtest.Flaky
+	admin           *minio.Client
 }
 
 func startS3(s shell) s3Server {
@@ -52,6 +55,8 @@ func startS3(s shell) s3Server {
 	admin, err := minio.New(weedAddress, &minio.Options{Creds: credentials.NewStaticV4(locationtest.AccessKey, locationtest.SecretKey, ""), MaxRetries: 1})
 	check(s.T, err)
 	s.await("the bucket", func() error { return admin.MakeBucket(s.ctx(), locationtest.Bucket, minio.MakeBucketOptions{}) })
+	check(s.T, admin.MakeBucket(s.ctx(), lockedBucket, minio.MakeBucketOptions{ObjectLocking: true}))
+	check(s.T, admin.SetObjectLockConfig(s.ctx(), lockedBucket, new(minio.Compliance), new(uint(1)), new(minio.Days)))
 
 	// The proxy keeps the header Host, which the signature covers.
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: weedAddress})
@@ -66,7 +71,7 @@ func startS3(s shell) s3Server {
 	}}
 	proxy := httptest.NewServer(flaky)
 	s.Cleanup(proxy.Close)
-	return s3Server{direct: "http://" + weedAddress, proxied: proxy.URL, proxy: flaky}
+	return s3Server{direct: "http://" + weedAddress, proxied: proxy.URL, proxy: flaky, admin: admin}
 }
 
 func openS3(t *testing.T, endpoint, path, accessKey, secretKey string) location.Location {
@@ -92,6 +97,7 @@ func TestBackupToS3(t *testing.T) {
 		locationtest.Conform(t, func(t *testing.T) location.Location { return openPrefix(t, server.proxied) })
 	})
 	t.Run("refusals", server.testRefusals)
+	t.Run("locked", server.testLocked)
 	t.Run("commands", server.testCommands)
 	for _, fault := range proxyFaults {
 		t.Logf("%s: %d times", fault, server.proxy.Injected(fault))
@@ -166,12 +172,42 @@ func (server s3Server) testRefusals(t *testing.T) {
 	}
 }
 
-// testCommands backs up through the proxy while keys change, and restores from it into new stores.
+// testLocked writes to a bucket with Object Lock, and asks for server-side encryption.
+func (server s3Server) testLocked(t *testing.T) {
+	var warnings []string
+	variables := map[string]string{"AWS_ACCESS_KEY_ID": locationtest.AccessKey, "AWS_SECRET_ACCESS_KEY": locationtest.SecretKey}
+	l, err := location.Open(t.Context(), "s3://"+lockedBucket+"?sse=AES256", location.Options{
+		Endpoint: server.direct,
+		Getenv:   func(name string) string { return variables[name] },
+		Warn:     func(text string) { warnings = append(warnings, text) },
+	})
+	check(t, err)
+	for range 2 {
+		check(t, l.Put(t.Context(), "file", []byte("content")))
+	}
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "keeps versions") {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	if content, err := l.Get(t.Context(), "file"); err != nil || string(content) != "content" {
+		t.Errorf("the file has %q: %v", content, err)
+	}
+	info, err := server.admin.StatObject(t.Context(), lockedBucket, "file", minio.StatObjectOptions{})
+	if err != nil || info.Metadata.Get("X-Amz-Server-Side-Encryption") != "AES256" {
+		t.Errorf("the file has the headers %v: %v", info.Metadata, err)
+	}
+	check(t, l.Delete(t.Context(), "file"))
+	if _, err := l.Get(t.Context(), "file"); !errors.Is(err, location.ErrNotFound) {
+		t.Errorf("after its delete: %v", err)
+	}
+}
+
+// testCommands backs up to the locked bucket through the proxy while keys change, and restores into new stores.
 func (server s3Server) testCommands(t *testing.T) {
 	c := startInsecure(t)
 	c.write("credentials", fmt.Sprintf("[default]\naws_access_key_id = %s\naws_secret_access_key = %s\n", locationtest.AccessKey, locationtest.SecretKey))
 	c.run("openssl rand -hex 32 >backup.key; chmod 600 backup.key")
-	repository := fmt.Sprintf("s3://%s/commands --s3-endpoint %s --s3-credentials-file credentials --key-file backup.key", locationtest.Bucket, server.proxied)
+	repository := fmt.Sprintf("s3://%s/commands --s3-endpoint %s --s3-credentials-file credentials --key-file backup.key --s3-sse AES256",
+		lockedBucket, server.proxied)
 
 	copied := c.writeKeys(0, 100)
 	backup := c.start("backup.log", onInsecureNodes+"backup run --to "+repository)
