@@ -206,6 +206,7 @@ func (b *bucket) ListAfter(ctx context.Context, prefix, after string) iter.Seq2[
 		l := listing{bucket: b, prefix: b.address.prefix + prefix, yield: yield}
 		if after != "" {
 			l.last = b.address.prefix + after
+			l.done = after > prefix && !strings.HasPrefix(after, prefix) // SeaweedFS would list beyond the prefix
 		}
 		for !l.done {
 			// An attempt that has made progress counts as a success, so the patience begins anew. A lasting error comes again.

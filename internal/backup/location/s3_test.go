@@ -162,6 +162,12 @@ func TestS3Listings(t *testing.T) {
 	t.Parallel()
 	expectNames(t, openBucket(t, listOnly("prod/", "prod/.DS_Store", "prod/a/", "prod/a/b", "production")), "a/b")
 	expectNames(t, openBucket(t, listOnly("prod/a/b", "prod/a-b")), "a/b a-b")
+	careless := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, "<ListBucketResult><Contents><Key>prod/c</Key></Contents></ListBucketResult>")
+	})
+	for file, err := range openBucket(t, careless).ListAfter(t.Context(), "a/", "b") {
+		t.Errorf("beyond the prefix: %v, %v", file, err)
+	}
 	_, err := names(t, openBucket(t, listOnly("prod/b", "prod/a")))
 	expectError(t, err, "in order")
 }
