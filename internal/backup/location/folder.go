@@ -359,10 +359,14 @@ func (f *folder) sortName(dir, prefix string, entry fs.DirEntry) (name string, w
 }
 
 func (f *folder) Delete(ctx context.Context, name string) error {
-	if err := f.delete(ctx, name); err != nil {
-		return fmt.Errorf("delete %s: %w", f.path(name), explainFileError(err))
+	err := f.delete(ctx, name)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if err = fmt.Errorf("delete %s: %w", f.path(name), explainFileError(err)); errors.Is(err, fs.ErrPermission) {
+		return deniedError{err}
+	}
+	return err
 }
 
 func (f *folder) delete(ctx context.Context, name string) error {

@@ -73,6 +73,9 @@ func TestOnlyAWriterSkipsClosedFiles(t *testing.T) {
 		_, err := reader.Get(t.Context(), name)
 		expectError(t, err, "chown -R")
 	}
+	if err := writer.Delete(t.Context(), "closed/1"); !errors.Is(err, location.ErrDenied) { // an expiry goes on with other files
+		t.Errorf("a delete: %v", err)
+	}
 	if len(warnings) != 2 {
 		t.Errorf("the warnings are %v", warnings)
 	}

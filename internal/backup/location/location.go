@@ -15,7 +15,8 @@ const FileSizeMax = 128 << 20
 var (
 	// ErrNotFound says that the location has no file of that name.
 	ErrNotFound = errors.New("no such file")
-	// ErrDenied says that a bucket refuses an operation: a right is missing, or the file is locked for some time.
+	// ErrDenied says that a bucket refuses an operation, or a folder a delete: a right is missing, or the file
+	// is locked for some time.
 	ErrDenied = errors.New("the bucket denies it")
 	// ErrTooLarge says that a file has more than FileSizeMax bytes.
 	ErrTooLarge = fmt.Errorf("the file has more than %d MiB", FileSizeMax>>20)
