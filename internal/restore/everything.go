@@ -122,10 +122,7 @@ func (c *Config) load(ctx context.Context, plan *repository.Plan, id identity, r
 		Identity: id.String(), Description: c.describe(id.Point), Command: id.Command, FirstRevision: result.FirstRevision,
 		Borders: keptBorders(plan.Shards), Spans: spans, Keys: reader.Keys, Settings: plan.Settings, Limits: plan.Limits.Set, Policy: &plan.Policy.Policy,
 		Leases: func(ctx context.Context) (leases []bulkload.Lease, err error) {
-			saved, err := reader.Leases(ctx)
-			for _, l := range saved {
-				leases = append(leases, bulkload.Lease(l))
-			}
+			leases, err = c.readLeases(ctx, reader)
 			result.Leases = len(leases)
 			return leases, err
 		},

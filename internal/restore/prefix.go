@@ -30,6 +30,8 @@ type PrefixOptions struct {
 	Prefix    []byte // empty: all keys
 	As        []byte // replaces Prefix in each key; nil: the keys keep their names
 	Overwrite bool   // replace values that differ
+
+	DropEndedLeases bool // write a key whose lease has ended without one, and do not skip it
 }
 
 // target returns the prefix of the keys that are written.
@@ -112,12 +114,11 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 		return err
 	}
 	p.writer = batchWriter{target: p.Target, overwrite: p.options.Overwrite, dryRun: p.DryRun, foreignLeases: foreignLeases, beforeWrite: p.beforeWrite}
-	if err := p.writeAll(ctx, reader.Keys); err != nil || p.DryRun {
+	p.writer.dropEndedLeases = p.options.DropEndedLeases
+	if err := p.writeAll(ctx, reader.Keys); err != nil {
 		return err
 	}
-	if foreignLeases && p.result.LeaseEnded > 0 {
-		p.Warn(fmt.Sprintf("warning: the backup is of another cluster, whose leases this one does not have; left out: %s with a lease", words.Plural(p.result.LeaseEnded, "key")))
-	}
+	p.warnOfEnded(p.result.LeaseEnded, foreignLeases)
 	return nil
 }
 

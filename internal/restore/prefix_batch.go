@@ -56,6 +56,7 @@ type found struct {
 type batchWriter struct {
 	target            bulkload.Target
 	overwrite, dryRun bool
+	dropEndedLeases   bool
 	foreignLeases     bool                        // the backup's IDs of leases mean nothing in the cluster
 	beforeWrite       func(context.Context) error // is called before each transaction
 }
@@ -115,9 +116,12 @@ func (w *batchWriter) needed(ctx context.Context, entries []entry, counts *Count
 			counts.Unchanged++
 		case e.compared && has[i].revision != e.revision, has[i].revision != 0 && !w.overwrite:
 			counts.Kept++
-		case e.lease != 0 && !alive[e.lease]:
+		case e.lease != 0 && !alive[e.lease] && !w.dropEndedLeases:
 			counts.LeaseEnded++
 		default:
+			if !alive[e.lease] {
+				e.lease = 0
+			}
 			e.compared, e.revision = true, has[i].revision
 			needed = append(needed, e)
 		}

@@ -120,6 +120,19 @@ func TestUndoDelete(t *testing.T) {
 	if got := s.text("copy") + " " + s.text("p/k/d"); got != "copy-alive=1 copy-differs=1 copy-same=1 p/k/differs=1" || len(s.unfinished()) > 0 {
 		t.Error(got, s.unfinished())
 	}
+
+	undoRevoke, warned := s.from(files, before), ""
+	undoRevoke.Warn = func(text string) { warned += text }
+	expectCounts(t, undoRevoke, o, Counts{Unchanged: 1203, LeaseEnded: 1})
+	if !strings.Contains(warned, "--drop-ended-leases") {
+		t.Errorf("a key is left out with the warning %q", warned)
+	}
+	s.deleteAll("p/k/alive")
+	o.DropEndedLeases = true
+	expectCounts(t, undoRevoke, o, Counts{Written: 2, Unchanged: 1202})
+	if s.scan("p/k/ended", 0)[0].Lease != 0 || s.scan("p/k/alive", 0)[0].Lease != alive {
+		t.Errorf("the keys are %+v", s.scan("p/k/", 0))
+	}
 	expectCounts(t, s.from(files, before), PrefixOptions{Prefix: []byte("none")}, Counts{})
 }
 

@@ -11,7 +11,7 @@ import (
 )
 
 // Leases returns the leases to grant, in order: those of the last listing, and those that the Reader's keys name.
-// One that had ended before the backup could ask for it has the least TTL.
+// One that had ended before the backup could ask for it has the least TTL; UnseenLeases names these.
 //
 // It reads the spans that have keys with leases, unless Keys has yielded them whole. So it is cheapest after the keys.
 func (r *Reader) Leases(ctx context.Context) (Leases, error) {
@@ -25,6 +25,19 @@ func (r *Reader) Leases(ctx context.Context) (Leases, error) {
 		}
 	}
 	return r.leases.mergeWith(r.plan.Leases, r.plan.stateFiles[sectionLeases].revision), nil
+}
+
+// UnseenLeases returns those of the last result of Leases whose TTL the backup does not have, in order.
+func (r *Reader) UnseenLeases() (ids []shard.LeaseID) {
+	r.leases.mu.Lock()
+	defer r.leases.mu.Unlock()
+	for id, l := range r.leases.leases {
+		if l.TTL == 0 {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
 }
 
 // A leaseCollector notes the leases of the keys that are read. These existed at one revision, so there are

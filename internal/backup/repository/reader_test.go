@@ -184,6 +184,9 @@ func TestLeasesSinceListing(t *testing.T) {
 		if got := must(reader.Leases(t.Context())); !slices.Equal(got, want) {
 			t.Errorf("from %q: got %v, want %v", resumeAt, got, want)
 		}
+		if got := reader.UnseenLeases(); !slices.Equal(got, []shard.LeaseID{6}) {
+			t.Errorf("from %q: unseen are %v", resumeAt, got)
+		}
 		if got := len(w.files.Operations()) - before; got != rereads {
 			t.Errorf("from %q: %d files are read again, want %d", resumeAt, got, rereads)
 		}

@@ -82,8 +82,9 @@ The command needs a certificate of the role admin, or the user root. ` + "`kilor
 	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys that begin with `P`")
 	f.StringVar(&r.asText, "as", "", "write them with `Q` in place of that prefix")
 	f.BoolVar(&r.prefix.Overwrite, "overwrite", false, "also replace keys that have another value today")
+	f.BoolVar(&r.prefix.DropEndedLeases, "drop-ended-leases", false, "also write keys whose lease has ended, without a lease")
 	f.BoolVar(&r.cancel, "cancel", false, "forget the interrupted restore of --prefix, or of all prefixes; the keys that it wrote stay")
-	cli.GroupFlags(r.cmd, "A prefix, into a live cluster", "prefix", "as", "overwrite", "cancel")
+	cli.GroupFlags(r.cmd, "A prefix, into a live cluster", "prefix", "as", "overwrite", "drop-ended-leases", "cancel")
 	r.from.addS3Flags()
 	return r.cmd
 }
@@ -100,6 +101,8 @@ func (r *restoreRun) checkFlags() (err error) {
 		return cli.Usagef("--as is empty; is a variable not set?")
 	case !given("prefix") && (given("as") || r.prefix.Overwrite):
 		return cli.Usagef("--prefix is missing: --as and --overwrite are for the keys of a prefix. Everything is restored into a new cluster only")
+	case !given("prefix") && r.prefix.DropEndedLeases:
+		return cli.Usagef("--drop-ended-leases needs --prefix; a restore of everything grants the leases again")
 	case given("prefix") && given("min-revision"):
 		return cli.Usagef("--min-revision is for a new cluster and excludes --prefix, whose keys get the next revisions")
 	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
@@ -147,6 +150,7 @@ func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) er
 func (r *restoreRun) commandLine() cli.CommandLine {
 	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
+		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
 }
 
