@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/shard"
@@ -28,7 +29,7 @@ func (w *harness) limitRate(rate uint64) *ratelimit.Limiter {
 			if !ok || !bytes.HasPrefix(c.Key, shard.UserKey(nil)) {
 				return shard.Response{}, false
 			}
-			charge.Key(c.Key[1:], len(c.Value))
+			charge.Add(auth.OnKey(auth.Write, c.Key[1:], len(c.Value)))
 			err := charge.Admit()
 			return shard.Response{ID: q.ID, Err: err}, err != nil
 		}
