@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -47,6 +48,7 @@ func restoreConfig(t *testing.T, seed uint64, scenario string) (Config, bool) {
 var restoreSeedsFlag = flag.Uint64("sim.restore-seeds", 1, "run each scenario of restores with this many seeds")
 
 func TestRestoreScenarios(t *testing.T) {
+	cputest.Long(t)
 	names := slices.Sorted(maps.Keys(restoreScenarios))
 	if raceDetector {
 		names = names[:1]

@@ -5,9 +5,11 @@ import (
 	"strconv"
 	"testing"
 	"testing/cryptotest"
+
+	"github.com/kiloraft/kiloraft/internal/cputest"
 )
 
-const firstSeed = 1
+const firstSeed, fewSeeds, moreSeeds = 1, 3, 7
 
 func config(t *testing.T, seed uint64) Config {
 	return Config{Seed: seed, PinRandom: func(s uint64) { cryptotest.SetGlobalRandom(t, s) }}
@@ -16,13 +18,9 @@ func config(t *testing.T, seed uint64) Config {
 // TestSeeds runs a few seeds with random faults; make sim runs many. The race detector makes a
 // run ten times slower and finds little on one goroutine.
 func TestSeeds(t *testing.T) {
-	n := uint64(7)
-	if raceDetector {
-		n = 3
-	}
 	var acked int
 	var injected FaultCounts
-	for seed := uint64(firstSeed); seed < firstSeed+n; seed++ {
+	for seed := uint64(firstSeed); seed < firstSeed+fewSeeds; seed++ {
 		r := runSeed(t, config(t, seed))
 		acked += r.Acked
 		for k, n := range r.Injected {
@@ -34,6 +32,13 @@ func TestSeeds(t *testing.T) {
 	}
 	if acked == 0 || injected[CrashNode] == 0 {
 		t.Fatal("the seeds show nothing: no write was acknowledged, or no node crashed")
+	}
+}
+
+func TestMoreSeeds(t *testing.T) {
+	cputest.Long(t)
+	for seed := uint64(firstSeed + fewSeeds); seed < firstSeed+moreSeeds && !raceDetector; seed++ {
+		runSeed(t, config(t, seed))
 	}
 }
 
@@ -52,6 +57,7 @@ func runSeed(t *testing.T, cfg Config) Report {
 // TestSameSeedSameRun runs seeds twice and compares everything that happened. It reports where
 // the runs diverge.
 func TestSameSeedSameRun(t *testing.T) {
+	cputest.Long(t)
 	last := uint64(102)
 	if raceDetector {
 		last = 101
