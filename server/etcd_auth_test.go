@@ -31,7 +31,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // authNode is a node with certificates, a port for passwords in plaintext, and an audit log.
@@ -58,26 +57,18 @@ func startAuthNode(t *testing.T) *authNode {
 	n.config.EtcdPort = EtcdPortConfig{ListenURLs: []string{"http://" + n.endpoint}, AllowPlaintext: true}
 	createCluster(t, &n.config, 1)
 	n.start()
-	t.Cleanup(func() { n.stop() })
 	finalizeSingleNode(ctx, n.connect(certs.Admin))
 	n.admin = etcdserverpb.NewAuthClient(n.connect(certs.Admin))
 	return n
 }
 
 func (n *authNode) start() {
-	ctx, cancel := context.WithCancel(context.Background())
-	ready, ended := make(chan struct{}), make(chan error, 1)
-	n.config.Ready = func(storage.Identity) { close(ready) }
-	go func() { ended <- Run(ctx, n.config) }()
-	n.stop = sync.OnceFunc(func() {
-		if cancel(); <-ended != nil {
-			n.t.Error("the node has failed")
-		}
-	})
+	s := runStoppable(n.t, n.config)
+	n.stop = s.stop
 	select {
-	case <-ready:
-	case err := <-ended:
-		panic(err)
+	case <-s.ready:
+	case <-s.ended:
+		n.t.FailNow()
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,7 +18,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/porttest"
-	"github.com/kiloraft/kiloraft/storage"
 )
 
 // runWithEtcdPort runs a node with an open etcd port at an address, or with none for "". stop returns when it has ended.
@@ -27,18 +25,8 @@ func runWithEtcdPort(t *testing.T, c Config, address string) (ready <-chan struc
 	if address != "" {
 		c.EtcdPort = EtcdPortConfig{ListenURLs: []string{"http://" + address}, AllowPlaintext: true, AllowAnonymous: true}
 	}
-	serves := make(chan struct{})
-	c.Ready = func(storage.Identity) { close(serves) }
-	ctx, cancel := context.WithCancel(t.Context())
-	var running sync.WaitGroup
-	running.Go(func() {
-		if err := Run(ctx, c); err != nil && ctx.Err() == nil {
-			t.Error(err)
-		}
-	})
-	stop = func() { cancel(); running.Wait() }
-	t.Cleanup(stop)
-	return serves, stop
+	s := runStoppable(t, c)
+	return s.ready, s.stop
 }
 
 // TestEtcdPortMembers follows the list of members through the life of a cluster. Node 1 has the only voter of the meta shard, and

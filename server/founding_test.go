@@ -2,13 +2,11 @@ package server_test
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,31 +21,22 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clustertest"
-	"github.com/kiloraft/kiloraft/internal/porttest"
-	"github.com/kiloraft/kiloraft/server"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // listed is a cluster whose nodes have one --join list. Node 0 has the lowest address, so it founds.
 type listed struct {
-	t       *testing.T
-	configs []server.Config
-	conns   []*grpc.ClientConn
-	stops   []func()
+	*clustertest.Cluster
+	t     *testing.T
+	conns []*grpc.ClientConn
 }
 
 // foundWithoutTheLast lets a list found a cluster, and stops the last node before it can join.
 func foundWithoutTheLast(t *testing.T, nodes int) *listed {
 	t.Parallel()
-	c := &listed{t: t, stops: make([]func(), nodes)}
-	var join []string
-	for range nodes {
-		join = append(join, porttest.Reserve(t))
-	}
-	slices.Sort(join)
-	for _, address := range join {
-		c.configs = append(c.configs, server.Config{Store: t.TempDir(), Listen: address, Join: join, Insecure: true,
-			MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)})
+	c := &listed{Cluster: clustertest.New(t, clustertest.Config{Nodes: nodes}), t: t}
+	for i, address := range c.Endpoints {
+		c.Configs[i].Join = c.Endpoints
 		conn, err := grpc.NewClient("passthrough:///"+address,
 			append(api.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 		if err != nil {
@@ -57,10 +46,10 @@ func foundWithoutTheLast(t *testing.T, nodes int) *listed {
 		c.conns = append(c.conns, conn)
 	}
 	for i := 1; i < nodes; i++ {
-		c.start(i)
+		c.StartNode(i)
 	}
-	c.configs[0].Logger = slog.New(slog.NewTextHandler(onLine{"founded a cluster", c.stops[nodes-1]}, nil))
-	c.start(0)
+	c.Configs[0].Logger = slog.New(slog.NewTextHandler(onLine{"founded a cluster", func() { c.StopNode(nodes - 1) }}, nil))
+	c.StartNode(0)
 	clustertest.Eventually(t, "all nodes but one have joined", func() error {
 		s, err := pb.NewClusterClient(c.conns[1]).Status(t.Context(), &pb.StatusRequest{})
 		if err == nil && int(s.NodesLive) < nodes-1 {
@@ -84,24 +73,12 @@ func (l onLine) Write(line []byte) (int, error) {
 	return io.Discard.Write(line)
 }
 
-func (c *listed) start(i int) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	c.stops[i] = func() { cancel(); running.Wait() }
-	c.t.Cleanup(c.stops[i])
-	running.Go(func() {
-		if err := server.Run(ctx, c.configs[i]); err != nil && ctx.Err() == nil {
-			c.t.Errorf("node %d: %v", i, err)
-		}
-	})
-}
-
 func (c *listed) loseStore(i int) {
-	c.stops[i]()
-	if err := os.RemoveAll(c.configs[i].Store); err != nil {
+	c.StopNode(i)
+	if err := os.RemoveAll(c.Configs[i].Store); err != nil {
 		c.t.Fatal(err)
 	}
-	c.start(i)
+	c.StartNode(i)
 }
 
 func (c *listed) put(i int) error {
@@ -126,7 +103,7 @@ func (c *listed) writes(i int) map[string]func() error {
 			return errorOf(pb.NewAdminClient(conn).SetSetting(ctx, q))
 		},
 		"the Go client's put": func() error {
-			opened, err := client.Open(ctx, client.Options{Endpoints: c.configs[i].Join[i : i+1], Timeout: 5 * time.Second,
+			opened, err := client.Open(ctx, client.Options{Endpoints: c.Configs[i].Join[i : i+1], Timeout: 5 * time.Second,
 				Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				return err
@@ -139,8 +116,8 @@ func (c *listed) writes(i int) map[string]func() error {
 
 func TestANewClusterServesOnlyOnceItIsReplicated(t *testing.T) {
 	c := foundWithoutTheLast(t, 3)
-	c.stops[1]() // it must remember that it waits
-	c.start(1)
+	c.StopNode(1) // it must remember that it waits
+	c.StartNode(1)
 	clustertest.Eventually(t, "the node has restarted", func() error {
 		_, err := pb.NewClusterClient(c.conns[1]).ListNodes(t.Context(), &pb.ListNodesRequest{})
 		return err
@@ -161,7 +138,7 @@ func TestANewClusterServesOnlyOnceItIsReplicated(t *testing.T) {
 	}
 	calls.Wait()
 
-	c.start(2)
+	c.StartNode(2)
 	clustertest.Eventually(t, "a put is acknowledged", func() error { return c.put(0) })
 	c.loseStore(0)
 	clustertest.Eventually(t, "the put has survived the founder", func() error {
@@ -190,7 +167,7 @@ func TestAListOfFiveWaitsForFiveVoters(t *testing.T) {
 	if err := c.put(0); !errors.As(err, new(*shard.NoClusterError)) {
 		t.Errorf("with four nodes a put returns %v", err)
 	}
-	c.start(4)
+	c.StartNode(4)
 	clustertest.Eventually(t, "a put is acknowledged", func() error { return c.put(0) })
 	shards, err := pb.NewClusterClient(c.conns[0]).ListShards(t.Context(), &pb.ListShardsRequest{})
 	if err != nil || len(shards.Shards) != 2 {

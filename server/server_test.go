@@ -45,23 +45,36 @@ func testConfig(t testing.TB, join ...string) Config {
 	return Config{Store: t.TempDir(), Listen: porttest.Reserve(t), Join: join, Insecure: true, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)}
 }
 
-// runServer runs a node until the end of the test. Only a node that has not become ready may end as canceled.
-func runServer(t testing.TB, c Config) <-chan struct{} {
+// runServer runs a node until the end of the test.
+func runServer(t testing.TB, c Config) (ended <-chan struct{}) { return runStoppable(t, c).ended }
+
+// runningServer is a node in the test's process.
+type runningServer struct {
+	ready, ended chan struct{}
+	stop         func() // as SIGTERM does; it waits for the end
+}
+
+// runStoppable runs a node until it is stopped, or the test ends. Only a node that has not become ready may end as canceled.
+func runStoppable(t testing.TB, c Config) runningServer {
+	ctx, cancel := context.WithCancel(t.Context())
+	s := runningServer{ready: make(chan struct{}), ended: make(chan struct{})}
+	s.stop = func() { cancel(); <-s.ended }
 	var wasReady atomic.Bool
-	ready, ended := c.Ready, make(chan struct{})
+	ready := c.Ready
 	c.Ready = func(id storage.Identity) {
 		if wasReady.Store(true); ready != nil {
 			ready(id)
 		}
+		close(s.ready)
 	}
 	go func() {
-		defer close(ended)
-		if err := Run(t.Context(), c); err != nil && (wasReady.Load() || !errors.Is(err, context.Canceled)) {
+		defer close(s.ended)
+		if err := Run(ctx, c); err != nil && (wasReady.Load() || !errors.Is(err, context.Canceled)) {
 			t.Error(err)
 		}
 	}()
-	t.Cleanup(func() { <-ended })
-	return ended
+	t.Cleanup(s.stop)
+	return s
 }
 
 // dial returns a connection that is closed at the end of the test.

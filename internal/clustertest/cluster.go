@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -36,28 +37,36 @@ type Config struct {
 
 // Cluster is a cluster whose nodes are counted from 0. Its methods fail the test, so they belong on its goroutine.
 type Cluster struct {
-	Endpoints []string // of the nodes
+	Endpoints []string        // of the nodes, in ascending order
+	Configs   []server.Config // of their next start
 
-	t       testing.TB
-	configs []server.Config
-	stops   []func() // nil: the node does not run
+	t     testing.TB
+	stops []func() // nil: the node does not run
 }
 
-// Start founds a cluster, and returns when all nodes have joined it and it is healthy.
-func Start(t testing.TB, cfg Config) *Cluster {
+// New returns nodes with empty stores that are not started.
+func New(t testing.TB, cfg Config) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, stops: make([]func(), cmp.Or(cfg.Nodes, 1))}
 	for range c.stops {
 		c.Endpoints = append(c.Endpoints, porttest.Reserve(t))
 	}
+	slices.Sort(c.Endpoints)
 	for i, address := range c.Endpoints {
 		node := server.Config{Store: t.TempDir(), Listen: address, Join: c.Endpoints[:min(i, 1)], Insecure: true, MemoryBytes: 32 << 20, Logger: slog.New(slog.DiscardHandler)}
 		if cfg.Change != nil {
 			cfg.Change(&node)
 		}
-		c.configs = append(c.configs, node)
+		c.Configs = append(c.Configs, node)
 	}
 	t.Cleanup(c.Stop)
+	return c
+}
+
+// Start founds a cluster, and returns when all nodes have joined it and it is healthy.
+func Start(t testing.TB, cfg Config) *Cluster {
+	t.Helper()
+	c := New(t, cfg)
 	for i := range c.stops {
 		c.StartNode(i)
 	}
@@ -83,7 +92,7 @@ func (c *Cluster) StartNode(i int) {
 	c.stops[i] = func() { cancel(); <-ended }
 	go func() {
 		defer close(ended)
-		if err := server.Run(ctx, c.configs[i]); err != nil && ctx.Err() == nil {
+		if err := server.Run(ctx, c.Configs[i]); err != nil && ctx.Err() == nil {
 			c.t.Errorf("node %d: %v", i, err)
 		}
 	}()
