@@ -22,9 +22,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/router/routertest"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // newCall returns another call on the connection of c.

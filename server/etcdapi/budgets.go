@@ -8,7 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/memory"
 	"github.com/kiloraft/kiloraft/internal/refusals"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // These have etcd's codes and texts.

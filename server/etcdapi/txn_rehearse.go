@@ -14,7 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // refusalMarginMax is how long before the caller's deadline a rehearsal ends at most, so that the caller gets the reason.

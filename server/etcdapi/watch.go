@@ -23,8 +23,8 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/refusals"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 const (

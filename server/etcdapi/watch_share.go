@@ -31,7 +31,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // burstFraction: a stream may fill this fraction of the budget with deliveries that exceed the buffers of their watches.

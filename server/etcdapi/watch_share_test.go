@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/server/etcdapi/internal/admission"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // shareTest plays a cluster in which the watched keys have an event at every revision that is no multiple of 3.
