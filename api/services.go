@@ -4,9 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/encoding"
-
-	"github.com/kiloraft/kiloraft/shard"
 )
 
 // Names of the services with raw streams. They are in no .proto file, because their frames are
@@ -78,10 +75,6 @@ func rawMethod[S any](name string, serve func(S, *RawStream) error) grpc.StreamD
 		ServerStreams: true,
 		ClientStreams: true,
 		Handler: func(server any, stream grpc.ServerStream) error {
-			// gRPC would decompress a frame before anybody can count its memory.
-			if s, ok := grpc.ServerTransportStreamFromContext(stream.Context()).(interface{ RecvCompress() string }); ok && s.RecvCompress() != "" && s.RecvCompress() != encoding.Identity {
-				return Status(&shard.InvalidError{Field: "stream", Reason: "is compressed, and frames cannot be; turn compression off"})
-			}
 			return Status(serve(server.(S), &RawStream{stream: stream}))
 		},
 	}

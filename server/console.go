@@ -13,7 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/console"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
@@ -24,7 +23,7 @@ import (
 type consoleServices struct {
 	calls *gateway.Gateway
 	// control registers the service Cluster with calls. It has its own budget, so viewers take nothing from the command line.
-	control *etcdapi.Control
+	control *rpc.Control
 	doctor  *console.Doctor
 }
 
@@ -35,7 +34,7 @@ func (s *server) openConsole() {
 	config.Admit = func(ctx context.Context, method string) (authn.Caller, error) {
 		return g.admitViewer(ctx, console.PathOf(method), method)
 	}
-	c.control = etcdapi.NewControl(c.calls, config)
+	c.control = rpc.NewControl(c.calls, config)
 	c.doctor = console.NewDoctor(console.DoctorConfig{
 		Cluster: func() pb.ClusterServer { return s.admin.Load() }, Plaintext: !s.security.secure(), Stopping: s.signals.ending,
 	})

@@ -18,7 +18,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -29,8 +29,8 @@ type etcdPort struct {
 	certs     *certs.ForeignPort // nil: no socket has TLS
 	strangers *strangers
 
-	rpc     *grpc.Server     // nil until the node serves
-	control *etcdapi.Control // of rpc's health service
+	rpc     *grpc.Server // nil until the node serves
+	control *rpc.Control // of rpc's health service
 }
 
 type etcdSocket struct {

@@ -18,7 +18,6 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/certs"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -40,12 +39,12 @@ const clientRequestBytesMax = 64 << 10
 
 // control returns the registrar for the protobuf services of the node itself. It asks the gate before a request is read, and
 // counts requests and responses against a budget. intercept is called around each unary handler.
-func (g *gate) control(target *grpc.Server, intercept grpc.UnaryServerInterceptor) *etcdapi.Control {
-	return etcdapi.NewControl(target, g.controlConfig(intercept))
+func (g *gate) control(target *grpc.Server, intercept grpc.UnaryServerInterceptor) *rpc.Control {
+	return rpc.NewControl(target, g.controlConfig(intercept))
 }
 
-func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) etcdapi.ControlConfig {
-	return etcdapi.ControlConfig{
+func (g *gate) controlConfig(intercept grpc.UnaryServerInterceptor) rpc.ControlConfig {
+	return rpc.ControlConfig{
 		Admit: g.admit, Intercept: auditingAdmins(intercept),
 		Privileged: func(ctx context.Context) bool {
 			owner, _ := g.authenticator.ByCertificate(ctx).Certificate()
@@ -81,6 +80,9 @@ func (g *gate) options() []grpc.ServerOption {
 				return api.Status(err)
 			}
 			r := rpc.Table[info.FullMethod]
+			if r.Has(rpc.Nodes|rpc.Carries) && rpc.IsCompressed(s.Context()) { // gRPC would decompress a frame uncounted
+				return api.Status(&shard.InvalidError{Field: "stream", Reason: "is compressed, and frames cannot be; turn compression off"})
+			}
 			if r.Has(rpc.Nodes) || (r.Has(rpc.Carries) && fromNode(s.Context())) {
 				expectNode(s.Context())
 			}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -132,5 +133,15 @@ func TestRequestsOfClientsAboutTheClusterAreSmall(t *testing.T) {
 	longest := &pb.InspectKeyRequest{Key: make([]byte, shard.KeyBytesMax)}
 	if _, err := pb.NewClusterClient(conn).InspectKey(t.Context(), longest); err != nil {
 		t.Errorf("the longest key: %v", err)
+	}
+}
+
+func TestStreamsOfFramesCannotBeCompressed(t *testing.T) {
+	conn, raw := startServer(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+	for _, method := range []string{api.OperationsStreamMethod, api.RelayMethod, api.PeerSnapshotMethod} {
+		err := succeed(conn.NewStream(t.Context(), raw, method, grpc.UseCompressor("gzip"))).RecvMsg(&emptypb.Empty{})
+		if !strings.Contains(err.Error(), "turn compression off") {
+			t.Errorf("%s: %v", method, err)
+		}
 	}
 }

@@ -13,7 +13,6 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/raftgroup/transport"
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -72,7 +71,7 @@ type uninitializedNode struct {
 	gate *clusterversion.Gate // of the store
 }
 
-func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *etcdapi.Control) {
+func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *rpc.Control) {
 	refusal := func() error { return api.Status(&shard.NoClusterError{WaitsFor: u.Introduce().WaitsFor}) }
 	served := grpc.NewServer(append(s.serverOptions(), grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return refusal() }))...)
 	control := s.gate().control(served, func(ctx context.Context, q any, info *grpc.UnaryServerInfo, serve grpc.UnaryHandler) (any, error) {

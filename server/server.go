@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/history"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -110,7 +111,7 @@ type server struct {
 	dialer    *nodeDialer // of the node's own router
 	node      *node.Node
 	etcd      *etcdapi.Server
-	control   *etcdapi.Control
+	control   *rpc.Control
 	recorder  *history.Recorder
 
 	bulkRouter *router.Router // nil until a stream of etcd's API needs it; read only after these have ended
@@ -214,7 +215,7 @@ func (s *server) serve(ctx context.Context) error {
 	}
 	s.recorder = s.newRecorder()
 	all.Go(func() error { return s.record(ctx) })
-	rpc := s.newClusterRPC()
+	cluster := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
 	s.metrics.MustRegister(collector(s.collectNode), collector(s.collectEtcd), s.etcd)
 	s.limitMetrics.MustRegister(collector(s.collectLimits))
@@ -222,14 +223,14 @@ func (s *server) serve(ctx context.Context) error {
 	close(s.dialer.serving)
 	s.health.node.Store(s.node)
 	if s.cfg.observe != nil {
-		s.cfg.observe(rpc)
+		s.cfg.observe(cluster)
 	}
 	all.Go(func() error {
 		s.etcd.Monitor()
 		return nil
 	})
 	all.Go(func() error {
-		return serveGRPC(rpc, s.http.cluster.Divert(s.security.grpcPort(s.listener, s.transport.ServeConn)))
+		return serveGRPC(cluster, s.http.cluster.Divert(s.security.grpcPort(s.listener, s.transport.ServeConn)))
 	})
 	if s.etcdPort != nil {
 		s.serveEtcdPort(all)
@@ -237,7 +238,7 @@ func (s *server) serve(ctx context.Context) error {
 	all.Go(func() error {
 		<-ctx.Done()
 		cause := context.Cause(ctx)
-		s.stopServing(rpc, errors.Is(cause, context.Canceled) || errors.Is(cause, catalog.ErrRemoved))
+		s.stopServing(cluster, errors.Is(cause, context.Canceled) || errors.Is(cause, catalog.ErrRemoved))
 		return nil
 	})
 	return all.Wait()

@@ -24,12 +24,13 @@ import (
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // newCall returns another call on the connection of c.
-func newCall(c *call) *call {
-	return &call{Context: c.Context, method: c.method, caller: c.caller, memory: c.memory.Connection().NewReservation()}
+func newCall(c *rpc.Call) *rpc.Call {
+	return &rpc.Call{Context: c.Context, Method: c.Method, Caller: c.Caller, Memory: c.Memory.Connection().NewReservation()}
 }
 
 func TestLargeAnswersWaitForEachOther(t *testing.T) {
@@ -40,7 +41,7 @@ func TestLargeAnswersWaitForEachOther(t *testing.T) {
 	}
 	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: all(pb.RangeRequest_KEY)}}
 	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte("a"), PrevKv: true}}}
-	if res, err := s.Range(first, all(pb.RangeRequest_KEY)); len(res.GetKvs()) != keys || !first.memory.HasSlot() {
+	if res, err := s.Range(first, all(pb.RangeRequest_KEY)); len(res.GetKvs()) != keys || !first.Memory.HasSlot() {
 		t.Fatalf("%d keys: %v", len(res.GetKvs()), err)
 	}
 	var wg sync.WaitGroup
@@ -50,7 +51,7 @@ func TestLargeAnswersWaitForEachOther(t *testing.T) {
 	} {
 		wg.Go(func() {
 			c := newCall(first)
-			defer c.memory.Close()
+			defer c.Memory.Close()
 			res, err := s.Txn(c, &pb.TxnRequest{Success: list})
 			if err != nil || len(res.Responses[len(list)-1].GetResponseRange().Kvs) != keys {
 				t.Errorf("%s: %v", name, err)
@@ -66,7 +67,7 @@ func TestLargeAnswersWaitForEachOther(t *testing.T) {
 		}
 		written = res.Count > 0
 	}
-	first.memory.Close()
+	first.Memory.Close()
 	wg.Wait()
 	res, err := s.DeleteRange(newCall(first), deleteOp("k", "l").GetRequestDeleteRange())
 	if len(res.GetPrevKvs()) != keys {
@@ -83,7 +84,7 @@ func TestOnlyARangeWithALimitIsCutShort(t *testing.T) {
 		r.Key, r.RangeEnd, r.Limit = []byte("k"), []byte("l"), 10_000
 		c := newCall(first)
 		res, err := s.Range(c, r)
-		if c.memory.Close(); err != nil || !res.More || res.Count != keys || len(res.Kvs) < 40 {
+		if c.Memory.Close(); err != nil || !res.More || res.Count != keys || len(res.Kvs) < 40 {
 			t.Fatalf("%v: %d of %d keys: %v", r, len(res.GetKvs()), res.GetCount(), err)
 		}
 		for i, kv := range res.Kvs {
@@ -113,8 +114,8 @@ func newLargeKV() largeKV {
 }
 
 func (s largeKV) Range(ctx context.Context, q *pb.RangeRequest) (*pb.RangeResponse, error) {
-	return collectAnswer(ctx, func() (*pb.RangeResponse, error) {
-		return &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, q.Limit)}}}, s.reserve(ctx, int(q.Limit))
+	return rpc.CollectAnswer(ctx, func() (*pb.RangeResponse, error) {
+		return &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{Value: make([]byte, q.Limit)}}}, rpc.Reserve(ctx, int(q.Limit))
 	})
 }
 
@@ -146,10 +147,10 @@ func (a closableAddress) Close() error            { return a.close() }
 
 func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, rpc, l := newLargeKV(), grpc.NewServer(api.ServerOptions()...), bufconn.Listen(64<<10)
-		pb.RegisterKVServer(registrar{Server: s.Server, rpc: rpc}, s)
-		go func() { _ = rpc.Serve(closableListener{l}) }()
-		defer rpc.Stop()
+		s, served, l := newLargeKV(), grpc.NewServer(api.ServerOptions()...), bufconn.Listen(64<<10)
+		pb.RegisterKVServer(s.calls.Registrar(served), s)
+		go func() { _ = served.Serve(closableListener{l}) }()
+		defer served.Stop()
 		dial := func() *grpc.ClientConn {
 			conn, _ := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()),
 				grpc.WithStaticStreamWindowSize(64<<10),
@@ -177,7 +178,7 @@ func TestAClientThatDoesNotReadLosesTheSlot(t *testing.T) {
 func TestJSONOfALargeAnswer(t *testing.T) {
 	s := newLargeKV()
 	g := gateway.New(func(ctx context.Context) gateway.Reservation { return s.NewReservation(ctx) })
-	pb.RegisterKVServer(registrar{Server: s.Server, rpc: g}, s)
+	pb.RegisterKVServer(s.calls.Registrar(g), s)
 	// The first fits the budget, but its JSON does not.
 	for _, c := range []struct{ bytes, code int }{{700 << 10, 200}, {3 << 20, 200}, {7 << 20, 503}, {9 << 20, 429}} {
 		w := httptest.NewRecorder()

@@ -16,17 +16,6 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// authorize returns an error unless the caller may make a request. Guests check their own requests.
-func (c *call) authorize(request proto.Message) error {
-	if err := c.checkCaller(); err != nil {
-		return err
-	}
-	if c.method.guest || permits(c.caller.Rights(), request) {
-		return nil
-	}
-	return deny(c, c.method.name, request)
-}
-
 // deny records that the caller of ctx lacks a right, and returns the error for it.
 func deny(ctx context.Context, method string, request proto.Message) error {
 	authn.FromContext(ctx).Record(ctx, audit.Event{Kind: audit.Refusal, Action: method, Request: request, Err: rpctypes.ErrGRPCPermissionDenied})

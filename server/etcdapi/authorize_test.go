@@ -15,6 +15,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // rightsTo returns the rights of a user with one permission.
@@ -139,9 +140,9 @@ func TestRightsAndRatesAllocateNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	rates.Set(set)
-	c := &call{caller: authn.Trusted, method: &method{}, rates: rates}
+	s, c := New(Config{Rates: rates}), &rpc.Call{Caller: authn.Trusted, Method: &rpc.Method{}}
 	for _, f := range requestForms([]byte("b"), []byte("c")) {
-		if n := testing.AllocsPerRun(10, func() { _, _ = permits(rights, f.request), c.chargeRequest(f.request) }); n > 0 {
+		if n := testing.AllocsPerRun(10, func() { _, _ = permits(rights, f.request), s.chargeRequest(c, f.request) }); n > 0 {
 			t.Errorf("%s: %v allocations", f.name, n)
 		}
 	}

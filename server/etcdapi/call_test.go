@@ -15,6 +15,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
@@ -24,9 +25,11 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -66,15 +69,15 @@ func startCallRig(t *testing.T) *callRig {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	r := &callRig{Server: New(Config{Identify: admitAll}), t: t, ctx: ctx}
 	r.budget = admission.NewBudget(8 << 20)
-	rpc := grpc.NewServer(api.ServerOptions()...)
-	pb.RegisterKVServer(registrar{Server: r.Server, rpc: rpc}, r)
-	pb.RegisterLeaseServer(registrar{Server: r.Server, rpc: rpc}, r)
-	pb.RegisterWatchServer(registrar{Server: r.Server, rpc: rpc}, r)
+	served := grpc.NewServer(api.ServerOptions()...)
+	pb.RegisterKVServer(r.calls.Registrar(served), r)
+	pb.RegisterLeaseServer(r.calls.Registrar(served), r)
+	pb.RegisterWatchServer(r.calls.Registrar(served), r)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _ = rpc.Serve(l) }()
+	go func() { _ = served.Serve(l) }()
 	if r.conn, err = grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithStaticStreamWindowSize(64<<10)); err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +85,7 @@ func startCallRig(t *testing.T) *callRig {
 		cancel()
 		r.waitForUsage("all memory is returned", func(bytes int) bool { return bytes == 0 })
 		_ = r.conn.Close()
-		rpc.GracefulStop()
+		served.GracefulStop()
 		r.Wait()
 	})
 	return r
@@ -138,7 +141,7 @@ func TestAResponseCountsUntilItIsRead(t *testing.T) {
 	large := &pb.RangeRequest{Limit: 3 << 20}
 	unread := r.ask(r.ctx, pb.KV_Range_FullMethodName, large)
 	r.waitForUsage("the response counts", func(bytes int) bool { return bytes > 3<<20 })
-	if _, err := pb.NewKVClient(r.conn).Range(r.ctx, large); !errors.Is(err, errResponseDropped) {
+	if _, err := pb.NewKVClient(r.conn).Range(r.ctx, large); !errors.Is(err, rpc.ErrResponseDropped) {
 		t.Errorf("beside an unread response: %v", err)
 	}
 	if err := finalStatus(unread); err != io.EOF {
@@ -174,9 +177,9 @@ func TestAStreamEndsOnlyIfItsClientDoesNotRead(t *testing.T) {
 	for range 60 {
 		_ = stream.SendMsg(request)
 	}
-	watch := r.methods[len(r.methods)-1]
+	watch := r.calls.Methods()[len(r.calls.Methods())-1]
 	r.waitForUsage("the stream has ended", func(bytes int) bool {
-		return bytes < 1<<20 && watch.ended[codes.ResourceExhausted].Load()+watch.ended[codes.Unavailable].Load() == 1
+		return bytes < 1<<20 && watch.Ended[codes.ResourceExhausted].Load()+watch.Ended[codes.Unavailable].Load() == 1
 	})
 }
 
@@ -201,8 +204,8 @@ func TestHostileRequestsAreRefused(t *testing.T) {
 		"a million empty compares":      {bytes.Repeat([]byte{0x0a, 0}, 1_000_000), rpctypes.ErrGRPCRequestTooLarge},
 		"as deep as etcd allows":        {nested(128), decoded},
 		"deeper":                        {nested(1000), rpctypes.ErrGRPCTooManyOps},
-		"nested groups":                 {bytes.Repeat([]byte{0x0b}, 100_000), errMalformed},
-		"cut short":                     {[]byte{0x0a, 9}, errMalformed},
+		"nested groups":                 {bytes.Repeat([]byte{0x0b}, 100_000), rpc.ErrMalformed},
+		"cut short":                     {[]byte{0x0a, 9}, rpc.ErrMalformed},
 	} {
 		request := &emptypb.Empty{}
 		request.ProtoReflect().SetUnknown(c.encoded)
@@ -326,8 +329,8 @@ func TestErrorsNameKeysOnlyToReadersOfAll(t *testing.T) {
 }
 
 func TestOverloadEndsAWatchSoThatItsClientResumes(t *testing.T) {
-	for m, want := range map[*method]error{{clientStreams: true}: rpctypes.ErrGRPCTimeout, {unary: true}: rpctypes.ErrGRPCRequestTooManyRequests} {
-		if err := new(Server).statusOfCall(&call{method: m, needsLeader: true}, client.ErrBusy); err != want {
+	for m, want := range map[*rpc.Method]error{{ClientStreams: true}: rpctypes.ErrGRPCTimeout, {Unary: true}: rpctypes.ErrGRPCRequestTooManyRequests} {
+		if err := new(Server).statusOfCall(&rpc.Call{Context: t.Context(), Method: m}, client.ErrBusy); err != want {
 			t.Errorf("%v, want %v", err, want)
 		}
 	}
@@ -340,7 +343,7 @@ func TestAFullBudgetRefusesLastingStreamsAsUnavailable(t *testing.T) {
 	if err := established.RecvMsg(&pb.WatchResponse{}); err != nil {
 		t.Fatal(err)
 	}
-	r.waitForUsage("only the stream is", func(bytes int) bool { return bytes == streamCallBytes })
+	r.waitForUsage("only the stream is", func(bytes int) bool { return bytes == rpc.StreamCallBytes })
 	exhaust(t, r.budget)
 	_ = established.SendMsg(echoRequest(1)) // the status tells
 	if err := finalStatus(established); status.Code(err) != codes.Unavailable {
@@ -353,5 +356,13 @@ func TestAFullBudgetRefusesLastingStreamsAsUnavailable(t *testing.T) {
 		if err := finalStatus(r.ask(r.ctx, method, echoRequest(1))); status.Code(err) != want {
 			t.Errorf("%s: %v, want %v", method, err, want)
 		}
+	}
+}
+
+func TestTheRefusalOfARateNamesItsLimit(t *testing.T) {
+	err := statusOf(t.Context(), &ratelimit.Refusal{RateLimitError: shard.RateLimitError{Prefix: "a/", Rate: 10}})
+	named := status.Convert(err).Details()[0].(*errdetails.QuotaFailure).Violations[0]
+	if rpctypes.Error(err) != rpctypes.ErrTooManyRequests || !strings.Contains(named.Description, `prefix "a/" is limited to 10 per second`) {
+		t.Errorf("%v with %v", err, named)
 	}
 }

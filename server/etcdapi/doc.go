@@ -14,29 +14,23 @@
 //
 // # A call
 //
-//	call.go         asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
-//	message.go      counts the request against the budget (package admission), then reads, decompresses (gzip.go) and decodes it
+//	call.go         has what these services bring to the path of all calls (package server/internal/rpc)
 //	walk.go         yields the keys that the request names
 //	authorize.go    checks the caller's rights to them
 //	rates.go        charges the request to the rates of its user and its keys, and later the response
-//	call_stream.go  does all that for each request of a stream
 //	kv.go, txn.go, watch.go, lease.go, lock.go, election.go, cluster.go, maintenance.go, auth*.go
 //	                handle it; watch_resume.go lets quiet watches start below the compacted revision, and
 //	                watch_share.go lets watches of the same keys share their work; watch_refused.go answers
 //	                those of a caller who is no user
-//	message.go      encodes the response, which counts until it has left
 //	errors.go       gives an error etcd's code and text
 //	refusals.go     notes the calls that a limit has refused, for `kiloraft doctor`
 //	metrics.go      reports the calls by method and code
 //
-// JSON calls take the same path: package server/internal/gateway is a second transport for the handlers.
-//
-// guest.go lets a service that is not etcd's take the same path. control.go does so for the node's own services, with budgets of
-// their own.
+// guest.go lets a service that is not etcd's share the budget and the metrics.
 //
 // # Duties of a handler
 //
-//  1. Reserve memory for what grows with the data (Server.reserve), within collectAnswer if it is the answer.
+//  1. Reserve memory for what grows with the data (rpc.Reserve), within rpc.CollectAnswer if it is the answer.
 //     Watches have a budget of their own (budgets.go).
 //  2. Return the errors of package client as they are, or those of package rpctypes.
 //  3. Once something is written, return no code but Unavailable. Clients take any other to mean that nothing was.
@@ -47,7 +41,7 @@
 //
 // A range is read in pages (kv_view.go), and the shards count what its limit cuts off (kv_count.go). The scans of a connection wait
 // for slots (package admission). Large pages and large counts also wait for a pacer of the whole node, and yield to writes.
-// An answer for which the budget has no room waits for the node's one slot (answer.go).
+// An answer for which the budget has no room waits for the node's one slot (rpc.CollectAnswer).
 //
 // # Time
 //

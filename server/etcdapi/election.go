@@ -15,6 +15,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -86,7 +87,7 @@ func (s electionService) Leader(ctx context.Context, q *concurrencypb.LeaderRequ
 
 // leaderAt returns the first key of a queue, or the zero value. Revision 0 is the newest one, which it returns.
 func (s electionService) leaderAt(ctx context.Context, prefix []byte, at client.Revision) (leader client.KeyValue, _ client.Revision, err error) {
-	release, err := reserveScanSlot(ctx)
+	release, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return leader, 0, err
 	}
@@ -111,11 +112,11 @@ func (s electionService) leaderAt(ctx context.Context, prefix []byte, at client.
 }
 
 // Observe implements concurrencypb.ElectionServer.
-func (s electionService) Observe(q *concurrencypb.LeaderRequest, rpc concurrencypb.Election_ObserveServer) error {
-	ctx := rpc.Context()
+func (s electionService) Observe(q *concurrencypb.LeaderRequest, stream concurrencypb.Election_ObserveServer) error {
+	ctx := stream.Context()
 	memory := s.newWatchReservation(ctx)
 	defer memory.Close()
-	o := observer{electionService: s, rpc: rpc, memory: memory, prefix: queuePrefix(q.Name)}
+	o := observer{electionService: s, rpc: stream, memory: memory, prefix: queuePrefix(q.Name)}
 	for {
 		if err := o.follow(ctx); !errors.Is(err, client.ErrCompacted) {
 			return err

@@ -18,13 +18,16 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // errorTable pairs errors of the store with those of etcd. The first match counts.
 var errorTable = []struct{ own, etcd error }{
 	{client.ErrUndetermined, rpctypes.ErrGRPCTimeout}, // first: it may wrap the refusal of a later attempt
+	{rpc.ErrTooLarge, rpctypes.ErrGRPCRequestTooLarge},
 	{client.ErrCompacted, rpctypes.ErrGRPCCompacted},
 	{client.ErrFutureRevision, rpctypes.ErrGRPCFutureRev},
 	{client.ErrLeaseNotFound, rpctypes.ErrGRPCLeaseNotFound},
@@ -43,6 +46,9 @@ var errorTable = []struct{ own, etcd error }{
 func statusOf(ctx context.Context, err error) error {
 	if _, ok := err.(interface{ GRPCStatus() *status.Status }); ok || err == nil {
 		return err
+	}
+	if refusal, ok := errors.AsType[*ratelimit.Refusal](err); ok {
+		return limitStatus(rpctypes.ErrGRPCRequestTooManyRequests, refusal.Prefix+refusal.User, refusal)
 	}
 	for _, e := range errorTable {
 		if errors.Is(err, e.own) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -41,7 +42,7 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
-	return collectAnswer(ctx, func() (*pb.RangeResponse, error) {
+	return rpc.CollectAnswer(ctx, func() (*pb.RangeResponse, error) {
 		if r.Serializable && len(r.RangeEnd) == 0 && r.Revision <= 0 {
 			return s.getSerializable(ctx, r)
 		}
@@ -108,10 +109,10 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		if last {
 			return s.addRows(ctx, final, rows)
 		}
-		if err := s.reserve(ctx, rowBytes(rows...)); err != nil { // Send waits for a slow reader
+		if err := rpc.Reserve(ctx, rowBytes(rows...)); err != nil { // Send waits for a slow reader
 			return err
 		}
-		defer s.release(ctx, rowBytes(rows...))
+		defer rpc.Release(ctx, rowBytes(rows...))
 		return stream.Send(&pb.RangeStreamResponse{RangeResponse: &pb.RangeResponse{Kvs: toKeyValues(rows)}})
 	})
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // countCache remembers how many keys a paginated list has left.
@@ -79,7 +80,7 @@ func (v *kvView) count(ctx context.Context, keys keySpan, large bool) (int64, er
 	if keys.kind == noKeys {
 		return 0, nil
 	}
-	done, err := reserveScanSlot(ctx)
+	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return 0, err
 	}

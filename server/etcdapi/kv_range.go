@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // readRange returns the response to r without its header. Its memory stays reserved.
@@ -30,7 +31,7 @@ func (s *kvService) addRows(ctx context.Context, response *pb.RangeResponse, row
 	} else {
 		response.Kvs = append(response.Kvs, kvs...)
 	}
-	return s.reserve(ctx, rowBytes(rows...))
+	return rpc.Reserve(ctx, rowBytes(rows...))
 }
 
 // readInKeyOrder reads up to the limit, and lets the shards count the rest. A range without a limit is never cut short,
@@ -109,7 +110,7 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 	if r.CountOnly || !passes(kv.Revision, r.MinModRevision, r.MaxModRevision) || !passes(kv.CreateRevision, r.MinCreateRevision, r.MaxCreateRevision) {
 		return nil
 	}
-	if err := s.s.reserve(ctx, rowBytes(kv)); err != nil {
+	if err := rpc.Reserve(ctx, rowBytes(kv)); err != nil {
 		return err
 	}
 	kv.Key, kv.Value = bytes.Clone(kv.Key), bytes.Clone(kv.Value) // or the row would keep its whole page in memory
@@ -126,7 +127,7 @@ func (s *selection) add(ctx context.Context, kv client.KeyValue) error {
 func (s *selection) sortAndCut(ctx context.Context) {
 	slices.SortFunc(s.rows, s.compare)
 	if limit := s.limit; limit > 0 && int64(len(s.rows)) > limit {
-		s.s.release(ctx, rowBytes(s.rows[limit:]...))
+		rpc.Release(ctx, rowBytes(s.rows[limit:]...))
 		s.rows, s.more = slices.Delete(s.rows, int(limit), len(s.rows)), true
 	}
 }
@@ -170,3 +171,6 @@ func hasFilters(r *pb.RangeRequest) bool {
 func passes(r client.Revision, lowest, highest int64) bool {
 	return int64(r) >= lowest && (highest == 0 || int64(r) <= highest)
 }
+
+// isPageFull reports whether the answer of a call is so large that a range with a limit ends early, with "more".
+func (s *Server) isPageFull(ctx context.Context) bool { return rpc.AnswerBytes(ctx) > s.pageBytesMax }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -49,7 +50,7 @@ func rowBytes(rows ...client.KeyValue) (bytes int) {
 // hold reserves the memory of rows until close.
 func (v *kvView) hold(ctx context.Context, rows ...client.KeyValue) error {
 	bytes := rowBytes(rows...)
-	err := v.s.reserve(ctx, bytes)
+	err := rpc.Reserve(ctx, bytes)
 	if err == nil {
 		v.reserved += bytes
 	}
@@ -58,7 +59,7 @@ func (v *kvView) hold(ctx context.Context, rows ...client.KeyValue) error {
 
 // close releases what hold and load have reserved.
 func (v *kvView) close(ctx context.Context) {
-	v.s.release(ctx, v.reserved)
+	rpc.Release(ctx, v.reserved)
 	v.loaded, v.reserved = nil, 0
 }
 
@@ -153,7 +154,7 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 		}
 		return []client.KeyValue{kv}, false, nil
 	}
-	done, err := reserveScanSlot(ctx)
+	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return nil, false, err
 	}
@@ -164,10 +165,10 @@ func (v *kvView) readPage(ctx context.Context, o kvScan, pageBytes int) (rows []
 			return nil, false, err
 		}
 		defer paced()
-		if err := v.s.reserve(ctx, pageBytes); err != nil {
+		if err := rpc.Reserve(ctx, pageBytes); err != nil {
 			return nil, false, err
 		}
-		defer v.s.release(ctx, pageBytes)
+		defer rpc.Release(ctx, pageBytes)
 	}
 	rows, resume, err := v.s.client.ScanPage(ctx, client.ScanOptions{Start: o.keys.start, End: o.keys.end, Revision: v.at, Reverse: o.reverse, KeysOnly: o.keysOnly,
 		Limit: int(min(max(o.limit, 0), shard.PageRowsMax)), PageRows: pageBytes / rowOverheadBytes, PageBytes: pageBytes})

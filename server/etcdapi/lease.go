@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -86,7 +87,7 @@ func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLive
 	res := &pb.LeaseTimeToLiveResponse{Header: s.header(newest), ID: q.ID, TTL: -1}
 	l, err := s.client.TimeToLive(ctx, existingLease(q.ID))
 	if err == nil && q.Keys {
-		res.Keys, err = collectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, l.ID) })
+		res.Keys, err = rpc.CollectAnswer(ctx, func() ([][]byte, error) { return s.keysOf(ctx, l.ID) })
 	}
 	switch {
 	case err == nil:
@@ -100,7 +101,7 @@ func (s leaseService) LeaseTimeToLive(ctx context.Context, q *pb.LeaseTimeToLive
 func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]byte, err error) {
 	for key, err := range s.client.LeaseKeys(forCaller(ctx), id) {
 		if err == nil {
-			err = s.reserve(ctx, leaseItemBytes+len(key))
+			err = rpc.Reserve(ctx, leaseItemBytes+len(key))
 		}
 		if err != nil {
 			return nil, err
@@ -112,7 +113,7 @@ func (s leaseService) keysOf(ctx context.Context, id client.LeaseID) (keys [][]b
 
 // LeaseLeases implements pb.LeaseServer. Only root is admitted to it.
 func (s leaseService) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	return collectAnswer(ctx, func() (*pb.LeaseLeasesResponse, error) { return s.listLeases(ctx) })
+	return rpc.CollectAnswer(ctx, func() (*pb.LeaseLeasesResponse, error) { return s.listLeases(ctx) })
 }
 
 func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, error) {
@@ -123,7 +124,7 @@ func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, 
 	res := &pb.LeaseLeasesResponse{Header: s.header(newest)}
 	for l, err := range s.client.Leases(ctx) {
 		if err == nil {
-			err = s.reserve(ctx, leaseItemBytes)
+			err = rpc.Reserve(ctx, leaseItemBytes)
 		}
 		if err != nil {
 			return nil, err
@@ -134,14 +135,14 @@ func (s leaseService) listLeases(ctx context.Context) (*pb.LeaseLeasesResponse, 
 }
 
 // LeaseKeepAlive implements pb.LeaseServer. All requests that arrive during one command share the next one.
-func (s leaseService) LeaseKeepAlive(rpc pb.Lease_LeaseKeepAliveServer) error {
-	ctx := rpc.Context()
+func (s leaseService) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+	ctx := stream.Context()
 	memory := s.newWatchReservation(ctx)
 	defer memory.Close()
 	requests, ended := admission.NewQueue[int64](memory), make(chan error, 1)
 	go func() {
-		q, err := rpc.Recv()
-		for ; err == nil; q, err = rpc.Recv() {
+		q, err := stream.Recv()
+		for ; err == nil; q, err = stream.Recv() {
 			requests.Put(q.ID, leaseItemBytes)
 		}
 		ended <- err
@@ -149,24 +150,24 @@ func (s leaseService) LeaseKeepAlive(rpc pb.Lease_LeaseKeepAliveServer) error {
 	for {
 		select {
 		case <-requests.Ready():
-			if err := s.answerKeepAlives(ctx, rpc, requests, memory); err != nil {
+			if err := s.answerKeepAlives(ctx, stream, requests, memory); err != nil {
 				return err
 			}
 		case err := <-ended:
 			if errors.Is(err, io.EOF) {
-				err = s.answerKeepAlives(ctx, rpc, requests, memory)
+				err = s.answerKeepAlives(ctx, stream, requests, memory)
 			}
 			return err
 		}
 	}
 }
 
-func (s leaseService) answerKeepAlives(ctx context.Context, rpc pb.Lease_LeaseKeepAliveServer, requests *admission.Queue[int64], memory *admission.EvictableReservation) error {
+func (s leaseService) answerKeepAlives(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, requests *admission.Queue[int64], memory *admission.EvictableReservation) error {
 	all, bytes := requests.Take()
 	for ids := range slices.Chunk(all, shard.LeaseIDsMax) {
 		leases, header, err := s.keepAlive(ctx, ids)
 		for i := 0; err == nil && i < len(ids); i++ {
-			err = rpc.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: seconds(leases[i].TTL)})
+			err = stream.Send(&pb.LeaseKeepAliveResponse{Header: header, ID: ids[i], TTL: seconds(leases[i].TTL)})
 		}
 		if err != nil {
 			return err

@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // keepAliveGrace is the age up to which a stop leaves a stream of keep-alives open. It is less than the time that
@@ -18,10 +20,9 @@ const keepAliveGrace = time.Second
 
 var errKeepAliveStopped = status.Error(codes.Unavailable, "the node stops; keep the lease alive on another one")
 
-func (c *call) keepsAlive() bool { return c.method.name == pb.Lease_LeaseKeepAlive_FullMethodName }
+func keepsAlive(c *rpc.Call) bool { return c.Method.Name == pb.Lease_LeaseKeepAlive_FullMethodName }
 
 // endKeepAlives ends a stream of keep-alives for a stop of the node.
-func endKeepAlives(c *call, began time.Time) {
-	cancel := c.cancel
-	time.AfterFunc(keepAliveGrace-time.Since(began), func() { cancel(errKeepAliveStopped) })
+func endKeepAlives(c *rpc.Call, began time.Time) {
+	time.AfterFunc(keepAliveGrace-time.Since(began), func() { c.Cancel(errKeepAliveStopped) })
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -119,7 +120,7 @@ func (s *Server) dequeue(ctx context.Context, own, predecessor client.KeyValue) 
 
 // predecessor returns the key just before one in its queue, and the revision at which it was. The first key has the zero value.
 func (s *Server) predecessor(ctx context.Context, prefix []byte, own client.KeyValue) (before client.KeyValue, at client.Revision, err error) {
-	release, err := reserveScanSlot(ctx)
+	release, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return client.KeyValue{}, 0, err
 	}

@@ -1,10 +1,13 @@
 package etcdapi
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
+
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 var (
@@ -25,12 +28,12 @@ func (s *Server) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector. It may be called once Register has returned.
 func (s *Server) Collect(out chan<- prometheus.Metric) {
-	for _, m := range s.methods {
-		service, name, _ := strings.Cut(m.name[1:], "/")
-		for code := range m.ended {
-			if n := m.ended[code].Load(); n > 0 {
-				out <- prometheus.MustNewConstMetric(requestsMetric, prometheus.CounterValue, float64(n), m.name[1:], codes.Code(code).String())
-				out <- prometheus.MustNewConstMetric(handledMetric, prometheus.CounterValue, float64(n), m.kind(), service, name, codes.Code(code).String())
+	for _, m := range slices.Concat(s.calls.Methods(), s.guests.Methods()) {
+		service, name, _ := strings.Cut(m.Name[1:], "/")
+		for code := range m.Ended {
+			if n := m.Ended[code].Load(); n > 0 {
+				out <- prometheus.MustNewConstMetric(requestsMetric, prometheus.CounterValue, float64(n), m.Name[1:], codes.Code(code).String())
+				out <- prometheus.MustNewConstMetric(handledMetric, prometheus.CounterValue, float64(n), kindOf(m), service, name, codes.Code(code).String())
 			}
 		}
 	}
@@ -39,12 +42,12 @@ func (s *Server) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(budgetMetric, prometheus.GaugeValue, float64(s.budget.BytesMax()))
 }
 
-// kind returns the label grpc_type of a method.
-func (m *method) kind() string {
+// kindOf returns the label grpc_type of a method.
+func kindOf(m *rpc.Method) string {
 	switch {
-	case m.unary:
+	case m.Unary:
 		return "unary"
-	case m.clientStreams:
+	case m.ClientStreams:
 		return "bidi_stream"
 	}
 	return "server_stream"

@@ -20,6 +20,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // Silence is counted in ticks, so a pause of the process is none.
@@ -35,42 +36,51 @@ const (
 // monitor has the calls that wait or need a leader. It is safe for concurrent use.
 type monitor struct {
 	mu          sync.Mutex
-	calls       map[*call]time.Time // with their start
-	silentTicks int                 // since the first question that has no answer
+	calls       map[*rpc.Call]monitored
+	silentTicks int // since the first question that has no answer
 	leaderKnown bool
 	stopping    bool
 }
 
+// monitored is what the monitor knows of a call.
+type monitored struct {
+	began       time.Time
+	needsLeader bool
+}
+
 // add returns the status of a call that must not begin.
-func (m *monitor) add(c *call) error {
+func (m *monitor) add(c *rpc.Call, needsLeader bool) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
 	case m.stopsLocked(c):
 		return rpctypes.ErrGRPCStopped
-	case c.needsLeader && m.leaderlessLocked():
+	case needsLeader && m.leaderlessLocked():
 		return rpctypes.ErrGRPCNoLeader
 	}
-	if m.calls[c] = time.Now(); m.stopping && c.keepsAlive() {
-		endKeepAlives(c, m.calls[c])
+	m.calls[c] = monitored{time.Now(), needsLeader}
+	if m.stopping && keepsAlive(c) {
+		endKeepAlives(c, m.calls[c].began)
 	}
 	return nil
 }
 
-func (m *monitor) remove(c *call) {
+func (m *monitor) remove(c *rpc.Call) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.calls, c)
 }
 
-func (m *monitor) stopsLocked(c *call) bool { return m.stopping && c.method.waits && !c.keepsAlive() }
+func (m *monitor) stopsLocked(c *rpc.Call) bool {
+	return m.stopping && c.Method.Waits && !keepsAlive(c)
+}
 
 // verdictLocked returns the status with which an open call ends now, or nil.
-func (m *monitor) verdictLocked(c *call) error {
+func (m *monitor) verdictLocked(c *rpc.Call) error {
 	switch {
 	case m.stopsLocked(c):
 		return rpctypes.ErrGRPCStopped
-	case m.silentTicks >= cutOffTicks && c.needsLeader:
+	case m.silentTicks >= cutOffTicks && m.calls[c].needsLeader:
 		return rpctypes.ErrGRPCNoLeader
 	case m.silentTicks >= cutOffTicks:
 		return rpctypes.ErrGRPCTimeout
@@ -91,7 +101,7 @@ func (m *monitor) leaderlessLocked() bool {
 func (m *monitor) endCallsLocked() {
 	for c := range m.calls {
 		if err := m.verdictLocked(c); err != nil {
-			c.cancel(err)
+			c.Cancel(err)
 		}
 	}
 }
@@ -115,8 +125,8 @@ func (m *monitor) endWaits() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for c := range m.calls {
-		if c.method.waits {
-			c.cancel(rpctypes.ErrGRPCTimeout)
+		if c.Method.Waits {
+			c.Cancel(rpctypes.ErrGRPCTimeout)
 		}
 	}
 }
@@ -132,9 +142,9 @@ func (m *monitor) stop() {
 	defer m.mu.Unlock()
 	m.stopping = true
 	m.endCallsLocked()
-	for c, began := range m.calls {
-		if c.keepsAlive() {
-			endKeepAlives(c, began)
+	for c, known := range m.calls {
+		if keepsAlive(c) {
+			endKeepAlives(c, known.began)
 		}
 	}
 }
@@ -183,4 +193,4 @@ func (s *Server) reportMemory(reported int) int {
 }
 
 // Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
-func (s *Server) Wait() { s.handlers.Wait() }
+func (s *Server) Wait() { s.calls.Wait() }

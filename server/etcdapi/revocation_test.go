@@ -68,7 +68,7 @@ func revokedWhilePlanning(t *testing.T, q *pb.TxnRequest) (later int64, err erro
 		Identify: func(ctx context.Context, _ string) (authn.Caller, error) { return authenticator.Identify(ctx) }})
 	rpc := grpc.NewServer()
 	defer rpc.Stop()
-	pb.RegisterKVServer(registrar{Server: s, rpc: rpc}, newKVService(s))
+	pb.RegisterKVServer(s.calls.Registrar(rpc), newKVService(s))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(err)
 	go func() { _ = rpc.Serve(l) }()

@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"log/slog"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
@@ -17,6 +14,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -74,16 +72,13 @@ type Server struct {
 	cfg    Config
 	client *client.Client
 
-	control      *Control  // nil unless the server is that of a Control
-	methods      []*method // set by Register
-	budget       *admission.Budget
-	pageBytesMax int
-	watchBudget  *admission.EvictingBudget
-	watchGroups  watchGroups
-	joinSlot     chan struct{} // has an element while a large revision is joined
-	monitor      monitor
-	delayed      atomic.Int64   // refusals that are being delayed
-	handlers     sync.WaitGroup // goroutines of streams
+	calls, guests *rpc.Server
+	budget        *admission.Budget
+	pageBytesMax  int
+	watchBudget   *admission.EvictingBudget
+	watchGroups   watchGroups
+	joinSlot      chan struct{} // has an element while a large revision is joined
+	monitor       monitor
 }
 
 // New returns the services of a node.
@@ -93,28 +88,30 @@ func New(cfg Config) *Server {
 	}
 	calls, watches := cfg.budgetBytes()
 	answer, page := cfg.answerBytes()
-	return &Server{
+	s := &Server{
 		cfg: cfg, client: cfg.Client, pageBytesMax: page,
 		budget:      admission.NewBudget(calls).WithSlot(answer),
 		watchBudget: admission.NewEvictingBudget(min(watches, watchBudgetBytesMax)),
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
-		monitor:     monitor{calls: map[*call]time.Time{}},
+		monitor:     monitor{calls: map[*rpc.Call]monitored{}},
 	}
+	s.calls, s.guests = rpc.NewServer(s.callConfig()), rpc.NewServer(s.guestConfig())
+	return s
 }
 
 // Register adds all services to a gRPC server.
-func (s *Server) Register(rpc grpc.ServiceRegistrar) {
-	rpc = registrar{Server: s, rpc: rpc}
+func (s *Server) Register(target grpc.ServiceRegistrar) {
+	r := s.calls.Registrar(target)
 	kv := newKVService(s)
-	pb.RegisterKVServer(rpc, kv)
-	pb.RegisterClusterServer(rpc, &clusterService{Server: s})
-	pb.RegisterMaintenanceServer(rpc, newMaintenanceService(s))
-	pb.RegisterAuthServer(rpc, s.newAuthService())
-	pb.RegisterWatchServer(rpc, watchService{Server: s})
-	pb.RegisterLeaseServer(rpc, leaseService{Server: s})
-	concurrencypb.RegisterLockServer(rpc, lockService{Server: s, kv: kv})
-	concurrencypb.RegisterElectionServer(rpc, electionService{Server: s, kv: kv})
+	pb.RegisterKVServer(r, kv)
+	pb.RegisterClusterServer(r, &clusterService{Server: s})
+	pb.RegisterMaintenanceServer(r, newMaintenanceService(s))
+	pb.RegisterAuthServer(r, s.newAuthService())
+	pb.RegisterWatchServer(r, watchService{Server: s})
+	pb.RegisterLeaseServer(r, leaseService{Server: s})
+	concurrencypb.RegisterLockServer(r, lockService{Server: s, kv: kv})
+	concurrencypb.RegisterElectionServer(r, electionService{Server: s, kv: kv})
 }
 
 // header returns the header of a response.

@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 const (
@@ -97,7 +98,7 @@ func (s *maintenanceService) newSnapshotWriter(estimate uint64) (*etcdsnapshot.W
 
 // sendSnapshot sends a database in chunks, and then its checksum.
 func sendSnapshot(stream pb.Maintenance_SnapshotServer, header *pb.ResponseHeader, w *etcdsnapshot.Writer, size uint64, progress *snapshotProgress) error {
-	stalled := time.AfterFunc(snapshotSendTimeout, func() { stream.Context().Value(callKey{}).(*call).cancel(errSnapshotNotRead) })
+	stalled := time.AfterFunc(snapshotSendTimeout, func() { rpc.CallOf(stream.Context()).Cancel(errSnapshotNotRead) })
 	defer stalled.Stop()
 	chunks := &chunkWriter{left: size, sum: sha256.New(), send: func(chunk []byte, left uint64) error {
 		defer stalled.Reset(snapshotSendTimeout)

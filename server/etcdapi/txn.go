@@ -39,6 +39,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -100,7 +101,7 @@ func (s *kvService) runOp(ctx context.Context, op *pb.RequestOp) (*pb.ResponseOp
 
 // runTxn carries out a valid transaction.
 func (s *kvService) runTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	return collectAnswer(ctx, func() (*pb.TxnResponse, error) { return s.attemptTxn(ctx, r) })
+	return rpc.CollectAnswer(ctx, func() (*pb.TxnResponse, error) { return s.attemptTxn(ctx, r) })
 }
 
 // attemptTxn plans a transaction until a plan holds.
@@ -126,7 +127,7 @@ func (s *kvService) attemptTxn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnRe
 		default:
 			return nil, err
 		}
-		if attempt == attemptsBeforeTurn && len(t.guards) > 0 && !holdsSlot(ctx) {
+		if attempt == attemptsBeforeTurn && len(t.guards) > 0 && !rpc.HoldsSlot(ctx) {
 			turn := s.turns.of(t.guards[0].Key)
 			select {
 			case turn <- struct{}{}:
@@ -182,7 +183,7 @@ func (t *txn) run(ctx context.Context, r *pb.TxnRequest) (response *pb.TxnRespon
 	if err != nil {
 		return nil, err
 	}
-	response, err = collectAnswer(ctx, func() (*pb.TxnResponse, error) { return response, t.answer(ctx, revision) })
+	response, err = rpc.CollectAnswer(ctx, func() (*pb.TxnResponse, error) { return response, t.answer(ctx, revision) })
 	if err != nil {
 		return nil, afterWrite(err)
 	}

@@ -6,6 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // answer fills the responses of all steps. The view is the state before the transaction. The responses before the first change
@@ -78,7 +79,7 @@ func (t *txn) answerPut(ctx context.Context, step *txnStep) error {
 		return err
 	}
 	response.PrevKv = toKeyValue(old)
-	return t.view.s.reserve(ctx, rowBytes(old))
+	return rpc.Reserve(ctx, rowBytes(old))
 }
 
 func (t *txn) answerDelete(ctx context.Context, step *txnStep, header *pb.ResponseHeader) error {

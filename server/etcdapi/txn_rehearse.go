@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -89,7 +90,7 @@ func (v *kvView) holdPrevious(ctx context.Context, span keySpan, earlier []txnSt
 
 // countUnpaced counts the keys of a range for a write, which does not wait behind the counts of readers.
 func (v *kvView) countUnpaced(ctx context.Context, keys keySpan) (int64, error) {
-	done, err := reserveScanSlot(ctx)
+	done, err := rpc.ReserveScanSlot(ctx)
 	if err != nil {
 		return 0, err
 	}

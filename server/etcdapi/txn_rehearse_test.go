@@ -14,12 +14,13 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/router/routertest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
 // serviceWithKeys returns a service for a cluster with keys from "k0000" on, and a call that may hold 3 MiB.
-func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes int) (*kvService, *call) {
+func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes int) (*kvService, *rpc.Call) {
 	for i := range keys {
 		cluster.Apply(&shard.Command{Kind: shard.KindPut, Key: shard.UserKey(fmt.Appendf(nil, "k%04d", i)), Value: make([]byte, valueBytes)})
 	}
@@ -35,7 +36,7 @@ func serviceWithKeys(t *testing.T, cluster *routertest.Cluster, keys, valueBytes
 	s.largePages, s.largeCounts = &notingPacer{}, &notingPacer{}
 	s.pageBytesMax = 1 << 20
 	budget := admission.NewBudget(1 << 20).WithSlot(3 << 20)
-	return s, &call{Context: t.Context(), method: &method{}, caller: authn.Trusted, memory: budget.Connection(t.Context()).NewReservation()}
+	return s, &rpc.Call{Context: t.Context(), Method: &rpc.Method{}, Caller: authn.Trusted, Memory: budget.Connection(t.Context()).NewReservation()}
 }
 
 func deleteOp(start, end string) *pb.RequestOp {

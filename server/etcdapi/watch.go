@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -112,16 +113,19 @@ type delivery struct {
 }
 
 // Watch implements pb.WatchServer.
-func (s watchService) Watch(rpc pb.Watch_WatchServer) error {
-	ctx := rpc.Context()
+func (s watchService) Watch(stream pb.Watch_WatchServer) error {
+	ctx := stream.Context()
+	if authn.FromContext(ctx).Rights() == nil {
+		return s.refuseWatches(stream)
+	}
 	memory := s.newWatchReservation(ctx)
 	defer memory.Close()
-	return s.newWatchStream(ctx, memory, rpc).run()
+	return s.newWatchStream(ctx, memory, stream).run()
 }
 
-func (s *Server) newWatchStream(ctx context.Context, memory *admission.EvictableReservation, rpc pb.Watch_WatchServer) *watchStream {
+func (s *Server) newWatchStream(ctx context.Context, memory *admission.EvictableReservation, stream pb.Watch_WatchServer) *watchStream {
 	ctx, fail := context.WithCancelCause(ctx)
-	return &watchStream{Server: s, ctx: ctx, fail: fail, memory: memory, connection: memory.Connection(), rpc: rpc, watches: map[int64]*watch{},
+	return &watchStream{Server: s, ctx: ctx, fail: fail, memory: memory, connection: memory.Connection(), rpc: stream, watches: map[int64]*watch{},
 		requests: admission.NewQueue[*pb.WatchRequest](memory), deliveries: admission.NewQueue[delivery](memory), newest: newestQuestion{answer: make(chan client.Revision, 1)}}
 }
 
@@ -244,7 +248,7 @@ func (s *watchStream) open(q *pb.WatchCreateRequest, n int64) (watcher, error) {
 	case q.WatchId == noWatchID, q.WatchId != 0 && s.watches[q.WatchId] != nil:
 		return nil, errWatchIDTaken
 	case n > int64(s.watchBudget.BytesMax()/budgetBytesPerWatch):
-		noteRefusal(s.ctx, refusals.TooManyWatches)
+		rpc.NoteRefusal(s.ctx, refusals.TooManyWatches)
 		return nil, rpctypes.ErrTooManyRequests
 	}
 	start, end := keys.bounds()
@@ -355,7 +359,7 @@ func (s *watchStream) deliver(d delivery) {
 	switch {
 	case s.watches[w.id] != w:
 	case isTooLarge:
-		noteRefusal(s.ctx, refusals.AnswerTooLarge)
+		rpc.NoteRefusal(s.ctx, refusals.AnswerTooLarge)
 		s.cancelBecause(w, tooLarge.revision+1, tooLarge.Error())
 	case isCompacted:
 		if s.refresh() {

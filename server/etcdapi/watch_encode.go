@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 // Field numbers of etcd's WatchResponse, Event and KeyValue.
@@ -63,7 +64,7 @@ func (l eventList) cutAbove(r client.Revision) (upTo, above eventList) {
 	return l.slice(0, n), l.slice(n, len(l.events))
 }
 
-// eventsResponse is a WatchResponse whose events follow its other fields. It implements tailedMessage.
+// eventsResponse is a WatchResponse whose events follow its other fields. It implements rpc.TailedMessage.
 type eventsResponse struct {
 	*pb.WatchResponse
 	joined    joinedEvents // precede the list
@@ -82,7 +83,9 @@ func (r *eventsResponse) isEncoded(i int) bool {
 	return r.list.encoded != nil && r.list.events[i].Revision > r.compacted
 }
 
-func (r *eventsResponse) tailSize() int {
+func (r *eventsResponse) TailMemory() *admission.Reservation { return r.joined.memory }
+
+func (r *eventsResponse) TailSize() int {
 	size := r.joined.bytes
 	for i := range r.list.events {
 		if e := &r.list.events[i]; r.isEncoded(i) {
@@ -94,7 +97,7 @@ func (r *eventsResponse) tailSize() int {
 	return size
 }
 
-func (r *eventsResponse) appendTail(b []byte) []byte {
+func (r *eventsResponse) AppendTail(b []byte) []byte {
 	for _, chunk := range r.joined.chunks {
 		b = append(b, chunk...)
 	}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // encodeWatchResponse encodes a response as call.send does.
@@ -17,9 +18,9 @@ func encodeWatchResponse(t *testing.T, message proto.Message) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if tailed, ok := message.(tailedMessage); ok {
-		size := len(b) + tailed.tailSize()
-		if b = tailed.appendTail(b); len(b) != size {
+	if tailed, ok := message.(rpc.TailedMessage); ok {
+		size := len(b) + tailed.TailSize()
+		if b = tailed.AppendTail(b); len(b) != size {
 			t.Fatalf("%d bytes, and %d were announced", len(b), size)
 		}
 	}

@@ -12,7 +12,7 @@ package etcdapi
 // Several responses without "fragment" would have no bound. But a client that loses its stream between two of them resumes after
 // their revision, and never learns that it has missed events.
 //
-// Joined fragments count like the answer of a call (answer.go), and pass their memory to their response. The budget of watches evicts its largest stream, which would
+// Joined fragments count like the answer of a call (rpc.CollectAnswer), and pass their memory to their response. The budget of watches evicts its largest stream, which would
 // always be the one that is nearest to its end. For the same reason a node joins one large revision at a time.
 
 import (
@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
@@ -94,7 +95,7 @@ func (s *watchStream) join(d delivery) {
 		}
 	}
 	if d.err == nil { // the rest of the response
-		d.err = s.reserveJoined(&joined, revision, d.bytes+queuedBytes+watchRequestBytes, hasSlot)
+		d.err = s.reserveJoined(&joined, revision, d.bytes+rpc.QueuedBytes+watchRequestBytes, hasSlot)
 	}
 	if hasSlot {
 		<-s.joinSlot
@@ -106,11 +107,11 @@ func (s *watchStream) join(d delivery) {
 
 func (s *watchStream) addFragment(joined *joinedEvents, d delivery, hasSlot bool) error {
 	fragment := eventsResponse{list: d.eventList, compacted: d.watch.compacted}
-	size := fragment.tailSize()
+	size := fragment.TailSize()
 	if err := s.reserveJoined(joined, d.events[0].Revision, size, hasSlot); err != nil {
 		return err
 	}
-	joined.chunks, joined.bytes = append(joined.chunks, fragment.appendTail(make([]byte, 0, size))), joined.bytes+size
+	joined.chunks, joined.bytes = append(joined.chunks, fragment.AppendTail(make([]byte, 0, size))), joined.bytes+size
 	return nil
 }
 

@@ -9,7 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
@@ -21,30 +20,27 @@ func refusesEachWatch(method string, err error) bool {
 }
 
 // refuseWatches serves the stream of a caller that is no user. It asks the cluster nothing, because strangers reach it.
-func (s *Server) refuseWatches(c *call, raw grpc.ServerStream) error {
-	return s.serveStream(c, raw, nil, func(_ any, stream grpc.ServerStream) error {
-		for {
-			var q pb.WatchRequest
-			switch err := stream.RecvMsg(&q); {
-			case errors.Is(err, io.EOF):
-				return nil
-			case err != nil:
-				return err
-			case q.GetCreateRequest() == nil:
-				continue
-			}
-			_, refusal := s.cfg.Identify(c, c.method.name)
-			switch {
-			case refusal == nil: // the client opens another stream
-				return authn.ErrRightsChanged
-			case !refusesEachWatch(c.method.name, refusal):
-				return refusal
-			}
-			res := &pb.WatchResponse{Header: s.authHeader(), WatchId: noWatchID, Created: true, Canceled: true}
-			res.CancelReason = refusal.Error()
-			if err := stream.SendMsg(res); err != nil {
-				return err
-			}
+func (s *Server) refuseWatches(stream pb.Watch_WatchServer) error {
+	for {
+		switch q, err := stream.Recv(); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		case q.GetCreateRequest() == nil:
+			continue
 		}
-	})
+		_, refusal := s.cfg.Identify(stream.Context(), pb.Watch_Watch_FullMethodName)
+		switch {
+		case refusal == nil: // the client opens another stream
+			return authn.ErrRightsChanged
+		case !refusesEachWatch(pb.Watch_Watch_FullMethodName, refusal):
+			return refusal
+		}
+		res := &pb.WatchResponse{Header: s.authHeader(), WatchId: noWatchID, Created: true, Canceled: true}
+		res.CancelReason = refusal.Error()
+		if err := stream.Send(res); err != nil {
+			return err
+		}
+	}
 }

@@ -14,6 +14,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )
 
 // lingerTimeout is how long a call that has ended waits for its client: to read a response that is being written, and to finish
@@ -114,6 +116,8 @@ func (x *exchange) RecvMsg(any) error {
 
 // transport is an exchange as a grpc.ServerTransportStream. request.go has its methods for reading.
 type transport struct{ *exchange }
+
+var _ rpc.Transport = transport{}
 
 // Method implements grpc.ServerTransportStream.
 func (t transport) Method() string { return t.endpoint.Method }

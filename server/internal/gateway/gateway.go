@@ -45,7 +45,7 @@ func NewFor(routes []Route, newReservation func(context.Context) Reservation) *G
 	return &Gateway{routes: routes, newReservation: newReservation, endpoints: map[string]*endpoint{}}
 }
 
-// RegisterService implements grpc.ServiceRegistrar for package etcdapi, which describes unary methods as streams too. It is called
+// RegisterService implements grpc.ServiceRegistrar for package rpc, which describes unary methods as streams too. It is called
 // before the gateway serves.
 func (g *Gateway) RegisterService(desc *grpc.ServiceDesc, service any) {
 	for _, route := range g.routes {

@@ -21,7 +21,7 @@ const lineHead, lineTail = `{"result":`, "}\n"
 // the answer to a write always fits.
 const uncountedBytesMax = 4 << 10
 
-// SendMsg implements grpc.ServerStream for a response that package etcdapi has encoded. It returns when the response is written.
+// SendMsg implements grpc.ServerStream for a response that package rpc has encoded. It returns when the response is written.
 func (x *exchange) SendMsg(response any) error {
 	encoded := response.(mem.Buffer)
 	encoded.Ref()

@@ -57,7 +57,7 @@ func (r *reservation) Release(bytes int) {
 
 func (r *reservation) Close() { r.Release(r.bytes) }
 
-// receive and send use a stream as package etcdapi does.
+// receive and send use a stream as package rpc does.
 func receive(stream grpc.ServerStream, request proto.Message) error {
 	t, prefix := grpc.ServerTransportStreamFromContext(stream.Context()).(transport), make([]byte, 5)
 	if err := t.ReadMessageHeader(prefix); stream.Context().Err() != nil {

@@ -1,3 +1,28 @@
-// Package rpc lists the RPCs of a node, with who may call each (table.go, rule.go). The gate of package server applies
-// the table.
+// Package rpc lists the RPCs of a node, and has the path that all calls with protobuf messages take.
+//
+// Table has one row for each RPC, which says who may call it (table.go, rule.go). The gate of package server applies it.
+//
+// Each group of services has a Server. It brings its gate, its budget and its mapping of errors:
+//
+//	s := rpc.NewServer(rpc.Config{Identify: gate, Budget: budget, RequestBytesMax: bound, Status: rpc.NativeStatus})
+//	pb.RegisterKVServer(s.Registrar(grpcServer), service)
+//	...
+//	grpcServer.GracefulStop()
+//	s.Wait()
+//
+// Package etcdapi has one for etcd's services and one for its guests. A Control has one for the node's own (control.go).
+//
+// # A call
+//
+//	call.go          asks the gate who calls, and runs the steps below; it ends a call whose caller loses a right
+//	message.go       counts the request against the budget (package admission), then reads, decompresses (gzip.go) and
+//	                 decodes it; Config.Admit then checks rights and rates
+//	call_stream.go   does that for each request of a stream
+//	answer.go        counts what the handler collects
+//	message.go       encodes the response, which counts until it has left
+//	delay.go         slows down the refusals of a flooded rate
+//	status.go        has the errors of the path, and their statuses for Kiloraft's clients
+//
+// JSON calls take the same path: package server/internal/gateway is a second Transport. grpc_private.go has what the path
+// assumes of gRPC beyond its promises.
 package rpc

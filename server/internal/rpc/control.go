@@ -1,4 +1,4 @@
-package etcdapi
+package rpc
 
 // The node's own services (Cluster, Admin, Peer and health) take the path of all calls, too: gRPC by itself would read and decode a
 // unary request of 64 MiB before anybody has looked at its caller. They do not share the budget of etcd's API. Operators and other
@@ -6,7 +6,6 @@ package etcdapi
 
 import (
 	"context"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -35,38 +34,30 @@ type ControlConfig struct {
 	Intercept grpc.UnaryServerInterceptor
 }
 
-// Control is a grpc.ServiceRegistrar for the node's own services. Their callers get Kiloraft's statuses, like those of guests.
+// Control is a grpc.ServiceRegistrar for the node's own services. Their callers get Kiloraft's statuses.
 type Control struct {
-	cfg        ControlConfig
-	registrar  registrar
-	privileged *admission.Budget
+	grpc.ServiceRegistrar
+	*Server
 }
 
-// NewControl returns a Control that adds services to rpc.
-func NewControl(rpc grpc.ServiceRegistrar, cfg ControlConfig) *Control {
-	c := &Control{cfg: cfg, privileged: admission.NewBudget(controlBudgetBytes)}
-	s := &Server{cfg: Config{Identify: cfg.Admit}, control: c, budget: admission.NewBudget(controlBudgetBytes), monitor: monitor{calls: map[*call]time.Time{}}}
-	c.registrar = registrar{Server: s, rpc: rpc, guest: true}
-	return c
+// NewControl returns a Control that adds services to target.
+func NewControl(target grpc.ServiceRegistrar, cfg ControlConfig) *Control {
+	common, privileged := admission.NewBudget(controlBudgetBytes), admission.NewBudget(controlBudgetBytes)
+	s := NewServer(Config{
+		Identify: cfg.Admit, RequestBytesMax: cfg.RequestBytesMax, Intercept: cfg.Intercept, Status: controlStatus,
+		Budget: func(ctx context.Context) *admission.Budget {
+			if cfg.Privileged(ctx) {
+				return privileged
+			}
+			return common
+		},
+	})
+	return &Control{s.Registrar(target), s}
 }
 
-// RegisterService implements grpc.ServiceRegistrar.
-func (c *Control) RegisterService(desc *grpc.ServiceDesc, service any) {
-	c.registrar.RegisterService(desc, service)
-}
-
-// NewReservation is Server.NewReservation for the budget of these services.
-func (c *Control) NewReservation(ctx context.Context) *admission.Reservation {
-	return new(c.registrar.budgetOf(ctx).Connection(connectionOf(ctx)).NewReservation())
-}
-
-// Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
-func (c *Control) Wait() { c.registrar.Wait() }
-
-// budgetOf returns the budget against which a call counts.
-func (s *Server) budgetOf(ctx context.Context) *admission.Budget {
-	if s.control != nil && s.control.cfg.Privileged(ctx) {
-		return s.control.privileged
+func controlStatus(c *Call, err error) error {
+	if err == ErrMalformed {
+		return errControlMalformed
 	}
-	return s.budget
+	return NativeStatus(c, err)
 }

@@ -1,4 +1,4 @@
-package etcdapi
+package rpc
 
 import (
 	"context"
@@ -15,7 +15,7 @@ import (
 // keep a window of 8 MiB for each stream, which nobody counts.
 type callStream struct {
 	grpc.ServerStream
-	call      *call
+	call      *Call
 	lastBytes int           // held for the request that the handler has received last
 	arrived   chan struct{} // has a value after a request was queued; closed after the last one
 
@@ -25,9 +25,9 @@ type callStream struct {
 
 // serveStream runs a handler until it returns or the call is cancelled. The handler has a goroutine of its own, because only the
 // return to gRPC ends a Send that waits.
-func (s *Server) serveStream(c *call, raw grpc.ServerStream, service any, handle grpc.StreamHandler) error {
-	stream := &callStream{ServerStream: raw, call: c, arrived: make(chan struct{}, 1)}
-	if c.method.clientStreams {
+func (s *Server) serveStream(c *Call, service any, handle grpc.StreamHandler) error {
+	stream := &callStream{ServerStream: c.stream, call: c, arrived: make(chan struct{}, 1)}
+	if c.Method.ClientStreams {
 		s.handlers.Go(stream.queueRequests)
 	}
 	returned := make(chan error, 1)
@@ -88,17 +88,17 @@ func (s *callStream) Context() context.Context { return s.call }
 
 // RecvMsg implements grpc.ServerStream. A request counts until the next one is asked for.
 func (s *callStream) RecvMsg(request any) error {
-	if !s.call.method.clientStreams {
+	if !s.call.Method.ClientStreams {
 		return s.call.receiveOnly(request)
 	}
-	s.call.memory.Release(s.lastBytes)
+	s.call.Memory.Release(s.lastBytes)
 	s.lastBytes = 0
 	encoded, err := s.nextRequest()
 	if err != nil {
 		return err
 	}
 	held, err := s.call.decode(encoded, request.(proto.Message))
-	s.lastBytes = len(encoded) + queuedBytes + held
+	s.lastBytes = len(encoded) + QueuedBytes + held
 	return err
 }
 
@@ -107,7 +107,7 @@ func (s *callStream) SendMsg(response any) error {
 	if err := s.call.Err(); err != nil {
 		return err
 	}
-	err := s.call.send(s.ServerStream, response.(proto.Message))
+	err := s.call.send(response.(proto.Message))
 	if err != nil {
 		s.call.cancel(err)
 	}

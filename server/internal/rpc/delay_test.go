@@ -1,15 +1,10 @@
-package etcdapi
+package rpc
 
 import (
 	"context"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
-	"google.golang.org/grpc/status"
 
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
@@ -33,21 +28,17 @@ func TestRefusalsOfAFloodAreDelayed(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), test.deadline)
 			defer cancel()
-			s := &Server{budget: admission.NewBudget(1 << 20)}
+			s, budget := NewServer(Config{}), admission.NewBudget(1<<20)
 			s.delayed.Store(test.others)
-			c := &call{Context: ctx, method: &method{}, memory: s.budget.Connection(ctx).NewReservation()}
-			if err := c.memory.Reserve(unaryCallBytes); err != nil {
+			c := &Call{Context: ctx, Memory: budget.Connection(ctx).NewReservation()}
+			if err := c.Memory.Reserve(unaryCallBytes); err != nil {
 				t.Fatal(err)
 			}
 			began := time.Now()
-			err := s.finishRefusal(c, &ratelimit.Refusal{RateLimitError: shard.RateLimitError{Prefix: "a/", Rate: 10}, Flooded: test.flooded})
-			held, _ := s.budget.Usage()
+			s.delayRefusal(c, &ratelimit.Refusal{RateLimitError: shard.RateLimitError{Prefix: "a/", Rate: 10}, Flooded: test.flooded})
+			held, _ := budget.Usage()
 			if took := time.Since(began); took != test.want || took > 0 && held > 0 || s.delayed.Load() != test.others {
 				t.Errorf("%s: delayed by %v, want %v; %d bytes are held, and %d refusals", name, took, test.want, held, s.delayed.Load())
-			}
-			named := status.Convert(err).Details()[0].(*errdetails.QuotaFailure).Violations[0]
-			if rpctypes.Error(err) != rpctypes.ErrTooManyRequests || !strings.Contains(named.Description, `prefix "a/" is limited to 10 per second`) {
-				t.Errorf("%s: %v with %v", name, err, named)
 			}
 		})
 	}

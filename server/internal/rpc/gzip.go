@@ -1,4 +1,4 @@
-package etcdapi
+package rpc
 
 // Requests may be compressed with gzip, as etcd allows. A few KiB of them can hold many MiB, so the method's bound and the budget
 // apply to what comes out, while it comes out. Responses are never compressed: gRPC would queue a copy that the budget does not count.
@@ -22,11 +22,11 @@ const (
 var errNotGzip = status.Error(codes.InvalidArgument, "the request is marked as compressed, but is not valid gzip")
 
 // inflate decompresses a request. The call holds the length of the result in addition, unless there is an error, which ends it.
-func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
+func (c *Call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	if c.transport.RecvCompress() != gzip.Name {
 		return nil, errNotGzip
 	}
-	if err := c.memory.Reserve(inflaterBytes); err != nil {
+	if err := c.Memory.Reserve(inflaterBytes); err != nil {
 		return nil, err
 	}
 	in := compressed.Reader()
@@ -39,7 +39,7 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	for err == nil && len(request) <= c.requestBytesMax {
 		if len(request) == cap(request) {
 			size := min(max(2*len(request), inflatedBytesMin), c.requestBytesMax+1)
-			if err := c.memory.Reserve(size - len(request)); err != nil {
+			if err := c.Memory.Reserve(size - len(request)); err != nil {
 				return nil, err
 			}
 			request = append(make([]byte, 0, size), request...)
@@ -53,10 +53,10 @@ func (c *call) inflate(compressed mem.BufferSlice) (mem.Buffer, error) {
 	}
 	switch {
 	case len(request) > c.requestBytesMax:
-		return nil, c.tooLarge()
+		return nil, ErrTooLarge
 	case err != io.EOF:
 		return nil, errNotGzip
 	}
-	defer c.memory.Release(inflaterBytes + cap(request) - len(request))
+	defer c.Memory.Release(inflaterBytes + cap(request) - len(request))
 	return mem.SliceBuffer(append(make([]byte, 0, len(request)), request...)), nil
 }

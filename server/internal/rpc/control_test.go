@@ -1,4 +1,4 @@
-package etcdapi
+package rpc
 
 import (
 	"context"
@@ -12,23 +12,26 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+
+	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 
 func TestClientsCannotUseUpTheBudgetOfNodesAndAdmins(t *testing.T) {
-	rpc := grpc.NewServer()
-	defer rpc.Stop()
-	control := NewControl(rpc, ControlConfig{
+	served := grpc.NewServer()
+	defer served.Stop()
+	control := NewControl(served, ControlConfig{
 		Admit:           admitAll,
 		Privileged:      func(ctx context.Context) bool { return metadata.ValueFromIncomingContext(ctx, "privileged") != nil },
 		RequestBytesMax: func(string) int { return 100 },
 	})
 	healthpb.RegisterHealthServer(control, health.NewServer())
-	exhaust(t, control.registrar.budget)
+	exhaust(t, control.cfg.Budget(t.Context()))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	go func() { _ = rpc.Serve(l) }()
+	go func() { _ = served.Serve(l) }()
 	conn, err := grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -37,6 +40,18 @@ func TestClientsCannotUseUpTheBudgetOfNodesAndAdmins(t *testing.T) {
 	for ctx, want := range map[context.Context]codes.Code{t.Context(): codes.ResourceExhausted, metadata.AppendToOutgoingContext(t.Context(), "privileged", "1"): codes.OK} {
 		if _, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{}); status.Code(err) != want {
 			t.Errorf("%v, want %v", err, want)
+		}
+	}
+}
+
+func admitAll(context.Context, string) (authn.Caller, error) { return authn.Trusted, nil }
+
+// exhaust reserves the last byte of a budget, by connections that end with the test.
+func exhaust(t *testing.T, b *admission.Budget) {
+	for bytes := 1 << 20; bytes > 0; {
+		memory := b.Connection(context.WithValue(t.Context(), t, bytes)).NewReservation()
+		if memory.Reserve(bytes) != nil {
+			bytes /= 2
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package etcdapi
+package rpc
 
 import (
 	"errors"
@@ -10,21 +10,23 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// For etcd's clients Unavailable means that a write may have happened, and for a guest's that it has not.
-func TestGuestsGetKiloraftsStatuses(t *testing.T) {
+// For etcd's clients Unavailable means that a write may have happened, and for Kiloraft's that it has not.
+func TestNativeStatus(t *testing.T) {
 	for _, test := range []struct {
 		err, cause error
 		code       codes.Code
 	}{
 		{&client.OpError{Err: shard.ErrUndetermined}, shard.ErrUndetermined, codes.Unknown},
-		{errResponseDropped, shard.ErrUndetermined, codes.Unknown},
+		{ErrResponseDropped, shard.ErrUndetermined, codes.Unknown},
+		{withheldError{authn.ErrRightsChanged}, shard.ErrUndetermined, codes.Unknown},
 		{shard.ErrUnavailable, shard.ErrUnavailable, codes.Unavailable},
 		{rpctypes.ErrGRPCRequestTooManyRequests, shard.ErrBusy, codes.ResourceExhausted},
 	} {
-		if got := guestStatus(test.err); status.Code(got) != test.code || !errors.Is(api.Error(got), test.cause) {
+		if got := NativeStatus(&Call{}, test.err); status.Code(got) != test.code || !errors.Is(api.Error(got), test.cause) {
 			t.Errorf("%v: %v, want %v for %v", test.err, got, test.code, test.cause)
 		}
 	}
