@@ -59,7 +59,7 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// Planted bugs are edits that an overlay applies. The product's source has none.
 	"internal/planted": {importers: []string{"test/sim"}},
 	// Programs that start nodes as their children.
-	"internal/child":             {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/internal/localcluster"}},
+	"internal/child":             {importers: []string{"cmd", "internal/porttest", "test/internal/subprocess", "test/standin", "test/compare", "test/internal/localcluster"}},
 	"test/internal/subprocess":   {imports: []string{"internal/child"}, importers: []string{"test/internal/localcluster", "test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
 	"test/internal/localcluster": {imports: []string{"shard"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases"}},
 	// Faults between real processes, and the calls that show who serves meanwhile.

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -45,6 +46,7 @@ func (w *cluster) checkDivided(users int) {
 }
 
 func TestNewClusterIsSplitWhenItIsReplicated(t *testing.T) {
+	cputest.Long(t)
 	const users = 5000
 	w := newInitialCluster(t, 1, users)
 	if len(w.shards) != 1+catalog.FoundingShards {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
@@ -112,6 +113,7 @@ func TestAScatterReachesItsTargets(t *testing.T) {
 
 // A move does not count as stuck while it waits for many others that were requested with it.
 func TestManyMovesAreQueued(t *testing.T) {
+	cputest.Long(t)
 	const shards = 100
 	w := newCluster(t, 3, shards)
 	d := w.newDriver()

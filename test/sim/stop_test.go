@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -13,6 +14,7 @@ import (
 // TestNodesStopInOrder stops one node after the other as SIGTERM does, under load. Leaders are
 // handed over: no survivor calls an election, and no operation waits for one or loses its answer.
 func TestNodesStopInOrder(t *testing.T) {
+	cputest.Long(t)
 	for seed := uint64(firstSeed); seed < firstSeed+2; seed++ {
 		stops := 0
 		cfg := scenarioConfig(t, seed, "")

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/server/node"
@@ -91,6 +92,7 @@ func (u upgradeScenario) config(t *testing.T, seed uint64) Config {
 }
 
 func TestUpgradeScenarios(t *testing.T) {
+	cputest.Long(t)
 	names := slices.Sorted(maps.Keys(upgradeScenarios))
 	if raceDetector {
 		names = names[:1]
