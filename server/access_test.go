@@ -33,6 +33,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/porttest"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -365,6 +366,24 @@ func TestAdvertisedAddress(t *testing.T) {
 		got, err := advertisedAddress(c.advertise, c.listen, bound)
 		if got != c.want || (err == nil) != (c.want != "") {
 			t.Errorf("--advertise %q --listen %q: %q, %v", c.advertise, c.listen, got, err)
+		}
+	}
+}
+
+func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
+	n := startSecureServer(t)
+	security := succeed(openSecurity(n.dir, n.address, nil, slog.New(slog.DiscardHandler)))
+	all := listener.NewConnections(10, security.log)
+	l := security.grpcPort(&listener.Port{TCPListener: listenAnywhere(t).(*net.TCPListener), All: all}, nil)
+	defer l.Close()
+	for _, role := range []certs.Role{certs.Client, certs.Admin, certs.Node, certs.NoRole} {
+		raw := succeed(net.Dial("tcp", l.Addr().String()))
+		defer raw.Close()
+		go func() { _, _, _ = n.credentials(role).ClientHandshake(t.Context(), n.address, raw) }()
+		conn := succeed(l.Accept())
+		defer conn.Close()
+		if stranger := !conn.LocalAddr().(authn.Connection).Admitted(); stranger != (role == certs.NoRole) {
+			t.Errorf("role %q: a stranger: %v", role, stranger)
 		}
 	}
 }

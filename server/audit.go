@@ -2,9 +2,7 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
 	"strings"
 
 	"google.golang.org/grpc"
@@ -41,10 +39,4 @@ func auditingAdmins(next grpc.UnaryServerInterceptor) grpc.UnaryServerIntercepto
 		}
 		return response, err
 	}
-}
-
-// HandshakeRefused implements certs.RefusalObserver. A certificate that the caller has shown is not verified, so only the reason
-// names it.
-func (l *boundedListener) HandshakeRefused(source net.Addr, reason string) {
-	l.audit.Record(context.Background(), audit.Event{Kind: audit.Refusal, Action: "handshake", From: source, Err: errors.New(reason)})
 }

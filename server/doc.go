@@ -23,8 +23,7 @@
 // server whose services and table differ does not start. The gate asks the table before a request is read (gate.go), and package
 // server/internal/authn tells it who calls.
 //
-// The connections of a port are bounded (connections.go), and those of the etcd port apart from the others. A connection whose caller has
-// shown no identity is closed after 10 seconds (strangers.go). A client may be paused for long, and a node may not (patience.go).
+// The connections of a port are bounded (package server/internal/listener), and those of the etcd port apart from the others.
 //
 // # A client's call
 //

@@ -8,6 +8,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -16,7 +17,7 @@ type etcdMember struct{ *server }
 
 func (m etcdMember) URLs(ctx context.Context, linearizable bool) (map[shard.NodeID]etcdapi.MemberURLs, error) {
 	members, err := m.clusterURLs(ctx, linearizable)
-	if err != nil || !m.etcdPort.has(connectionOf(ctx)) {
+	if err != nil || !m.etcdPort.has(listener.ConnectionOf(ctx)) {
 		return members, err
 	}
 	_, err = await.Result(ctx, func(done func(struct{}, error)) {

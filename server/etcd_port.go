@@ -18,6 +18,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -27,14 +28,14 @@ type etcdPort struct {
 	sockets   []etcdSocket
 	urls      []string           // advertised
 	certs     *certs.ForeignPort // nil: no socket has TLS
-	strangers *strangers
+	strangers *listener.Strangers
 
 	rpc     *grpc.Server // nil until the node serves
 	control *rpc.Control // of rpc's health service
 }
 
 type etcdSocket struct {
-	*boundedListener
+	*listener.Port
 	tls bool
 }
 
@@ -81,7 +82,7 @@ func (s *server) serveEtcdPort(all *errgroup.Group) {
 	p.control = s.security.gate().control(p.rpc, s.calls.countUnary)
 	s.health.registerWith(p.rpc, p.control, s.signals)
 	for _, socket := range p.sockets {
-		all.Go(func() error { return serveGRPC(p.rpc, s.etcdListener(socket, socket.boundedListener)) })
+		all.Go(func() error { return serveGRPC(p.rpc, s.etcdListener(socket, socket.Port)) })
 	}
 }
 
@@ -97,8 +98,8 @@ func (s *server) refuseOnEtcdPort() (stop func()) {
 	var serving sync.WaitGroup
 	for _, socket := range s.etcdPort.sockets {
 		serving.Go(func() {
-			lent := &lentListener{boundedListener: socket.boundedListener}
-			defer lent.takeBack()
+			lent := socket.Lend()
+			defer lent.TakeBack()
 			l := s.etcdListener(socket, lent)
 			defer l.Close() // waits for its last Accept
 			_ = rpc.Serve(l)
@@ -132,7 +133,7 @@ func (s *server) etcdListener(socket etcdSocket, l net.Listener) net.Listener {
 	known := func(net.Conn) bool {
 		return socket.tls && s.cfg.EtcdPort.TrustedCAFile != "" || s.cfg.EtcdPort.AllowAnonymous && s.authIsOff()
 	}
-	return s.http.etcd.Divert(http2Listener{s.etcdPort.strangers.bound(patientListener{l}, known)})
+	return s.http.etcd.Divert(listener.WithNotice(s.etcdPort.strangers.Bound(listener.Patient(l), known)))
 }
 
 // authIsOff returns false if the node cannot tell.
@@ -155,7 +156,7 @@ func (p *etcdPort) stop() {
 func (p *etcdPort) closeConnections() {
 	if p != nil {
 		for _, socket := range p.sockets {
-			socket.closeConnections()
+			socket.CloseConnections()
 		}
 	}
 }
@@ -169,6 +170,6 @@ func (p *etcdPort) advertised() []string {
 }
 
 // has reports whether a connection is one of this port. Either may be nil.
-func (p *etcdPort) has(c *connection) bool {
-	return p != nil && c != nil && slices.ContainsFunc(p.sockets, func(socket etcdSocket) bool { return socket.boundedListener == c.port })
+func (p *etcdPort) has(c *listener.Connection) bool {
+	return p != nil && c != nil && slices.ContainsFunc(p.sockets, func(socket etcdSocket) bool { return socket.Port == c.Port() })
 }

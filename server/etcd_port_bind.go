@@ -7,11 +7,12 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 )
 
 // bindEtcdPort loads the certificates of the etcd port, and opens its sockets. The other ports are bound.
-func (s *server) bindEtcdPort(plan *etcdPortPlan, all *connections) (err error) {
-	p := &etcdPort{strangers: newStrangers()}
+func (s *server) bindEtcdPort(plan *etcdPortPlan, all *listener.Connections) (err error) {
+	p := &etcdPort{strangers: listener.NewStrangers()}
 	s.etcdPort = p
 	if plan.tls != nil {
 		if p.certs, err = certs.OpenForeignPort(*plan.tls, s.log); err != nil {
@@ -50,12 +51,12 @@ func (s *server) bindEtcdPort(plan *etcdPortPlan, all *connections) (err error) 
 
 // bindEtcdURL opens the socket of a URL, unless another one serves it, and returns its TCP port. etcd's users often name both
 // localhost and 127.0.0.1, or both wildcards.
-func (s *server) bindEtcdURL(u address.Address, all *connections) (port int, err error) {
+func (s *server) bindEtcdURL(u address.Address, all *listener.Connections) (port int, err error) {
 	wanted, err := net.ResolveTCPAddr("tcp", u.String())
 	if err != nil {
 		return 0, invalidFlag(listenURLsFlag, "has %s, whose host is not found; name an IP address of this machine: %v", urlOf(u), err)
 	}
-	for flag, l := range map[string]*boundedListener{"--listen": s.listener, "--http": s.httpListener} {
+	for flag, l := range map[string]*listener.Port{"--listen": s.listener, "--http": s.httpListener} {
 		if l != nil && collide(wanted, l.Addr().(*net.TCPAddr)) {
 			return 0, invalidFlag(listenURLsFlag, "has %s, which is the address of %s; choose another port, like 2379", urlOf(u), flag)
 		}
@@ -73,8 +74,8 @@ func (s *server) bindEtcdURL(u address.Address, all *connections) (port int, err
 	if err != nil {
 		return 0, err
 	}
-	l.callers = authn.Port{Kind: authn.EtcdPort, CommonNameIsUser: s.cfg.EtcdPort.ClientCertAuth, AllowAnonymous: s.cfg.EtcdPort.AllowAnonymous}
-	s.etcdPort.sockets = append(s.etcdPort.sockets, etcdSocket{boundedListener: l, tls: u.NeedsTLS()})
+	l.Callers = authn.Port{Kind: authn.EtcdPort, CommonNameIsUser: s.cfg.EtcdPort.ClientCertAuth, AllowAnonymous: s.cfg.EtcdPort.AllowAnonymous}
+	s.etcdPort.sockets = append(s.etcdPort.sockets, etcdSocket{Port: l, tls: u.NeedsTLS()})
 	return l.Addr().(*net.TCPAddr).Port, nil
 }
 

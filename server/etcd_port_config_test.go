@@ -92,7 +92,7 @@ func TestSocketsOfTheEtcdPort(t *testing.T) {
 		switch err := s.bind(); {
 		case want != "" && (err == nil || !strings.Contains(err.Error(), want)), want == "" && err != nil:
 			t.Errorf("%s: %v, want %q", urls, err, want)
-		case err == nil && (len(s.etcdPort.sockets) != 1 || s.etcdPort.sockets[0].all == s.connections):
+		case err == nil && (len(s.etcdPort.sockets) != 1 || s.etcdPort.sockets[0].All == s.connections):
 			t.Errorf("%s: want one socket, whose connections do not count with those of the cluster port: %+v", urls, s.etcdPort.sockets)
 		}
 		s.close()

@@ -20,6 +20,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/usage"
@@ -84,7 +85,7 @@ func (g *gate) options() []grpc.ServerOption {
 				return api.Status(&shard.InvalidError{Field: "stream", Reason: "is compressed, and frames cannot be; turn compression off"})
 			}
 			if r.Has(rpc.Nodes) || (r.Has(rpc.Carries) && fromNode(s.Context())) {
-				expectNode(s.Context())
+				listener.ExpectNode(s.Context())
 			}
 			return serve(server, s)
 		}),

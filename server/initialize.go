@@ -2,9 +2,7 @@ package server
 
 import (
 	"context"
-	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,8 +35,8 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	if s.cfg.foundsAtStart() {
 		return s.foundAtStart(ctx, waiting)
 	}
-	port := &lentListener{boundedListener: s.listener}
-	defer port.takeBack()
+	port := s.listener.Lend()
+	defer port.TakeBack()
 	s.health.initializer.Store(waiting.Initializer)
 	s.health.waitsSince.Store(new(time.Now()))
 	defer s.refuseOnEtcdPort()()
@@ -51,7 +49,7 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 	defer serving.Wait()
 	defer func() {
 		close(signals.cut)
-		forced := time.AfterFunc(stopGrace, s.listener.closeConnections)
+		forced := time.AfterFunc(stopGrace, s.listener.CloseConnections)
 		defer forced.Stop()
 		rpc.GracefulStop() // the answer to Init may be on its way
 	}()
@@ -99,28 +97,3 @@ func (u *uninitializedNode) Init(ctx context.Context, q *pb.InitRequest) (*pb.In
 	}
 	return &pb.InitResponse{ClusterId: id.Cluster[:], NodeId: uint64(id.Node), ClusterVersion: uint32(u.gate.State().Active)}, nil
 }
-
-// lentListener is a port that one server has until the next one takes it. Connections that arrive
-// in between wait.
-type lentListener struct {
-	*boundedListener
-	ended atomic.Bool
-}
-
-// Accept implements net.Listener.
-func (l *lentListener) Accept() (net.Conn, error) {
-	conn, err := l.boundedListener.Accept()
-	if err != nil && l.ended.Load() {
-		err = net.ErrClosed
-	}
-	return conn, err
-}
-
-// Close ends Accept, and leaves the port open.
-func (l *lentListener) Close() error {
-	l.ended.Store(true)
-	return l.SetDeadline(time.Unix(1, 0))
-}
-
-// takeBack makes the port usable for the next server. It is called after the last Accept.
-func (l *lentListener) takeBack() { _ = l.SetDeadline(time.Time{}) } // if the port is broken the next Accept fails

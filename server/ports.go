@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 )
 
 // bind opens the ports. It runs first, so a port in use does not spend an incarnation.
@@ -23,7 +24,7 @@ func (s *server) bind() error {
 	if plan != nil {
 		forEtcd = connections / 2 // in a table of their own, so that they never evict a connection of the cluster port
 	}
-	s.tablesOpenMax, s.connections = tables, newConnections(connections-forEtcd, s.log)
+	s.tablesOpenMax, s.connections = tables, listener.NewConnections(connections-forEtcd, s.log)
 	if s.listener, err = s.bindTo("--listen", s.cfg.Listen, s.connections); err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (s *server) bind() error {
 	if err := s.bindHTTP(); err != nil || plan == nil {
 		return err
 	}
-	return s.bindEtcdPort(plan, newConnections(forEtcd, s.log))
+	return s.bindEtcdPort(plan, listener.NewConnections(forEtcd, s.log))
 }
 
 func (s *server) bindHTTP() (err error) {
@@ -51,7 +52,7 @@ func (s *server) bindHTTP() (err error) {
 	return err
 }
 
-func (s *server) bindTo(flag, address string, all *connections) (*boundedListener, error) {
+func (s *server) bindTo(flag, address string, all *listener.Connections) (*listener.Port, error) {
 	l, err := listen(flag, address)
 	if err == nil && s.cfg.Insecure {
 		if err = checkLoopbackListener(flag, l); err != nil {
@@ -65,18 +66,18 @@ func (s *server) bindTo(flag, address string, all *connections) (*boundedListene
 	if s.cfg.Insecure {
 		callers.Kind = authn.InsecurePort
 	}
-	return &boundedListener{TCPListener: l.(*net.TCPListener), all: all, callers: callers, audit: s.audit}, nil
+	return &listener.Port{TCPListener: l.(*net.TCPListener), All: all, Callers: callers, Audit: s.audit}, nil
 }
 
 // listeners returns the sockets of all ports that are bound.
-func (s *server) listeners() []*boundedListener {
-	all := []*boundedListener{s.listener, s.httpListener}
+func (s *server) listeners() []*listener.Port {
+	all := []*listener.Port{s.listener, s.httpListener}
 	if s.etcdPort != nil {
 		for _, socket := range s.etcdPort.sockets {
-			all = append(all, socket.boundedListener)
+			all = append(all, socket.Port)
 		}
 	}
-	return slices.DeleteFunc(all, func(l *boundedListener) bool { return l == nil })
+	return slices.DeleteFunc(all, func(l *listener.Port) bool { return l == nil })
 }
 
 // serveGRPC returns nil when the server is stopped.

@@ -4,8 +4,6 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"log/slog"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -16,7 +14,6 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/credentials"
 
-	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 )
 
@@ -57,27 +54,5 @@ func (x *etcdPortTest) throughAProxy(t *testing.T) {
 	address, front := startProxy(t, x.secure, x.foreignConfig("nobody", certstest.Options{}))
 	if err := getKey(x.ctx, dial(t, address, credentials.NewTLS(front))); !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
 		t.Errorf("a proxy that is no user: %v", err)
-	}
-}
-
-// HTTP/2 buffers what a stranger sends, whoever serves it, and has a frame that asks it to leave.
-func TestAProxyIsAStrangerLikeAClientOfGRPC(t *testing.T) {
-	log, authority := slog.New(slog.DiscardHandler), certstest.NewAuthority(t, "ca")
-	own := authority.Issue("etcd", certstest.Options{Server: true})
-	port := succeed(certs.OpenForeignPort(certs.ForeignPortConfig{CertFile: own.CertFile, KeyFile: own.KeyFile}, log))
-	secure := port.Listen(listenBounded(t, newConnections(10, log)), log)
-	l := http2Listener{newStrangers().bound(secure, func(net.Conn) bool { return false })}
-	defer l.Close()
-	for _, offer := range [][]string{{certs.HTTP}, {certs.HTTP, certs.GRPC}} {
-		config := authority.ClientConfig(nil)
-		config.NextProtos = offer
-		caller := succeed(tls.Dial("tcp", l.Addr().String(), config))
-		defer caller.Close()
-		succeed(io.WriteString(caller, "GET /"))
-		c := connectionAt(succeed(l.Accept()).LocalAddr())
-		defer c.Close()
-		if want := len(offer) == 2; c.bounded.Load() != want || (c.http2 != nil) != want {
-			t.Errorf("%q: bounded: %v, gets notice: %v", offer, c.bounded.Load(), c.http2 != nil)
-		}
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/internal/dialer"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -39,17 +40,17 @@ type relayService struct {
 	cluster shard.ClusterID
 	self    shard.NodeID
 	address func(shard.NodeID) string // "": the node is not known
-	port    *boundedListener          // counts the connections to targets, too
+	port    *listener.Port            // counts the connections to targets, too
 	slots   chan struct{}             // has an element for each relayed connection
 	stop    *stopSignals
 
 	mu       sync.Mutex
-	byCaller map[*connection]int // relayed connections, by the caller's own
+	byCaller map[*listener.Connection]int // relayed connections, by the caller's own
 }
 
 func (s *server) newRelayService() *relayService {
 	return &relayService{cluster: s.identity.Cluster, self: s.identity.Node, address: s.node.Address, port: s.listener,
-		slots: make(chan struct{}, relayLimit(s.connections.max)), stop: s.signals}
+		slots: make(chan struct{}, relayLimit(s.connections.Max())), stop: s.signals}
 }
 
 // relayLimit returns how many connections a node may relay if it may have so many altogether.
@@ -61,7 +62,7 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	if err != nil {
 		return err
 	}
-	caller := connectionOf(s.Context())
+	caller := listener.ConnectionOf(s.Context())
 	defer r.count(caller, -1)
 	if r.count(caller, 1) > relaysPerConnectionMax {
 		return status.Errorf(codes.ResourceExhausted, "node %d relays at most %d connections for one caller's connection; open another one", r.self, relaysPerConnectionMax)
@@ -81,18 +82,18 @@ func (r *relayService) Connect(target api.RelayTarget, s *api.RawStream) error {
 	if err != nil {
 		return status.Errorf(codes.Unavailable, "node %d does not reach node %d: %v", r.self, target.Node, err)
 	}
-	counted := r.port.add(conn.(*net.TCPConn))
+	counted := r.port.Add(conn.(*net.TCPConn))
 	defer counted.Close()
-	counted.admit()
+	counted.Admit()
 	return (&relayedConn{caller: s, target: counted}).serve(r.stop)
 }
 
 // count adds to the relays of a caller's connection, and returns their number.
-func (r *relayService) count(caller *connection, delta int) int {
+func (r *relayService) count(caller *listener.Connection, delta int) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.byCaller == nil {
-		r.byCaller = make(map[*connection]int)
+		r.byCaller = make(map[*listener.Connection]int)
 	}
 	if r.byCaller[caller] += delta; r.byCaller[caller] == 0 {
 		delete(r.byCaller, caller)

@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/server/internal/audit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -89,18 +90,18 @@ func (s *security) grpcPort(l net.Listener, servePeer func(net.Conn)) net.Listen
 			_ = conn.Close()
 			return
 		}
-		connectionAt(conn.LocalAddr()).admit()
+		listener.ConnectionAt(conn.LocalAddr()).Admit()
 		servePeer(conn)
 	}}
 	if s.source == nil {
-		return newStrangers().bound(patientListener{certs.ListenPlaintext(l, others, s.log)}, anybody)
+		return listener.NewStrangers().Bound(listener.Patient(certs.ListenPlaintext(l, others, s.log)), listener.Anybody)
 	}
-	return newStrangers().bound(patientListener{s.source.ListenGRPC(l, others, s.log)}, hasRole)
+	return listener.NewStrangers().Bound(listener.Patient(s.source.ListenGRPC(l, others, s.log)), listener.HasRole)
 }
 
 func (s *security) httpPort(l net.Listener) net.Listener {
 	if s.source == nil {
-		return newStrangers().bound(certs.ListenPlaintext(l, nil, s.log), anybody)
+		return listener.NewStrangers().Bound(certs.ListenPlaintext(l, nil, s.log), listener.Anybody)
 	}
-	return newStrangers().bound(s.source.ListenHTTP(l, s.log), hasRole)
+	return listener.NewStrangers().Bound(s.source.ListenHTTP(l, s.log), listener.HasRole)
 }

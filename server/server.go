@@ -24,6 +24,7 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/await"
 	"github.com/kiloraft/kiloraft/server/internal/gateway"
 	"github.com/kiloraft/kiloraft/server/internal/history"
+	"github.com/kiloraft/kiloraft/server/internal/listener"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -83,10 +84,10 @@ type server struct {
 	audit *audit.Log // nil: none
 
 	tablesOpenMax int
-	connections   *connections
+	connections   *listener.Connections
 	security      *security
-	listener      *boundedListener
-	httpListener  *boundedListener
+	listener      *listener.Port
+	httpListener  *listener.Port
 	advertise     string
 	etcdPort      *etcdPort // nil: none
 

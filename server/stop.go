@@ -60,7 +60,7 @@ func (s *server) stopServing(cluster *grpc.Server, orderly bool) {
 	s.transport.Close() // no message may reach a host that is being closed
 	s.node.Close()
 	forced := time.AfterFunc(stopGrace, func() {
-		s.listener.closeConnections()
+		s.listener.CloseConnections()
 		s.etcdPort.closeConnections()
 	})
 	defer forced.Stop()

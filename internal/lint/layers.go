@@ -24,7 +24,7 @@ var layers = [][]string{
 	{"server/node", "server/internal/await", "server/internal/history", "server/internal/audit", "client", "internal/backup/location"},
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
-	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "internal/backup", "internal/etcdimport", "internal/restore", "internal/format1"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcdimport", "internal/restore", "internal/format1"},
 	{"server/internal/gateway"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
@@ -37,9 +37,9 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	// The real clock and real goroutines. The simulation replaces them.
 	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
 	// Certificates need files, sockets and the wall clock.
-	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
 	// Connections need sockets and DNS.
-	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "cmd"}},
+	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
 	// A login blocks, and reads the wall clock.
 	"internal/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/clustertest"}},
 	// A question to all nodes has a form for steps, and one that starts goroutines.

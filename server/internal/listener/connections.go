@@ -1,4 +1,4 @@
-package server
+package listener
 
 import (
 	"context"
@@ -18,28 +18,32 @@ import (
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 )
 
-// connections bounds the open connections to some of a node's ports, so that they leave file descriptors for
+// Connections bounds the open connections to some of a node's ports, so that they leave file descriptors for
 // the store. When there are too many, the one that has been silent for the longest time is closed.
 // That is an idle client: nodes hear from each other all the time. A client that is closed while it
 // rests connects again with its next operation. If new connections were refused instead, idle
 // clients could keep nodes and operators out.
-type connections struct {
+type Connections struct {
 	max int
 	log *slog.Logger
 
 	mu       sync.Mutex
-	open     map[*connection]struct{}
+	open     map[*Connection]struct{}
 	loggedAt time.Time
 }
 
-func newConnections(max int, log *slog.Logger) *connections {
-	return &connections{max: max, log: log, open: make(map[*connection]struct{})}
+// NewConnections returns an empty table for at most max connections.
+func NewConnections(max int, log *slog.Logger) *Connections {
+	return &Connections{max: max, log: log, open: make(map[*Connection]struct{})}
 }
 
-// connection notes when the other side was last heard.
-type connection struct {
+// Max returns the bound.
+func (a *Connections) Max() int { return a.max }
+
+// Connection notes when the other side was last heard.
+type Connection struct {
 	*net.TCPConn
-	port    *boundedListener
+	port    *Port
 	heardAt atomic.Int64 // Unix time in nanoseconds
 	closed  context.Context
 	end     context.CancelFunc // of closed
@@ -49,38 +53,41 @@ type connection struct {
 // localAddress implements authn.Connection.
 type localAddress struct {
 	net.Addr
-	conn *connection
+	conn *Connection
 }
 
 func (a localAddress) Closed() context.Context { return a.conn.closed }
-func (a localAddress) Port() *authn.Port       { return &a.conn.port.callers }
+func (a localAddress) Port() *authn.Port       { return &a.conn.port.Callers }
 func (a localAddress) Admitted() bool          { return a.conn.admitted.Load() }
-func (a localAddress) Admit()                  { a.conn.admit() }
+func (a localAddress) Admit()                  { a.conn.Admit() }
 
-// Close lets package etcdapi end a connection that does not read.
+// Close lets package rpc end a connection that does not read.
 func (a localAddress) Close() error { return a.conn.Close() }
 
-// connectionAt returns the connection that has a local address, or nil if it is not of a boundedListener.
-func connectionAt(local net.Addr) *connection {
+// ConnectionAt returns the connection that has a local address, or nil if it is not of a Port.
+func ConnectionAt(local net.Addr) *Connection {
 	a, _ := local.(localAddress)
 	return a.conn
 }
 
-// connectionOf returns the connection on which a call has arrived, or nil.
-func connectionOf(ctx context.Context) *connection {
+// ConnectionOf returns the connection on which a call has arrived, or nil.
+func ConnectionOf(ctx context.Context) *Connection {
 	if p, ok := peer.FromContext(ctx); ok {
-		return connectionAt(p.LocalAddr)
+		return ConnectionAt(p.LocalAddr)
 	}
 	return nil
 }
 
+// Port returns the port that counts the connection.
+func (c *Connection) Port() *Port { return c.port }
+
 // LocalAddr implements net.Conn.
-func (c *connection) LocalAddr() net.Addr {
+func (c *Connection) LocalAddr() net.Addr {
 	return localAddress{c.TCPConn.LocalAddr(), c}
 }
 
 // Read implements net.Conn.
-func (c *connection) Read(p []byte) (int, error) {
+func (c *Connection) Read(p []byte) (int, error) {
 	n, err := c.TCPConn.Read(p)
 	c.heardAt.Store(time.Now().UnixNano())
 	c.countRead(n)
@@ -88,8 +95,8 @@ func (c *connection) Read(p []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (c *connection) Close() error {
-	all := c.port.all
+func (c *Connection) Close() error {
+	all := c.port.All
 	all.mu.Lock()
 	delete(all.open, c)
 	all.mu.Unlock()
@@ -97,46 +104,46 @@ func (c *connection) Close() error {
 	return c.TCPConn.Close()
 }
 
-// boundedListener is a port whose connections are bounded together with those of others.
-type boundedListener struct {
+// Port is a socket whose connections are bounded together with those of others.
+type Port struct {
 	*net.TCPListener
-	all     *connections
-	callers authn.Port
-	audit   *audit.Log
+	All     *Connections
+	Callers authn.Port
+	Audit   *audit.Log // may be nil
 }
 
 // Accept implements net.Listener. If the process has no file descriptor left, it closes a
 // connection and returns the error, which is temporary: the server calls again after a pause.
-func (l *boundedListener) Accept() (net.Conn, error) {
+func (l *Port) Accept() (net.Conn, error) {
 	tcp, err := l.AcceptTCP()
 	if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) {
-		l.all.closeSilent(0)
+		l.All.closeSilent(0)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return l.add(tcp), nil
+	return l.Add(tcp), nil
 }
 
-// add counts a connection among those of the port until it is closed.
-func (l *boundedListener) add(tcp *net.TCPConn) *connection {
-	c := &connection{TCPConn: tcp, port: l}
+// Add counts a connection among those of the port until it is closed.
+func (l *Port) Add(tcp *net.TCPConn) *Connection {
+	c := &Connection{TCPConn: tcp, port: l}
 	c.closed, c.end = context.WithCancel(context.Background())
 	c.settled, c.settle = context.WithCancel(c.closed)
 	c.heardAt.Store(time.Now().UnixNano())
-	l.all.mu.Lock()
-	l.all.open[c] = struct{}{}
-	l.all.mu.Unlock()
-	l.all.closeSilent(l.all.max)
+	l.All.mu.Lock()
+	l.All.open[c] = struct{}{}
+	l.All.mu.Unlock()
+	l.All.closeSilent(l.All.max)
 	return c
 }
 
-// closeConnections closes all connections of the port. That ends a gRPC server that stops, also if a
+// CloseConnections closes all connections of the port. That ends a gRPC server that stops, also if a
 // caller has connected and says nothing: Stop waits for it until the handshake times out.
-func (l *boundedListener) closeConnections() {
-	l.all.mu.Lock()
-	open := slices.Collect(maps.Keys(l.all.open))
-	l.all.mu.Unlock()
+func (l *Port) CloseConnections() {
+	l.All.mu.Lock()
+	open := slices.Collect(maps.Keys(l.All.open))
+	l.All.mu.Unlock()
 	for _, c := range open {
 		if c.port == l {
 			_ = c.Close()
@@ -146,7 +153,7 @@ func (l *boundedListener) closeConnections() {
 
 // closeSilent closes the connection that has been silent for the longest time if more than max are
 // open.
-func (a *connections) closeSilent(max int) {
+func (a *Connections) closeSilent(max int) {
 	const logInterval = time.Minute
 	a.mu.Lock()
 	if len(a.open) <= max {
@@ -168,8 +175,8 @@ func (a *connections) closeSilent(max int) {
 
 // victimLocked returns the connection that has been silent for the longest time. It is a stranger's if strangers have more than a
 // quarter of the table: in a small table their own bound does not protect idle clients.
-func (a *connections) victimLocked() *connection {
-	var silent, silentStranger *connection
+func (a *Connections) victimLocked() *Connection {
+	var silent, silentStranger *Connection
 	strangers := 0
 	for c := range a.open {
 		if silent = longerSilent(silent, c); !c.admitted.Load() {
@@ -184,9 +191,15 @@ func (a *connections) victimLocked() *connection {
 }
 
 // longerSilent returns b if a is nil.
-func longerSilent(a, b *connection) *connection {
+func longerSilent(a, b *Connection) *Connection {
 	if a == nil || b.heardAt.Load() < a.heardAt.Load() {
 		return b
 	}
 	return a
+}
+
+// HandshakeRefused implements certs.RefusalObserver. A certificate that the caller has shown is not verified, so only the reason
+// names it.
+func (l *Port) HandshakeRefused(source net.Addr, reason string) {
+	l.Audit.Record(context.Background(), audit.Event{Kind: audit.Refusal, Action: "handshake", From: source, Err: errors.New(reason)})
 }

@@ -1,4 +1,4 @@
-package server
+package listener
 
 // A client may be paused for long: by a debugger, a frozen container, a laptop's lid. Its kernel still answers, so TCP
 // tells it from a dead machine, and the node waits. A node that does not answer is given up after seconds.
@@ -23,8 +23,10 @@ var (
 	nodeKeepAlive   = net.KeepAliveConfig{Enable: true, Idle: api.SilenceMax - api.UnacknowledgedMax, Interval: api.UnacknowledgedMax, Count: 1}
 )
 
-// patientListener takes the user timeout from its connections, which they inherit from the port. Linux also applies it while the
-// other side acknowledges everything and reads nothing.
+// Patient returns a listener that takes the user timeout from its connections, which they inherit from the port. Linux also
+// applies it while the other side acknowledges everything and reads nothing.
+func Patient(l net.Listener) net.Listener { return patientListener{l} }
+
 type patientListener struct{ net.Listener }
 
 // Accept implements net.Listener.
@@ -36,8 +38,8 @@ func (l patientListener) Accept() (net.Conn, error) {
 	return conn, err
 }
 
-// expectNode gives the connection of a call the timeouts of nodes.
-func expectNode(ctx context.Context) {
+// ExpectNode gives the connection of a call the timeouts of nodes.
+func ExpectNode(ctx context.Context) {
 	if p, ok := peer.FromContext(ctx); ok {
 		setPatience(p.LocalAddr, api.UnacknowledgedMax, nodeKeepAlive)
 	}
@@ -45,7 +47,7 @@ func expectNode(ctx context.Context) {
 
 // setPatience ignores errors: they mean that the connection is closed.
 func setPatience(local net.Addr, unacknowledgedMax time.Duration, keepAlive net.KeepAliveConfig) {
-	if c := connectionAt(local); c != nil {
+	if c := ConnectionAt(local); c != nil {
 		_ = c.SetKeepAliveConfig(keepAlive)
 		if raw, err := c.SyscallConn(); err == nil {
 			_ = dialer.ChangeUserTimeout(raw, unacknowledgedMax)

@@ -1,4 +1,4 @@
-package server
+package listener
 
 // A stranger is a connection whose caller has not shown who it is: a health check, a certificate that was issued for something else, a
 // client that has not logged in. The gate refuses most of its calls. Without a bound, strangers could still fill the node's table of
@@ -43,8 +43,8 @@ type admission struct {
 	http2 io.Writer  // the connection above TLS; nil unless it speaks HTTP/2
 }
 
-// admit ends the bounds of a stranger.
-func (a *admission) admit() {
+// Admit ends the bounds of a stranger.
+func (a *admission) Admit() {
 	if a.admitted.Load() {
 		return
 	}
@@ -91,20 +91,22 @@ func speaksHTTP2(conn net.Conn) bool {
 	return !certs.SpeaksHTTP(conn) || certs.SharedHTTP2(conn) != nil
 }
 
-// http2Listener notes which of its connections speak HTTP/2.
+// WithNotice returns a listener whose strangers are asked to leave before they are closed, if they speak HTTP/2.
+func WithNotice(l net.Listener) net.Listener { return http2Listener{l} }
+
 type http2Listener struct{ net.Listener }
 
 // Accept implements net.Listener.
 func (l http2Listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err == nil && speaksHTTP2(conn) {
-		connectionAt(conn.LocalAddr()).servedByGRPC(conn)
+		ConnectionAt(conn.LocalAddr()).servedByGRPC(conn)
 	}
 	return conn, err
 }
 
-// strangers has the strangers of one port.
-type strangers struct {
+// Strangers has the strangers of one port.
+type Strangers struct {
 	timeout time.Duration
 	max     int
 
@@ -112,26 +114,27 @@ type strangers struct {
 	open list.List // of context.CancelFunc, the oldest first
 }
 
-func newStrangers() *strangers { return &strangers{timeout: strangerTimeout, max: strangersMax} }
+// NewStrangers returns the strangers of a port that has none yet.
+func NewStrangers() *Strangers { return &Strangers{timeout: strangerTimeout, max: strangersMax} }
 
-// bound returns a listener whose connections are strangers unless known returns true. Those of l must be of a boundedListener, and past
+// Bound returns a listener whose connections are strangers unless known returns true. Those of l must be of a Port, and past
 // their handshake.
-func (s *strangers) bound(l net.Listener, known func(net.Conn) bool) *strangerBound {
-	return &strangerBound{Listener: l, strangers: s, known: known}
+func (s *Strangers) Bound(l net.Listener, known func(net.Conn) bool) net.Listener {
+	return &strangerBound{Listener: l, Strangers: s, known: known}
 }
 
-// anybody is known on a plaintext port of --insecure.
-func anybody(net.Conn) bool { return true }
+// Anybody is known on a plaintext port of --insecure.
+func Anybody(net.Conn) bool { return true }
 
-// hasRole reports whether the caller's certificate has a role in the cluster.
-func hasRole(conn net.Conn) bool {
+// HasRole reports whether the caller's certificate has a role in the cluster.
+func HasRole(conn net.Conn) bool {
 	caller, _ := certs.CallerFromTLS(new(conn.(certs.TLSConn).ConnectionState()))
 	return rpc.Clients.Admits(caller.Identity.Role)
 }
 
 type strangerBound struct {
 	net.Listener
-	*strangers
+	*Strangers
 	known func(net.Conn) bool
 }
 
@@ -141,8 +144,8 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if c := connectionAt(conn.LocalAddr()); l.known(conn) {
-		c.admit()
+	if c := ConnectionAt(conn.LocalAddr()); l.known(conn) {
+		c.Admit()
 	} else {
 		l.add(c, &c.admission)
 		// HTTP/1.1 buffers no body, and the gateway discards that of a refused call for a moment. Many clients read the refusal only
@@ -153,7 +156,7 @@ func (l *strangerBound) Accept() (net.Conn, error) {
 }
 
 // add closes a connection after the timeout, or when it is the oldest of too many, unless it is admitted before.
-func (s *strangers) add(conn io.Closer, a *admission) {
+func (s *Strangers) add(conn io.Closer, a *admission) {
 	ctx, end := context.WithTimeout(a.settled, s.timeout)
 	notice := time.AfterFunc(s.timeout-strangerNotice, a.askToLeave)
 	s.mu.Lock()

@@ -1,4 +1,4 @@
-package server
+package listener
 
 import (
 	"io"
@@ -10,17 +10,25 @@ import (
 	"google.golang.org/grpc"
 )
 
-func listenBounded(t *testing.T, all *connections) *boundedListener {
-	return &boundedListener{TCPListener: listenAnywhere(t).(*net.TCPListener), all: all}
+func listenBounded(t *testing.T, all *Connections) *Port {
+	l := succeed(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
+	t.Cleanup(func() { _ = l.Close() })
+	return &Port{TCPListener: l, All: all}
+}
+
+func succeed[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
 // The connection that has been silent for the longest time makes room for a new one.
 func TestConnectionsAreBounded(t *testing.T) {
-	l := listenAnywhere(t)
-	all := newConnections(2, slog.New(slog.DiscardHandler))
-	port := &boundedListener{TCPListener: l.(*net.TCPListener), all: all}
+	all := NewConnections(2, slog.New(slog.DiscardHandler))
+	port := listenBounded(t, all)
 	connect := func() (client, server net.Conn) {
-		client, err := net.Dial("tcp", l.Addr().String())
+		client, err := net.Dial("tcp", port.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -58,7 +66,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 
 // A caller that connects and says nothing does not hold up a server that stops.
 func TestASilentConnectionEndsWithItsServer(t *testing.T) {
-	all := newConnections(10, slog.New(slog.DiscardHandler))
+	all := NewConnections(10, slog.New(slog.DiscardHandler))
 	port, other := listenBounded(t, all), listenBounded(t, all)
 	rpc := grpc.NewServer(grpc.ConnectionTimeout(time.Hour))
 	go func() { _ = rpc.Serve(port) }()
@@ -82,7 +90,7 @@ func TestASilentConnectionEndsWithItsServer(t *testing.T) {
 		rpc.GracefulStop()
 		close(stopped)
 	}()
-	port.closeConnections()
+	port.CloseConnections()
 	select {
 	case <-stopped:
 	case <-time.After(20 * time.Second):
@@ -90,16 +98,5 @@ func TestASilentConnectionEndsWithItsServer(t *testing.T) {
 	}
 	if len(all.open) != 1 {
 		t.Errorf("%d connections are open, want that of the other port", len(all.open))
-	}
-}
-
-func TestShareDescriptors(t *testing.T) {
-	for _, c := range []struct {
-		limit               uint64
-		tables, connections int
-	}{{1 << 62, 16_000, 1<<20 - 16_096}, {65536, 16_000, 49_440}, {4096, 2000, 2000}, {1024, 464, 464}, {256, 80, 80}, {64, 64, 16}} {
-		if tables, connections := shareDescriptors(c.limit); tables != c.tables || connections != c.connections {
-			t.Errorf("of %d: %d tables and %d connections, want %d and %d", c.limit, tables, connections, c.tables, c.connections)
-		}
 	}
 }

@@ -1,7 +1,8 @@
-package server
+package listener
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"io"
 	"log/slog"
@@ -20,10 +21,11 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/certs/certstest"
 )
 
 // pipeStranger adds a stranger whose connection is a pipe, and returns the caller's end.
-func pipeStranger(t *testing.T, s *strangers) (net.Conn, *admission) {
+func pipeStranger(t *testing.T, s *Strangers) (net.Conn, *admission) {
 	caller, conn := net.Pipe()
 	a := &admission{}
 	a.settled, a.settle = context.WithCancel(t.Context())
@@ -33,9 +35,9 @@ func pipeStranger(t *testing.T, s *strangers) (net.Conn, *admission) {
 
 func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, began := newStrangers(), time.Now()
+		s, began := NewStrangers(), time.Now()
 		admitted, a := pipeStranger(t, s)
-		a.admit()
+		a.Admit()
 		synctest.Wait()
 		var callers []net.Conn
 		for range strangersMax + 1 {
@@ -57,37 +59,21 @@ func TestStrangersAreClosedByAgeAndByNumber(t *testing.T) {
 	})
 }
 
-func TestOnlyCallersWithoutARoleAreStrangers(t *testing.T) {
-	n := startSecureServer(t)
-	security := succeed(openSecurity(n.dir, n.address, nil, slog.New(slog.DiscardHandler)))
-	l := security.grpcPort(listenBounded(t, newConnections(10, security.log)), nil).(*strangerBound)
-	defer l.Close()
-	l.timeout = time.Hour
-	for _, role := range []certs.Role{certs.Client, certs.Admin, certs.Node, certs.NoRole} {
-		raw := succeed(net.Dial("tcp", l.Addr().String()))
-		defer raw.Close()
-		go func() { _, _, _ = n.credentials(role).ClientHandshake(t.Context(), n.address, raw) }()
-		defer succeed(l.Accept()).Close()
-		if stranger := l.open.Len() == 1; stranger != (role == certs.NoRole) {
-			t.Errorf("role %q: a stranger: %v", role, stranger)
-		}
-	}
-}
-
 // A gRPC client that is asked to leave does so by itself, so no call of it meets a connection that is being closed. A call that is
 // open goes on.
 func TestAStrangerIsAskedToLeave(t *testing.T) {
-	s := newStrangers()
+	s := NewStrangers()
 	s.timeout = time.Hour
 	rpc, checks := grpc.NewServer(), grpchealth.NewServer()
 	healthpb.RegisterHealthServer(rpc, checks)
-	all := newConnections(10, slog.New(slog.DiscardHandler))
-	l := http2Listener{s.bound(listenBounded(t, all), func(net.Conn) bool { return false })}
+	all := NewConnections(10, slog.New(slog.DiscardHandler))
+	l := http2Listener{s.Bound(listenBounded(t, all), func(net.Conn) bool { return false })}
 	go func() { _ = rpc.Serve(l) }()
 	defer rpc.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	conn := dial(t, l.Addr().String(), insecure.NewCredentials())
+	conn := succeed(grpc.NewClient(l.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials())))
+	defer conn.Close()
 	client := healthpb.NewHealthClient(conn)
 	watch := succeed(client.Watch(ctx, &healthpb.HealthCheckRequest{}))
 	succeed(watch.Recv())
@@ -108,7 +94,7 @@ func TestAStrangerIsAskedToLeave(t *testing.T) {
 func TestStrangersGetNotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		caller, a := pipeStranger(t, newStrangers())
+		caller, a := pipeStranger(t, NewStrangers())
 		reader, writer := io.Pipe()
 		a.servedByGRPC(writer)
 		if _, err := io.ReadFull(reader, make([]byte, len(goAwayFrame))); err != nil || time.Since(began) != strangerTimeout-strangerNotice {
@@ -122,11 +108,11 @@ func TestStrangersGetNotice(t *testing.T) {
 
 func TestLittleIsReadFromAStranger(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		_, a := pipeStranger(t, newStrangers())
+		_, a := pipeStranger(t, NewStrangers())
 		a.bounded.Store(true)
 		a.countRead(strangerBytesMax)
 		began := time.Now()
-		time.AfterFunc(time.Second, a.admit)
+		time.AfterFunc(time.Second, a.Admit)
 		a.countRead(1)
 		if a.countRead(1 << 30); time.Since(began) != time.Second {
 			t.Errorf("the reader has waited for %v", time.Since(began))
@@ -137,7 +123,7 @@ func TestLittleIsReadFromAStranger(t *testing.T) {
 // A client of HTTP whose token has expired reads that only after it has sent its request.
 func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
-	l := newStrangers().bound(certs.ListenForeignPlaintext(listenBounded(t, newConnections(10, log)), log), func(net.Conn) bool { return false })
+	l := NewStrangers().Bound(certs.ListenForeignPlaintext(listenBounded(t, NewConnections(10, log)), log), func(net.Conn) bool { return false })
 	defer l.Close()
 	for start, want := range map[string]bool{"POST /v3/kv/put": false, "PRI * HTTP/2.0": true} {
 		caller := succeed(net.Dial("tcp", l.Addr().String()))
@@ -145,7 +131,7 @@ func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
 		succeed(io.WriteString(caller, start))
 		conn := succeed(l.Accept())
 		defer conn.Close()
-		if bounded := connectionAt(conn.LocalAddr()).bounded.Load(); bounded != want {
+		if bounded := ConnectionAt(conn.LocalAddr()).bounded.Load(); bounded != want {
 			t.Errorf("%s: bounded: %v", start, bounded)
 		}
 	}
@@ -153,20 +139,42 @@ func TestOnlyTheBytesOfGRPCAreBounded(t *testing.T) {
 
 func TestStrangersDoNotEvictIdleClients(t *testing.T) {
 	const connectionsMax = 8
-	port := listenBounded(t, newConnections(connectionsMax, slog.New(slog.DiscardHandler)))
-	accept := func() *connection {
+	port := listenBounded(t, NewConnections(connectionsMax, slog.New(slog.DiscardHandler)))
+	accept := func() *Connection {
 		caller := succeed(net.Dial("tcp", port.Addr().String()))
 		t.Cleanup(func() { _ = caller.Close() })
 		conn := succeed(port.Accept())
 		t.Cleanup(func() { _ = conn.Close() })
-		return conn.(*connection)
+		return conn.(*Connection)
 	}
 	idle := accept()
-	idle.admit()
+	idle.Admit()
 	for range 3 * connectionsMax {
 		accept()
 	}
-	if idle.closed.Err() != nil || len(port.all.open) != connectionsMax {
-		t.Errorf("the idle client: %v; %d connections are open", idle.closed.Err(), len(port.all.open))
+	if idle.closed.Err() != nil || len(port.All.open) != connectionsMax {
+		t.Errorf("the idle client: %v; %d connections are open", idle.closed.Err(), len(port.All.open))
+	}
+}
+
+// HTTP/2 buffers what a stranger sends, whoever serves it, and has a frame that asks it to leave.
+func TestAProxyIsAStrangerLikeAClientOfGRPC(t *testing.T) {
+	log, authority := slog.New(slog.DiscardHandler), certstest.NewAuthority(t, "ca")
+	own := authority.Issue("etcd", certstest.Options{Server: true})
+	port := succeed(certs.OpenForeignPort(certs.ForeignPortConfig{CertFile: own.CertFile, KeyFile: own.KeyFile}, log))
+	secure := port.Listen(listenBounded(t, NewConnections(10, log)), log)
+	l := http2Listener{NewStrangers().Bound(secure, func(net.Conn) bool { return false })}
+	defer l.Close()
+	for _, offer := range [][]string{{certs.HTTP}, {certs.HTTP, certs.GRPC}} {
+		config := authority.ClientConfig(nil)
+		config.NextProtos = offer
+		caller := succeed(tls.Dial("tcp", l.Addr().String(), config))
+		defer caller.Close()
+		succeed(io.WriteString(caller, "GET /"))
+		c := ConnectionAt(succeed(l.Accept()).LocalAddr())
+		defer c.Close()
+		if want := len(offer) == 2; c.bounded.Load() != want || (c.http2 != nil) != want {
+			t.Errorf("%q: bounded: %v, gets notice: %v", offer, c.bounded.Load(), c.http2 != nil)
+		}
 	}
 }
