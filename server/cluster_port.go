@@ -7,7 +7,9 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/server/internal/admin"
+	"github.com/kiloraft/kiloraft/server/internal/legacy"
 )
 
 // callWorkers is the number of goroutines that gRPC reuses for calls. Further calls get new ones, whose stacks have to grow first.
@@ -29,7 +31,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node, recorder: s.recorder})
 	s.etcd.Register(registrars{s.etcdPort.sharing(rpc), s.gateway})
-	s.registerDeprecatedKV(rpc)
+	legacy.NewKV(client.FromRouter(s.node.Router()), s.etcd, s.node.Rates()).Register(rpc)
 	api.RegisterOperations(rpc, &clientStreams{node: s.node, authenticator: s.security.authenticator, log: s.log, stop: s.signals})
 	api.RegisterRelay(rpc, s.newRelayService())
 	s.transport.RegisterWith(rpc)

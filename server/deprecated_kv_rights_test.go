@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
+	"github.com/kiloraft/kiloraft/server/internal/legacy"
 )
 
 // kvPath is one way to name the key, or the range [key, end), in a request of kiloraft.v1.KV.
@@ -121,7 +122,7 @@ func TestDeprecatedDeleteRangeEndsWithItsRights(t *testing.T) {
 	succeed(0, p.SetPassword(auth.Root, []byte("another hash")))
 	policy.view = auth.NewView(p)
 
-	kv := &deprecatedKV{client: c, host: etcdapi.New(etcdapi.Config{})}
+	kv := legacy.NewKV(c, etcdapi.New(etcdapi.Config{}), nil)
 	if r, err := kv.DeleteRange(authn.NewContext(t.Context(), caller), &pb.DeleteRangeRequest{}); err == nil || r.GetDeleted() > 0 {
 		t.Errorf("after a change of the password: %v, %v", r, err)
 	}

@@ -32,7 +32,8 @@
 //	client_stream.go decodes requests, passes them to the replicas, packs the answers
 //
 // Calls of etcd's API go from gate.go to package server/etcdapi (etcd.go). So do those of the service
-// kiloraft.v1.KV. The files deprecated_*.go have that service, and all else that is kept for programs of earlier releases.
+// kiloraft.v1.KV. Package server/internal/legacy has that service, and the files deprecated_*.go have what else is kept
+// for programs of earlier releases.
 //
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
 //

@@ -25,7 +25,7 @@ var layers = [][]string{
 	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
 	{"server/internal/rpc"},
 	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcdimport", "internal/restore", "internal/format1"},
-	{"server/internal/gateway"},
+	{"server/internal/gateway", "server/internal/legacy"},
 	{"server/internal/console"},
 	{"server", "test/sim", "internal/bench"},
 	{"internal/clustertest"},

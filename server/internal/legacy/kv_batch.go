@@ -1,4 +1,4 @@
-package server
+package legacy
 
 //lint:file-ignore SA1019 This file serves the deprecated service.
 
@@ -11,7 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-func (s *deprecatedKV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasResponse, error) {
+func (s *KV) Cas(ctx context.Context, q *pb.CasRequest) (*pb.CasResponse, error) {
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func casCondition(q *pb.CasRequest) (none client.Condition, err error) {
 }
 
 // Batch has a revision only if it has written. The client also gives one to a batch that can only read.
-func (s *deprecatedKV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, error) {
+func (s *KV) Batch(ctx context.Context, q *pb.BatchRequest) (*pb.BatchResponse, error) {
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-package server
+package legacy
 
 //lint:file-ignore SA1019 This file serves the deprecated service.
 
@@ -18,7 +18,7 @@ import (
 
 // admit authorizes a request, and then charges it to the rates of its user and its keys. paid is nil if none applies.
 // Every handler calls it first: the node's own client, which executes the request, may do everything.
-func (s *deprecatedKV) admit(ctx context.Context, request any) (paid *ratelimit.Charge, err error) {
+func (s *KV) admit(ctx context.Context, request any) (paid *ratelimit.Charge, err error) {
 	caller := authn.FromContext(ctx)
 	if err := requireKV(caller.Rights(), request); err != nil {
 		method, _ := grpc.Method(ctx)

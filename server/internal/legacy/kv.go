@@ -1,4 +1,4 @@
-package server
+package legacy
 
 //lint:file-ignore SA1019 This file serves the deprecated service.
 
@@ -27,20 +27,24 @@ const (
 	unreservedBytes = 128 << 10
 )
 
-// deprecatedKV is the service kiloraft.v1.KV, with the answers and codes of release f564b88. It is an adapter on the node's own
+// KV is the service kiloraft.v1.KV, with the answers and codes of release f564b88. It is an adapter on the node's own
 // client, and a guest of etcd's API: see etcdapi.Server.Guests.
-type deprecatedKV struct {
+type KV struct {
 	pb.UnimplementedKVServer
 	client *client.Client
 	host   *etcdapi.Server
 	rates  *ratelimit.Limiter
 }
 
-func (s *server) registerDeprecatedKV(rpc grpc.ServiceRegistrar) {
-	pb.RegisterKVServer(s.etcd.Guests(rpc), &deprecatedKV{client: client.FromRouter(s.node.Router()), host: s.etcd, rates: s.node.Rates()})
+// NewKV returns the service. rates may be nil.
+func NewKV(own *client.Client, host *etcdapi.Server, rates *ratelimit.Limiter) *KV {
+	return &KV{client: own, host: host, rates: rates}
 }
 
-func (s *deprecatedKV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error) {
+// Register adds the service to a gRPC server.
+func (s *KV) Register(target grpc.ServiceRegistrar) { pb.RegisterKVServer(s.host.Guests(target), s) }
+
+func (s *KV) Get(ctx context.Context, q *pb.GetRequest) (*pb.GetResponse, error) {
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err
@@ -65,7 +69,7 @@ func toGetResponse(kv client.KeyValue) *pb.GetResponse {
 	return &pb.GetResponse{Found: kv.Revision != 0, Value: kv.Value, Revision: uint64(kv.Revision)}
 }
 
-func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutResponse, error) {
+func (s *KV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutResponse, error) {
 	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
@@ -73,7 +77,7 @@ func (s *deprecatedKV) Put(ctx context.Context, q *pb.PutRequest) (*pb.PutRespon
 	return &pb.PutResponse{Revision: uint64(revision)}, err
 }
 
-func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.DeleteResponse, error) {
+func (s *KV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.DeleteResponse, error) {
 	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
@@ -81,7 +85,7 @@ func (s *deprecatedKV) Delete(ctx context.Context, q *pb.DeleteRequest) (*pb.Del
 	return &pb.DeleteResponse{Revision: uint64(revision)}, err
 }
 
-func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+func (s *KV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
@@ -102,7 +106,7 @@ func (s *deprecatedKV) DeleteRange(ctx context.Context, q *pb.DeleteRangeRequest
 	return &pb.DeleteRangeResponse{Deleted: done.Deleted, Revision: uint64(done.Revision)}, err
 }
 
-func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, error) {
+func (s *KV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanResponse, error) {
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err
@@ -131,7 +135,7 @@ func (s *deprecatedKV) Scan(ctx context.Context, q *pb.ScanRequest) (*pb.ScanRes
 
 // readPage is Client.ScanPage within the budget. Most pages end within unreservedBytes. The rest of a larger one is reserved before
 // it is read.
-func (s *deprecatedKV) readPage(ctx context.Context, o client.ScanOptions) (rows []client.KeyValue, resume []byte, err error) {
+func (s *KV) readPage(ctx context.Context, o client.ScanOptions) (rows []client.KeyValue, resume []byte, err error) {
 	done, err := s.host.ReserveScanSlot(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -176,7 +180,7 @@ func checkMulti(keys int) error {
 
 // MultiGet reads one key first. The larger the values have been, the fewer keys it reads at a time, because a value counts against
 // the budget only when it has arrived.
-func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb.MultiGetResponse, error) {
+func (s *KV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb.MultiGetResponse, error) {
 	paid, err := s.admit(ctx, q)
 	if err != nil {
 		return nil, err
@@ -207,7 +211,7 @@ func (s *deprecatedKV) MultiGet(ctx context.Context, q *pb.MultiGetRequest) (*pb
 	return r, nil
 }
 
-func (s *deprecatedKV) MultiPut(ctx context.Context, q *pb.MultiPutRequest) (*pb.MultiPutResponse, error) {
+func (s *KV) MultiPut(ctx context.Context, q *pb.MultiPutRequest) (*pb.MultiPutResponse, error) {
 	if _, err := s.admit(ctx, q); err != nil {
 		return nil, err
 	}
