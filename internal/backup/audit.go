@@ -9,7 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// An audit lists the whole repository. It is repeated after Tuning.ListInterval, or after auditPause times its duration if that is longer,
+// An audit lists the files since the last full backup. It is repeated after Tuning.ListInterval, or after auditPause times its duration if that is longer,
 // up to auditDelayMax intervals.
 const (
 	auditPause    = 100
@@ -28,14 +28,17 @@ func (c *chain) auditIfDue(ctx context.Context) error {
 	c.mu.Lock()
 	position := c.mu.position
 	c.mu.Unlock()
-	survey, err := c.repository.Survey(ctx)
-	if err == nil {
-		_, err = survey.Plan(ctx, repository.Goal{Chain: c.writer.Chain(), Revision: position})
-	}
+	plan, err := c.repository.Plan(ctx, repository.Goal{Chain: c.writer.Chain(), Revision: position}, shard.ClusterID{})
 	interval := c.Tuning.ListInterval
 	c.nextAudit = time.Now().Add(min(max(interval, auditPause*time.Since(began)), auditDelayMax*interval))
+	if err == nil { // a takeover has seen only the last files
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.mu.eventBytes = max(c.mu.eventBytes, plan.EventBytes())
+		return nil
+	}
 	// A location that fails, or lacks the whole repository, may come back. state.presence reports that.
-	if survey == nil || !isLoss(err) {
+	if !isLoss(err) || c.repository.Check(ctx) != nil {
 		return nil
 	}
 	c.mu.Lock()

@@ -138,18 +138,15 @@ func (o *owner) resume(ctx context.Context, state recordState) error {
 	if state.backup == nil {
 		return nil
 	}
-	survey, err := o.repository.Survey(ctx)
+	id := repository.ChainID(state.backup.Chain)
+	found, err := o.repository.ChainEnd(ctx, id)
 	if err != nil {
 		return err
 	}
-	id := repository.ChainID(state.backup.Chain)
-	found := survey.Chain(id)
 	if found == nil && id != "" {
 		return o.chainMissing(state.backup.Chain)
 	}
-	if state.backup.RestorableRevision != 0 || found != nil && len(found.Windows) > 0 {
-		o.report.inherit(survey, found)
-	}
+	o.report.inherit(state.backup, found)
 	if state.backup.TroubleIsBreak {
 		o.report.setBreak(state.backup.Trouble)
 	}
@@ -227,15 +224,15 @@ func (o *owner) runChain(ctx, shutdown context.Context) error {
 }
 
 func (o *owner) beginChain(ctx context.Context) error {
-	var survey *repository.Survey
+	var writer *repository.Writer
 	err := o.retry.do(ctx, "read the backup", func(ctx context.Context) (err error) {
-		survey, err = o.repository.Survey(ctx)
+		writer, err = o.repository.NewChain(ctx, o.now())
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	c := o.newChain(survey.NewChain(o.now()), o.report, o.record)
+	c := o.newChain(writer, o.report, o.record)
 	if err := c.begin(ctx); err != nil {
 		return err
 	}

@@ -108,6 +108,7 @@ type running struct {
 
 func (h *harness) start(changes ...func(*Config)) *running {
 	r := &running{h: h, files: h.files.Share(), done: make(chan struct{})}
+	r.files.PageFiles = 8 // so that takeovers and audits skim
 	cfg := h.config(func(cfg *Config) {
 		cfg.Location = r.files
 		connect(cfg, interceptedConn{h.conn, func(string) error {
@@ -254,7 +255,7 @@ func (h *harness) read(r client.Revision) snapshot {
 // restore reads a goal back from the files.
 func (h *harness) restore(goal repository.Goal) (*repository.Plan, snapshot, repository.Leases) {
 	h.t.Helper()
-	plan, err := h.survey().Plan(h.ctx, goal)
+	plan, err := must(repository.Open(h.ctx, h.files, nil)).Plan(h.ctx, goal, h.client.Cluster())
 	h.check(err)
 	reader, err := plan.Open(h.ctx, repository.ReadOptions{TempDir: h.t.TempDir()})
 	h.check(err)

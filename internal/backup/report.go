@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"sync"
+	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -35,16 +36,19 @@ func (r *report) update(change func(*report)) {
 	change(r)
 }
 
-// inherit takes what is restorable from the files: the end of a chain, which may be nil, or else of the repository.
-func (r *report) inherit(survey *repository.Survey, chain *repository.Chain) {
-	windows := survey.Windows()
-	if chain != nil && len(chain.Windows) > 0 {
-		windows = chain.Windows
+// inherit takes what is restorable from the files of the record's chain, which may be nil. Until that has a full backup, the
+// record tells the end of an earlier one.
+func (r *report) inherit(record *pb.Backup, chain *repository.Chain) {
+	var end repository.Timestamp
+	switch {
+	case chain == nil || len(chain.FullBackups) == 0:
+		end = repository.Timestamp{Revision: client.Revision(record.RestorableRevision), Time: time.Unix(0, record.RestorableUnixNanos)}
+	case len(chain.Windows) > 0:
+		w := chain.Windows[len(chain.Windows)-1]
+		end = repository.Timestamp{Revision: w.Last, Time: w.LastTime}
 	}
-	if n := len(windows); n > 0 && !windows[n-1].LastTime.IsZero() {
-		r.update(func(r *report) {
-			r.restorable = repository.Timestamp{Revision: windows[n-1].Last, Time: windows[n-1].LastTime}
-		})
+	if end.Revision != 0 && !end.Time.IsZero() {
+		r.update(func(r *report) { r.restorable = end })
 	}
 }
 

@@ -118,8 +118,10 @@ func (p *process) checkLocation(ctx context.Context, record recordState) error {
 	if err := p.checkSameLocation(record); err != nil || record.backup.GetChain() == "" {
 		return err
 	}
-	for _, err := range p.Location.List(ctx, record.backup.Chain+"/") {
-		return err
+	for _, folder := range []string{"/full/", "/"} { // the first is quick also where events are many
+		for _, err := range p.Location.List(ctx, record.backup.Chain+folder) {
+			return err
+		}
 	}
 	return p.chainMissing(record.backup.Chain)
 }
@@ -152,11 +154,11 @@ func (p *process) runOnce(ctx context.Context, spare repository.ChainID) (Result
 	if p.SkipUsers {
 		p.Log.Warn("users and roles are left out: a cluster that is restored from this backup has none, and its authentication is off")
 	}
-	survey, err := p.repository.Survey(ctx)
+	writer, err := p.repository.NewChain(ctx, p.now())
 	if err != nil {
 		return Result{}, err
 	}
-	c := p.newChain(survey.NewChain(p.now()), new(report), nil)
+	c := p.newChain(writer, new(report), nil)
 	if err = c.begin(ctx); err == nil {
 		err = c.run(ctx, c.takeFullBackup)
 	}

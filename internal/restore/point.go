@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 // ErrCannotResume wraps the reason for which the backup no longer has the point of an interrupted restore.
@@ -99,15 +100,11 @@ func (c *Config) recorded(text, command string) *identity {
 // earlier may be nil.
 func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan, identity, error) {
 	c.Progress(Progress{Phase: phaseListing})
-	survey, err := c.Repository.Survey(ctx)
-	if err != nil {
-		return nil, identity{}, err
-	}
 	if !c.repeats(earlier) {
 		if err := c.checkDistance(ctx); err != nil {
 			return nil, identity{}, err
 		}
-		plan, err := survey.PlanFor(ctx, c.Goal, c.Target.Client.Cluster())
+		plan, err := c.Repository.Plan(ctx, c.Goal, c.Target.Client.Cluster())
 		if err != nil {
 			return nil, identity{}, err
 		}
@@ -119,7 +116,7 @@ func (c *Config) plan(ctx context.Context, earlier *identity) (*repository.Plan,
 	if c.Ago == 0 { // or else the command has the time that the distance leads to now
 		id.Command = c.Command
 	}
-	plan, err := id.planAgain(ctx, survey)
+	plan, err := id.planAgain(ctx, c.Repository)
 	if errors.Is(err, repository.ErrOutsideWindows) || errors.Is(err, repository.ErrNothingRestorable) {
 		err = fmt.Errorf("%w: %w", ErrCannotResume, err)
 	}
@@ -134,14 +131,16 @@ func (c *Config) identityOf(plan *repository.Plan) identity {
 	}
 }
 
-func (id *identity) planAgain(ctx context.Context, survey *repository.Survey) (*repository.Plan, error) {
+func (id *identity) planAgain(ctx context.Context, r *repository.Repository) (*repository.Plan, error) {
 	if !id.goalTime.IsZero() {
 		// A late file of a second writer may have a timestamp that is closer to the time.
-		if plan, err := survey.Plan(ctx, repository.Goal{Chain: id.Chain, Time: id.goalTime}); err != nil || plan.Revision == id.Revision {
+		// And the clock may have been set back over the time since.
+		plan, err := r.Plan(ctx, repository.Goal{Chain: id.Chain, Time: id.goalTime}, shard.ClusterID{})
+		if !errors.Is(err, repository.ErrUncertainTime) && (err != nil || plan.Revision == id.Revision) {
 			return plan, err
 		}
 	}
-	return survey.Plan(ctx, repository.Goal{Chain: id.Chain, Revision: id.Revision})
+	return r.Plan(ctx, repository.Goal{Chain: id.Chain, Revision: id.Revision}, shard.ClusterID{})
 }
 
 // announce tells the caller what will be restored.

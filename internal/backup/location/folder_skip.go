@@ -20,6 +20,7 @@ func (f *folder) Folders(ctx context.Context) (folders []string, err error) {
 }
 
 func (f *folder) Tail(ctx context.Context, prefix string, border Border) (Tail, error) {
+	dir := prefix[:strings.LastIndex(prefix, "/")+1]
 	var names []string
 	dropped := "" // the highest name for which there was no room
 	keepLast := func() {
@@ -28,8 +29,8 @@ func (f *folder) Tail(ctx context.Context, prefix string, border Border) (Tail, 
 			dropped, names = names[excess-1], names[excess:]
 		}
 	}
-	err := f.readNames(ctx, prefix, prefix, func(name string) {
-		if name > dropped && border(prefix+name) < 0 {
+	err := f.readNames(ctx, dir, prefix, func(name string) {
+		if name > dropped && border(dir+name) < 0 {
 			names = append(names, name)
 		}
 		if len(names) >= 2*PageFiles {
@@ -39,7 +40,7 @@ func (f *folder) Tail(ctx context.Context, prefix string, border Border) (Tail, 
 	keepLast()
 	tail := Tail{Whole: dropped == ""}
 	for i := 0; i < len(names) && err == nil; i++ {
-		err = f.visit(ctx, prefix+names[i], prefix, "", func(file File) bool {
+		err = f.visit(ctx, dir+names[i], prefix, "", func(file File) bool {
 			tail.Files = append(tail.Files, file)
 			return true
 		})

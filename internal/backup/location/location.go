@@ -41,7 +41,7 @@ type Location interface {
 	ListAfter(ctx context.Context, prefix, after string) iter.Seq2[File, error]
 	// Folders returns the sorted names of the folders at the top. Some may be empty.
 	Folders(ctx context.Context) ([]string, error)
-	// Tail returns the last files before a border. The prefix is a folder with its slash, and has no folders. If the
+	// Tail returns the last files before a border. No folder begins with the prefix. If the
 	// names change sides more than once, it finds any of these borders.
 	Tail(ctx context.Context, prefix string, border Border) (Tail, error)
 	// Delete removes a file. A missing file is no error.

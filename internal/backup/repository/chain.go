@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -30,6 +31,8 @@ type Chain struct {
 	expiries  []listedFile
 	setbacks  []listedFile
 
+	skim
+
 	stretches []stretch
 	firstKept manifestName // what precedes it has expired, and may be half deleted
 }
@@ -56,15 +59,17 @@ type Window struct {
 	// FirstTime and LastTime are those of its first and last timestamp, or zero if it has none. Whoever prints
 	// them rounds the first up and the last down.
 	FirstTime, LastTime time.Time
+
+	isSkimmed bool // it may begin earlier
 }
 
 // analyze derives everything else from the listing.
 func (c *Chain) analyze(ctx context.Context) error {
-	c.stretches = stretchesOf(c.events)
-	c.lastActive = lastTimed(c.events).time
-	if c.lastActive == 0 {
-		c.lastActive = c.ID.created()
+	c.stretches, c.FullBackups, c.Windows = stretchesOf(c.events), nil, nil
+	if c.assumesEvents && len(c.stretches) > 0 {
+		c.stretches[0].after = 0
 	}
+	c.lastActive = cmp.Or(c.lastActive, lastTimed(c.events).time, c.ID.created())
 	if err := c.readExpiry(ctx); err != nil {
 		return err
 	}
@@ -172,7 +177,7 @@ func (c *Chain) findWindows(ctx context.Context) error {
 		}
 	}
 	for _, s := range c.stretches {
-		w := Window{Chain: c.ID, First: shard.MaxRevision, Last: s.upTo}
+		w := Window{Chain: c.ID, First: shard.MaxRevision, Last: s.upTo, isSkimmed: c.isSkimmed}
 		for _, f := range c.basesOf(s.upTo) {
 			w.First = min(w.First, max(f.End, stateBegins))
 		}

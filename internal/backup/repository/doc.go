@@ -4,11 +4,13 @@
 // that copy began. The value of a key at revision R is its last event up to R, or else what the copy has.
 //
 //	r, err := repository.Open(ctx, location, key)
-//	survey, err := r.Survey(ctx)                         // what is restorable
-//	plan, err := survey.Plan(ctx, repository.Goal{})     // the newest revision, and its state
+//	plan, err := r.Plan(ctx, repository.Goal{}, target) // the newest revision, and its state
 //	reader, err := plan.Open(ctx, repository.ReadOptions{})
 //	defer reader.Close()
 //	for kv, err := range reader.Keys(ctx, nil, nil) { ... }
+//
+// Plan and ChainEnd list few names, however old the repository is (skim.go). Survey lists all, for the windows that
+// people are shown, for Verify and for Expire.
 //
 // # Files
 //

@@ -104,7 +104,7 @@ func Inherit(ctx context.Context, l location.Location, key *Key, cluster shard.C
 }
 
 func (r *Repository) writeHeir(ctx context.Context, cluster shard.ClusterID) error {
-	s, err := r.Survey(ctx)
+	s, err := r.skim(ctx, Goal{})
 	if err != nil {
 		return err
 	}
@@ -140,10 +140,7 @@ func (r *Repository) readHeirs(ctx context.Context) ([]history, error) {
 }
 
 // divide finds the histories of a survey that has its chains, and hides from a writer those of other clusters.
-func (s *Survey) divide(ctx context.Context) (err error) {
-	if s.histories, err = s.repository.readHeirs(ctx); err != nil {
-		return err
-	}
+func (s *Survey) divide() {
 	for _, c := range s.Chains {
 		h := s.historyOf(c.ID)
 		h.highest, h.last, h.windows = max(h.highest, c.highest), max(h.last, c.lastActive), append(h.windows, c.Windows...)
@@ -154,7 +151,6 @@ func (s *Survey) divide(ctx context.Context) (err error) {
 	case !r.writer.IsZero(): // also if its file is lost
 		s.hide(func(c *Chain) bool { return !c.ID.isTagged(r.writer) })
 	}
-	return nil
 }
 
 func (s *Survey) hide(matches func(*Chain) bool) {

@@ -29,7 +29,7 @@ func (w *world) restored(cluster shard.ClusterID) *world {
 func (w *world) expectChoice(what string, goal Goal, target shard.ClusterID, want *world) {
 	w.t.Helper()
 	ctx := w.t.Context()
-	plan, err := must(must(Open(ctx, w.files, w.repository.key)).Survey(ctx)).PlanFor(ctx, goal, target)
+	plan, err := must(Open(ctx, w.skimmed(), w.repository.key)).Plan(ctx, goal, target)
 	switch {
 	case want == nil && errors.Is(err, ErrRivals):
 	case want == nil, err != nil, plan.Chain != want.writer.Chain():

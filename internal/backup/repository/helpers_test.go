@@ -76,7 +76,7 @@ func newWorld(t testing.TB, key *Key) *world {
 func (w *world) survey() *Survey { return must(w.repository.Survey(w.t.Context())) }
 
 func (w *world) newChain() {
-	w.writer, w.position = w.survey().NewChain(w.now), w.revision
+	w.writer, w.position = must(w.repository.NewChain(w.t.Context(), w.now)), w.revision
 	for _, section := range []Section{w.settings, Policy{}, Shards{{Kept: true, ConfVersion: 1}}, Leases(w.leases)} {
 		w.writeState(section)
 	}
@@ -217,11 +217,7 @@ func restore(t testing.TB, l location.Location, key *Key, goal Goal) (result res
 	if err != nil {
 		return result, err
 	}
-	s, err := r.Survey(t.Context())
-	if err != nil {
-		return result, err
-	}
-	if result.Plan, err = s.Plan(t.Context(), goal); err != nil {
+	if result.Plan, err = r.Plan(t.Context(), goal, shard.ClusterID{}); err != nil {
 		return result, err
 	}
 	reader, err := result.Open(t.Context(), ReadOptions{Warn: func(text string) { result.warnings = append(result.warnings, text) }})
@@ -239,8 +235,15 @@ func restore(t testing.TB, l location.Location, key *Key, goal Goal) (result res
 	return result, err
 }
 
+// skimmed returns the location with such small pages that every chain is skimmed.
+func (w *world) skimmed() location.Location {
+	files := w.files.Share()
+	files.PageFiles = 2
+	return files
+}
+
 func (w *world) restore(goal Goal) (restored, error) {
-	return restore(w.t, w.files, w.repository.key, goal)
+	return restore(w.t, w.skimmed(), w.repository.key, goal)
 }
 
 // wantRestored fails unless a goal leads to a revision, with the keys of the model.

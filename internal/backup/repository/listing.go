@@ -25,24 +25,40 @@ func newChain(r *Repository, id ChainID) *Chain {
 func (c *Chain) add(name fileName, size int64) {
 	c.Files++
 	c.Bytes += size
-	var revision shard.Revision
 	switch n := name.(type) {
 	case eventsName:
-		c.events, revision = append(c.events, eventsEntry{n, size}), n.upTo
+		c.events = append(c.events, eventsEntry{n, size})
 	case overflowName:
-		c.overflow[n], revision = size, n.upTo
+		c.overflow[n] = size
 	case rangeName:
-		c.ranges[n], revision = size, n.start
+		c.ranges[n] = size
 	case manifestName:
-		c.manifests, revision = append(c.manifests, manifestEntry{n, size}), n.start
+		c.manifests = append(c.manifests, manifestEntry{n, size})
 	case stateName:
-		c.states, revision = append(c.states, stateEntry{n, size}), n.revision
+		c.states = append(c.states, stateEntry{n, size})
 	case expiryName:
 		c.expiries = append(c.expiries, listedFile{n, size})
 	case setbackName:
 		c.setbacks = append(c.setbacks, listedFile{n, size})
 	}
-	c.highest = max(c.highest, revision)
+	c.highest = max(c.highest, revisionOf(name))
+}
+
+// revisionOf returns a revision that the cluster had reached when a file was written. It is 0 for a mark.
+func revisionOf(name fileName) shard.Revision {
+	switch n := name.(type) {
+	case eventsName:
+		return n.upTo
+	case overflowName:
+		return n.upTo
+	case rangeName:
+		return n.start
+	case manifestName:
+		return n.start
+	case stateName:
+		return n.revision
+	}
+	return 0
 }
 
 // has reports whether the listing has a file.

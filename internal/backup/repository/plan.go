@@ -289,12 +289,18 @@ func (p *Plan) checkWitnessed(f eventsFile) error {
 	return nil
 }
 
+// EventBytes returns the size of the files of events that the restore reads, about.
+func (p *Plan) EventBytes() int64 { return p.chain.EventBytesAfter(p.bases[0].Start) }
+
 func (p *Plan) notef(format string, args ...any) {
 	p.Notes = append(p.Notes, fmt.Sprintf(format, args...))
 }
 
 // String returns the revisions and the times. Each time that it has lies in the window.
 func (w Window) String() string {
+	if w.isSkimmed {
+		return fmt.Sprintf("revisions up to %d%s", w.Last, inParentheses(w.LastTime))
+	}
 	text := fmt.Sprintf("revisions %d to %d", w.First, w.Last)
 	if w.FirstTime.IsZero() {
 		return text

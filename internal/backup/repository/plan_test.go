@@ -19,7 +19,7 @@ func TestNoRevisionInsideCopy(t *testing.T) {
 	_, err := w.restore(Goal{Revision: 2})
 	wantError(t, err, ErrOutsideWindows, "before the beginning", "revisions 3 to 4")
 	_, err = w.restore(Goal{Revision: 5})
-	wantError(t, err, ErrOutsideWindows, "after the end", "revisions 3 to 4")
+	wantError(t, err, ErrOutsideWindows, "after the end", "revisions up to 4")
 }
 
 func TestNothingRestorable(t *testing.T) {
@@ -132,8 +132,8 @@ func TestTime(t *testing.T) {
 		at(0.999):                                {"before the beginning", first},
 		time.Date(1, 1, 2, 0, 0, 0, 0, time.UTC): {"before the beginning", first},
 		at(601):                                  {"in a gap", first, second},
-		at(604.001):                              {"after the end", second},
-		at(0).AddDate(7000, 0, 0):                {"after the end", second},
+		at(604.001):                              {"after the end", "up to 8 (2020-03-01T12:10:04Z)"},
+		at(0).AddDate(7000, 0, 0):                {"after the end"},
 	} {
 		_, err := w.restore(Goal{Time: goal})
 		wantError(t, err, ErrOutsideWindows, texts...)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 
 	"github.com/kiloraft/kiloraft/client"
@@ -40,6 +41,7 @@ type Reader struct {
 	leases leaseCollector
 
 	fallingBack sync.Mutex // older folds are built one at a time, to bound the memory
+	whole       *Chain     // guarded by fallingBack
 }
 
 // Open reads the events from the full backup up to the plan's revision. It fails with ErrDamaged, ErrNewerFormat,
@@ -49,7 +51,7 @@ func (p *Plan) Open(ctx context.Context, o ReadOptions) (*Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Reader{plan: p, fold: f}, nil
+	return &Reader{plan: p, fold: f, whole: p.chain}, nil
 }
 
 // Close removes the temporary store.
@@ -83,7 +85,11 @@ func (r *Reader) scan(ctx context.Context, start, end []byte, visit visitor) err
 		return visit(e)
 	}
 	err := r.fold.scan(ctx, span.Start, span.End, collect, func(span Span, damage error) error {
-		return r.scanOlder(ctx, r.plan.bases[1:], span, damage, collect)
+		chain, bases, err := r.olderBases(ctx)
+		if err != nil {
+			return err
+		}
+		return r.scanOlder(ctx, chain, bases, span, damage, collect)
 	})
 	if err == nil {
 		r.leases.markRead(span)
@@ -91,13 +97,28 @@ func (r *Reader) scan(ctx context.Context, start, end []byte, visit visitor) err
 	return err
 }
 
+// olderBases returns the full backups before the plan's, the newest first. A skimmed chain is listed whole for that, once.
+func (r *Reader) olderBases(ctx context.Context) (*Chain, []FullBackup, error) {
+	r.fallingBack.Lock()
+	defer r.fallingBack.Unlock()
+	if r.whole.isSkimmed {
+		c := newChain(r.whole.repository, r.whole.ID)
+		if err := c.listRest(ctx, ""); err != nil {
+			return nil, nil, err
+		}
+		r.whole = c
+	}
+	isNotOlder := func(f FullBackup) bool { return f.name.compare(r.fold.base.name) >= 0 }
+	return r.whole, slices.DeleteFunc(r.whole.basesOf(r.plan.Revision), isNotOlder), nil
+}
+
 // scanOlder visits the keys of a span whose range file is damaged. An older full backup and its events have the same.
-func (r *Reader) scanOlder(ctx context.Context, bases []FullBackup, span Span, damage error, visit visitor) error {
+func (r *Reader) scanOlder(ctx context.Context, c *Chain, bases []FullBackup, span Span, damage error, visit visitor) error {
 	if len(bases) == 0 {
 		return damage
 	}
 	o := r.fold.foldOptions
-	o.base, o.Start, o.End, o.Progress = bases[0], span.Start, span.End, nil
+	o.chain, o.base, o.Start, o.End, o.Progress = c, bases[0], span.Start, span.End, nil
 	r.fallingBack.Lock()
 	older, err := newFold(ctx, o)
 	r.fallingBack.Unlock()
@@ -107,7 +128,7 @@ func (r *Reader) scanOlder(ctx context.Context, bases []FullBackup, span Span, d
 	defer older.store.Close()
 	o.warnf("%v; an older full backup and its events are used instead", damage)
 	return older.scan(ctx, span.Start, span.End, visit, func(span Span, _ error) error {
-		return r.scanOlder(ctx, bases[1:], span, damage, visit)
+		return r.scanOlder(ctx, c, bases[1:], span, damage, visit)
 	})
 }
 

@@ -130,7 +130,9 @@ func TestNewerFormat(t *testing.T) {
 		w := newWorld(t, nil)
 		w.fullBackup()
 		w.step("a=1")
-		check(w.writer.write(t.Context(), stateName{"quotas", w.revision, 1, 1}, newPayload()))
+		w.writer.mu.state["quotas"] = stateName{"quotas", w.revision, 1, 1}
+		check(w.writer.write(t.Context(), w.writer.mu.state["quotas"], newPayload()))
+		w.flush()
 		_, err := w.restore(Goal{})
 		wantError(t, err, ErrNewerFormat, "state/quotas")
 		w.wantRestored(Goal{Revision: 1}, 1)

@@ -45,9 +45,11 @@ func (r *Repository) Survey(ctx context.Context) (*Survey, error) {
 		}
 	}
 	sortChains(s.Chains)
-	if err := s.divide(ctx); err != nil {
+	var err error
+	if s.histories, err = r.readHeirs(ctx); err != nil {
 		return nil, err
 	}
+	s.divide()
 	return s, nil
 }
 

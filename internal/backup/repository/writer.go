@@ -46,12 +46,16 @@ func (r *Repository) newWriter(chain ChainID) *Writer {
 }
 
 // NewChain returns a Writer for a new chain, which exists from its first file on.
-func (s *Survey) NewChain(now time.Time) *Writer {
-	number := 0
-	for _, c := range slices.Concat(s.hidden, s.Chains) {
-		number = max(number, c.ID.number())
+func (r *Repository) NewChain(ctx context.Context, now time.Time) (*Writer, error) {
+	ids, err := r.chainIDs(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return s.repository.newWriter(s.repository.tag(newChainID(number+1, now)))
+	number := 0
+	for _, id := range ids {
+		number = max(number, id.number())
+	}
+	return r.newWriter(r.tag(newChainID(number+1, now))), nil
 }
 
 // Writer returns a Writer that continues the chain.
