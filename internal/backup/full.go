@@ -51,7 +51,8 @@ func (c *chain) isFullDue() bool {
 		eventBytes > max(c.lastFull.Bytes, c.Tuning.FullEventBytes)
 }
 
-// tryToExpire reports whether old backups have expired, as far as the location allows. A failure does not hold the backup up.
+// tryToExpire reports whether old backups have expired, as far as the location allows. A failure does not hold the
+// backup up.
 func (c *chain) tryToExpire(ctx context.Context) bool {
 	trouble := ""
 	err := c.expire(ctx, c.writer.Chain(), "")

@@ -3,6 +3,7 @@ package etcdimport
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"time"
@@ -13,13 +14,20 @@ import (
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
-// FromSnapshot imports what etcdsnapshot.Open finds at a path. It fails with the errors of that, of this package, and of
-// the target.
-func FromSnapshot(ctx context.Context, cfg Config, path string, o etcdsnapshot.Options) (Result, error) {
-	o.Warn = cfg.Warn
-	r, err := etcdsnapshot.Open(ctx, path, o)
+// Snapshot says where etcdsnapshot.Open finds the source. It has the options of that.
+type Snapshot struct {
+	Path          string
+	Stdin         io.Reader
+	SkipHashCheck bool
+}
+
+// FromSnapshot imports a snapshot, or a member's file. It fails with the errors of this package, those of the target,
+// and those of etcdsnapshot.Open.
+func FromSnapshot(ctx context.Context, cfg Config, s Snapshot) (Result, error) {
+	options := etcdsnapshot.Options{Stdin: s.Stdin, SkipHashCheck: s.SkipHashCheck, Warn: cfg.Warn}
+	r, err := etcdsnapshot.Open(ctx, s.Path, options)
 	if err != nil {
-		return Result{}, fmt.Errorf("snapshot %s: %w", path, err)
+		return Result{}, fmt.Errorf("snapshot %s: %w", s.Path, err)
 	}
 	defer r.Close()
 	return run(ctx, cfg, snapshot{r}, (*importer).firstCopy)

@@ -7,6 +7,7 @@ import (
 	"compress/gzip"
 	"compress/lzw"
 	"compress/zlib"
+	"encoding/base64"
 	"errors"
 	"io"
 	"maps"
@@ -129,27 +130,31 @@ func TestOpenFindsTheDatabase(t *testing.T) {
 	}
 }
 
-func TestOpenReadsWhatProgramsCompress(t *testing.T) {
-	_, member := samples(t)
-	for _, program := range []string{"xz", "bzip2"} {
-		t.Run(program, func(t *testing.T) {
-			compress := func(content []byte) []byte {
-				command := exec.Command(program, "-1")
-				command.Stdin = bytes.NewReader(content)
-				packed, err := command.Output()
-				if errors.Is(err, exec.ErrNotFound) {
-					t.Skip(err)
-				}
-				return must(packed, err)
+// The standard library writes neither format. The samples hold the first line of a file of age, and 256 KiB of zeros.
+func TestOpenUnpacksXZAndBzip2(t *testing.T) {
+	t.Setenv("LC_ALL", "C")
+	_, lacksXZ := exec.LookPath("xz")
+	for format, sample := range map[string]string{
+		"xz": "/Td6WFoAAATm1rRGAgAhARAAAACocI6G5AAVAIJdADCZyNYnAJlidDHq+Zj4k8iuTQSO3VfiIGZsUwdVTJnyuIbz+R" +
+			"UzWmaToAylXJsd1DG2taphsFHkArgxqvm5WqmFFoKN7QDy4qPetSVCE0NkpdOemWrZPA26p5bb+JKqgdTPMhelYl/P" +
+			"knKHdtqRNQhg/y7rmh26zrEnGFxPzRY2AAAAAACNgXjcip+2BAABngGWgBAA9z2F6rHEZ/sCAAAAAARZWg==",
+		"bzip2": "QlpoOTFBWSZTWdKS5NMACA1ZgMAQAAOgACqh1SAACCAAQJKEMTBiFMmJkGRkSkkAAE5pJAAL6+cP7Slmy7XbcePEf7" +
+			"BAAHRdyRThQkNKS5NM",
+	} {
+		packed := must(base64.StdEncoding.DecodeString(sample))
+		for phrase, content := range map[string][]byte{
+			"is encrypted; decrypt": packed,
+			"several":               files{"a": packed, "b": packed}.tar(),
+			"unexpected":            packed[:len(packed)-3],
+		} {
+			if format == "xz" && lacksXZ != nil {
+				phrase = "needs the program xz"
 			}
-			packed := compress(member)
-			beside := files{"a": compress(make([]byte, 1<<20)), "b": packed}.tar()
-			for content, isWhole := range map[string]bool{string(beside): true, string(packed[:len(packed)-3]): false} {
-				if _, err := find(t, "-", Options{Stdin: strings.NewReader(content)}); (err == nil) != isWhole {
-					t.Errorf("whole: %v, %v", isWhole, err)
-				}
+			_, err := find(t, "-", Options{Stdin: bytes.NewReader(content)})
+			if err == nil || !strings.Contains(strings.ToLower(err.Error()), phrase) {
+				t.Errorf("%s: %v; want %q", format, err, phrase)
 			}
-		})
+		}
 	}
 }
 

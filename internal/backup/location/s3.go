@@ -101,8 +101,8 @@ func (b *bucket) Put(ctx context.Context, name string, content []byte) error {
 	return b.failed("write", name, err)
 }
 
-// resolveDeniedPut returns nil if the file is there. A write-once bucket denies the repetition of a put whose answer was
-// lost, be it in this call of Put or in an earlier one.
+// resolveDeniedPut returns nil if the file is there. A write-once bucket denies the repetition of a put whose answer
+// was lost, be it in this call of Put or in an earlier one.
 func (b *bucket) resolveDeniedPut(ctx context.Context, name string, content []byte, denial error) error {
 	switch stored, err := b.Get(ctx, name); {
 	case err != nil:
@@ -142,7 +142,8 @@ func (b *bucket) Get(ctx context.Context, name string) ([]byte, error) {
 	}
 	var content []byte
 	err := b.repeat(ctx, func() error {
-		body, info, _, err := b.client.Load().GetObject(ctx, b.address.bucket, b.address.prefix+name, minio.GetObjectOptions{})
+		body, info, _, err := b.client.Load().GetObject(ctx, b.address.bucket, b.address.prefix+name,
+			minio.GetObjectOptions{})
 		if err != nil {
 			return err
 		}

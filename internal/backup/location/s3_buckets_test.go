@@ -95,7 +95,8 @@ func TestAmazonsHosts(t *testing.T) {
 		{query: "endpoint=s3.dualstack.eu-west-1.amazonaws.com", want: "s3.dualstack.eu-west-1.amazonaws.com"},
 		{query: "endpoint=" + link, want: link},
 	} {
-		server, options := &locationtest.S3{}, variables(append([]string{"AWS_USE_DUALSTACK_ENDPOINT", c.dualstack}, keys...)...)
+		server := &locationtest.S3{}
+		options := variables(append([]string{"AWS_USE_DUALSTACK_ENDPOINT", c.dualstack}, keys...)...)
 		put(t, openInProcess(t, c.query, options, func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Host != c.want {
 				t.Errorf("%s asks %s", c.query, r.URL.Host)
@@ -157,7 +158,8 @@ func TestRedirectsEndAndStayAtTheEndpoint(t *testing.T) {
 func TestLifecycleWarnings(t *testing.T) {
 	t.Parallel()
 	rule := func(status, prefix string) string {
-		return "<LifecycleConfiguration><Rule><Status>" + status + "</Status><Filter><Prefix>" + prefix + "</Prefix></Filter>" +
+		return "<LifecycleConfiguration><Rule><Status>" + status + "</Status>" +
+			"<Filter><Prefix>" + prefix + "</Prefix></Filter>" +
 			"<NoncurrentVersionExpiration><NoncurrentDays>7</NoncurrentDays></NoncurrentVersionExpiration>" +
 			"</Rule></LifecycleConfiguration>"
 	}

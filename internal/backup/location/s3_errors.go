@@ -70,8 +70,8 @@ func (b *bucket) explainResponse(response minio.ErrorResponse) (transient bool, 
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "InvalidTokenId", "ExpiredToken":
 		return false, advise("check the credentials from %s", b.credentials.name)
 	case minio.AccessDenied, "AllAccessDisabled":
-		return false, deniedError{advise("the credentials from %s lack that right; a backup puts, gets, lists and deletes objects",
-			b.credentials.name)}
+		return false, deniedError{advise("the credentials from %s lack that right; "+
+			"a backup puts, gets, lists and deletes objects", b.credentials.name)}
 	case "RequestTimeTooSkewed":
 		return false, advise("set this machine's clock")
 	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientCapacity":

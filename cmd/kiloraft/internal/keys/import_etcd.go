@@ -21,7 +21,6 @@ import (
 	"github.com/kiloraft/kiloraft/internal/certs"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/etcdimport"
-	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
 	"github.com/kiloraft/kiloraft/internal/input"
 	"github.com/kiloraft/kiloraft/internal/input/address"
 	"github.com/kiloraft/kiloraft/internal/upgrade"
@@ -85,7 +84,8 @@ Users keep their passwords. If authentication is on in etcd, the import switches
 	f.Var(cc.PathFlag(&m.tls.cert), "etcd-cert", "`FILE` with a client certificate for etcd")
 	f.Var(cc.PathFlag(&m.tls.key), "etcd-key", "`FILE` with the key of --etcd-cert")
 	f.StringVar(&m.etcd.User, "etcd-user", "", "`NAME` or NAME:PASSWORD of root, or of a user who may read all keys; the password may be in ETCDCTL_PASSWORD")
-	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check", "etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
+	cli.GroupFlags(cmd, "Source", "endpoints", "snapshot", "skip-hash-check",
+		"etcd-cacert", "etcd-cert", "etcd-key", "etcd-user")
 	f.StringSliceVar(&m.into, "into", nil, "`ADDRESSES` of the Kiloraft cluster to write (default KILORAFT_ENDPOINTS, or "+cli.DefaultEndpoint+")")
 	f.BoolVar(&m.config.Replace, "replace", false, "delete all keys and leases of the cluster that --into names; also its users and roles, if etcd has any")
 	f.Uint64Var((*uint64)(&m.config.MinRevision), "min-revision", 0, "begin at this `REVISION` at least, such as the highest that clients have seen")
@@ -216,8 +216,8 @@ func (m *etcdImport) run(ctx context.Context) error {
 // transfer imports. A signal, which ends signalled, finishes an import that has caught up. It abandons any other.
 func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, error) {
 	if m.snapshot != "" {
-		return etcdimport.FromSnapshot(signalled, m.config, m.snapshot,
-			etcdsnapshot.Options{Stdin: m.Stdin, SkipHashCheck: m.skipHashCheck})
+		return etcdimport.FromSnapshot(signalled, m.config,
+			etcdimport.Snapshot{Path: m.snapshot, Stdin: m.Stdin, SkipHashCheck: m.skipHashCheck})
 	}
 	finish := make(chan struct{})
 	if m.once {
