@@ -74,6 +74,7 @@ func TestUnmountedAtTheStart(t *testing.T) {
 func FuzzS3Address(f *testing.F) {
 	f.Add("//bucket/a/b?endpoint=http://127.0.0.1:9000&region=r&path-style=no")
 	f.Add("//id:secret@bucket")
+	f.Add("//bucket?sse=aws:kms&sse-kms-key-id=k")
 	f.Fuzz(func(t *testing.T, text string) {
 		address, err := parseS3Address(text)
 		if err != nil {
@@ -81,6 +82,10 @@ func FuzzS3Address(f *testing.F) {
 		}
 		if address.endpoint, _ = parseEndpoint(address.endpoint); strings.Contains(address.endpoint, "@") {
 			t.Fatalf("%q has a user", address.endpoint)
+		}
+		encryption, err := parseEncryption(address.encryptionMethod, address.keyID)
+		if err == nil && (encryption == nil) != (address.encryptionMethod+address.keyID == "") {
+			t.Fatalf("%+v asks for the encryption %v", address, encryption)
 		}
 		address.endpoint = ""
 		again, err := parseS3Address(strings.TrimPrefix(address.url(""), "s3:"))

@@ -65,7 +65,7 @@ func resolveS3Address(text string, options Options) (s3Address, error) {
 	a.region = cmp.Or(regionOfHost(host), a.region)
 	a.dualstack = strings.Contains(host, ".dualstack.") ||
 		(host == "" && strings.EqualFold(options.variable("AWS_USE_DUALSTACK_ENDPOINT"), "true"))
-	a.encryption, err = newEncryption(cmp.Or(input.Clean(options.Encryption), a.encryptionMethod),
+	a.encryption, err = parseEncryption(cmp.Or(input.Clean(options.Encryption), a.encryptionMethod),
 		cmp.Or(input.Clean(options.KMSKeyID), a.keyID))
 	return a, err
 }

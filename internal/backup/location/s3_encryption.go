@@ -8,8 +8,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
 
-// newEncryption returns what puts ask of the server, or nil. A key's ID implies aws:kms.
-func newEncryption(method, keyID string) (encrypt.ServerSide, error) {
+// parseEncryption returns what puts ask of the server, or nil. A key's ID implies aws:kms.
+func parseEncryption(method, keyID string) (encrypt.ServerSide, error) {
 	isKMS, isAES := strings.EqualFold(method, "aws:kms"), strings.EqualFold(method, "AES256")
 	switch {
 	case method == "" && keyID == "":
