@@ -3,6 +3,7 @@ package transport
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -448,10 +449,18 @@ func TestWrongNodeAtAddress(t *testing.T) {
 	r2.Await(t, "the message", func() bool { return len(r2.Received[1]) > 0 })
 }
 
+func TestASilentConnectionEnds(t *testing.T) {
+	f := newTCPFixture(t)
+	f.adjust = func(c *Config) { c.HandshakeTimeout = 50 * time.Millisecond }
+	f.startTCP(1, 1, hosttest.NewRecorder())
+	if _, err := dialRaw(t, f.address(1)).open().Receive(handshakeBytesMax); err == nil || errors.Is(err, errSilent) {
+		t.Errorf("the node has not ended the connection: %v", err)
+	}
+}
+
 // Malformed frames end their own stream only.
 func TestMalformedStreamsEndAlone(t *testing.T) {
 	f := newTCPFixture(t)
-	f.adjust = func(c *Config) { c.HandshakeTimeout = 100 * time.Millisecond }
 	r := hosttest.NewRecorder()
 	f.startTCP(1, 1, r)
 	p := dialRaw(t, f.address(1))
@@ -460,20 +469,22 @@ func TestMalformedStreamsEndAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for what, frames := range map[string][][]byte{
-		"silence":             {},
 		"empty handshake":     {{}},
 		"random handshake":    {bytes.Repeat([]byte{0xa7}, 100)},
 		"long handshake":      {append(handshakeOf(10, 1, 1), make([]byte, handshakeBytesMax)...)},
-		"huge handshake":      {make([]byte, api.PeerFrameBytesMax+1)},
+		"huge handshake":      {},
 		"handshake reply":     {appendHandshakeReply(nil, &handshakeReply{Cluster: testCluster, Node: 10})},
 		"empty frame":         {handshakeOf(10, 1, 1), {}},
 		"second handshake":    {handshakeOf(11, 1, 1), handshakeOf(11, 1, 1)},
 		"random frame":        {handshakeOf(12, 1, 1), bytes.Repeat([]byte{0xa7}, 100)},
 		"snapshot as message": {handshakeOf(13, 1, 1), {frameSnapshotHeader}},
 		"truncated messages":  {handshakeOf(14, 1, 1), messagesFrame("abc")[:6]},
-		"oversize frame":      {handshakeOf(15, 1, 1), make([]byte, api.PeerFrameBytesMax+1)},
+		"oversize frame":      {handshakeOf(15, 1, 1)},
 	} {
 		s := p.open(frames...)
+		if what == "huge handshake" || what == "oversize frame" { // the node refuses by the length alone
+			_, _ = s.Write(binary.BigEndian.AppendUint32(nil, api.PeerFrameBytesMax+1))
+		}
 		var refused *RefusedError
 		for {
 			answer, err := s.Receive(handshakeBytesMax) // perhaps a handshake reply first
@@ -482,9 +493,6 @@ func TestMalformedStreamsEndAlone(t *testing.T) {
 			}
 			_, err = decodeHandshakeReply(answer)
 			errors.As(err, &refused)
-		}
-		if what == "silence" {
-			continue // the connection has ended, and that is all
 		}
 		if refused == nil || refused.Reason != Malformed {
 			t.Errorf("%s: the node answered %v", what, refused)
