@@ -4,6 +4,7 @@ package stores
 
 import (
 	"fmt"
+	"syscall"
 	"testing"
 
 	"github.com/kiloraft/kiloraft/internal/porttest"
@@ -59,6 +60,16 @@ func (c *cluster) start(binary string) {
 		n.Start(binary)
 	}
 	c.awaitHealthy()
+}
+
+// stop signals all nodes at once. Unlike Stop, it fails the test with the goroutines of a node that does not end.
+func (c *cluster) stop(s syscall.Signal) {
+	for _, n := range c.Nodes {
+		_ = n.Process().Signal(s) // it may have ended
+	}
+	for _, n := range c.Nodes {
+		n.Process().Wait()
+	}
 }
 
 func (c *cluster) awaitLive(nodes int) {

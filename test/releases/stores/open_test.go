@@ -34,7 +34,7 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 		var revisions []shard.Revision
 		for _, then := range []func(){
 			func() { c.MustRun(nil, "shard", "split", "--at", "w04/") },
-			func() { c.Stop(syscall.SIGTERM); c.start(c.Binary) }, // what was written so far is in tables then
+			func() { c.stop(syscall.SIGTERM); c.start(c.Binary) }, // what was written so far is in tables then
 			func() { c.Nodes[2].Kill() },
 			func() { c.MustRun(nil, "shard", "split", "--at", "w08/") },
 			func() {},
@@ -54,7 +54,7 @@ func TestOpensClusterWithANodeBehind(t *testing.T) {
 			}
 		}
 		layout := c.layout()
-		c.Stop(syscall.SIGTERM)
+		c.stop(syscall.SIGTERM)
 
 		c.start(today)
 		if got := c.layout(); got != layout {
@@ -101,10 +101,10 @@ func expectLease(c *cluster, id string, keys []string) {
 
 // expectWaysBack expects that 6e50a5b runs on the converted stores, and f564b88 on the kept ones.
 func expectWaysBack(c *cluster, m *model) {
-	c.Stop(syscall.SIGTERM)
+	c.stop(syscall.SIGTERM)
 	c.start(releasetest.Binary(c.T, history.Release6e50a5b))
 	m.compare(c, 0)
-	c.Stop(syscall.SIGTERM)
+	c.stop(syscall.SIGTERM)
 
 	for _, n := range c.Nodes {
 		n.Store = filepath.Join(n.Store, format1.KeptDir)
@@ -112,7 +112,7 @@ func expectWaysBack(c *cluster, m *model) {
 	c.start(releasetest.Binary(c.T, history.ReleaseF564b88))
 	c.MustRun(nil, "debug", "check", "--all")
 	// Today's client does not speak with f564b88, so the keys are read after a second conversion.
-	c.Stop(syscall.SIGKILL)
+	c.stop(syscall.SIGKILL)
 	c.start(today)
 	m.compare(c, 0)
 }
@@ -152,7 +152,7 @@ func TestOpensClusterThatWasKilledUnderLoad(t *testing.T) {
 			}
 		}()
 		awaitAcks(300)
-		c.Stop(syscall.SIGKILL)
+		c.stop(syscall.SIGKILL)
 		stopLoad()
 		<-ended
 		<-changes
