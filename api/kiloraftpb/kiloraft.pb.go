@@ -10588,7 +10588,8 @@ func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
 type RemovePrefixRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Target        []byte                 `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
-	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"` // instead of target
+	All           bool                   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`          // instead of target
+	Replaced      *PrefixRestore         `protobuf:"bytes,3,opt,name=replaced,proto3" json:"replaced,omitempty"` // it has replaced all keys, so the cluster counts as restored from its source; 0.7.0 ignores it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10635,6 +10636,13 @@ func (x *RemovePrefixRestoreRequest) GetAll() bool {
 		return x.All
 	}
 	return false
+}
+
+func (x *RemovePrefixRestoreRequest) GetReplaced() *PrefixRestore {
+	if x != nil {
+		return x.Replaced
+	}
+	return nil
 }
 
 type RemovePrefixRestoreResponse struct {
@@ -11692,10 +11700,11 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x18PutPrefixRestoreResponse\"\x1b\n" +
 	"\x19ListPrefixRestoresRequest\"T\n" +
 	"\x1aListPrefixRestoresResponse\x126\n" +
-	"\brestores\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\brestores\"F\n" +
+	"\brestores\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\brestores\"~\n" +
 	"\x1aRemovePrefixRestoreRequest\x12\x16\n" +
 	"\x06target\x18\x01 \x01(\fR\x06target\x12\x10\n" +
-	"\x03all\x18\x02 \x01(\bR\x03all\"S\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\x126\n" +
+	"\breplaced\x18\x03 \x01(\v2\x1a.kiloraft.v1.PrefixRestoreR\breplaced\"S\n" +
 	"\x1bRemovePrefixRestoreResponse\x124\n" +
 	"\aremoved\x18\x01 \x03(\v2\x1a.kiloraft.v1.PrefixRestoreR\aremoved\"\x9a\x02\n" +
 	"\fBackupStatus\x12+\n" +
@@ -12062,117 +12071,118 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	140, // 108: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
 	150, // 109: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
 	150, // 110: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	150, // 111: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	131, // 112: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	140, // 113: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	150, // 114: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	4,   // 115: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	17,  // 116: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	22,  // 117: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	30,  // 118: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	41,  // 119: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	46,  // 120: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	67,  // 121: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	58,  // 122: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	77,  // 123: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	74,  // 124: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	101, // 125: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	106, // 126: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	9,   // 127: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	81,  // 128: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	70,  // 129: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	61,  // 130: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	63,  // 131: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	96,  // 132: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	97,  // 133: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	98,  // 134: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	99,  // 135: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	104, // 136: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	72,  // 137: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	110, // 138: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	113, // 139: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	115, // 140: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	20,  // 141: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	11,  // 142: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	122, // 143: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	127, // 144: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	134, // 145: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	136, // 146: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	138, // 147: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	142, // 148: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	144, // 149: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	146, // 150: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	129, // 151: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	124, // 152: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	65,  // 153: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	148, // 154: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	151, // 155: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	153, // 156: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	155, // 157: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	85,  // 158: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	87,  // 159: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	51,  // 160: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	108, // 161: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	118, // 162: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	120, // 163: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 164: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	2,   // 165: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	5,   // 166: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	18,  // 167: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	23,  // 168: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	31,  // 169: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	42,  // 170: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	47,  // 171: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	68,  // 172: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	59,  // 173: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	78,  // 174: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	75,  // 175: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	102, // 176: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	107, // 177: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	10,  // 178: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	82,  // 179: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	71,  // 180: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	62,  // 181: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	64,  // 182: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	100, // 183: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	100, // 184: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	100, // 185: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	100, // 186: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	105, // 187: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	73,  // 188: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	111, // 189: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	114, // 190: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	116, // 191: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	21,  // 192: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	12,  // 193: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	123, // 194: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	128, // 195: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	135, // 196: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	137, // 197: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	139, // 198: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	143, // 199: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	145, // 200: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	147, // 201: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	130, // 202: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	125, // 203: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	66,  // 204: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	149, // 205: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	152, // 206: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	154, // 207: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	156, // 208: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	86,  // 209: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	91,  // 210: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	52,  // 211: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	109, // 212: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	119, // 213: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	121, // 214: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 215: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	3,   // 216: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	166, // [166:217] is the sub-list for method output_type
-	115, // [115:166] is the sub-list for method input_type
-	115, // [115:115] is the sub-list for extension type_name
-	115, // [115:115] is the sub-list for extension extendee
-	0,   // [0:115] is the sub-list for field type_name
+	150, // 111: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	150, // 112: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	131, // 113: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	140, // 114: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	150, // 115: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 116: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	17,  // 117: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	22,  // 118: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	30,  // 119: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	41,  // 120: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	46,  // 121: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	67,  // 122: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	58,  // 123: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	77,  // 124: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	74,  // 125: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	101, // 126: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	106, // 127: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	9,   // 128: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	81,  // 129: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	70,  // 130: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	61,  // 131: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	63,  // 132: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	96,  // 133: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	97,  // 134: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	98,  // 135: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	99,  // 136: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	104, // 137: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	72,  // 138: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	110, // 139: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	113, // 140: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	115, // 141: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	20,  // 142: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	11,  // 143: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	122, // 144: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	127, // 145: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	134, // 146: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	136, // 147: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	138, // 148: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	142, // 149: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	144, // 150: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	146, // 151: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	129, // 152: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	124, // 153: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	65,  // 154: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	148, // 155: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	151, // 156: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	153, // 157: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	155, // 158: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	85,  // 159: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	87,  // 160: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	51,  // 161: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	108, // 162: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	118, // 163: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	120, // 164: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 165: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 166: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	5,   // 167: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	18,  // 168: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	23,  // 169: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	31,  // 170: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	42,  // 171: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	47,  // 172: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	68,  // 173: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	59,  // 174: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	78,  // 175: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	75,  // 176: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	102, // 177: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	107, // 178: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	10,  // 179: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	82,  // 180: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	71,  // 181: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	62,  // 182: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	64,  // 183: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	100, // 184: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	100, // 185: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	100, // 186: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	100, // 187: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	105, // 188: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	73,  // 189: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	111, // 190: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	114, // 191: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	116, // 192: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	21,  // 193: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	12,  // 194: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	123, // 195: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	128, // 196: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	135, // 197: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	137, // 198: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	139, // 199: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	143, // 200: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	145, // 201: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	147, // 202: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	130, // 203: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	125, // 204: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	66,  // 205: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	149, // 206: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	152, // 207: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	154, // 208: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	156, // 209: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	86,  // 210: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	91,  // 211: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	52,  // 212: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	109, // 213: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	119, // 214: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	121, // 215: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 216: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 217: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	167, // [167:218] is the sub-list for method output_type
+	116, // [116:167] is the sub-list for method input_type
+	116, // [116:116] is the sub-list for extension type_name
+	116, // [116:116] is the sub-list for extension extendee
+	0,   // [0:116] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }

@@ -124,6 +124,9 @@ func ResumeAdvice(resume string) string {
 // PrefixRestore describes one of the restores of prefixes in a status.
 func PrefixRestore(s *pb.BackupStatus, p *pb.PrefixRestore) *Condition {
 	c := &Condition{What: fmt.Sprintf("the prefix \"%s\" is partly restored from %s", shard.AbbreviateKey(shard.UserKey(p.Target)), printable(p.Description))}
+	if len(p.Target) == 0 {
+		c.What = "the cluster, whose keys are being replaced, is partly restored from " + printable(p.Description)
+	}
 	if silence := since(s, p.UpdatedUnixNanos); silence > alarmAge {
 		c.Doing = fmt.Sprintf("its process has been silent for %s, after %s", words.Elapsed(silence.Seconds()), words.Plural(p.KeysDone, "key"))
 		c.Todo = "run " + command(p.Command) + " to complete it, or `kiloraft restore --cancel` to leave the keys as they are"

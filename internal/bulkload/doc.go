@@ -15,7 +15,7 @@
 //	8  end        all shards serve
 //
 // Phase 1 is the point of no return. From then on the cluster serves nothing until a load of the same source ends. To give up,
-// discard the cluster.
+// discard the cluster, or Abandon the load.
 //
 // Target.FirstRevision chooses where the revisions of a restored or imported cluster begin (revision.go).
 //

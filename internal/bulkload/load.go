@@ -69,6 +69,13 @@ func Load(ctx context.Context, target Target, source Source, options Options) (R
 	return l.result, err
 }
 
+// Abandon ends an interrupted load with the keys that it has, so that puts can replace them.
+func Abandon(ctx context.Context, target Target, r *Record) error {
+	nothing := Source{Identity: r.Identity, Description: r.Description, FirstRevision: r.FirstRevision}
+	_, err := Load(ctx, target, nothing, Options{})
+	return err
+}
+
 func (l *loader) runPhases(ctx context.Context) error {
 	for ; l.phase < finished; l.phase++ {
 		err := l.enterPhase(ctx)

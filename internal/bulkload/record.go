@@ -27,7 +27,7 @@ func (e *OtherLoadError) Error() string {
 	if e.Command != "" {
 		resume = "run `" + e.Command + "`"
 	}
-	return fmt.Sprintf("the cluster is half filled from %s; to finish that, %s; for anything else, discard its stores and start a new cluster", e.Description, resume)
+	return fmt.Sprintf("the cluster is half filled from %s; to finish that, %s; for anything else, discard its stores and start a new cluster, or fill it anew with --replace", e.Description, resume)
 }
 
 // Record is what a cluster knows about the load that fills it, or has filled it.

@@ -83,8 +83,55 @@ func (l *loader) writeSettings(ctx context.Context) error {
 		case err != nil:
 			return err
 		case whyNot != "":
-			l.options.Warn(fmt.Sprintf("warning: the setting %q was %q, and is left out: %s", name, l.source.Settings[name], whyNot))
+			l.options.Warn(leftOut(name, l.source.Settings[name], whyNot))
 		}
 	}
 	return nil
+}
+
+func leftOut(name, value, whyNot string) string {
+	return fmt.Sprintf("warning: the setting %q was %q, and is left out: %s", name, value, whyNot)
+}
+
+// SettingsOptions are those of ReplaceSettings.
+type SettingsOptions struct {
+	KeepOwn bool // a setting that is set in the target stays, as in a load
+	DryRun  bool // only a dry run warns of what it can foresee
+	Warn    func(text string)
+}
+
+// ReplaceSettings gives a cluster in use the settings of a source, and all others their defaults. It returns the number
+// of changes. The number of replicas stays if it is set, and so does a pause: somebody who knows today's machines has
+// chosen them.
+func (t Target) ReplaceSettings(ctx context.Context, saved map[string]string, o SettingsOptions) (changed int, _ error) {
+	l := &loader{target: t, source: Source{Settings: map[string]string{}}}
+	has, err := l.targetSettings(ctx)
+	if err != nil {
+		return 0, err
+	}
+	for name, s := range has {
+		if !o.KeepOwn {
+			l.source.Settings[name] = s.Default
+			s.Set = s.Set && (name == catalog.PlacementReplicas || s.Value == pauses[name].value)
+		}
+	}
+	maps.Copy(l.source.Settings, saved)
+	for _, name := range slices.Sorted(maps.Keys(l.source.Settings)) {
+		value := l.source.Settings[name]
+		whyNot := whyNotSet(name, value, has[name])
+		switch {
+		case has[name].GetValue() == value, whyNot != "" && !o.DryRun:
+			continue
+		case !o.DryRun:
+			if whyNot, err = l.writeSetting(ctx, name, has[name]); err != nil {
+				return changed, err
+			}
+		}
+		if whyNot == "" {
+			changed++
+		} else {
+			o.Warn(leftOut(name, value, whyNot))
+		}
+	}
+	return changed, nil
 }

@@ -91,18 +91,22 @@ func Call[Q, R any](ctx context.Context, t Target, method func(context.Context, 
 	return response, err
 }
 
+// Version returns the active cluster version.
+func (t Target) Version(ctx context.Context) (active clusterversion.Version, err error) {
+	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
+	for _, node := range listed.GetNodes() {
+		active = max(active, clusterversion.Version(node.ClusterVersions.GetActive()))
+	}
+	return max(active, clusterversion.V1), err
+}
+
 // CheckVersion returns ErrOldCluster unless the cluster has the records of restores.
 func (t Target) CheckVersion(ctx context.Context) error {
-	listed, err := Call(ctx, t, t.Cluster.ListNodes, &pb.ListNodesRequest{})
-	if err != nil {
-		return err
+	version, err := t.Version(ctx)
+	if err == nil && version < clusterversion.V6 {
+		return ErrOldCluster
 	}
-	for _, node := range listed.Nodes {
-		if clusterversion.Version(node.ClusterVersions.GetActive()) >= clusterversion.V6 {
-			return nil
-		}
-	}
-	return ErrOldCluster
+	return err
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

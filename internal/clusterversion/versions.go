@@ -111,6 +111,7 @@ var All = []Entry{
 			"a batch without operations on ranges may lie in more than 64 shards",
 			"nodes report the refusals that keep recurring, which needs no finalization",
 			"format 2 of the record of full prefixes, with the end of each one's reserve",
+			"a restore by puts may become the cluster's finished restore, which needs no finalization",
 			"a repository of backups names the restored clusters that write there, which needs no finalization",
 			"a node may say that its full disk has room for updates",
 			"the setting placement.replicas; a node's record may say that shards shrink for its decommission",

@@ -137,8 +137,7 @@ func (m *importer) abandonLoad(ctx context.Context) error {
 		return nil
 	}
 	m.result.Unserved, m.result.TargetChanged = false, true // the end may take effect even if the call fails
-	nothing := bulkload.Source{Identity: m.interrupted.Identity, Description: m.interrupted.Description, FirstRevision: m.interrupted.FirstRevision}
+	record := m.interrupted.Record
 	m.interrupted = nil
-	_, err := bulkload.Load(ctx, m.Target, nothing, bulkload.Options{Warn: m.Warn})
-	return err
+	return bulkload.Abandon(ctx, m.Target, &record)
 }

@@ -1,4 +1,4 @@
-// Package restore brings the state of a backup back: all of it into a new cluster, or the keys of a prefix into one that serves.
+// Package restore brings the state of a backup back: all of it into a new cluster, or all or a prefix into one that serves.
 //
 //	result, err := restore.Everything(ctx, restore.Config{Target: target, Repository: r}, restore.EverythingOptions{})
 //
@@ -15,6 +15,11 @@
 //
 // Prefix writes ordinary puts, so the keys get new revisions and watches see them. It is not atomic. From the choice of its
 // point to its end the cluster has a record of it, which status and doctor show.
+//
+// # Everything, into a cluster that was used
+//
+// Replace writes the differences as puts and deletes, under the record of the empty prefix. It also fills a new cluster
+// of a version that has no bulk load. replace.go has its steps.
 //
 // # Invariants
 //

@@ -33,6 +33,13 @@ type Result struct {
 // repository.
 func Everything(ctx context.Context, c Config, o EverythingOptions) (Result, error) {
 	c = c.withDefaults()
+	replacing, err := readPrefixRecord(ctx, c.Target, nil)
+	if err != nil {
+		return Result{}, err
+	}
+	if replacing.content.Identity != "" {
+		return Result{}, &UnfinishedError{unfinishedOf(replacing.content)}
+	}
 	record, err := bulkload.Inspect(ctx, c.Target)
 	if err != nil {
 		return Result{}, err
@@ -98,7 +105,7 @@ func checkMinRevision(record *bulkload.Record, o EverythingOptions) error {
 	if o.MinRevision <= record.FirstRevision {
 		return nil
 	}
-	return fmt.Errorf("the cluster cannot begin at revision %d: its restore has chosen %d already; leave the least revision out, or restore into a new cluster",
+	return fmt.Errorf("the cluster cannot begin at revision %d: its restore has chosen %d already; leave the least revision out, and when the restore has ended, repeat it with that and --replace",
 		o.MinRevision, record.FirstRevision)
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -154,4 +155,9 @@ func (c *Config) announce(plan *repository.Plan, p Point) {
 // describe returns the text of a point for the cluster's record.
 func (c *Config) describe(p Point) string {
 	return fmt.Sprintf("revision %d of %v", p.Revision, c.Repository)
+}
+
+// isForeign reports whether the cluster is neither the backup's own, nor was restored from it. load may be nil.
+func (c *Config) isForeign(load *bulkload.Record) bool {
+	return c.Target.Client.Cluster() != c.Repository.ClusterID() && (load == nil || c.recorded(load.Identity, "") == nil)
 }

@@ -45,7 +45,7 @@ func (o PrefixOptions) target() []byte {
 // scope tells apart the restores that have one target. A prefix may be too long for a record's identity.
 func (o PrefixOptions) scope() string {
 	sum := sha256.Sum256(o.Prefix)
-	return fmt.Sprintf("prefix %x %t", sum[:8], o.Overwrite)
+	return fmt.Sprintf("prefix %x %t %t", sum[:8], o.Overwrite, o.DropEndedLeases)
 }
 
 // PrefixResult describes a restore of a prefix, also one that has failed.
@@ -122,19 +122,13 @@ func (p *prefixRestore) write(ctx context.Context, plan *repository.Plan, foreig
 	return nil
 }
 
-// inspect refuses a cluster that does not serve. It reports whether the IDs of the backup's leases are foreign to the cluster: they
-// are not to the backup's own, nor to one that was restored from it.
+// inspect refuses a cluster that does not serve. It reports whether the IDs of the backup's leases are foreign to it.
 func (p *prefixRestore) inspect(ctx context.Context) (foreignLeases bool, err error) {
 	load, err := bulkload.ReadRecord(ctx, p.Target)
-	switch {
-	case err != nil:
-		return false, err
-	case load != nil && !load.Finished:
+	if load != nil && !load.Finished {
 		return false, &bulkload.OtherLoadError{Record: *load}
-	case load != nil && p.recorded(load.Identity, "") != nil:
-		return false, nil
 	}
-	return p.Target.Client.Cluster() != p.Repository.ClusterID(), nil
+	return p.isForeign(load), err
 }
 
 // checkNames refuses the keys if one of them cannot be renamed. It reads them only if that is possible.

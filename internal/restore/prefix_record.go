@@ -18,11 +18,14 @@ import (
 // recordInterval is how often the record gets the count of keys.
 const recordInterval = 5 * time.Second
 
-// prefixRecord is the cluster's record of an unfinished restore of a prefix. put is safe for concurrent use.
+// prefixRecord is the cluster's record of an unfinished restore by puts. That of Replace has the empty prefix.
+// put is safe for concurrent use.
 type prefixRecord struct {
 	target bulkload.Target
 	// absent: the cluster's version has no such records. An undo is urgent, and must not wait for an upgrade.
 	absent bool
+	// replaced: at the end the cluster counts as restored from the backup, and may back up to its location.
+	replaced bool
 
 	mu      sync.Mutex
 	content *pb.PrefixRestore
@@ -120,6 +123,9 @@ func (r *prefixRecord) end(ctx context.Context, outcome error, changed bool) err
 	err := r.checkOwn(ctx)
 	if err == nil {
 		request := &pb.RemovePrefixRestoreRequest{Target: r.content.Target}
+		if r.replaced {
+			request.Replaced = r.content
+		}
 		_, err = bulkload.Call(ctx, r.target, r.target.Admin.RemovePrefixRestore, request)
 	}
 	return cmp.Or(outcome, err)
@@ -142,11 +148,13 @@ type UnfinishedError struct{ Unfinished }
 func (e *UnfinishedError) Error() string {
 	keys := "all keys"
 	if len(e.Target) > 0 {
-		keys = `the prefix "` + shard.AbbreviateUserKey(e.Target, 100) + `"`
+		keys = "the prefix " + quoted(e.Target)
 	}
 	return fmt.Sprintf("another restore of %s, from %s, is not finished; to complete it, run `%s`",
 		keys, e.Description, e.Command)
 }
+
+func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 100) + `"` }
 
 // Cancel gives up the unfinished restore that writes the keys with a prefix, or all if prefix is nil, and returns them. It removes
 // only their records: written keys stay, and a process that still runs goes on.

@@ -80,6 +80,11 @@ func (s *Service) ListPrefixRestores(ctx context.Context, _ *pb.ListPrefixRestor
 
 // RemovePrefixRestore removes the record of one restore of a prefix, or of all.
 func (s *Service) RemovePrefixRestore(ctx context.Context, q *pb.RemovePrefixRestoreRequest) (*pb.RemovePrefixRestoreResponse, error) {
+	if q.Replaced != nil {
+		if err := s.recordReplacement(ctx, q.Replaced); err != nil {
+			return nil, err
+		}
+	}
 	removed, err := await.MetaWrite(ctx, func(done func([]catalog.PrefixRestore, error)) {
 		s.cfg.Catalog.RemovePrefixRestores(func(target []byte) bool { return q.All || bytes.Equal(target, q.Target) }, done)
 	})

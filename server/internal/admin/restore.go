@@ -120,6 +120,23 @@ func (s *Service) EndRestore(ctx context.Context, q *pb.EndRestoreRequest) (*pb.
 	return &pb.EndRestoreResponse{}, err
 }
 
+// recordReplacement makes a restore by puts the cluster's finished restore.
+func (s *Service) recordReplacement(ctx context.Context, p *pb.PrefixRestore) error {
+	if err := s.requireBackupVersion("a restore"); err != nil {
+		return err
+	}
+	now := time.Now().UnixNano()
+	_, err := s.changeRestore(ctx, func(r *catalog.RestoreRecord) error {
+		if r.Phase.Running() {
+			return invalidf("restore", "is refused: the cluster is being restored from %s", r.Description)
+		}
+		*r = catalog.RestoreRecord{Phase: catalog.RestoreFinished, Identity: p.Identity, Description: p.Description,
+			Began: now, Updated: now}
+		return nil
+	})
+	return err
+}
+
 // checkBegun returns an InvalidError unless BeginRestore may have returned an ID.
 func checkBegun(r *catalog.RestoreRecord, id uint64) error {
 	if r.ID != shard.RestoreID(id) || r.Phase < catalog.RestoreLoading {

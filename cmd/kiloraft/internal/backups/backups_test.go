@@ -45,6 +45,7 @@ func TestWrongUsage(t *testing.T) {
 		{"restore --from b --overwrite", "--prefix is missing"},
 		{"restore --from b --prefix a --min-revision 5", "excludes --prefix"},
 		{"restore --from b --min-revision 9000000000000000000", "the limit is"},
+		{"restore --from b --prefix a --replace", "--overwrite replaces values"},
 		{"restore --cancel --dry-run", "--cancel has no --dry-run"},
 	} {
 		t.Run(c.line, func(t *testing.T) {

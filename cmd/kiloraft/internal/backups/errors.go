@@ -31,7 +31,7 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(repository.ErrNotEmpty):
 		return "give --to an empty folder or prefix"
 	case is(repository.ErrForeign):
-		return "give another --to, or restore this cluster from that backup first"
+		return "give another --to, or `kiloraft restore` this cluster from that backup first"
 	case is(repository.ErrRivals):
 		return "choose one with --chain"
 	case is(repository.ErrKeyMissing):
@@ -59,9 +59,13 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(backup.ErrUsers):
 		return "--skip-users makes a backup without them"
 	case is(bulkload.ErrNotNew):
-		return "--prefix restores keys into a cluster that is in use"
+		return "--replace restores everything into a cluster that is in use, and --prefix restores keys into it"
+	case is(restore.ErrClientsWrite):
+		return "stop the clients"
+	case is(restore.ErrNoUsers):
+		return "run `kiloraft upgrade finalize`, or found the cluster with the --cluster-version of the backup's"
 	case is(bulkload.ErrOldCluster):
-		return "see `kiloraft upgrade status`"
+		return "start its nodes with this binary; `kiloraft upgrade status` shows theirs"
 	case is(bulkload.ErrClock):
 		return "set the clock, or give a --min-revision above all that clients have seen"
 	}

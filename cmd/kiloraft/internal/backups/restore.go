@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
@@ -36,6 +37,7 @@ type restoreRun struct {
 	*cli.Context
 	cmd     *cobra.Command
 	started time.Time
+	auth    etcdpb.AuthClient
 
 	from                  *locationFlags
 	chain, tempDir        string
@@ -43,18 +45,20 @@ type restoreRun struct {
 	time                  timeFlag
 	prefixText, asText    string
 	prefix                restore.PrefixOptions // without a Prefix everything is restored
-	cancel                bool
+	cancel, replaces, yes bool
 	dryRun                *bool
 }
 
 func restoreCommand(cc *cli.Context) *cobra.Command {
 	r := &restoreRun{Context: cc}
 	r.cmd = &cobra.Command{
-		Use:   "restore --from URL [--revision R | --time T] [--prefix P [--as Q] [--overwrite]]",
-		Short: "Restore a backup into a new cluster, or one prefix into a live one",
+		Use:   "restore --from URL [--revision R | --time T] [--replace | --prefix P [--as Q] [--overwrite]]",
+		Short: "Restore a backup into a new cluster, or all or one prefix into a live one",
 		Long: "Restore a backup of `kiloraft backup run`, as of its newest revision, another one, or a time. `kiloraft backup list` shows which are there." + `
 
 Without --prefix it restores everything into a new cluster of any size: keys with their revisions, leases, settings, limits, shard borders, users and roles. The cluster serves nothing until all is there. Its new revisions are above all that clients have seen. After an interruption the same command continues.
+
+With --replace it restores everything into a cluster that is or was in use, after a confirmation. It writes the keys that differ, deletes those that the backup lacks, and does the same for leases, users, roles, settings and limits. Stop the clients that write.
 
 With --prefix it writes keys of the past into a live cluster, as ordinary puts. That undoes a delete. It deletes nothing, and without --overwrite it changes no key that exists.
 
@@ -78,12 +82,14 @@ The command needs a certificate of the role admin, or the user root. ` + "`kilor
 	f.Var(cli.WordFlag(&r.chain), "chain", "restore from chain `C` (default: the newest that has the revision or the time)")
 	cli.GroupFlags(r.cmd, "Which state", "revision", "time", "chain")
 	f.Var(&r.minRevision, "min-revision", "begin at this `REVISION` at least, such as the highest that clients have seen")
-	cli.GroupFlags(r.cmd, "Everything, into a new cluster", "min-revision")
+	f.BoolVar(&r.replaces, "replace", false, "replace all that a used cluster has; this deletes the keys that the backup lacks")
+	f.BoolVar(&r.yes, "yes", false, "do not ask for confirmation")
+	cli.GroupFlags(r.cmd, "Everything", "min-revision", "replace", "yes")
 	f.StringVar(&r.prefixText, "prefix", "", "restore only the keys that begin with `P`")
 	f.StringVar(&r.asText, "as", "", "write them with `Q` in place of that prefix")
 	f.BoolVar(&r.prefix.Overwrite, "overwrite", false, "also replace keys that have another value today")
 	f.BoolVar(&r.prefix.DropEndedLeases, "drop-ended-leases", false, "also write keys whose lease has ended, without a lease")
-	f.BoolVar(&r.cancel, "cancel", false, "forget the interrupted restore of --prefix, or of all prefixes; the keys that it wrote stay")
+	f.BoolVar(&r.cancel, "cancel", false, "forget the interrupted restore of --prefix or --replace, or all of them; the keys that it wrote stay")
 	cli.GroupFlags(r.cmd, "A prefix, into a live cluster", "prefix", "as", "overwrite", "drop-ended-leases", "cancel")
 	r.from.addS3Flags()
 	return r.cmd
@@ -96,15 +102,17 @@ func (r *restoreRun) checkFlags() (err error) {
 	case given("revision") && given("time"):
 		return cli.Usagef("give --revision or --time, not both")
 	case given("prefix") && r.prefixText == "":
-		return cli.Usagef("--prefix is empty; is a variable not set? To restore everything into a new cluster, leave it out")
+		return cli.Usagef("--prefix is empty; is a variable not set? To restore everything, leave it out; a cluster in use needs --replace")
+	case given("prefix") && r.replaces:
+		return cli.Usagef("--replace is for all keys and excludes --prefix; with --prefix, --overwrite replaces values")
 	case given("as") && r.asText == "":
 		return cli.Usagef("--as is empty; is a variable not set?")
 	case !given("prefix") && (given("as") || r.prefix.Overwrite):
-		return cli.Usagef("--prefix is missing: --as and --overwrite are for the keys of a prefix. Everything is restored into a new cluster only")
+		return cli.Usagef("--prefix is missing: --as and --overwrite are for the keys of a prefix. --replace restores everything into a cluster in use")
 	case !given("prefix") && r.prefix.DropEndedLeases:
 		return cli.Usagef("--drop-ended-leases needs --prefix; a restore of everything grants the leases again")
 	case given("prefix") && given("min-revision"):
-		return cli.Usagef("--min-revision is for a new cluster and excludes --prefix, whose keys get the next revisions")
+		return cli.Usagef("--min-revision is for all keys and excludes --prefix, whose keys get the next revisions")
 	case shard.Revision(r.minRevision) > shard.AdvanceRevisionMax:
 		return cli.Usagef("--min-revision is %d, the limit is %d", r.minRevision, shard.AdvanceRevisionMax)
 	case r.cancel && *r.dryRun:
@@ -132,8 +140,11 @@ func (r *restoreRun) run(ctx context.Context) error {
 	return r.withTarget(ctx, func(t bulkload.Target) error {
 		config := restore.Config{Target: t, Repository: source, Command: r.commandLine().String(), TempDir: r.tempDir, DryRun: *r.dryRun,
 			Goal: repository.Goal{Chain: repository.ChainID(r.chain), Revision: shard.Revision(r.revision), Time: r.time.Time}, Ago: r.time.ago}
-		if r.prefix.Prefix != nil {
+		switch {
+		case r.prefix.Prefix != nil:
 			return r.restorePrefix(ctx, config)
+		case r.replaces:
+			return r.replace(ctx, config)
 		}
 		return r.restoreEverything(ctx, config)
 	})
@@ -141,6 +152,7 @@ func (r *restoreRun) run(ctx context.Context) error {
 
 func (r *restoreRun) withTarget(ctx context.Context, do func(bulkload.Target) error) error {
 	return withCluster(ctx, r.Context, func(c *client.Client, conn *connection.Conn) error {
+		r.auth = etcdpb.NewAuthClient(conn.Repeating())
 		return do(bulkload.Target{Client: c, Admin: kiloraftpb.NewAdminClient(conn.Repeating()), Cluster: kiloraftpb.NewClusterClient(conn.Repeating())})
 	})
 }
@@ -151,7 +163,18 @@ func (r *restoreRun) commandLine() cli.CommandLine {
 	return r.connecting(r.from.reading("restore").With("chain", r.chain).With("revision", r.revision.String()).With("time", r.time.String()).
 		With("prefix", r.prefixText).With("as", r.asText).WithSwitch("overwrite", r.prefix.Overwrite).
 		WithSwitch("drop-ended-leases", r.prefix.DropEndedLeases).
+		WithSwitch("replace", r.replaces).WithSwitch("yes", r.yes).
 		With("min-revision", r.minRevision.String()).With("temp-dir", absolute(r.tempDir)))
+}
+
+// replacing returns the command that restores a point into the cluster, whatever that has by then.
+func (r *restoreRun) replacing(p restore.Point) cli.CommandLine {
+	pinned := *r
+	pinned.replaces, pinned.chain = true, string(p.Chain)
+	if r.time.IsZero() {
+		pinned.revision = revisionFlag(p.Revision)
+	}
+	return pinned.commandLine()
 }
 
 // connecting adds the flags that name the cluster and the user.

@@ -2,9 +2,11 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
@@ -24,13 +26,26 @@ type everythingRecord struct {
 
 func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
-	result, err := restore.Everything(ctx, config, restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision)})
+	result, err := restore.Everything(ctx, config, r.everythingOptions())
 	m.stop()
+	if errors.Is(err, bulkload.ErrOldCluster) && !result.TargetChanged {
+		return r.replace(ctx, config)
+	}
+	return r.printEverything(result, err)
+}
+
+func (r *restoreRun) everythingOptions() restore.EverythingOptions {
+	return restore.EverythingOptions{MinRevision: shard.Revision(r.minRevision)}
+}
+
+func (r *restoreRun) printEverything(result restore.Result, err error) error {
 	switch {
+	case errors.Is(err, restore.ErrCannotResume):
+		return fmt.Errorf("%w; give --replace with a --time or --revision that the backup has", r.from.explain(err))
 	case err != nil && result.TargetChanged:
 		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete; to continue, run `%s`", r.from.explain(err), result.Command)
 	case err != nil:
-		return r.from.explain(err)
+		return r.explainUnfinished(err, false, "")
 	}
 	record := everythingRecord{restoreRecord: r.record(result.Point, result.Keys, result.Bytes), ClusterRevision: result.FirstRevision,
 		Leases: result.Leases, Users: result.Users, Roles: result.Roles, Limits: result.Limits, AuthEnabled: result.AuthEnabled, AlreadyDone: result.AlreadyDone}

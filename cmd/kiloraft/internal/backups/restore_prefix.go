@@ -52,12 +52,19 @@ func (r *restoreRun) explainUnfinished(err error, changed bool, command string) 
 
 // cancelLine returns the command that forgets the restore of a prefix.
 func (r *restoreRun) cancelLine(written []byte) cli.CommandLine {
-	return r.connecting(cli.CommandLine{"restore", "--cancel"}.With("prefix", shard.FormatUserKey(written)))
+	line := cli.CommandLine{"restore", "--cancel"}
+	if len(written) == 0 {
+		return r.connecting(line.WithSwitch("replace", true))
+	}
+	return r.connecting(line.With("prefix", shard.FormatUserKey(written)))
 }
 
 // written returns the prefix of the keys that the command writes, or nil if it has none.
 func (r *restoreRun) written() []byte {
-	if r.prefix.As != nil {
+	switch {
+	case r.replaces:
+		return []byte{}
+	case r.prefix.As != nil:
 		return r.prefix.As
 	}
 	return r.prefix.Prefix
@@ -100,6 +107,13 @@ func (r *restoreRun) writePrefixResult(w io.Writer, p prefixRecord, point restor
 
 func quoted(key []byte) string { return `"` + shard.AbbreviateUserKey(key, 100) + `"` }
 
+func keysText(prefix []byte) string {
+	if len(prefix) == 0 {
+		return "all keys"
+	}
+	return quoted(prefix)
+}
+
 // cancelRecord is the JSON output of `restore --cancel`.
 type cancelRecord struct {
 	Cancelled []string `json:"cancelled"` // the prefixes that were being written
@@ -115,7 +129,7 @@ func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) erro
 	record := cancelRecord{output.ConvertAll(cancelled, func(u restore.Unfinished) string { return shard.FormatUserKey(u.Target) })}
 	text := ""
 	for _, u := range cancelled {
-		text += fmt.Sprintf("forgot the restore of %s from %s; the keys that it wrote stay\n", quoted(u.Target), u.Description)
+		text += fmt.Sprintf("forgot the restore of %s from %s; the keys that it wrote stay\n", keysText(u.Target), u.Description)
 	}
 	if len(cancelled) > 0 {
 		return r.PrintText(record, text)
@@ -126,7 +140,7 @@ func (r *restoreRun) cancelPrefixes(ctx context.Context, t bulkload.Target) erro
 	case load != nil && !load.Finished:
 		return fmt.Errorf("--cancel is for the restore of a prefix: %w", &bulkload.OtherLoadError{Record: *load})
 	case written != nil:
-		return r.PrintLine(record, "no restore of %s is unfinished", quoted(written))
+		return r.PrintLine(record, "no restore of %s is unfinished", keysText(written))
 	}
 	return r.PrintLine(record, "no restore is unfinished")
 }

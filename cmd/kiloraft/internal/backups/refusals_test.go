@@ -1,0 +1,81 @@
+package backups
+
+import (
+	"regexp"
+	"testing"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
+	"github.com/kiloraft/kiloraft/internal/clustertest"
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+)
+
+// suggestion returns the command that a refusal names after some words.
+func suggestion(t *testing.T, r clitest.Result, words string) string {
+	t.Helper()
+	r.Fails(t, cli.ExitFailed)
+	found := regexp.MustCompile(words + " `kiloraft ([^`]*)`").FindStringSubmatch(r.Stderr)
+	if found == nil {
+		t.Fatalf("no command follows %q in %q", words, r.Stderr)
+	}
+	return found[1]
+}
+
+func putKey(t *testing.T, cluster *clustertest.Cluster, key string) {
+	t.Helper()
+	if _, err := cluster.Client().Put(t.Context(), []byte(key), []byte("v")); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Each step types what the refusal before it has said.
+func TestNoRefusalIsADeadEnd(t *testing.T) {
+	t.Parallel()
+	original, used, dir := clustertest.Start(t, clustertest.Config{}), clustertest.Start(t, clustertest.Config{}), t.TempDir()
+	backUp, restore := "backup run --once --to "+dir, "restore --from "+dir
+	putKey(t, original, "a/1")
+	runOn(t, original, backUp).Succeeds(t)
+	putKey(t, used, "own")
+
+	runOn(t, used, backUp).Fails(t, cli.ExitFailed, "another --to", "restore")
+	runOn(t, used, restore).Fails(t, cli.ExitFailed, "--replace")
+	runOn(t, used, restore+" --replace").Fails(t, cli.ExitFailed, "1 written, 0 changed, 1 deleted", "--yes")
+	runOn(t, used, restore+" --replace --dry-run").Succeeds(t, "1 written, 0 changed, 1 deleted", "nothing was changed")
+	runOn(t, used, restore+" --replace --yes -o json").HasJSON(t, `{"written": 1, "changed": 0, "deleted": 1}`)
+	runOn(t, used, backUp).Succeeds(t)
+	runOn(t, used, "backup list --from "+dir).Succeeds(t, "of the restored cluster")
+
+	putKey(t, original, "a/2")
+	runOn(t, original, backUp).Succeeds(t)
+	fresh := clustertest.Start(t, clustertest.Config{})
+	rivals := runOn(t, fresh, restore)
+	rivals.Fails(t, cli.ExitFailed, "side by side", "--chain")
+	chain := regexp.MustCompile(`chain (\S+) has [^,]* of the original`).FindStringSubmatch(rivals.Stderr)[1]
+	runOn(t, fresh, restore+" -o json --chain "+chain).HasJSON(t, `{"keys": 2}`)
+
+	half := &pb.PutPrefixRestoreRequest{Restore: &pb.PrefixRestore{Identity: "of a lost backup"}}
+	for _, c := range []struct{ target, flags string }{
+		{"b/", " --prefix a/ --as b/"}, {"b/", " --replace --yes"}, {"", " --replace --yes"},
+	} {
+		half.Restore.Target = []byte(c.target)
+		if _, err := pb.NewAdminClient(original.Conn()).PutPrefixRestore(t.Context(), half); err != nil {
+			t.Fatal(err)
+		}
+		runOn(t, original, suggestion(t, runOn(t, original, restore+c.flags), "to give it up, run")).Succeeds(t, "forgot")
+		runOn(t, original, restore+c.flags).Succeeds(t, "restored")
+	}
+}
+
+func TestRestoreIntoAnOldClusterVersion(t *testing.T) {
+	t.Parallel()
+	config, dir := clustertest.Config{Version: clusterversion.V1}, t.TempDir()
+	old, fresh, restore := clustertest.Start(t, config), clustertest.Start(t, config), "restore -o json --from "+dir
+	putKey(t, old, "k")
+	runOn(t, old, "backup run --to "+dir).Fails(t, cli.ExitFailed, "--once")
+	runOn(t, old, "backup run --once --to "+dir).Succeeds(t)
+	runOn(t, fresh, restore).HasJSON(t, `{"keys": 1, "written": 1}`)
+	runOn(t, fresh, "restore --from "+dir).Fails(t, cli.ExitFailed, "--replace")
+	runOn(t, fresh, restore+" --replace --yes").HasJSON(t, `{"keys": 1, "written": 0}`)
+	runOn(t, fresh, "backup run --once --to "+dir).Fails(t, cli.ExitFailed, "another --to")
+}

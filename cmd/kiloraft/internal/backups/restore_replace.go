@@ -1,0 +1,79 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/internal/restore"
+	"github.com/kiloraft/kiloraft/internal/words"
+)
+
+// replaceRecord is the JSON output of `restore --replace`, and of a restore into a cluster below version 6.
+type replaceRecord struct {
+	restoreRecord
+	Written       int64 `json:"written"` // were absent
+	Changed       int64 `json:"changed"` // had another value or lease
+	Deleted       int64 `json:"deleted"` // are not in the backup
+	LeasesGranted int   `json:"leases_granted"`
+	LeasesRevoked int   `json:"leases_revoked"`
+	UserChanges   int   `json:"user_changes"` // of users, roles and their rights
+	Settings      int   `json:"settings_changed"`
+	Limits        int   `json:"limits_changed"`
+	AuthEnabled   bool  `json:"auth_enabled"`
+}
+
+// replace restores everything by puts. Without --replace it fills only an empty cluster.
+func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
+	m := r.showProgress(&config)
+	options := restore.ReplaceOptions{EverythingOptions: r.everythingOptions(), Auth: r.auth, User: r.UserName(), IfEmpty: !r.replaces}
+	if r.replaces && !r.yes {
+		options.Confirm = func(found restore.ReplaceResult) error { return r.confirm(ctx, m, found) }
+	}
+	result, err := restore.Replace(ctx, config, options)
+	m.stop()
+	switch {
+	case result.Loaded != nil:
+		return r.printEverything(*result.Loaded, err)
+	case err != nil && !r.replaces:
+		return r.explainUnfinished(err, result.TargetChanged, r.replacing(result.Point).String())
+	case err != nil:
+		return r.explainUnfinished(err, result.TargetChanged, result.Command)
+	}
+	record := replaceRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Changed, result.Deleted,
+		result.Granted, result.Revoked, result.UserChanges, result.Settings, result.Limits, result.AuthEnabled}
+	text := fmt.Sprintf("restored revision %d, with %s\n", result.Revision, words.Plural(result.Keys, "key"))
+	if record.DryRun {
+		text = fmt.Sprintf("would restore %s, with %s\n", pointText(result.Point), words.Plural(result.Keys, "key"))
+	}
+	text += changesText(result)
+	if result.Written+result.Changed+result.Deleted == 0 && r.revision == 0 && r.time.IsZero() {
+		text += "the keys were as in the newest backup; to undo a mistake, give a --time or --revision before it\n"
+	}
+	if record.DryRun {
+		text += "nothing was changed\n"
+	}
+	return r.PrintText(record, text)
+}
+
+func changesText(r restore.ReplaceResult) string {
+	authentication := "off"
+	if r.AuthEnabled {
+		authentication = "on"
+	}
+	return fmt.Sprintf("  keys      %s written, %s changed, %s deleted\n", words.Count(r.Written), words.Count(r.Changed), words.Count(r.Deleted)) +
+		fmt.Sprintf("  leases    %s granted, %s revoked\n", words.Count(r.Granted), words.Count(r.Revoked)) +
+		fmt.Sprintf("  users     %s, authentication %s\n", words.Plural(r.UserChanges, "change"), authentication) +
+		fmt.Sprintf("  settings  %d changed\n  limits    %s changed\n", r.Settings, words.Count(r.Limits))
+}
+
+func (r *restoreRun) confirm(ctx context.Context, m *meter, found restore.ReplaceResult) error {
+	m.mu.Lock() // so that it draws nothing over the question
+	defer m.mu.Unlock()
+	m.progress.Clear()
+	fmt.Fprintf(r.Stderr, "This replaces all that the cluster has by %s:\n%s", pointText(found.Point), changesText(found))
+	if !r.Confirmed(ctx, "replace", "to go on") {
+		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
+	}
+	return nil
+}
