@@ -104,6 +104,9 @@ func agedWorld(t *testing.T, seconds, revisionsPerSecond int, inEarlierChain boo
 
 func TestAMonthTakesAtMostTwiceAsLongAsAnHour(t *testing.T) {
 	t.Parallel()
+	warm := newWorld(t, nil) // Zstandard makes its channels at the first use, which must not be in a synctest
+	warm.fullBackup("a=" + strings.Repeat("1", 1000))
+	warm.wantRestored(Goal{}, 2)
 	measure := func(seconds, revisionsPerSecond int, inEarlierChain bool) (rounds, pages []int64) {
 		synctest.Test(t, func(t *testing.T) {
 			w, bucket := agedWorld(t, seconds, revisionsPerSecond, inEarlierChain)
