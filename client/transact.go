@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -119,14 +120,8 @@ func waitForTurn(ctx context.Context, turn chan struct{}) (has bool, err error) 
 }
 
 func pauseAfterConflict(ctx context.Context, attempt int) error {
-	t := time.NewTimer(rand.N(min(conflictPauseMin<<min(attempt, 20), conflictPauseMax)))
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	_ = retry.Sleep(ctx, rand.N(retry.Backoff{Min: conflictPauseMin, Max: conflictPauseMax}.Pause(attempt)))
+	return ctx.Err()
 }
 
 // Tx is one attempt of a transaction. All its reads are of one revision, the newest when the first of

@@ -1,17 +1,17 @@
 package router
 
-import "time"
+import (
+	"time"
 
-// backoff is a range of waits: the first one is about min, each next one up to twice as
-// long, and none is longer than max.
-type backoff struct{ min, max time.Duration }
+	"github.com/kiloraft/kiloraft/internal/retry"
+)
 
 var (
-	routeBackoff    = backoff{2 * time.Millisecond, 500 * time.Millisecond}
-	busyBackoff     = backoff{10 * time.Millisecond, time.Second}
-	revisionBackoff = backoff{routeBackoff.min, busyBackoff.max}
-	connectBackoff  = backoff{100 * time.Millisecond, 2 * time.Second}
-	infoBackoff     = backoff{100 * time.Millisecond, 2 * time.Second}
+	routeBackoff    = retry.Backoff{Min: 2 * time.Millisecond, Max: 500 * time.Millisecond}
+	busyBackoff     = retry.Backoff{Min: 10 * time.Millisecond, Max: time.Second}
+	revisionBackoff = retry.Backoff{Min: routeBackoff.Min, Max: busyBackoff.Max}
+	connectBackoff  = retry.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
+	infoBackoff     = retry.Backoff{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 )
 
 // immediateRetriesMax bounds the retries that follow each other without a backoff. A hint may
@@ -20,11 +20,8 @@ const immediateRetriesMax = 4
 
 // jitter returns the wait before the n-th repetition, n from 0. It is uniform between half of its
 // bound and the bound: requests that failed together are spread out.
-func (r *Router) jitter(b backoff, n int) time.Duration {
-	d := b.max
-	if n < 20 {
-		d = min(b.min<<n, b.max)
-	}
+func (r *Router) jitter(b retry.Backoff, n int) time.Duration {
+	d := b.Pause(n)
 	return d/2 + time.Duration(r.cfg.Env.Uint64()%uint64(d/2+1))
 }
 
@@ -41,7 +38,7 @@ func (r *Router) sendAgain(q *Request) {
 
 // backOff dispatches a request again after a backoff. A routeBackoff ends early if the route
 // changes. The others last to their end, because another route would not help.
-func (r *Router) backOff(q *Request, b backoff) {
+func (r *Router) backOff(q *Request, b retry.Backoff) {
 	state := stateThrottled
 	if b == routeBackoff {
 		state = stateBackingOff

@@ -138,7 +138,7 @@ func (r *Router) usableNode(id shard.NodeID) *node {
 // seenAlive ends the long backoff of a node that was just elected: it is back.
 func (r *Router) seenAlive(id shard.NodeID) {
 	if n := r.nodes[id]; n != nil && n.conn == nil {
-		n.retryAt = min(n.retryAt, n.failedAt+connectBackoff.min)
+		n.retryAt = min(n.retryAt, n.failedAt+connectBackoff.Min)
 	}
 }
 

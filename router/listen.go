@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -20,7 +21,7 @@ type listening struct {
 	failed int   // attempts since there was one
 }
 
-var listenBackoff = backoff{20 * time.Second, 2 * time.Minute}
+var listenBackoff = retry.Backoff{Min: 20 * time.Second, Max: 2 * time.Minute}
 
 var errLeaving = errors.New("the node is stopping")
 

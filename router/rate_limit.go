@@ -9,6 +9,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -37,7 +38,7 @@ func (r *Router) waitForRate(q *Request, refusal *shard.RateLimitError) {
 	}
 	wait := max(refusal.RetryAfter, r.rateQueues[limit]-r.now)
 	if wait > rateWaitMax {
-		wait = r.jitter(backoff{rateWaitMax, rateWaitMax}, 0)
+		wait = r.jitter(retry.Backoff{Min: rateWaitMax, Max: rateWaitMax}, 0)
 	} else {
 		r.extendRateQueue(limit, r.now+wait+time.Second/time.Duration(max(1, min(refusal.Rate, uint64(time.Second)))))
 	}

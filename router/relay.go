@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -61,11 +62,11 @@ const (
 )
 
 var (
-	directProbeBackoff = backoff{500 * time.Millisecond, 10 * time.Second}
+	directProbeBackoff = retry.Backoff{Min: 500 * time.Millisecond, Max: 10 * time.Second}
 	relayProbeBackoff  = connectBackoff
 	// deadNodeProbeBackoff replaces relayProbeBackoff while other nodes are reached directly. Most likely the node
 	// is down then, and the probes of all clients load the nodes that are left.
-	deadNodeProbeBackoff = backoff{connectBackoff.min, 30 * time.Second}
+	deadNodeProbeBackoff = retry.Backoff{Min: connectBackoff.Min, Max: 30 * time.Second}
 )
 
 func (l *relaying) init(r *Router) {
@@ -189,7 +190,7 @@ func (r *Router) keepProbing(n *node) {
 	}
 }
 
-func (r *Router) postponeProbe(n *node, b backoff) {
+func (r *Router) postponeProbe(n *node, b retry.Backoff) {
 	n.probeAt = r.now + r.jitter(b, n.probes)
 	n.probes++
 }

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // errStopped ends a standby when somebody has stopped the backup.
@@ -80,7 +81,7 @@ func (p *process) standBy(ctx context.Context, seen recordState, evictor *evicto
 		default:
 			evictor.observe(ctx, current)
 		}
-		if err := sleep(ctx, p.Tuning.Interval/2); err != nil {
+		if err := retry.Sleep(ctx, p.Tuning.Interval/2); err != nil {
 			return nil, err
 		}
 	}
@@ -170,7 +171,7 @@ func (p *process) recordHasChanged(ctx context.Context, state recordState) bool 
 func (o *owner) run(shutdown context.Context) error {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(shutdown))
 	defer context.AfterFunc(shutdown, func() {
-		if sleep(ctx, o.Tuning.Grace) == nil {
+		if retry.Sleep(ctx, o.Tuning.Grace) == nil {
 			cancel(errors.New(cmp.Or(o.describe().Trouble, "the cluster or the location has not answered in time")))
 		}
 	})()
@@ -199,7 +200,7 @@ func (o *owner) runChains(ctx, shutdown context.Context) error {
 		o.chain = nil
 		o.report.endChain(broken)
 		o.logBreak(broken)
-		if err := sleep(shutdown, o.Tuning.Interval); err != nil {
+		if err := retry.Sleep(shutdown, o.Tuning.Interval); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 const (
@@ -49,7 +51,7 @@ func (t turn) weight() int64 {
 
 func (t turn) end(ctx context.Context) {
 	if t.yields {
-		_ = sleep(ctx, min(yieldRestFactor*time.Since(t.began), yieldRestMax)) // the next step sees that ctx has ended
+		_ = retry.Sleep(ctx, min(yieldRestFactor*time.Since(t.began), yieldRestMax)) // the next step sees that ctx has ended
 	}
 	t.busy.Release(t.weight())
 }
@@ -57,7 +59,7 @@ func (t turn) end(ctx context.Context) {
 // throttle waits until the rate allows size more bytes.
 func (f *fullCopy) throttle(ctx context.Context, size int) error {
 	for ; size > 0; size -= f.pageBytes {
-		if err := sleep(ctx, f.limiter.ReserveN(time.Now(), min(size, f.pageBytes)).Delay()); err != nil {
+		if err := retry.Sleep(ctx, f.limiter.ReserveN(time.Now(), min(size, f.pageBytes)).Delay()); err != nil {
 			return err
 		}
 	}

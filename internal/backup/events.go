@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -96,7 +97,7 @@ func (l *eventLog) collect(ctx context.Context) error {
 		if isBreak(a.err) {
 			return a.err
 		}
-		if err := sleep(ctx, l.Tuning.Interval); err != nil {
+		if err := retry.Sleep(ctx, l.Tuning.Interval); err != nil {
 			return err
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
 	"github.com/kiloraft/kiloraft/internal/clustertest"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // watchful is a process that evicts after 600 ms.
@@ -111,7 +112,7 @@ func TestEvictionsLetASlowFileThrough(t *testing.T) {
 	for _, p := range []*running{first, second} {
 		p.files.Intercept(func(ctx context.Context, op locationtest.Operation) error {
 			if op.Kind == locationtest.Put && strings.Contains(op.Name, "/events/") {
-				return sleep(ctx, time.Second)
+				return retry.Sleep(ctx, time.Second)
 			}
 			return nil
 		})

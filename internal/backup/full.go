@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // expiryPauseMax bounds the pause before an expiry that has failed is repeated. It doubles each time, because an attempt may read a
@@ -36,7 +37,7 @@ func (c *chain) keepFullBackups(ctx context.Context) error {
 				expireAt = time.Now().Add(pause)
 			}
 		}
-		if err := sleep(ctx, c.Tuning.Interval); err != nil {
+		if err := retry.Sleep(ctx, c.Tuning.Interval); err != nil {
 			return err
 		}
 	}

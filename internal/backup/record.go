@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // recordState is the cluster's record of its backup at one moment.
@@ -64,7 +65,7 @@ func (r *record) write(ctx context.Context) (counter uint64, err error) {
 func (r *record) keepFresh(ctx context.Context) error {
 	tuning := r.process.Tuning
 	for {
-		if err := sleep(ctx, tuning.Interval/2); err != nil {
+		if err := retry.Sleep(ctx, tuning.Interval/2); err != nil {
 			return err
 		}
 		err := r.locked(ctx, func() error {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/location"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 const (
@@ -41,30 +42,23 @@ type failure struct {
 // do calls try until it succeeds or ctx ends. task says what try does: "list the leases". A broken chain and a lost record are final.
 func (r *retrier) do(ctx context.Context, task string, try func(context.Context) error) error {
 	f, began := &failure{task: task}, time.Now()
-	for pause := r.backoff; ; pause = min(2*pause, backoffGrowthMax*r.backoff) {
-		err := try(ctx)
-		switch {
+	backoff := retry.Backoff{Min: r.backoff, Max: backoffGrowthMax * r.backoff}
+	err := retry.Do(ctx, backoff, func() (again bool, err error) {
+		switch err = try(ctx); {
 		case ctx.Err() != nil && err != nil:
 			err = context.Cause(ctx)
 		case err == nil, isBreak(err), errors.Is(err, errRecordLost):
 		case errors.Is(err, client.ErrClosed), errors.Is(err, location.ErrTooLarge),
-			!r.forever.Load() && (isRefusal(err) || time.Since(began) > oncePatience):
+			!r.forever.Load() && (retry.IsFinal(err) || errors.Is(err, ErrUsers) || time.Since(began) > oncePatience):
 			err = fmt.Errorf("%s: %w", task, err)
 		default:
 			r.failed(f, err)
-			if err = sleep(ctx, pause); err == nil {
-				continue
-			}
+			again = true
 		}
-		r.ended(f, err)
-		return err
-	}
-}
-
-// isRefusal reports whether an error lasts until a person acts.
-func isRefusal(err error) bool {
-	_, invalid := errors.AsType[*client.InvalidError](err)
-	return invalid || errors.Is(err, client.ErrDenied) || errors.Is(err, ErrUsers)
+		return again, err
+	})
+	r.ended(f, err)
+	return err
 }
 
 // failed records the newest error of a call. Only the first failure of a task is logged.
@@ -119,16 +113,4 @@ func (l patientLocation) Put(ctx context.Context, name string, content []byte) e
 		return l.Location.Put(ctx, name, content)
 	}
 	return l.retry.do(ctx, "write the backup", func(ctx context.Context) error { return l.Location.Put(ctx, name, content) })
-}
-
-// sleep returns nil after d, or the cause of ctx.
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

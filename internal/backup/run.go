@@ -9,6 +9,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // process is one call of Run.
@@ -101,7 +102,7 @@ func (p *process) awaitRestore(ctx context.Context) error {
 		case !waited:
 			p.Log.Info("the cluster is being restored; the backup begins when that has finished", "restore", description)
 		}
-		if err := sleep(ctx, p.Tuning.Interval); err != nil {
+		if err := retry.Sleep(ctx, p.Tuning.Interval); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -106,7 +107,7 @@ func (c *chain) readSection(ctx context.Context, s *section) (content repository
 
 func (c *chain) keepPolling(ctx context.Context, s *section) error {
 	for {
-		err := sleep(ctx, time.Until(s.due()))
+		err := retry.Sleep(ctx, time.Until(s.due()))
 		if err == nil && !time.Now().Before(s.due()) {
 			err = c.poll(ctx, s)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // stampsMax bounds the timestamps that wait for their events: a day's. Beyond that every other one is dropped.
@@ -177,7 +178,7 @@ func (c *chain) keepTicking(ctx context.Context) error {
 		if _, err := c.tick(ctx, u); err != nil {
 			return err
 		}
-		if err := sleep(ctx, c.Tuning.Interval-time.Since(began)); err != nil {
+		if err := retry.Sleep(ctx, c.Tuning.Interval-time.Since(began)); err != nil {
 			return err
 		}
 	}

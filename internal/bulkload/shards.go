@@ -7,6 +7,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -160,7 +161,7 @@ func (l *loader) awaitPlacement(ctx context.Context, left func() (int, error)) e
 		if err != nil || n == 0 || time.Since(changed) > min(placementWait, l.target.patience()) {
 			return err
 		}
-		if err := sleep(ctx, pollInterval); err != nil {
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -50,35 +51,32 @@ func (t Target) attemptTimeout() time.Duration { return min(attemptMax, t.patien
 // A second effect of attempt must be harmless.
 func (t Target) Repeat(ctx context.Context, attempt func(context.Context) error) error {
 	deadline := time.Now().Add(t.patience())
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	return retry.Do(ctx, retry.Backoff{Min: pauseMin, Max: pauseMax}, func() (again bool, err error) {
 		limited, cancel := context.WithTimeout(ctx, t.attemptTimeout())
-		err := attempt(limited)
-		cancel()
+		defer cancel()
+		err = attempt(limited)
 		switch {
 		case err == nil:
-			return nil
+			return false, nil
 		case ctx.Err() != nil:
-			return context.Cause(ctx)
+			return false, context.Cause(ctx)
 		case status.Code(err) == codes.Unimplemented:
-			return ErrOldCluster
-		case isFinal(err):
-			return err
-		case time.Now().After(deadline):
-			return fmt.Errorf("%w for %s: %w", ErrStalled, words.Duration(t.patience()), err)
+			return false, ErrOldCluster
+		case !isFinal(err) && time.Now().After(deadline):
+			return false, fmt.Errorf("%w for %s: %w", ErrStalled, words.Duration(t.patience()), err)
 		}
-		if err := sleep(ctx, pause); err != nil {
-			return err
-		}
-	}
+		return !isFinal(err), err
+	})
 }
 
 // isFinal reports whether a person must act before a request can succeed.
 func isFinal(err error) bool {
-	_, invalid := errors.AsType[*shard.InvalidError](err)
 	_, diskFull := errors.AsType[*shard.DiskFullError](err)
 	_, prefixFull := errors.AsType[*shard.QuotaError](err)
 	code := status.Code(err)
-	return invalid || diskFull || prefixFull || errors.Is(err, shard.ErrDenied) || errors.Is(err, client.ErrClosed) || errors.Is(err, client.ErrTooManyLeases) ||
+	return retry.IsFinal(err) || diskFull || prefixFull || errors.Is(err, client.ErrClosed) ||
+		errors.Is(err, client.ErrTooManyLeases) || errors.Is(err, client.ErrLeaseNotFound) ||
+		errors.Is(err, client.ErrLeaseExists) ||
 		code == codes.InvalidArgument || code == codes.PermissionDenied || code == codes.Unauthenticated
 }
 
@@ -107,13 +105,4 @@ func (t Target) CheckVersion(ctx context.Context) error {
 		return ErrOldCluster
 	}
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

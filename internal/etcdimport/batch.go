@@ -112,7 +112,7 @@ func (m *importer) write(ctx context.Context, groups []group) error {
 	if len(ops) == 0 {
 		return nil
 	}
-	_, err := m.Target.Client.Batch(ctx, client.BatchRequest{Then: ops})
+	err := m.commit(ctx, ops)
 	if errors.Is(err, client.ErrLeaseNotFound) {
 		return ErrLeaseLost
 	}
@@ -126,6 +126,21 @@ func (m *importer) write(ctx context.Context, groups []group) error {
 		return err
 	}
 	return m.write(ctx, groups[len(groups)/2:])
+}
+
+// commit writes a batch, also across an outage of the target. All attempts are one operation, so none takes effect
+// twice, or after the next batch.
+func (m *importer) commit(ctx context.Context, ops []client.BatchOp) error {
+	var op client.Operation
+	return m.Target.Repeat(ctx, func(ctx context.Context) (err error) {
+		if op == (client.Operation{}) {
+			if op, err = m.Target.Client.NewOperation(ctx); err != nil {
+				return err
+			}
+		}
+		_, err = m.Target.Client.Batch(ctx, client.BatchRequest{Then: ops}, client.WithOperation(op))
+		return err
+	})
 }
 
 // lastOps returns the last operation on each key.

@@ -31,5 +31,6 @@
 //   - In step 4 a revision of the source is written atomically, if one batch can hold it.
 //   - A lease is revoked in the target only after it has ended in the source. If it ends in another way, the import fails.
 //
+// Step 4 outlasts an outage of the target for bulkload.Target.Patience.
 // Nobody else may write to the target meanwhile. After a failure outside a load, the import begins anew with Config.Replace.
 package etcdimport

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
 
@@ -107,7 +108,7 @@ func call[Q, R any](ctx context.Context, timeout time.Duration, method func(cont
 		if err == nil {
 			return r, nil
 		}
-		if status.Code(err) != codes.Unavailable || sleep(limited, retryBackoff) != nil {
+		if status.Code(err) != codes.Unavailable || retry.Sleep(limited, retryBackoff) != nil {
 			return nil, sourceError(ctx, err)
 		}
 	}

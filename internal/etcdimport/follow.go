@@ -20,6 +20,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 const (
@@ -97,7 +98,7 @@ func (f *follower) run(ctx context.Context) error {
 			needsCopy = true
 		case errors.Is(err, errUnavailable) && !lastTry:
 			f.Warn(err.Error() + "; trying again")
-			if err := sleep(ctx, retryBackoff); err != nil {
+			if err := retry.Sleep(ctx, retryBackoff); err != nil {
 				return err
 			}
 		default:

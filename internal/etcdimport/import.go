@@ -139,7 +139,7 @@ func run(ctx context.Context, cfg Config, s source, transfer func(*importer, con
 	if err != nil {
 		return m.result, err
 	}
-	m.leases = startLeases(ctx, cfg.Target.Client, version, s)
+	m.leases = startLeases(ctx, cfg.Target, version, s)
 	defer m.leases.stop()
 	err = transfer(m, ctx)
 	if err == nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/auth"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 const (
@@ -30,7 +31,7 @@ const (
 
 // leases are the copies of the source's leases in the target. A goroutine keeps them alive.
 type leases struct {
-	target *client.Client
+	target bulkload.Target
 	source source
 	// ownerless: grants ask for no owner, because etcd does not know who holds a lease. Earlier cluster versions have no owners.
 	ownerless bool
@@ -51,12 +52,12 @@ func (l *lease) duration() time.Duration {
 	return time.Duration(min(l.ttl, int64(client.LeaseTTLMax/time.Second))) * time.Second
 }
 
-func startLeases(ctx context.Context, target *client.Client, version clusterversion.Version, s source) *leases {
+func startLeases(ctx context.Context, target bulkload.Target, version clusterversion.Version, s source) *leases {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	ls := &leases{target: target, source: s, ownerless: version >= clusterversion.V5, granted: map[int64]*lease{}, stop: func() { cancel(); running.Wait() }}
 	running.Go(func() {
-		for sleep(ctx, renewInterval) == nil {
+		for retry.Sleep(ctx, renewInterval) == nil {
 			now := time.Now()
 			due := ls.ids(func(_ int64, l *lease) bool { return now.Sub(l.renewedAt) > l.duration()/4 })
 			_ = forEach(ctx, due, ls.renew) // what has failed stays due
@@ -96,7 +97,13 @@ func (ls *leases) need(ctx context.Context, id int64) error {
 	if ls.ownerless {
 		ctx = auth.Ownerless(ctx)
 	}
-	if _, err := ls.target.Grant(ctx, l.duration(), client.WithLease(client.LeaseID(id))); err != nil {
+	attempts := 0
+	err = ls.target.Repeat(ctx, func(ctx context.Context) error {
+		attempts++
+		_, err := ls.target.Client.Grant(ctx, l.duration(), client.WithLease(client.LeaseID(id)))
+		return err
+	})
+	if err != nil && (attempts == 1 || !errors.Is(err, client.ErrLeaseExists)) { // an earlier one may have granted it
 		return err
 	}
 	ls.mu.Lock()
@@ -142,7 +149,7 @@ func (p *leasePlan) list(context.Context) (all []bulkload.Lease, err error) {
 // the source had then. The next sync grants and revokes the difference.
 func (ls *leases) adopt(ctx context.Context, p *leasePlan) error {
 	now := time.Now()
-	for has, err := range ls.target.Leases(ctx) {
+	for has, err := range ls.target.Client.Leases(ctx) {
 		if err != nil {
 			return err
 		}
@@ -164,7 +171,7 @@ func (ls *leases) adopt(ctx context.Context, p *leasePlan) error {
 
 func (ls *leases) renew(ctx context.Context, id int64) error {
 	l, sent := ls.find(id), time.Now()
-	_, err := ls.target.KeepAlive(ctx, client.LeaseID(id))
+	_, err := ls.target.Client.KeepAlive(ctx, client.LeaseID(id))
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	switch {
@@ -183,7 +190,8 @@ func (ls *leases) revoke(ctx context.Context, id int64) error {
 	ls.mu.Lock()
 	delete(ls.granted, id)
 	ls.mu.Unlock()
-	if err := ls.target.Revoke(ctx, client.LeaseID(id)); !errors.Is(err, client.ErrLeaseNotFound) {
+	revoke := func(ctx context.Context) error { return ls.target.Client.Revoke(ctx, client.LeaseID(id)) }
+	if err := ls.target.Repeat(ctx, revoke); !errors.Is(err, client.ErrLeaseNotFound) {
 		return err
 	}
 	return nil
@@ -274,12 +282,4 @@ func forEach(ctx context.Context, ids []int64, f func(context.Context, int64) er
 		}
 	}
 	return calls.Wait()
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 const (
@@ -119,7 +121,7 @@ func (t *trial) end(o outcome) {
 		l.outcome, l.streak = o, 0
 	}
 	now := c.cfg.Env.Now()
-	l.asking, l.askAt = false, now+min(retryMin<<min(l.streak, 8), retryMax)
+	l.asking, l.askAt = false, now+retry.Backoff{Min: retryMin, Max: retryMax}.Pause(l.streak)
 	l.streak++
 	switch {
 	case o == lost && l.streak == 1:

@@ -12,6 +12,7 @@ var layers = [][]string{
 	{"internal/words"},
 	{"internal/codec", "internal/clusterversion", "internal/input", "internal/memory"},
 	{"shard", "internal/env", "internal/auth"},
+	{"internal/retry"},
 	{"internal/limits", "internal/links", "internal/refusals"},
 	{"storage/internal/disk", "internal/ratelimit"},
 	{"storage", "placement", "api", "shard/quota", "shard/usage"},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -21,8 +22,6 @@ const (
 	attemptTimeout = 5 * time.Second
 	// attemptsMax bounds the failed commands plus the lost races of one request.
 	attemptsMax = 8
-	backoffMin  = 50 * time.Millisecond
-	backoffMax  = 2 * time.Second
 )
 
 // Catalog reads and writes the meta shard's records. It is safe for concurrent use.
@@ -85,7 +84,7 @@ func (r *request) failed(err error) {
 		r.end(fmt.Errorf("%s: %w", r.what, err))
 		return
 	}
-	r.c.env.AfterFunc(r.c.backoff(r.failures), r.c.queue, r.attempt)
+	r.c.env.AfterFunc(retry.Jitter(backoff.Pause(r.failures-1), r.c.env.Uint64()), r.c.queue, r.attempt)
 }
 
 // isPermanent reports whether another attempt would fail as well. ErrUndetermined is not
@@ -95,11 +94,7 @@ func isPermanent(err error) bool {
 	return errors.As(err, &invalid) || errors.Is(err, shard.ErrMalformed)
 }
 
-// backoff returns the jittered pause after a number of failures.
-func (c *Catalog) backoff(failures int) time.Duration {
-	d := min(backoffMax, backoffMin<<min(failures-1, 10))
-	return d/2 + time.Duration(c.env.Uint64()%uint64(d))
-}
+var backoff = retry.Backoff{Min: 50 * time.Millisecond, Max: 2 * time.Second}
 
 // change reads a record, changes it and writes it back:
 //

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/router"
 	"github.com/kiloraft/kiloraft/shard"
@@ -325,9 +326,9 @@ func (u *DirectoryUpdater) backOff(doing string, err error) {
 		return
 	}
 	u.failures++
-	d := min(directoryBackoffMax, directoryBackoffMin<<min(u.failures-1, 10))
+	d := retry.Backoff{Min: directoryBackoffMin, Max: directoryBackoffMax}.Pause(u.failures - 1)
 	u.inBackoff = true
-	u.env.AfterFunc(d/2+time.Duration(u.env.Uint64()%uint64(d)), u.queue, func() {
+	u.env.AfterFunc(retry.Jitter(d, u.env.Uint64()), u.queue, func() {
 		u.inBackoff = false
 		u.startUpdates()
 	})

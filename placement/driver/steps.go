@@ -2,8 +2,8 @@ package driver
 
 import (
 	"errors"
-	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -158,9 +158,8 @@ func (d *Driver) stepFailed(s *shardState, st *placement.Step, err error) {
 	if st.Kind == placement.Merge {
 		d.mergeFailed(s, err)
 	}
-	backoff := min(stepBackoffMax, stepBackoffMin<<min(s.steps.failures-1, 10))
-	backoff = backoff/2 + time.Duration(d.env.Uint64()%uint64(backoff))
-	s.steps.retryAt, s.InBackoff = d.env.Now()+backoff, true
+	pause := retry.Backoff{Min: stepBackoffMin, Max: stepBackoffMax}.Pause(s.steps.failures - 1)
+	s.steps.retryAt, s.InBackoff = d.env.Now()+retry.Jitter(pause, d.env.Uint64()), true
 	var wrong *shard.WrongShardError
 	if errors.As(err, &wrong) {
 		for i := range wrong.Descriptors {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/api"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/raftgroup/transport/internal/pace"
 	"github.com/kiloraft/kiloraft/shard"
@@ -338,22 +339,7 @@ func (o *snapshotStream) pace(n int) error {
 		o.peer.transport.sendPacer.Charge(now, n)
 		return nil
 	}
-	return sleep(o.ctx, o.pacer.Reserve(now, n))
-}
-
-// sleep waits, or returns the cause if ctx is canceled.
-func sleep(ctx context.Context, wait time.Duration) error {
-	if wait <= 0 {
-		return nil
-	}
-	timer := time.NewTimer(wait)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	return retry.Sleep(o.ctx, o.pacer.Reserve(now, n))
 }
 
 // awaitReady reads the handshake reply and the frame that says that the receiver is ready.
@@ -463,7 +449,7 @@ func (t *TCP) paced(next func() ([]byte, error)) func() ([]byte, error) {
 	return func() ([]byte, error) {
 		frame, err := next()
 		if err == nil {
-			err = sleep(t.ctx, t.receivePacer.Reserve(time.Since(t.startTime), len(frame)))
+			err = retry.Sleep(t.ctx, t.receivePacer.Reserve(time.Since(t.startTime), len(frame)))
 		}
 		return frame, err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -424,7 +425,7 @@ func (t *transaction) again() {
 		s.transactions.queue.Submit(t.begin)
 		return
 	}
-	bound := min(conflictPauseMin<<min(t.conflicts, 20), conflictPauseMax)
+	bound := retry.Backoff{Min: conflictPauseMin, Max: conflictPauseMax}.Pause(t.conflicts)
 	s.cfg.Env.AfterFunc(time.Duration(s.cfg.Env.Uint64()%uint64(bound)), s.transactions.queue, t.begin)
 }
 

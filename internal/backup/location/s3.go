@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/kiloraft/kiloraft/internal/retry"
 )
 
 // timing says how long a bucket waits for its server.
@@ -267,7 +269,8 @@ func isInOrder(previous, key string) bool {
 
 // repeat calls attempt until it succeeds, fails for good, or the patience is over.
 func (b *bucket) repeat(ctx context.Context, attempt func() error) error {
-	began, pause, regionChanges := time.Now(), b.timing.pause, 0
+	began, regionChanges := time.Now(), 0
+	backoff := retry.Backoff{Min: b.timing.pause, Max: pauseFactorMax * b.timing.pause}
 	for attempts := 1; ctx.Err() == nil; attempts++ {
 		client := b.client.Load()
 		err := attempt()
@@ -292,12 +295,9 @@ func (b *bucket) repeat(ctx context.Context, attempt func() error) error {
 		if elapsed := time.Since(began); attempts >= attemptsMin && elapsed >= patience {
 			return fmt.Errorf("%w (%d attempts in %v)", err, attempts, elapsed.Round(time.Second))
 		}
-		select {
-		case <-time.After(pause/2 + rand.N(pause)):
-		case <-ctx.Done():
+		if retry.Sleep(ctx, retry.Jitter(backoff.Pause(attempts-regionChanges-1), rand.Uint64())) != nil {
 			return fmt.Errorf("%w, after: %v", ctx.Err(), err)
 		}
-		pause = min(2*pause, pauseFactorMax*b.timing.pause)
 	}
 	return ctx.Err()
 }
