@@ -19,11 +19,12 @@
 // The cluster port and the HTTP port use mutual TLS (package internal/certs), or plaintext on loopback addresses. Without a certificate
 // nobody gets past the handshake of the cluster port, so no stranger reaches the code that decodes the frames of nodes and clients.
 //
-// A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused, and a
-// server whose services and table differ does not start. The gate asks the table before a request is read (gate.go), and package
-// server/internal/authn tells it who calls.
+// A table of every RPC says which roles and users may use it (server/internal/rpc). What it does not list is refused,
+// and a server whose services and table differ does not start. The gate asks the table before a request is read
+// (gate.go), and package server/internal/authn tells it who calls.
 //
-// The connections of a port are bounded (package server/internal/listener), and those of the etcd port apart from the others.
+// The connections of a port are bounded (package server/internal/listener), and those of the etcd port apart from the
+// others.
 //
 // # A client's call
 //

@@ -81,7 +81,7 @@ func (g *gate) options() []grpc.ServerOption {
 				return api.Status(err)
 			}
 			r := rpc.Table[info.FullMethod]
-			if r.Has(rpc.Nodes|rpc.Carries) && rpc.IsCompressed(s.Context()) { // gRPC would decompress a frame uncounted
+			if r.Has(rpc.Nodes|rpc.Carries) && rpc.IsCompressed(s.Context()) { // gRPC would inflate it uncounted
 				return api.Status(&shard.InvalidError{Field: "stream", Reason: "is compressed, and frames cannot be; turn compression off"})
 			}
 			if r.Has(rpc.Nodes) || (r.Has(rpc.Carries) && fromNode(s.Context())) {

@@ -1,7 +1,7 @@
 package auth
 
-// Operation is one thing that a request may do. Each protocol has one walk that yields the operations of a request. Both
-// rights and rates are applied to these, so a caller pays only where it has rights.
+// Operation is one thing that a request may do. Each protocol has one walk that yields the operations of a request.
+// Both rights and rates are applied to these, so a caller pays only where it has rights.
 //
 // The zero value names no key, like the grant of a lease.
 type Operation struct {

@@ -74,8 +74,8 @@ func statusOf(ctx context.Context, err error) error {
 	return own.Err()
 }
 
-// mayKnowCauses reports whether the caller of ctx may get the text of any error of the node's client. That client has all
-// rights. Its errors may name a key or the border of a shard, or tell the size of a stored value.
+// mayKnowCauses reports whether the caller of ctx may get the text of any error of the node's client. That client has
+// all rights. Its errors may name a key or the border of a shard, or tell the size of a stored value.
 func mayKnowCauses(ctx context.Context) bool {
 	return authn.FromContext(ctx).Rights().Allows(auth.Read, nil, nil)
 }
@@ -88,8 +88,8 @@ func becauseOf(ctx context.Context, cause error) string {
 	return fmt.Sprintf(" (%v)", cause)
 }
 
-// concealed returns what a caller that may not know causes learns of an error that etcd does not have. What is not known to
-// be free of stored data keeps only its code.
+// concealed returns what a caller that may not know causes learns of an error that etcd does not have. What is not
+// known to be free of stored data keeps only its code.
 func concealed(err error, code codes.Code) error {
 	invalid, isInvalid := errors.AsType[*shard.InvalidError](err)
 	denied, isDenied := errors.AsType[*shard.DeniedError](err)

@@ -16,7 +16,8 @@ import (
 // guestConfig has gRPC's bound of requests for the node's other services. Guests check and charge their own requests.
 func (s *Server) guestConfig() rpc.Config {
 	cfg := s.callConfig()
-	cfg.Identify, cfg.Status, cfg.Serve, cfg.Admit, cfg.OnResponse = s.cfg.Identify, rpc.NativeStatus, notingRefusals, nil, nil
+	cfg.Identify, cfg.Status, cfg.Serve = s.cfg.Identify, rpc.NativeStatus, notingRefusals
+	cfg.Admit, cfg.OnResponse = nil, nil
 	cfg.RequestBytesMax = func(string) int { return api.PeerFrameBytesMax }
 	return cfg
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// notingRefusals handles a call, and tells `kiloraft doctor` if a limit has ended it. An answer that is too large is noted
-// where it is refused, because its error may be replaced on the way.
+// notingRefusals handles a call, and tells `kiloraft doctor` if a limit has ended it. An answer that is too large is
+// noted where it is refused, because its error may be replaced on the way.
 func notingRefusals(c *rpc.Call, handle func(*rpc.Call) error) error {
 	err := handle(c)
 	if err != nil {

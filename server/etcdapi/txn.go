@@ -85,7 +85,8 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 		if !s.hasLargeDeletes() {
 			advice += ", or delete large ranges outside of it"
 		}
-		err = &client.InvalidError{Field: "transaction", Reason: "is too large to be atomic" + becauseOf(ctx, err) + "; " + advice}
+		reason := "is too large to be atomic" + becauseOf(ctx, err) + "; " + advice
+		err = &client.InvalidError{Field: "transaction", Reason: reason}
 	}
 	return response, err
 }

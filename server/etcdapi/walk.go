@@ -91,7 +91,8 @@ func accessOfWrite(prevKV bool) auth.Access {
 }
 
 // onKeys takes etcd's key and range_end. It uses the keySpan that the handler executes, so the two cannot read a range
-// differently. A request for no keys needs access to its key, so that the answer to it does not tell of the store either.
+// differently. A request for no keys needs access to its key, so that the answer to it does not tell of the store
+// either.
 func onKeys(access auth.Access, key, rangeEnd []byte, valueBytes int) auth.Operation {
 	if keys := spanOf(key, rangeEnd); keys.kind == manyKeys {
 		return auth.OnRange(access, keys.start, keys.end)

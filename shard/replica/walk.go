@@ -5,8 +5,8 @@ import (
 	"github.com/kiloraft/kiloraft/shard"
 )
 
-// walk visits all that a client's command could do to user keys, whichever list of a batch is executed. It returns false
-// if the command needs root, as one that is not listed does. The command has passed its Check and permitClient.
+// walk visits all that a client's command could do to user keys, whichever list of a batch is executed. It returns
+// false if the command needs root, as one that is not listed does. The command has passed its Check and permitClient.
 func walk(c *shard.Command, visit func(auth.Operation)) (forUsers bool) {
 	switch c.Kind {
 	case shard.KindGet:

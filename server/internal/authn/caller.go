@@ -91,9 +91,9 @@ func (c Caller) Certificate() (owner certs.Identity, shown bool) {
 // IsNode reports whether the caller acts as a node of the cluster.
 func (c Caller) IsNode() bool { return c.basis == trusted && c.certificate.Role == certs.Node }
 
-// IsOperator reports whether the caller runs the cluster, and is no tenant: a user with the role root, an admin, a node, or
-// a caller without a user on an InsecurePort. It is the one rule for exemptions from rates. While authentication is off
-// others have all rights, too.
+// IsOperator reports whether the caller runs the cluster, and is no tenant: a user with the role root, an admin, a
+// node, or a caller without a user on an InsecurePort. It is the one rule for exemptions from rates. While
+// authentication is off others have all rights, too.
 func (c Caller) IsOperator() bool {
 	rights := c.Rights()
 	if c.user != nil {

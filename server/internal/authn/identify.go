@@ -77,8 +77,8 @@ func (c Caller) Identify(ctx context.Context) (Caller, error) {
 	return shown.identify(ctx, view)
 }
 
-// CertificateIsRoot reports whether the caller's certificate has root's rights, by the node's copy of the policy, however
-// stale. It ignores tokens. The caller is the result of ByCertificate.
+// CertificateIsRoot reports whether the caller's certificate has root's rights, by the node's copy of the policy,
+// however stale. It ignores tokens. The caller is the result of ByCertificate.
 func (c Caller) CertificateIsRoot() bool {
 	view, _ := c.authenticator.view()
 	c.basis = unidentified

@@ -6,9 +6,9 @@
 //	l = listener.Patient(l)                                                               // patience.go
 //	l = listener.NewStrangers().Bound(l, listener.HasRole)                                // strangers.go
 //
-// When a table of connections is full, the one that has been silent longest is closed. A connection whose caller has shown no
-// identity is closed after 10 seconds. A client may be paused for long, and a node may not. While a node has no cluster, its
-// ports are lent to a server that says so (lent.go).
+// When a table of connections is full, the one that has been silent longest is closed. A connection whose caller has
+// shown no identity is closed after 10 seconds. A client may be paused for long, and a node may not. While a node has
+// no cluster, its ports are lent to a server that says so (lent.go).
 //
 // A handler finds its connection by the local address of its call, which is an authn.Connection.
 package listener

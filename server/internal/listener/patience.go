@@ -23,8 +23,8 @@ var (
 	nodeKeepAlive   = net.KeepAliveConfig{Enable: true, Idle: api.SilenceMax - api.UnacknowledgedMax, Interval: api.UnacknowledgedMax, Count: 1}
 )
 
-// Patient returns a listener that takes the user timeout from its connections, which they inherit from the port. Linux also
-// applies it while the other side acknowledges everything and reads nothing.
+// Patient returns a listener that takes the user timeout from its connections, which they inherit from the port. Linux
+// also applies it while the other side acknowledges everything and reads nothing.
 func Patient(l net.Listener) net.Listener { return patientListener{l} }
 
 type patientListener struct{ net.Listener }

@@ -136,9 +136,9 @@ func (c *Call) handle() error {
 	return c.Method.handle(c)
 }
 
-// statusOf withholds the error of a handler from a caller who has lost a right. An error tells of keys like a response, for
-// example by the branch that a transaction has taken. One without an outcome does not, and must not wait for a stale node
-// once more.
+// statusOf withholds the error of a handler from a caller who has lost a right. An error tells of keys like a response,
+// for example by the branch that a transaction has taken. One without an outcome does not, and must not wait for a
+// stale node once more.
 func (c *Call) statusOf(err error) error {
 	statusOf := c.server.cfg.Status
 	if ended := c.stream.Context().Err(); ended != nil {

@@ -1,6 +1,7 @@
 // Package rpc lists the RPCs of a node, and has the path that all calls with protobuf messages take.
 //
-// Table has one row for each RPC, which says who may call it (table.go, rule.go). The gate of package server applies it.
+// Table has one row for each RPC, which says who may call it (table.go, rule.go). The gate of package server applies
+// it.
 //
 // Each group of services has a Server. It brings its gate, its budget and its mapping of errors:
 //
@@ -10,7 +11,8 @@
 //	grpcServer.GracefulStop()
 //	s.Wait()
 //
-// Package etcdapi has one for etcd's services and one for its guests. A Control has one for the node's own (control.go).
+// Package etcdapi has one for etcd's services and one for its guests. A Control has one for the node's own
+// (control.go).
 //
 // # A call
 //
@@ -23,6 +25,6 @@
 //	delay.go         slows down the refusals of a flooded rate
 //	status.go        has the errors of the path, and their statuses for Kiloraft's clients
 //
-// JSON calls take the same path: package server/internal/gateway is a second Transport. grpc_private.go has what the path
-// assumes of gRPC beyond its promises.
+// JSON calls take the same path: package server/internal/gateway is a second Transport. grpc_private.go has what the
+// path assumes of gRPC beyond its promises.
 package rpc

@@ -59,9 +59,10 @@ type Method struct {
 	Name                 string // "/etcdserverpb.KV/Put"
 	Service              string // "etcdserverpb.KV"
 	Unary, ClientStreams bool
-	Waits                bool                                     // its calls may be open while no request to the cluster is
-	Lasting              bool                                     // see the rule Lasting
-	Ended                [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
+	Waits                bool // its calls may be open while no request to the cluster is
+	Lasting              bool // see the rule Lasting
+
+	Ended [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
 
 	ofAuth          bool // of the Auth service, whose handlers check the caller against the policy that they read
 	requestBytesMax int
@@ -108,7 +109,8 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 		m := &Method{
 			Name: name, Service: d.ServiceName, Unary: unary, ClientStreams: desc.ClientStreams,
 			Waits: !unary || Table[name].Has(Waits), Lasting: Table[name].Has(Lasting),
-			ofAuth: d.ServiceName == pb.Auth_ServiceDesc.ServiceName, requestBytesMax: r.cfg.RequestBytesMax(name), handle: handle,
+			ofAuth:          d.ServiceName == pb.Auth_ServiceDesc.ServiceName,
+			requestBytesMax: r.cfg.RequestBytesMax(name), handle: handle,
 		}
 		desc.Handler = func(_ any, stream grpc.ServerStream) error {
 			err := r.serveCall(m, stream)
