@@ -39,7 +39,7 @@ func (s *Survey) chainAges(current *Chain, stepMax time.Duration) map[*Chain]tim
 	if len(steps) == 0 {
 		return ages
 	}
-	usual, ranWhole := slices.Sorted(slices.Values(steps))[(len(steps)-1)/2], current.ranAfter(0, 0, stepMax)
+	usual, ranWhole := usualStep(steps), current.ranAfter(0, 0, stepMax)
 	var sum time.Duration
 	for i, c := range slices.Backward(s.Chains) {
 		if i < len(steps) && (steps[i].Abs() <= stepMax || (i < len(steps)-1 && steps[i].Abs() <= 2*usual)) {
@@ -52,4 +52,13 @@ func (s *Survey) chainAges(current *Chain, stepMax time.Duration) map[*Chain]tim
 		ages[c] = max(sum, ran)
 	}
 	return ages
+}
+
+// usualStep returns the median, or a longer step that recurs, as the night does between bursts of backups. Each step
+// back shows that one of the long ones was a leap.
+func usualStep(steps []time.Duration) time.Duration {
+	const recurrences = 3
+	sorted := slices.Sorted(slices.Values(steps))
+	back, _ := slices.BinarySearch(sorted, 0)
+	return sorted[max((len(sorted)-1)/2, len(sorted)-recurrences-back)]
 }

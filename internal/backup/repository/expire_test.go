@@ -135,6 +135,25 @@ func TestNothingExpiresByALeapOfTheClock(t *testing.T) {
 	}
 }
 
+// Most steps are short here, as with a backup before and after each job of a night.
+func TestSingleBackupsInBurstsExpire(t *testing.T) {
+	const keep, perNight = 4 * day, 3
+	w := newWorld(t, nil)
+	for range 9 {
+		w.now = w.now.Add(day)
+		for range perNight {
+			w.now = w.now.Add(5 * time.Minute)
+			w.newChain()
+			w.write("a=1")
+			w.fullBackup()
+			must(w.repository.Expire(t.Context(), ExpireOptions{Chain: w.writer.Chain(), Keep: keep, Now: w.now}))
+		}
+	}
+	if age := w.now.Sub(w.survey().Windows()[0].LastTime); age < keep-day || age > keep+day {
+		t.Errorf("the oldest backup has the age %v", age)
+	}
+}
+
 func TestOtherChainsExpire(t *testing.T) {
 	w := newWorld(t, nil)
 	var chains []ChainID
