@@ -121,8 +121,7 @@ func (r *replacement) isLoading() bool { return r.load != nil && !r.load.Finishe
 func (r *replacement) isUpToPuts(err error) bool {
 	_, begun := errors.AsType[*UnfinishedError](err)
 	_, otherLoad := errors.AsType[*bulkload.OtherLoadError](err)
-	givenUp := otherLoad || errors.Is(err, ErrCannotResume) // such a cluster serves no read, so it has no dry run
-	return begun || errors.Is(err, bulkload.ErrNotNew) || (givenUp && !r.DryRun)
+	return begun || otherLoad || errors.Is(err, ErrCannotResume) || errors.Is(err, bulkload.ErrNotNew)
 }
 
 func (r *replacement) run(ctx context.Context) (err error) {
@@ -183,6 +182,9 @@ func (r *replacement) compare(ctx context.Context) (err error) {
 	}
 	if r.result.UserChanges, err = r.compareUsers(ctx); err != nil {
 		return err
+	}
+	if r.isLoading() {
+		r.Warn("warning: the cluster is half filled from " + r.load.Description + "; its keys go, and are not counted")
 	}
 	pass := &keyPass{replacement: r, phase: phaseComparing, dryRun: true, blind: r.isLoading()}
 	if r.result.KeyChanges, err = pass.run(ctx); err != nil {
@@ -278,7 +280,7 @@ func (r *replacement) awaitBackup(ctx context.Context) error {
 			return err
 		case client.Revision(b.RestorableRevision) >= present:
 			at := time.Unix(0, b.RestorableUnixNanos).UTC().Format(time.RFC3339Nano)
-			r.Warn(fmt.Sprintf("the state before this restore stays restorable from %s, at the time %s", b.Location, at))
+			r.Warn("the state before this restore stays restorable from " + b.Location + ", at the time " + at)
 			return nil
 		case b.Owner == "" || time.Now().After(deadline):
 			r.Warn("warning: the cluster's backup is behind, and does not have the state before this restore yet")

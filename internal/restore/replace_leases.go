@@ -117,7 +117,9 @@ func (s *leaseSet) renew(ctx context.Context, round int64) error {
 }
 
 // forEach makes many calls at the same time, and repeats each until it succeeds or fails with done.
-func forEach[T any](ctx context.Context, t bulkload.Target, all []T, done error, f func(context.Context, T) error) error {
+func forEach[T any](
+	ctx context.Context, t bulkload.Target, all []T, done error, f func(context.Context, T) error,
+) error {
 	calls, ctx := errgroup.WithContext(ctx)
 	calls.SetLimit(leaseCallsMax)
 	for _, x := range all {

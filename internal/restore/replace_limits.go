@@ -64,7 +64,9 @@ func (r *replacement) writeLimits(ctx context.Context, remove []limits.Target, s
 		}
 	}
 	for _, l := range set {
-		request := &pb.SetLimitRequest{Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes, Rate: &l.Rate}
+		request := &pb.SetLimitRequest{
+			Prefix: []byte(l.Prefix), User: l.User, Keys: &l.Keys, Bytes: &l.Bytes, Rate: &l.Rate,
+		}
 		if _, err := bulkload.Call(ctx, r.Target, r.Target.Admin.SetLimit, request); err != nil {
 			return fmt.Errorf("set the limit of %v: %w", l.Target, err)
 		}
@@ -75,10 +77,11 @@ func (r *replacement) writeLimits(ctx context.Context, remove []limits.Target, s
 // liftQuota removes a limit that refuses the backup's keys. Even the backup's own may: a prefix can be above its quota.
 // The error is one after which the write is repeated.
 func (r *replacement) liftQuota(ctx context.Context, full *shard.QuotaError) error {
-	lifted, err := r.Target.Admin.RemoveLimit(ctx, &pb.RemoveLimitRequest{Prefix: []byte(full.Prefix), KeepBorders: true})
+	request := &pb.RemoveLimitRequest{Prefix: []byte(full.Prefix), KeepBorders: true}
+	lifted, err := r.Target.Admin.RemoveLimit(ctx, request)
 	if lifted.GetRemoved() != nil {
-		r.Warn(fmt.Sprintf("warning: the limit of the prefix %s refuses the keys, and is removed until they are written",
-			quoted([]byte(full.Prefix))))
+		r.Warn(fmt.Sprintf("warning: the limit of %s refuses the keys, and is removed until they are written",
+			quoted(request.Prefix)))
 	}
 	return errors.Join(errors.New(full.Error()), err)
 }

@@ -283,6 +283,11 @@ func TestReplaceGivesUpALoad(t *testing.T) {
 	if result, err := Replace(first, c, ReplaceOptions{}); !errors.Is(err, context.Canceled) || result.Loaded == nil {
 		t.Fatalf("%+v, %v", result, err)
 	}
+	dry := target.from(source.files, right)
+	dry.DryRun = true
+	if result := must(target.replace(dry)); result.Written != 1 || must(bulkload.ReadRecord(ctx, dry.Target)).Finished {
+		t.Errorf("a dry run: %+v", result)
+	}
 	must(target.replace(target.from(source.files, right)))
 	if got := target.text(""); got != "k=right" {
 		t.Error(got)

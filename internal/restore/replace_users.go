@@ -164,7 +164,9 @@ func roleChanges(a etcdpb.AuthClient, present *auth.Role, wanted auth.Role) (cha
 		delete(surplus, k)
 	}
 	for k := range surplus {
-		request := &etcdpb.AuthRoleRevokePermissionRequest{Role: wanted.Name, Key: []byte(k.start), RangeEnd: []byte(k.end)}
+		request := &etcdpb.AuthRoleRevokePermissionRequest{
+			Role: wanted.Name, Key: []byte(k.start), RangeEnd: []byte(k.end),
+		}
 		changes = append(changes, changeOf(a.RoleRevokePermission, request))
 	}
 	return changes

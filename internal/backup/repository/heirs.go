@@ -27,7 +27,8 @@ const (
 )
 
 func (id ChainID) isTagged(cluster shard.ClusterID) bool {
-	return chainPattern.MatchString(string(id)) && strings.HasPrefix(string(id[len(id)-8:]), cluster.String()[:tagDigits])
+	return chainPattern.MatchString(string(id)) &&
+		strings.HasPrefix(string(id[len(id)-8:]), cluster.String()[:tagDigits])
 }
 
 // tag makes a new chain one of the repository's writer.
@@ -81,7 +82,9 @@ func ParseOrigin(identity string) (o Origin) {
 
 // Inherit is Create for a repository that another cluster has founded. It fails with ErrForeign unless the cluster is
 // an heir, or was restored from a backup of a cluster that writes here.
-func Inherit(ctx context.Context, l location.Location, key *Key, cluster shard.ClusterID, o Origin) (*Repository, error) {
+func Inherit(
+	ctx context.Context, l location.Location, key *Key, cluster shard.ClusterID, o Origin,
+) (*Repository, error) {
 	r, err := Open(ctx, l, key)
 	if err != nil {
 		return nil, err
@@ -143,7 +146,8 @@ func (r *Repository) readHeirs(ctx context.Context) ([]history, error) {
 func (s *Survey) divide() {
 	for _, c := range s.Chains {
 		h := s.historyOf(c.ID)
-		h.highest, h.last, h.windows = max(h.highest, c.highest), max(h.last, c.lastActive), append(h.windows, c.Windows...)
+		h.highest, h.last = max(h.highest, c.highest), max(h.last, c.lastActive)
+		h.windows = append(h.windows, c.Windows...)
 	}
 	switch r := s.repository; {
 	case r.writer == r.header.cluster:

@@ -19,13 +19,17 @@ import (
 // runOn runs a command line against a cluster of real nodes.
 func runOn(t *testing.T, cluster *clustertest.Cluster, line string) clitest.Result {
 	t.Helper()
+	return commandOn(cluster).Run(t, strings.Fields(line)...)
+}
+
+func commandOn(cluster *clustertest.Cluster) clitest.Command {
 	return clitest.Command{
 		Env: map[string]string{"KILORAFT_ENDPOINTS": strings.Join(cluster.Endpoints, ","), "KILORAFT_TIMEOUT": "1m"},
 		Commands: func(cc *cli.Context) []*cobra.Command {
 			cc.OpenClient = connection.OpenClient
 			return Commands(cc)
 		},
-	}.Run(t, strings.Fields(line)...)
+	}
 }
 
 func TestResults(t *testing.T) {

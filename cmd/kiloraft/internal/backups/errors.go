@@ -31,7 +31,7 @@ func (l *locationFlags) nextStep(err error) string {
 	case is(repository.ErrNotEmpty):
 		return "give --to an empty folder or prefix"
 	case is(repository.ErrForeign):
-		return "give another --to, or `kiloraft restore` this cluster from that backup first"
+		return "give another --to; only a cluster that was restored from this backup may write here"
 	case is(repository.ErrRivals):
 		return "choose one with --chain"
 	case is(repository.ErrKeyMissing):
@@ -52,8 +52,12 @@ func (l *locationFlags) nextStep(err error) string {
 		return "give --time the one that is right, and set the other clock"
 	case is(repository.ErrOutsideWindows):
 		return fmt.Sprintf("`%v` shows all", l.reading("backup", "list"))
+	case is(repository.ErrDamaged) && l.flag == "to":
+		return fmt.Sprintf("`%v` lists all damage; if it lasts, give another --to", l.reading("backup", "verify"))
 	case is(repository.ErrDamaged) && l.cmd.Name() != "verify":
 		return fmt.Sprintf("`%v` lists all damage", l.reading("backup", "verify"))
+	case is(repository.ErrNothingRestorable) && l.cmd.Name() == "restore":
+		return "`kiloraft status` of the backup's cluster shows how far its first full backup is"
 	case is(repository.ErrTempDir):
 		return "give --temp-dir a writable folder with enough space"
 	case is(backup.ErrUsers):

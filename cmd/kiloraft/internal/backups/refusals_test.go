@@ -1,6 +1,8 @@
 package backups
 
 import (
+	"context"
+	"fmt"
 	"regexp"
 	"testing"
 
@@ -78,4 +80,41 @@ func TestRestoreIntoAnOldClusterVersion(t *testing.T) {
 	runOn(t, fresh, "restore --from "+dir).Fails(t, cli.ExitFailed, "--replace")
 	runOn(t, fresh, restore+" --replace --yes").HasJSON(t, `{"keys": 1, "written": 0}`)
 	runOn(t, fresh, "backup run --once --to "+dir).Fails(t, cli.ExitFailed, "another --to")
+}
+
+func TestBackupGoesOnWithTheRestoredCluster(t *testing.T) {
+	t.Parallel()
+	cluster, dir := clustertest.Start(t, clustertest.Config{}), t.TempDir()
+	awaitSaved := func() {
+		t.Helper()
+		admin := pb.NewAdminClient(cluster.Conn())
+		clustertest.Eventually(t, "the backup is restorable", func() error {
+			got, err := admin.GetBackup(t.Context(), &pb.GetBackupRequest{})
+			if got.GetBackup().GetRestorableRevision() == 0 {
+				return fmt.Errorf("%v, %v", got, err)
+			}
+			return nil
+		})
+	}
+	putKey(t, cluster, "k")
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended := make(chan clitest.Result, 1)
+	go func() { ended <- commandOn(cluster).RunContext(t, ctx, "backup", "run", "--to", dir) }()
+	awaitSaved()
+
+	cluster.StopNode(0)
+	cluster.Configs[0].Store = t.TempDir()
+	cluster.StartNode(0)
+	admin := pb.NewAdminClient(cluster.Conn())
+	clustertest.Eventually(t, "a new cluster is founded", func() error {
+		_, err := admin.Init(ctx, &pb.InitRequest{Shards: 1})
+		return err
+	})
+	runOn(t, cluster, "restore --from "+dir).Succeeds(t)
+	awaitSaved()
+	stop()
+	if r := <-ended; r.Code != cli.ExitDone {
+		t.Errorf("%+v", r)
+	}
 }

@@ -43,7 +43,8 @@ func (r *restoreRun) printEverything(result restore.Result, err error) error {
 	case errors.Is(err, restore.ErrCannotResume):
 		return fmt.Errorf("%w; give --replace with a --time or --revision that the backup has", r.from.explain(err))
 	case err != nil && result.TargetChanged:
-		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete; to continue, run `%s`", r.from.explain(err), result.Command)
+		return fmt.Errorf("%w; the cluster serves nothing until the restore is complete, or --replace has restored "+
+			"another point; to continue, run `%s`", r.from.explain(err), result.Command)
 	case err != nil:
 		return r.explainUnfinished(err, false, "")
 	}

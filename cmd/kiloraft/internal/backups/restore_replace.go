@@ -26,7 +26,9 @@ type replaceRecord struct {
 // replace restores everything by puts. Without --replace it fills only an empty cluster.
 func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
-	options := restore.ReplaceOptions{EverythingOptions: r.everythingOptions(), Auth: r.auth, User: r.UserName(), IfEmpty: !r.replaces}
+	options := restore.ReplaceOptions{
+		EverythingOptions: r.everythingOptions(), Auth: r.auth, User: r.UserName(), IfEmpty: !r.replaces,
+	}
 	if r.replaces && !r.yes {
 		options.Confirm = func(found restore.ReplaceResult) error { return r.confirm(ctx, m, found) }
 	}
@@ -40,8 +42,9 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 	case err != nil:
 		return r.explainUnfinished(err, result.TargetChanged, result.Command)
 	}
-	record := replaceRecord{r.record(result.Point, result.Keys, result.Bytes), result.Written, result.Changed, result.Deleted,
-		result.Granted, result.Revoked, result.UserChanges, result.Settings, result.Limits, result.AuthEnabled}
+	record := replaceRecord{r.record(result.Point, result.Keys, result.Bytes),
+		result.Written, result.Changed, result.Deleted, result.Granted, result.Revoked,
+		result.UserChanges, result.Settings, result.Limits, result.AuthEnabled}
 	text := fmt.Sprintf("restored revision %d, with %s\n", result.Revision, words.Plural(result.Keys, "key"))
 	if record.DryRun {
 		text = fmt.Sprintf("would restore %s, with %s\n", pointText(result.Point), words.Plural(result.Keys, "key"))
@@ -61,7 +64,8 @@ func changesText(r restore.ReplaceResult) string {
 	if r.AuthEnabled {
 		authentication = "on"
 	}
-	return fmt.Sprintf("  keys      %s written, %s changed, %s deleted\n", words.Count(r.Written), words.Count(r.Changed), words.Count(r.Deleted)) +
+	return fmt.Sprintf("  keys      %s written, %s changed, %s deleted\n",
+		words.Count(r.Written), words.Count(r.Changed), words.Count(r.Deleted)) +
 		fmt.Sprintf("  leases    %s granted, %s revoked\n", words.Count(r.Granted), words.Count(r.Revoked)) +
 		fmt.Sprintf("  users     %s, authentication %s\n", words.Plural(r.UserChanges, "change"), authentication) +
 		fmt.Sprintf("  settings  %d changed\n  limits    %s changed\n", r.Settings, words.Count(r.Limits))
@@ -71,7 +75,8 @@ func (r *restoreRun) confirm(ctx context.Context, m *meter, found restore.Replac
 	m.mu.Lock() // so that it draws nothing over the question
 	defer m.mu.Unlock()
 	m.progress.Clear()
-	fmt.Fprintf(r.Stderr, "This replaces all that the cluster has by %s:\n%s", pointText(found.Point), changesText(found))
+	fmt.Fprintf(r.Stderr, "This replaces all that the cluster has by %s:\n%s",
+		pointText(found.Point), changesText(found))
 	if !r.Confirmed(ctx, "replace", "to go on") {
 		return errors.New("nothing was done: it was not confirmed; a script gives --yes")
 	}

@@ -93,10 +93,12 @@ func (b *backupRun) run(ctx context.Context) (err error) {
 		return err
 	}
 	var result backup.Result
-	err = withCluster(ctx, b.Context, func(c *client.Client, conn *connection.Conn) (err error) {
-		result, err = b.save(ctx, c, conn)
-		return err
-	})
+	for err = errSucceeded; err == errSucceeded; {
+		err = withCluster(ctx, b.Context, func(c *client.Client, conn *connection.Conn) (err error) {
+			result, err = b.saveUntilSucceeded(ctx, c, conn)
+			return err
+		})
+	}
 	switch {
 	case err != nil && b.config.Once && result.Revision != 0:
 		return fmt.Errorf("revision %d is backed up and restorable, but old backups may remain: %w", result.Revision, err)
