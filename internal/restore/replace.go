@@ -309,7 +309,7 @@ func (r *replacement) replaceKeys(ctx context.Context) error {
 		case err != nil:
 			return err
 		case n > 1 && wrong == 0 && found.Deleted > 0:
-			r.Warn(fmt.Sprintf("warning: clients are writing: %s of theirs were deleted, and later ones stay",
+			r.Warn(fmt.Sprintf("warning: clients are writing; this has deleted %s of theirs, and later ones stay",
 				words.Plural(found.Deleted, "new key")))
 			return nil
 		case wrong+found.Deleted == 0:

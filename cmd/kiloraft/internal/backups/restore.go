@@ -52,7 +52,7 @@ type restoreRun struct {
 func restoreCommand(cc *cli.Context) *cobra.Command {
 	r := &restoreRun{Context: cc}
 	r.cmd = &cobra.Command{
-		Use:   "restore --from URL [--revision R | --time T] [--replace | --prefix P [--as Q] [--overwrite]]",
+		Use:   "restore --from URL [--revision R | --time T] [--replace | --prefix P [--as Q]]",
 		Short: "Restore a backup into a new cluster, or all or one prefix into a live one",
 		Long: "Restore a backup of `kiloraft backup run`, as of its newest revision, another one, or a time. `kiloraft backup list` shows which are there." + `
 

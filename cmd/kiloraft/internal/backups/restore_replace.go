@@ -50,8 +50,8 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 		text = fmt.Sprintf("would restore %s, with %s\n", pointText(result.Point), words.Plural(result.Keys, "key"))
 	}
 	text += changesText(result)
-	if result.Written+result.Changed+result.Deleted == 0 && r.revision == 0 && r.time.IsZero() {
-		text += "the keys were as in the newest backup; to undo a mistake, give a --time or --revision before it\n"
+	if result.Written+result.Changed+result.Deleted == 0 && !result.Resumed {
+		text += "no key differs from that revision; to undo a mistake, give a --time or --revision before it\n"
 	}
 	if record.DryRun {
 		text += "nothing was changed\n"
