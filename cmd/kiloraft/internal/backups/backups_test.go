@@ -1,7 +1,6 @@
 package backups
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
@@ -112,20 +111,5 @@ func TestPrintedTimesAreRestorable(t *testing.T) {
 				t.Errorf("a window of %v: %s is %v, %v", length, text, got, err)
 			}
 		}
-	}
-}
-
-// A phase that goes on after an interruption has the rate of this run alone.
-func TestMeterLeavesEarlierWorkOutOfTheRate(t *testing.T) {
-	var stderr bytes.Buffer
-	cc := cli.New(clitest.Build, nil, nil, &stderr, func(string) (string, bool) { return "", false })
-	cc.IsTerminal = func(any) bool { return true }
-	m := startMeter(cc, "listing")
-	m.stop()
-	m.report("writing keys", amount{done: 1<<40 + 1, total: 2 << 40, earlier: 1 << 40})
-	time.Sleep(time.Millisecond)
-	m.progress.Show(m.last)
-	if text := stderr.String(); !strings.Contains(text, " B/s, about ") || !strings.Contains(text, "50%") {
-		t.Errorf("one byte of progress is shown as %q", text)
 	}
 }

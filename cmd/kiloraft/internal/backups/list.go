@@ -80,8 +80,8 @@ func ignoreClusterFlags(cmd *cobra.Command) {
 }
 
 func readSurvey(ctx context.Context, cc *cli.Context, from *locationFlags) (*repository.Repository, *repository.Survey, error) {
-	m := startMeter(cc, "listing the backup")
-	defer m.stop()
+	m := cc.StartMeter("listing the backup")
+	defer m.Stop()
 	r, err := from.openRepository(ctx)
 	if err != nil {
 		return nil, nil, err

@@ -184,17 +184,17 @@ func (r *restoreRun) connecting(line cli.CommandLine) cli.CommandLine {
 }
 
 // showProgress makes a restore report to a meter, which the caller stops.
-func (r *restoreRun) showProgress(config *restore.Config) *meter {
-	m := startMeter(r.Context, "listing the backup")
-	config.Warn = m.say
-	config.Progress = func(p restore.Progress) { m.report(p.Phase, amount{done: p.Done, total: p.Total, earlier: p.Earlier}) }
+func (r *restoreRun) showProgress(config *restore.Config) *cli.Meter {
+	m := r.StartMeter("listing the backup")
+	config.Warn = m.Say
+	config.Progress = func(p restore.Progress) { m.ShowBytes(p.Phase, p.Done, p.Total, p.Earlier) }
 	config.Planned = func(p restore.Point) {
 		switch {
 		case *r.dryRun:
 		case p.Resumed:
-			m.say("continuing the restore of " + pointText(p))
+			m.Say("continuing the restore of " + pointText(p))
 		default:
-			m.say("restoring " + pointText(p))
+			m.Say("restoring " + pointText(p))
 		}
 	}
 	return m

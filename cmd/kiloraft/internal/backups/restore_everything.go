@@ -27,7 +27,7 @@ type everythingRecord struct {
 func (r *restoreRun) restoreEverything(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
 	result, err := restore.Everything(ctx, config, r.everythingOptions())
-	m.stop()
+	m.Stop()
 	if errors.Is(err, bulkload.ErrOldCluster) && !result.TargetChanged {
 		return r.replace(ctx, config)
 	}

@@ -27,7 +27,7 @@ type prefixRecord struct {
 func (r *restoreRun) restorePrefix(ctx context.Context, config restore.Config) error {
 	m := r.showProgress(&config)
 	result, err := restore.Prefix(ctx, config, r.prefix)
-	m.stop()
+	m.Stop()
 	if err != nil {
 		return r.explainUnfinished(err, result.TargetChanged, result.Command)
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
 )
@@ -33,7 +34,7 @@ func (r *restoreRun) replace(ctx context.Context, config restore.Config) error {
 		options.Confirm = func(found restore.ReplaceResult) error { return r.confirm(ctx, m, found) }
 	}
 	result, err := restore.Replace(ctx, config, options)
-	m.stop()
+	m.Stop()
 	switch {
 	case result.Loaded != nil:
 		return r.printEverything(*result.Loaded, err)
@@ -71,10 +72,8 @@ func changesText(r restore.ReplaceResult) string {
 		fmt.Sprintf("  settings  %d changed\n  limits    %s changed\n", r.Settings, words.Count(r.Limits))
 }
 
-func (r *restoreRun) confirm(ctx context.Context, m *meter, found restore.ReplaceResult) error {
-	m.mu.Lock() // so that it draws nothing over the question
-	defer m.mu.Unlock()
-	m.progress.Clear()
+func (r *restoreRun) confirm(ctx context.Context, m *cli.Meter, found restore.ReplaceResult) error {
+	defer m.Hide()()
 	fmt.Fprintf(r.Stderr, "This replaces all that the cluster has by %s:\n%s",
 		pointText(found.Point), changesText(found))
 	if !r.Confirmed(ctx, "replace", "to go on") {

@@ -117,10 +117,10 @@ func (b *backupRun) save(ctx context.Context, c *client.Client, conn *connection
 	config.Owner = fmt.Sprintf("%s, process %d", host, os.Getpid())
 	config.Log = b.Logger(b.logLevel)
 	if config.Once {
-		m := startMeter(b.Context, "beginning the backup")
-		defer m.stop()
+		m := b.StartMeter("beginning the backup")
+		defer m.Stop()
 		config.Log = (&output.Streams{Stderr: m}).Logger(b.logLevel)
-		config.Progress = func(p backup.Progress) { m.report("copying keys", amount{done: p.Bytes, total: p.TotalBytes}) }
+		config.Progress = func(p backup.Progress) { m.ShowBytes("copying keys", p.Bytes, p.TotalBytes, 0) }
 	}
 	b.log = config.Log
 	return backup.Run(ctx, config)

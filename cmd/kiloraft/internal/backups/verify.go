@@ -73,8 +73,8 @@ func addTempDirFlag(cc *cli.Context, cmd *cobra.Command, dir *string) {
 }
 
 func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options repository.VerifyOptions) (repository.Report, error) {
-	m := startMeter(cc, "listing the backup")
-	defer m.stop()
+	m := cc.StartMeter("listing the backup")
+	defer m.Stop()
 	r, err := from.openRepository(ctx)
 	if damage, ok := errors.AsType[*repository.DamageError](err); ok { // without its first file no other can be read
 		return repository.Report{Problems: []repository.DamageError{*damage}}, nil
@@ -82,7 +82,7 @@ func verify(ctx context.Context, cc *cli.Context, from *locationFlags, options r
 	if err != nil {
 		return repository.Report{}, err
 	}
-	options.Progress = func(done, total int64) { m.report("verifying", amount{done: done, total: total}) }
+	options.Progress = func(done, total int64) { m.ShowBytes("verifying", done, total, 0) }
 	return r.Verify(ctx, options)
 }
 

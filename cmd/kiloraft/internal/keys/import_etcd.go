@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 	etcdpb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -40,9 +39,7 @@ type etcdImport struct {
 
 	skipHashCheck bool
 
-	progress *output.Progress
-	phase    etcdimport.Phase
-	shownAt  time.Time
+	meter    *cli.Meter
 	caughtUp atomic.Bool // at some time
 }
 
@@ -200,10 +197,10 @@ func (m *etcdImport) run(ctx context.Context) error {
 		list, err := admin.ListNodes(ctx)
 		return upgrade.Of(list.GetNodes()).Cluster.Active, err
 	}
-	m.progress = m.NewProgress()
-	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.say
+	m.meter = m.StartMeter("beginning the import")
+	m.config.Chosen, m.config.Progress, m.config.Warn = m.sayWay, m.show, m.meter.Say
 	result, err := m.transfer(ctx)
-	m.progress.Clear()
+	m.meter.Stop()
 	switch {
 	case errors.Is(err, etcdimport.ErrNotEnabled):
 		return fmt.Errorf("%w; all else is imported: run `kiloraft auth enable` before you start the clients", err)
@@ -237,16 +234,11 @@ func (m *etcdImport) transfer(signalled context.Context) (etcdimport.Result, err
 	return etcdimport.FromEtcd(ctx, m.config, m.etcd, finish)
 }
 
-func (m *etcdImport) say(text string) {
-	m.progress.Clear()
-	m.PrintMessage("%s", connection.PlainText(text))
-}
-
 func (m *etcdImport) sayWay(way etcdimport.Way) {
 	var reason string
 	switch way {
 	case etcdimport.InBulk:
-		m.say("loading in bulk: keys keep their revisions and versions, and the cluster serves nothing until all are there")
+		m.meter.Say("loading in bulk: keys keep their revisions and versions, and the cluster serves nothing until all are there")
 		return
 	case etcdimport.PutsToReplace:
 		reason = "of --replace"
@@ -255,35 +247,31 @@ func (m *etcdImport) sayWay(way etcdimport.Way) {
 	case etcdimport.PutsIntoOlder:
 		reason = fmt.Sprintf("the cluster is below cluster version %d", etcdimport.BulkVersion)
 	}
-	m.say("writing by puts, because " + reason + ": keys get new revisions and their versions count from 1; a new cluster would keep both")
+	m.meter.Say("writing by puts, because " + reason + ": keys get new revisions and their versions count from 1; a new cluster would keep both")
 }
 
 func (m *etcdImport) show(p etcdimport.Progress) {
-	if p.Phase == m.phase && time.Since(m.shownAt) < 100*time.Millisecond {
-		return
-	}
-	m.phase, m.shownAt = p.Phase, time.Now()
 	done, total := uint64(p.Done), uint64(p.Total)
 	switch {
 	case p.Phase == etcdimport.Reading && total == 0:
-		m.progress.Show(output.ProgressUpdate{Text: "reading; " + words.Plural(done, "key")})
+		m.meter.Show(output.ProgressUpdate{Text: "reading; " + words.Plural(done, "key")})
 	case p.Phase == etcdimport.Reading:
-		m.progress.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
+		m.meter.Show(output.ProgressUpdate{Text: "reading", Done: done, Total: total, Unit: "keys"})
 	case p.Phase == etcdimport.Writing:
-		m.progress.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
+		m.meter.Show(output.ProgressUpdate{Text: "writing", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.Loading:
-		m.progress.Show(output.ProgressUpdate{Text: "loading; " + p.Step})
+		m.meter.Show(output.ProgressUpdate{Text: "loading; " + p.Step})
 	case p.Phase == etcdimport.ReadingUsers:
-		m.progress.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
+		m.meter.Show(output.ProgressUpdate{Text: "reading a snapshot, for its users", Done: done, Total: total, Unit: "bytes"})
 	case p.Phase == etcdimport.WritingUsers:
-		m.progress.Show(output.ProgressUpdate{Text: "writing users and roles", Done: done, Total: total, Unit: "changes"})
+		m.meter.Show(output.ProgressUpdate{Text: "writing users and roles", Done: done, Total: total, Unit: "changes"})
 	case p.Phase == etcdimport.CatchingUp:
-		m.progress.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
+		m.meter.Show(output.ProgressUpdate{Text: "catching up; " + words.Plural(total-done, "revision") + " behind"})
 	case !m.once && !m.caughtUp.Swap(true):
-		m.say("caught up with etcd at revision " + words.Count(done) + ", and following it")
-		m.say("To switch: stop etcd's clients, press Ctrl-C once (or send SIGTERM), and wait for \"imported\".")
+		m.meter.Say("caught up with etcd at revision " + words.Count(done) + ", and following it")
+		m.meter.Say("To switch: stop etcd's clients, press Ctrl-C once (or send SIGTERM), and wait for \"imported\".")
 	default:
-		m.progress.Show(output.ProgressUpdate{Text: "caught up at revision " + words.Count(done)})
+		m.meter.Show(output.ProgressUpdate{Text: "caught up at revision " + words.Count(done)})
 	}
 }
 
@@ -323,10 +311,10 @@ func explainImportError(err error, r *etcdimport.Result) error {
 
 func (m *etcdImport) printResult(r etcdimport.Result) error {
 	if r.Missed > 0 {
-		m.say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", words.Plural(uint64(r.Missed), "revision")))
+		m.meter.Say(fmt.Sprintf("warning: etcd is still being written, by clients or by leases that expire; the target lacks %s", words.Plural(uint64(r.Missed), "revision")))
 	}
 	if r.Skipped > 0 {
-		m.say("warning: skipped " + words.Plural(uint64(r.Skipped), "write"))
+		m.meter.Say("warning: skipped " + words.Plural(uint64(r.Skipped), "write"))
 	}
 	record := struct {
 		Keys           int64  `json:"keys"`
