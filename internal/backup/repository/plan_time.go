@@ -35,15 +35,15 @@ func (p *Plan) chooseTime(ctx context.Context, s *Survey, windows []Window, t ti
 		passages, wasSetBack = append(passages, found...), wasSetBack || c.wasSetBackOver(t)
 	}
 	chosen, isCertain := choosePassage(passages, t, wasSetBack)
-	passages = slices.DeleteFunc(passages, func(p passage) bool { return p.isEnd() && !p.isExact(t) })
+	passages = slices.DeleteFunc(passages, passage.isEnd)
 	isRestorable := func(p passage) bool {
 		beganAhead := p.window.FirstTime.After(p.window.LastTime)
 		return p.before.Revision >= p.window.First && (beganAhead || !t.Before(p.window.FirstTime))
 	}
 	switch {
-	case !slices.ContainsFunc(passages, isRestorable), isCertain && !isRestorable(chosen):
+	case !slices.ContainsFunc(passages, isRestorable):
 		return outside("the time "+formatTime(t), windows, func(w Window) bool { return t.Before(w.FirstTime) })
-	case !isCertain:
+	case !isCertain, !isRestorable(chosen):
 		return uncertain(t, passages)
 	case !chosen.isExact(t) && chosen.before.Revision != chosen.after.Revision:
 		p.notef("the backup took no timestamp between %s and %s, so the writes in between are not restored",

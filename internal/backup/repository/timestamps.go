@@ -30,8 +30,8 @@ func (c *Chain) timeOf(ctx context.Context, s stretch, r shard.Revision) (time.T
 	return time.Time{}, nil
 }
 
-// A passage is a place at which the backup's clock has passed a time: two timestamps in a row, of which only the second
-// is later. The second is zero at the end of the events.
+// A passage is a place at which the backup's clock has passed a time: the last timestamp up to that time, and the next one.
+// That is zero if the events end before the time.
 type passage struct {
 	window        Window
 	before, after Timestamp
@@ -41,10 +41,7 @@ func (p passage) isEnd() bool { return p.after.Time.IsZero() }
 
 // isExact reports whether the backup was looking at the time. Otherwise it paused, or its clock leapt over the time.
 func (p passage) isExact(t time.Time) bool {
-	if p.isEnd() {
-		return p.before.Time.Equal(t)
-	}
-	return p.after.Time.Sub(p.before.Time) <= exactPauseMax || t.Sub(p.before.Time) <= time.Second
+	return !p.isEnd() && (p.after.Time.Sub(p.before.Time) <= exactPauseMax || t.Sub(p.before.Time) <= time.Second)
 }
 
 // agrees reports whether two passages can be the same moment.
@@ -93,8 +90,12 @@ func (c *Chain) findPassages(ctx context.Context, w Window, t time.Time) (passag
 		p := passage{window: w, before: stamp}
 		if i+1 < len(stamps) {
 			p.after = stamps[i+1]
+		} else if stamp.Time.Equal(t) {
+			p.after = stamp
 		}
-		if !stamp.Time.After(t) && (p.isEnd() || p.after.Time.After(t)) {
+		// The next timestamp of a clock that is set back is no later than the time.
+		isShown := stamp.Time.Equal(t) || (p.after.Time.Before(stamp.Time) && t.Sub(stamp.Time) <= time.Second)
+		if !stamp.Time.After(t) && (p.isEnd() || p.after.Time.After(t) || isShown) {
 			passages = append(passages, p)
 		}
 	}
