@@ -67,6 +67,22 @@ func TestIdleClusterGetsFewFiles(t *testing.T) {
 	}
 }
 
+// The events of a lone write get a file before a timestamp has their revision, and state has no revision at all.
+func TestLoneChangeIsRestorableByTimeAtOnce(t *testing.T) {
+	t.Parallel()
+	h := newHarness(t, clustertest.Config{})
+	h.start(func(cfg *Config) { cfg.Tuning.Interval, cfg.Tuning.IdleInterval = 300*time.Millisecond, time.Hour })
+	h.awaitRecord("something is restorable", func(b *pb.Backup) bool { return b.RestorableRevision != 0 })
+	time.Sleep(700 * time.Millisecond) // the next file is due at its first event
+	newest := must(h.client.Put(h.ctx, []byte("lone"), nil))
+	h.awaitRecord("the write is restorable", func(b *pb.Backup) bool { return b.RestorableRevision >= uint64(newest) })
+	h.set("kv.retention", "2h")
+	h.awaitRecord("the setting is restorable", func(b *pb.Backup) bool {
+		plan, _, _ := h.restore(repository.Goal{Time: time.Unix(0, b.RestorableUnixNanos)})
+		return plan.Settings["kv.retention"] == "2h"
+	})
+}
+
 func TestStopEndsOwnerAndStandby(t *testing.T) {
 	t.Parallel()
 	h := newHarness(t, clustertest.Config{})

@@ -42,6 +42,7 @@ type eventLog struct {
 	// Owned by collect:
 	rows, spare *repository.Builder
 	after       client.Revision     // of the file that is being filled
+	stamped     client.Revision     // of the last timestamp that was handed over
 	last        shard.EventPosition // of the last event that was collected; it may be in a fragment, above closed
 	handedOver  time.Time           // its predecessor
 	answered    time.Time           // when the watch last did
@@ -51,8 +52,8 @@ type eventLog struct {
 }
 
 func (c *chain) newEventLog() *eventLog {
-	l := &eventLog{chain: c, batches: make(chan eventBatch), after: c.mu.position, handedOver: time.Now(), answered: time.Now(),
-		rows: new(repository.Builder), spare: new(repository.Builder)}
+	l := &eventLog{chain: c, batches: make(chan eventBatch), after: c.mu.position, stamped: c.mu.position,
+		handedOver: time.Now(), answered: time.Now(), rows: new(repository.Builder), spare: new(repository.Builder)}
 	l.closed.Store(uint64(l.after))
 	return l
 }
@@ -183,8 +184,8 @@ func (l *eventLog) isDue(closed client.Revision) bool {
 		return true
 	case l.writingSince.Load() != nil:
 		return false
-	case closed == l.after:
-		return last != 0 && age >= l.Tuning.IdleInterval
+	case closed == l.after: // the file before may have ended ahead of the timestamp of its last write
+		return last > l.stamped || (last != 0 && age >= l.Tuning.IdleInterval)
 	default:
 		return last > l.after || age >= 2*l.Tuning.Interval
 	}
@@ -199,6 +200,9 @@ func (l *eventLog) handOver(ctx context.Context, upTo client.Revision) error {
 		return context.Cause(ctx)
 	}
 	l.timestamps.remove(b.stamps)
+	if n := len(b.stamps); n > 0 {
+		l.stamped = b.stamps[n-1].Revision
+	}
 	l.rows, l.spare, l.after, l.handedOver = l.spare, l.rows, upTo, time.Now()
 	l.rows.Reset()
 	return nil

@@ -164,10 +164,14 @@ func (c *chain) tick(ctx context.Context, u urgency) (serial uint64, err error) 
 	if err != nil {
 		return 0, err
 	}
+	writes := c.writer.StateWrites()
 	for _, content := range contents {
 		if err := c.writer.WriteState(ctx, at, content); err != nil {
 			return 0, err
 		}
+	}
+	if c.writer.StateWrites() != writes { // it has no revision, so only this timestamp can restore it
+		u = urgent
 	}
 	return c.timestamps.add(at, u), nil
 }

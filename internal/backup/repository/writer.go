@@ -36,6 +36,8 @@ type Writer struct {
 		manifest manifestName                 // the newest whole one, or zero
 		partial  manifestName                 // this Writer's last one, or zero
 		limited  bool                         // the chain may have a file of limits
+
+		stateWrites int
 	}
 }
 
@@ -208,7 +210,15 @@ func (w *Writer) WriteState(ctx context.Context, at Timestamp, s Section) error 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.state[section], w.mu.digests[section] = name, digest
+	w.mu.stateWrites++
 	return nil
+}
+
+// StateWrites returns how many files WriteState has written.
+func (w *Writer) StateWrites() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.stateWrites
 }
 
 func (w *Writer) write(ctx context.Context, name fileName, buffer []byte) error {
