@@ -31,6 +31,7 @@ const (
 	phaseEvents    = "reading events"
 	phaseChecking  = "checking keys"
 	phaseComparing = "comparing keys"
+	phaseAwaiting  = "waiting for the backup"
 )
 
 // Progress says how far a restore has come.

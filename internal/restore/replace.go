@@ -33,6 +33,9 @@ const (
 	passesMax = 3
 	// backupWait bounds the wait for a continuous backup, which is asked each backupPoll.
 	backupWait, backupPoll = 10 * time.Second, 100 * time.Millisecond
+	// stateLag is how long a change of users or settings takes to show in the record of a backup. An idle one does not tell
+	// more often that there was none.
+	stateLag = 4 * time.Second
 )
 
 // ErrClientsWrite: the keys were never all as in the backup. Stop the clients, and repeat the restore.
@@ -66,6 +69,7 @@ type ReplaceResult struct {
 type replacement struct {
 	Config
 	options ReplaceOptions
+	began   time.Time
 	version clusterversion.Version
 	record  *prefixRecord
 	load    *bulkload.Record // nil: the cluster has none
@@ -82,7 +86,7 @@ type replacement struct {
 // a moment at which the cluster had all keys of the backup, and no other key from before the call. Its errors are
 // ErrClientsWrite, and those of Everything and Prefix.
 func Replace(ctx context.Context, c Config, o ReplaceOptions) (ReplaceResult, error) {
-	r := &replacement{Config: c.withDefaults(), options: o}
+	r := &replacement{Config: c.withDefaults(), options: o, began: time.Now()}
 	if err := r.inspect(ctx); err != nil {
 		return r.result, err
 	}
@@ -273,12 +277,15 @@ func (r *replacement) awaitBackup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	r.Progress(Progress{Phase: phaseAwaiting})
 	for deadline := time.Now().Add(backupWait); ; time.Sleep(backupPoll) {
 		got, err := bulkload.Call(ctx, r.Target, r.Target.Admin.GetBackup, &pb.GetBackupRequest{})
-		switch b := got.GetBackup(); {
+		b := got.GetBackup()
+		hasState := b.GetRestorableUnixNanos() > r.began.UnixNano() || time.Since(r.began) > stateLag || b.GetOwner() == ""
+		switch {
 		case b == nil:
 			return err
-		case client.Revision(b.RestorableRevision) >= present:
+		case client.Revision(b.RestorableRevision) >= present && hasState:
 			at := time.Unix(0, b.RestorableUnixNanos).UTC().Format(time.RFC3339Nano)
 			r.Warn("the state before this restore stays restorable from " + b.Location + ", at the time " + at)
 			return nil

@@ -146,6 +146,27 @@ func TestReplaceInTheOwnCluster(t *testing.T) {
 	s.expectContent(after)
 }
 
+// The last change before the restore takes no revision.
+func TestWayBackFromReplaceHasTheLastUser(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), newSite(t, clustertest.Config{})
+	s.startBackup()
+	_, good := s.awaitBackup()
+	c := s.asRoot(s.files, repository.Goal{Time: good})
+	var wayBack time.Time
+	c.Warn = func(text string) {
+		if _, at, ok := strings.Cut(text, "at the time "); ok {
+			wayBack = must(time.Parse(time.RFC3339Nano, at))
+		}
+	}
+	must(s.auth.UserAdd(ctx, &etcdpb.AuthUserAddRequest{Name: "late", Options: &authpb.UserAddOptions{NoPassword: true}}))
+	must(s.replace(c))
+	must(s.replace(s.asRoot(s.files, repository.Goal{Time: wayBack})))
+	if s.policy().User("late") == nil {
+		t.Errorf("the time %v lacks the user", wayBack)
+	}
+}
+
 // TestReplaceFromAnotherCluster has a backup with authentication, higher revisions, and more keys than its own quota allows.
 func TestReplaceFromAnotherCluster(t *testing.T) {
 	t.Parallel()
