@@ -1,8 +1,8 @@
 package backup
 
-// An owner that has lost its location, or a shard, still writes the record. So a standby also watches whether the backup
-// advances, and evicts an owner under which it does not. The owner never gives up by itself: alone, it keeps the hold and
-// reports its trouble.
+// An owner that has lost its location, or a shard, still writes the record. So a standby also watches whether the
+// backup advances, and evicts an owner under which it does not. The owner never gives up by itself: alone, it keeps the
+// hold and reports its trouble.
 //
 // Evictions must not starve the backup. A standby evicts only if it could do better, as far as it can tell beforehand.
 // If it then saves nothing either, it waits twice as long the next time, so that a slow file gets through.
@@ -42,8 +42,8 @@ type evictor struct {
 // restart begins the wait anew.
 func (e *evictor) restart() { e.since, e.able = time.Now(), false }
 
-// observe takes each record that a standby reads while the owner lives. When the time has come it makes this process the
-// owner, which the next reading shows.
+// observe takes each record that a standby reads while the owner lives. When the time has come it makes this process
+// the owner, which the next reading shows.
 func (e *evictor) observe(ctx context.Context, state recordState) {
 	if now := progressOf(state.backup); now != e.last {
 		e.last = now
@@ -71,8 +71,8 @@ func (e *evictor) couldSave(ctx context.Context) bool {
 	return err == nil
 }
 
-// evict changes the record's owner and nothing else. Unlike takeOver it may write before it has read the files: an owner
-// that still writes the record has shown that the cluster has not gone back in time.
+// evict changes the record's owner and nothing else. Unlike takeOver it may write before it has read the files: an
+// owner that still writes the record has shown that the cluster has not gone back in time.
 func (e *evictor) evict(ctx context.Context, state recordState, stood time.Duration) {
 	b := proto.CloneOf(state.backup)
 	b.Owner = e.Owner

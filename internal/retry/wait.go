@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Do calls attempt until that does not ask for another, and returns its error. If ctx ends in a pause, Do returns the cause.
+// Do calls attempt until that does not ask for another, and returns its error. If ctx ends in a pause, Do returns the
+// cause.
 func Do(ctx context.Context, b Backoff, attempt func() (again bool, err error)) error {
 	for n := 0; ; n++ {
 		if again, err := attempt(); !again {

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// Only its owner can read a file of a backup. So one command with sudo, or with an odd umask, could leave files that the
-// service cannot read. adopt prevents that, and skipClosed lets a backup go on beside those that are there.
+// Only its owner can read a file of a backup. So one command with sudo, or with an odd umask, could leave files that
+// the service cannot read. adopt prevents that, and skipClosed lets a backup go on beside those that are there.
 
 // adopt gives a new file or folder the rights that a umask has taken, and if root has made it, the repository's owner.
 // It ignores errors, because some file systems have neither modes nor owners.
