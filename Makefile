@@ -70,10 +70,10 @@ sim-availability: ## check the service while each lasting fault lasts, with SEED
 		-sim.lasting-seeds=$(if $(filter file,$(origin SEEDS)),48,$(SEEDS)) $(if $(LASTS),-sim.lasts=$(LASTS)) $(if $(TRACE),-sim.trace=$(abspath $(TRACE)))
 
 PLANTED := -tags planted -overlay bin/planted/overlay.json
-PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/restore ./internal/backup/repository
+PLANTED_PACKAGES ?= ./shard ./shard/machine ./shard/replica ./shard/feed ./shard/lessor ./router ./placement/driver ./raftgroup ./server ./server/etcdapi ./server/internal/httpport ./server/internal/console ./server/internal/authn ./internal/backup ./internal/bulkload ./internal/backup/restore ./internal/backup/repository
 
 sim-planted: ## plant known bugs, one at a time, and show which seed and which check catch them (BUG=part of a name; REMEMBER=1 saves the seeds)
-	$(GO) run ./internal/planted/overlay bin/planted
+	$(GO) run ./internal/testkit/planted/overlay bin/planted
 	$(GO) test $(PLANTED) -count=1 -run '^TestPlantedBugs' $(PLANTED_PACKAGES)
 	@$(GO) test $(PLANTED) -c -o bin/sim-planted.test ./test/sim
 	@bin/sim-planted.test -sim.planted -sim.only='$(BUG)' $(if $(REMEMBER),-sim.remember=test/sim/testdata/planted_seeds.txt)
@@ -120,14 +120,14 @@ alerts-test: ## test the alert rules and the dashboard of docs/deploy (needs Pro
 releases: ## test against the earlier releases, which are built from the git history (needs git and tar)
 	$(GO) test -tags releases -count=1 -timeout 20m -parallel 8 ./test/releases/... $(ARGS)
 
-lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal/lint
+lint: ## gofmt, go vet and staticcheck on all modules, and the rules of internal/testkit/lint
 	@unformatted="$$(gofmt -l .)" && \
 	  if [ -n "$$unformatted" ]; then echo "gofmt is needed on:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet -tags releases ./...
 	@$(GO) build -C internal/tools -o $(CURDIR)/bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	bin/staticcheck -tags releases ./...
 	@GO=$(GO) internal/tools/lint-modules $(CURDIR)/bin/staticcheck
-	$(GO) test -count=1 ./internal/lint/... ./internal/planted/...
+	$(GO) test -count=1 ./internal/testkit/lint/... ./internal/testkit/planted/...
 	$(GO) test -C internal/tools ./gotest
 
 generate: ## reproduce the generated code with pinned tools, and the reference pages

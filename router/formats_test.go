@@ -3,7 +3,7 @@ package router
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 	"github.com/kiloraft/kiloraft/shard"
 )
 

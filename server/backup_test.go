@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 )
 

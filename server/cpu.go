@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 
-	"github.com/kiloraft/kiloraft/internal/cgroup"
+	"github.com/kiloraft/kiloraft/internal/env/cgroup"
 	"github.com/kiloraft/kiloraft/server/node"
 )
 

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 )
 
 // awaitStatus asks for the cluster's status until it is as wanted.

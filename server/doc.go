@@ -38,7 +38,7 @@
 //
 // The calls of operators go to package server/internal/admin, and those of other nodes to peer_service.go.
 //
-// All connections to other nodes take the path that package internal/links chooses (peer_dialer.go).
+// All connections to other nodes take the path that package internal/dialer/links chooses (peer_dialer.go).
 //
 // A client that cannot reach a node asks another one to relay its connection (relay.go). The call then arrives
 // at its target as above, with the client's certificate.

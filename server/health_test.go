@@ -14,7 +14,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 )
 
 // TestANodeThatWaitsIsLiveAndNotReady starts a node that finds no cluster to join. A supervisor

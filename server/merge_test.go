@@ -7,7 +7,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 )
 
 // TestOperatorsAndPlacementMerge takes borders through all their changes on a real node.

@@ -13,7 +13,7 @@ import (
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/client"
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 )
 
 // quietTest has a cluster of the newest version, with both kinds of clients.

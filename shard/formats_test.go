@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
 // The samples here are those that golden_test.go lacks.

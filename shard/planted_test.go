@@ -5,8 +5,8 @@ package shard
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
-	"github.com/kiloraft/kiloraft/internal/planted/plantedtest"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
 )
 
 func TestPlantedBugsOfMerges(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/sstable/block"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
-	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/internal/env/memory"
 )
 
 // Writes wait when memtablesMax memtables exist. Pebble takes the memory of memtables out of the block

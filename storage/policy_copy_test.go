@@ -3,7 +3,7 @@ package storage
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
 func TestFormatOfPolicyCopy(t *testing.T) {

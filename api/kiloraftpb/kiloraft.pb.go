@@ -1774,7 +1774,7 @@ func (x *NodeInfo) GetRecurringRefusals() []*RecurringRefusal {
 // RecurringRefusal is a limit that keeps refusing the clients of a node.
 type RecurringRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"` // see internal/refusals
+	Kind          uint32                 `protobuf:"varint,1,opt,name=kind,proto3" json:"kind,omitempty"` // see internal/limits/refusals
 	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Seconds       uint64                 `protobuf:"varint,3,opt,name=seconds,proto3" json:"seconds,omitempty"` // since the first one
 	Method        string                 `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`    // of the last one; empty for the native protocol

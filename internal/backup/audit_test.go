@@ -6,7 +6,7 @@ import (
 	"time"
 
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/clustertest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
 )
 
 func TestLostFilesBreakTheChain(t *testing.T) {

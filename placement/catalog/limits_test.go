@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/goldentest"
 	"github.com/kiloraft/kiloraft/internal/limits"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
 func addLimit(prefix string) func(*limits.Set) (*limits.Set, error) {

@@ -3,7 +3,7 @@ package transport
 import (
 	"testing"
 
-	"github.com/kiloraft/kiloraft/internal/goldentest"
+	"github.com/kiloraft/kiloraft/internal/testkit/goldentest"
 )
 
 func TestFormatOfVersionedHandshakes(t *testing.T) {

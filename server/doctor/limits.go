@@ -1,6 +1,6 @@
 package doctor
 
-import "github.com/kiloraft/kiloraft/internal/limitstatus"
+import "github.com/kiloraft/kiloraft/internal/describe/limitstatus"
 
 // limitFindingsMax is the number of limits that get a finding of their own.
 const limitFindingsMax = 20

@@ -3,7 +3,7 @@ package etcdapi
 import (
 	"context"
 
-	"github.com/kiloraft/kiloraft/internal/memory"
+	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )

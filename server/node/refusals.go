@@ -2,7 +2,7 @@ package node
 
 import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
-	"github.com/kiloraft/kiloraft/internal/refusals"
+	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 )
 
 // Refusals returns the log in which the node's services note what they refuse their clients.

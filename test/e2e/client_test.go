@@ -5,7 +5,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/client/clienttest"
-	"github.com/kiloraft/kiloraft/internal/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 // TestClientSuite runs the test suite of package client against real processes.

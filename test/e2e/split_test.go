@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/cputest"
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 )
 
 type splitJSON struct {

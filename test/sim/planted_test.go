@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/planted"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
 )
 
 // wrongResult has what the checks say of an operation that saw or did the wrong thing.
@@ -199,7 +199,7 @@ var pendingBugs = map[planted.Bug]string{
 	planted.RecoveryUnnoticed:           "likewise",
 	planted.ResumeAtHighest:             "likewise",
 	planted.EndedEarly:                  "runs have no restoring process; internal/bulkload's tests cover it",
-	planted.UndoOverwrites:              "runs have no restoring process; internal/restore's tests cover it",
+	planted.UndoOverwrites:              "runs have no restoring process; internal/backup/restore's tests cover it",
 	planted.SharedName:                  "runs have no backups; internal/backup/repository's tests cover it",
 	planted.RestoreInsideCopy:           "likewise",
 	planted.ForeignCluster:              "likewise",

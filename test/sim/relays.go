@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/links"
+	"github.com/kiloraft/kiloraft/internal/dialer/links"
 )
 
 // relays is the links.Dialer of one incarnation of a node. The node's own code chooses the paths. The Network lets what the node

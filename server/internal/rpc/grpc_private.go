@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 
-	"github.com/kiloraft/kiloraft/internal/refusals"
+	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/server/internal/rpc/admission"
 )
 

@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
-	"github.com/kiloraft/kiloraft/internal/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 )
 
 func restore(t *testing.T, file string, flags ...string) *store {

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/child"
+	"github.com/kiloraft/kiloraft/internal/env/child"
 )
 
 // Command returns a command that is killed when ctx ends, or with the caller. It does not see the

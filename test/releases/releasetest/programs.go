@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/clustertest/waittest"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest/waittest"
 	"github.com/kiloraft/kiloraft/test/releases/history"
 )
 

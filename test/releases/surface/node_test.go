@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/porttest"
+	"github.com/kiloraft/kiloraft/internal/testkit/porttest"
 	"github.com/kiloraft/kiloraft/test/internal/subprocess"
 )
 

@@ -8,8 +8,8 @@ import (
 	"github.com/kiloraft/kiloraft/internal/backup"
 	"github.com/kiloraft/kiloraft/internal/backup/location"
 	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/backup/restore"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/restore"
 )
 
 // explain adds the next step to an error, and gives a backup that does not exist its exit code.

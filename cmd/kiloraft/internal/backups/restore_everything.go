@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/backup/restore"
 	"github.com/kiloraft/kiloraft/internal/bulkload"
-	"github.com/kiloraft/kiloraft/internal/restore"
 	"github.com/kiloraft/kiloraft/internal/words"
 	"github.com/kiloraft/kiloraft/shard"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/connection"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/output"
-	"github.com/kiloraft/kiloraft/internal/cgroup"
+	"github.com/kiloraft/kiloraft/internal/env/cgroup"
 )
 
 // Context is one run of the program: what every command takes from its process. Tests replace the functions.

@@ -11,7 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/clitest"
-	"github.com/kiloraft/kiloraft/internal/upgrade"
+	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
 )
 
 // nodesAt returns nodes with IDs from 1 on. Each has three digits: its newest, minimum and active version. "-" is a

@@ -1,0 +1,43 @@
+package restore
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/client"
+	"github.com/kiloraft/kiloraft/internal/backup/location/locationtest"
+	"github.com/kiloraft/kiloraft/internal/backup/repository"
+	"github.com/kiloraft/kiloraft/internal/testkit/clustertest"
+)
+
+func TestKeysOfAnUnseenLeaseStay(t *testing.T) {
+	t.Parallel()
+	ctx, source, target := t.Context(), newSite(t, clustertest.Config{}), newSite(t, clustertest.Config{})
+	source.startBackup()
+	hangs, goOn := make(chan struct{}, 1), make(chan struct{})
+	source.files.Intercept(func(_ context.Context, op locationtest.Operation) error {
+		if op.Kind == locationtest.Put && strings.Contains(op.Name, "/events/") {
+			select {
+			case hangs <- struct{}{}:
+			default:
+			}
+			<-goOn
+		}
+		return nil
+	})
+	<-hangs
+	lease := must(source.root.Grant(ctx, 24*time.Hour)).ID
+	revision := source.put("key", "value", client.WithLease(lease))
+	must(source.root.RevokeWithRevision(ctx, lease))
+	close(goOn)
+	source.awaitBackup()
+
+	c, warned := target.from(source.files, repository.Goal{Revision: revision}), ""
+	c.Warn = func(text string) { warned += text }
+	must(Everything(ctx, c, EverythingOptions{}))
+	if ttl := must(target.root.TimeToLive(ctx, lease)).TTL; ttl != unseenTTL || !strings.Contains(warned, lease.String()) {
+		t.Errorf("the lease has a TTL of %v, and the warning is %q", ttl, warned)
+	}
+}

@@ -1,0 +1,14 @@
+//go:build planted
+
+package restore
+
+import (
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/planted"
+	"github.com/kiloraft/kiloraft/internal/testkit/planted/plantedtest"
+)
+
+func TestPlantedBugs(t *testing.T) {
+	plantedtest.AllFail(t, []plantedtest.Case{{Bug: planted.UndoOverwrites, Test: TestPrefixKeepsWhatIsWrittenMeanwhile}})
+}

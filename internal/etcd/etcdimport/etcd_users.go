@@ -1,0 +1,102 @@
+package etcdimport
+
+// etcd's Auth service does not return the hashes of passwords. So the users of a running etcd are read from a snapshot, which is as large
+// as its database. The service only tells whether there are any, and whether they have changed.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/etcdsnapshot"
+	"github.com/kiloraft/kiloraft/internal/etcd/spool"
+)
+
+// downloadsMax bounds the snapshots in a row that are outdated: users change meanwhile, or the member that sends them lags.
+const downloadsMax = 3
+
+var errNotRoot = errors.New("only a user with the role root may read them from etcd")
+
+func (s *running) auth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error) {
+	if has, err := s.hasUsers(ctx); err != nil || !has {
+		return etcdsnapshot.Auth{}, err
+	}
+	for downloads := 0; ; downloads++ {
+		state, err := call(ctx, s.timeout, pb.NewAuthClient(s.conn).AuthStatus, &pb.AuthStatusRequest{})
+		switch {
+		case refusedWith(err, codes.Unimplemented): // before etcd 3.5
+			return s.downloadAuth(ctx, progress)
+		case err != nil:
+			return etcdsnapshot.Auth{}, err
+		case s.downloaded.Revision >= max(state.AuthRevision, 1) && s.downloaded.Enabled == state.Enabled:
+			return s.downloaded, nil
+		case downloads == downloadsMax:
+			return etcdsnapshot.Auth{}, fmt.Errorf("they have changed in etcd while they were read, %d times in a row", downloadsMax)
+		}
+		if s.downloaded, err = s.downloadAuth(ctx, progress); err != nil {
+			return etcdsnapshot.Auth{}, err
+		}
+	}
+}
+
+// hasUsers reports whether there is a user or a role.
+func (s *running) hasUsers(ctx context.Context) (bool, error) {
+	users, err := call(ctx, s.timeout, pb.NewAuthClient(s.conn).UserList, &pb.AuthUserListRequest{})
+	switch {
+	case refusedWith(err, codes.PermissionDenied):
+		return false, errNotRoot
+	case refusedWith(err, codes.Unimplemented): // a server with a part of etcd's API
+		return false, nil
+	case err != nil || len(users.Users) > 0:
+		return true, err
+	}
+	roles, err := call(ctx, s.timeout, pb.NewAuthClient(s.conn).RoleList, &pb.AuthRoleListRequest{})
+	return len(roles.GetRoles()) > 0, err
+}
+
+func (s *running) downloadAuth(ctx context.Context, progress func(Progress)) (etcdsnapshot.Auth, error) {
+	f, err := spool.TempFile("")
+	if err != nil {
+		return etcdsnapshot.Auth{}, temporaryFileError(err)
+	}
+	if err := s.download(ctx, f, progress); err != nil {
+		return etcdsnapshot.Auth{}, errors.Join(err, f.Close())
+	}
+	r, err := etcdsnapshot.OpenFile(ctx, f)
+	if err != nil {
+		return etcdsnapshot.Auth{}, fmt.Errorf("etcd's snapshot: %w", err)
+	}
+	defer r.Close()
+	return r.Auth()
+}
+
+// download writes a snapshot to a temporary file. The timeout is for each chunk.
+func (s *running) download(ctx context.Context, file io.Writer, progress func(Progress)) error {
+	limited, cancel := context.WithCancel(ctx)
+	defer cancel()
+	stalled := time.AfterFunc(s.timeout, cancel)
+	defer stalled.Stop()
+	stream, err := pb.NewMaintenanceClient(s.conn).Snapshot(limited, &pb.SnapshotRequest{})
+	if err != nil {
+		return sourceError(ctx, err)
+	}
+	for done := int64(0); ; stalled.Reset(s.timeout) {
+		chunk, err := stream.Recv()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return sourceError(ctx, err)
+		}
+		if _, err := file.Write(chunk.Blob); err != nil {
+			return temporaryFileError(err)
+		}
+		done += int64(len(chunk.Blob))
+		progress(Progress{Phase: ReadingUsers, Done: done, Total: done + int64(chunk.RemainingBytes)})
+	}
+}

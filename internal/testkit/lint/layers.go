@@ -1,0 +1,114 @@
+package lint
+
+import (
+	"slices"
+	"strings"
+)
+
+// layers orders the packages of the module. A package imports only packages of earlier
+// layers. A folder that is not listed belongs to the listed folder with the longest
+// matching prefix.
+var layers = [][]string{
+	{"internal/words"},
+	{"internal/codec", "internal/clusterversion", "internal/input", "internal/env/memory"},
+	{"shard", "internal/env", "internal/auth"},
+	{"internal/retry"},
+	{"internal/limits", "internal/dialer/links", "internal/limits/refusals"},
+	{"storage/internal/disk", "internal/limits/ratelimit"},
+	{"storage", "placement", "api", "shard/quota", "shard/usage"},
+	{"raftgroup", "router", "internal/describe", "internal/describe/upgrade", "internal/describe/backupstatus", "internal/describe/limitstatus"},
+	{"raftgroup/transport", "shard/machine", "shard/splitkey", "shard/keycount", "shard/feed"},
+	{"shard/internal/maintenance", "shard/traffic"},
+	{"shard/replica", "placement/catalog"},
+	{"shard/revision", "shard/lessor"},
+	{"placement/driver"},
+	{"server/node", "server/internal/await", "server/internal/history", "server/internal/audit", "client", "internal/backup/location"},
+	{"server/internal/authn", "internal/bulkload", "internal/backup/repository", "server/etcdapi/concurrencypb"},
+	{"server/internal/rpc"},
+	{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "server/internal/httpport", "server/internal/listener", "internal/backup", "internal/etcd/etcdimport", "internal/backup/restore", "internal/format1"},
+	{"server/internal/gateway", "server/internal/legacy"},
+	{"server/internal/console"},
+	{"server", "test/sim", "internal/bench"},
+	{"internal/testkit/clustertest"},
+	{"cmd", "bench", "node"}, // the last two are former import paths
+}
+
+// exceptions are packages outside the layers: what each may import, and who may import it.
+var exceptions = map[string]struct{ imports, importers []string }{
+	// The real clock and real goroutines. The simulation replaces them.
+	"internal/env/prod": {imports: []string{"internal/env"}, importers: []string{"server", "client"}},
+	// Certificates need files, sockets and the wall clock.
+	"internal/certs": {imports: []string{"shard", "internal/input"}, importers: []string{"router", "server", "server/internal/audit", "server/internal/authn", "server/internal/rpc", "server/internal/listener", "server/internal/httpport", "client", "internal/backup/location", "cmd", "test/chaos", "test/compare"}},
+	// Connections need sockets and DNS.
+	"internal/dialer": {imports: []string{"api"}, importers: []string{"router", "server", "server/internal/listener", "cmd"}},
+	// A login blocks, and reads the wall clock.
+	"internal/dialer/login": {imports: []string{"shard", "router"}, importers: []string{"client", "cmd", "internal/testkit/clustertest"}},
+	// A question to all nodes has a form for steps, and one that starts goroutines.
+	"server/internal/ask": {imports: []string{"api", "shard"},
+		importers: []string{"server/node", "server/internal/admin", "server/internal/history"}},
+	// The limits of a container are in real files.
+	"internal/env/cgroup": {importers: []string{"server", "cmd"}},
+	// Addresses need package net.
+	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
+	// Snapshots of etcd need real files.
+	"internal/etcd/spool":         {importers: []string{"internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
+	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport"}},
+	"internal/testkit/lint":       {},
+	"internal/testkit/cputest":    {},
+	"internal/testkit/porttest":   {imports: []string{"internal/env/child"}, importers: []string{"test/releases", "internal/testkit/clustertest"}},
+	"internal/testkit/goldentest": {imports: []string{"internal/clusterversion"}},
+	// Planted bugs are edits that an overlay applies. The product's source has none.
+	"internal/testkit/planted": {importers: []string{"test/sim"}},
+	// Programs that start nodes as their children.
+	"internal/env/child":         {importers: []string{"cmd", "internal/testkit/porttest", "test/internal/subprocess", "test/standin", "test/compare", "test/internal/localcluster"}},
+	"test/internal/subprocess":   {imports: []string{"internal/env/child"}, importers: []string{"test/internal/localcluster", "test/chaos", "test/elastic", "test/compare", "test/releases", "test/standin"}},
+	"test/internal/localcluster": {imports: []string{"shard"}, importers: []string{"test/chaos", "test/elastic", "test/compare", "test/releases"}},
+	// Faults between real processes, and the calls that show who serves meanwhile.
+	"test/internal/proxy": {importers: []string{"test/chaos", "test/compare"}},
+	"test/internal/probe": {importers: []string{"test/chaos", "test/compare"}},
+	// Programs and tests that use a cluster of real processes.
+	"test/standin": {imports: []string{"internal/env/child"}},
+	"test/e2e":     {},
+	"test/chaos":   {imports: []string{"shard", "client", "test/sim", "test/releases", "internal/bench", "internal/certs", "internal/env/child", "internal/clusterversion", "internal/words"}},
+	"test/elastic": {imports: []string{"api", "internal/bench", "internal/env/child", "client", "shard", "internal/words"}},
+	"test/compare": {imports: []string{"internal/bench", "internal/env/child", "client", "internal/words"}},
+	// Tests against earlier releases, which they build from the git history.
+	"test/releases": {imports: []string{"internal/testkit/clustertest", "api", "shard", "shard/machine", "raftgroup", "storage", "client", "internal/env/child", "internal/clusterversion"}, importers: []string{"test/chaos"}},
+}
+
+// mayUseRealWorld reports whether a file may import an exception: all may above the packages
+// that consist of steps, and their adapters.
+func mayUseRealWorld(path, owner string) bool {
+	return !consistsOfSteps(owner) || Adapters[path] != ""
+}
+
+// ownerOf returns the listed package that pkg belongs to, or "".
+func ownerOf(pkg string) string {
+	owner := ""
+	consider := func(listed string) {
+		if (pkg == listed || strings.HasPrefix(pkg, listed+"/")) && len(listed) > len(owner) {
+			owner = listed
+		}
+	}
+	for _, layer := range layers {
+		for _, listed := range layer {
+			consider(listed)
+		}
+	}
+	for listed := range exceptions {
+		consider(listed)
+	}
+	return owner
+}
+
+// layerOf returns the index of a listed package's layer, or -1 for an exception.
+func layerOf(owner string) int {
+	return slices.IndexFunc(layers, func(layer []string) bool { return slices.Contains(layer, owner) })
+}
+
+// consistsOfSteps reports whether a package is below server/node, so that its code must run in
+// the simulation.
+func consistsOfSteps(owner string) bool {
+	layer := layerOf(owner)
+	return layer >= 0 && layer < layerOf("server/node")
+}
