@@ -124,7 +124,7 @@ groups:
           runbook: docs/operating/alerts.md#kiloraftreplicashavestopped
 
       - alert: KiloraftBackupIsOld
-        expr: time() - max by (job) (kiloraft_backup_restorable_timestamp_seconds) > 60 and max by (job) (kiloraft_backup_configured) == 1
+        expr: abs(time() - max by (job) (kiloraft_backup_restorable_timestamp_seconds)) > 60 and max by (job) (kiloraft_backup_configured) == 1
         for: 1m
         labels: {severity: warning}
         annotations:

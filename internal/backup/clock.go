@@ -62,7 +62,8 @@ func (c *clock) isDoubtful() bool {
 	return c.lead != nil || (!c.decided.IsZero() && (now.Sub(c.shown)-time.Since(c.decided)).Abs() > clockSkewMax)
 }
 
-// compare takes the time of a node, which has read it after asked. It reports whether the two clocks have begun to differ.
+// compare takes the time of a node, which has read it after asked. It reports whether the two clocks have begun to
+// differ.
 func (c *clock) compare(unixNanos int64, asked time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,8 +102,8 @@ func (c *clock) trouble() string {
 	if c.offset != 0 {
 		taken = "the cluster's"
 	}
-	return fmt.Sprintf("the clock of the backup's machine is %v %s the cluster's, and its timestamps are by %s; set the wrong one",
-		c.skew.Abs().Round(time.Second), side, taken)
+	return fmt.Sprintf("the clock of the backup's machine is %v %s the cluster's, and its timestamps are by %s; "+
+		"set the wrong one", c.skew.Abs().Round(time.Second), side, taken)
 }
 
 func (p *process) compareClocks(unixNanos int64, asked time.Time) {

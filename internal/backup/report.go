@@ -36,13 +36,13 @@ func (r *report) update(change func(*report)) {
 	change(r)
 }
 
-// inherit takes what is restorable from the files of the record's chain, which may be nil. Until that has a full backup, the
-// record tells the end of an earlier one.
+// inherit takes what is restorable from the files of the record's chain, which may be nil. Until that has a full
+// backup, the record tells the end of an earlier one.
 func (r *report) inherit(record *pb.Backup, chain *repository.Chain) {
 	var end repository.Timestamp
 	switch {
 	case chain == nil || len(chain.FullBackups) == 0:
-		end = repository.Timestamp{Revision: client.Revision(record.RestorableRevision), Time: time.Unix(0, record.RestorableUnixNanos)}
+		end.Revision, end.Time = client.Revision(record.RestorableRevision), time.Unix(0, record.RestorableUnixNanos)
 	case len(chain.Windows) > 0:
 		w := chain.Windows[len(chain.Windows)-1]
 		end = repository.Timestamp{Revision: w.Last, Time: w.LastTime}

@@ -1,6 +1,7 @@
 package location
 
-// A folder of the file system has no order, so every listing reads all its names. These methods read them once, and look at few files.
+// A folder of the file system has no order, so every listing reads all its names. These methods read them once, and
+// look at few files.
 
 import (
 	"context"

@@ -1,7 +1,7 @@
 package location
 
-// S3 lists only forwards, a page at a time. These functions find the end of a long listing, and its folders, without the
-// names in between.
+// S3 lists only forwards, a page at a time. These functions find the end of a long listing, and its folders, without
+// the names in between.
 
 import (
 	"context"
@@ -21,8 +21,8 @@ const (
 	probesPerScale = 8
 )
 
-// A Border divides a listing. It returns a negative number for a name before it, a positive one for a name after it, and 0
-// for a name that does not tell. It is safe for concurrent use.
+// A Border divides a listing. It returns a negative number for a name before it, a positive one for a name after it,
+// and 0 for a name that does not tell. It is safe for concurrent use.
 type Border func(name string) int
 
 // A Tail is the last files before a Border, in order. It has at least one if there is any, and at most a page.
@@ -60,8 +60,8 @@ func (s Skipper) Folders(ctx context.Context) (folders []string, err error) {
 	return folders, nil
 }
 
-// Tail takes the numbers in a name for the digits of one large number, and searches for the border in rounds. Each round lists a
-// page from several numbers at once. Millions of files take about six rounds.
+// Tail takes the numbers in a name for the digits of one large number, and searches for the border in rounds. Each
+// round lists a page from several numbers at once. Millions of files take about six rounds.
 func (s Skipper) Tail(ctx context.Context, prefix string, border Border) (Tail, error) {
 	last, err := s.readPage(ctx, prefix, "", border)
 	if err != nil || len(last) < s.PageFiles {
@@ -119,8 +119,8 @@ func (s Skipper) readPage(ctx context.Context, prefix, after string, border Bord
 	return files, nil
 }
 
-// spread returns ascending numbers between the end of a page and a limit, at least the page's width apart. Even spaces narrow a
-// known range. Growing ones find the scale of an unknown one.
+// spread returns ascending numbers between the end of a page and a limit, at least the page's width apart. Even spaces
+// narrow a known range. Growing ones find the scale of an unknown one.
 func spread(first, last, limit *big.Int, name string) []*big.Int {
 	if limit == nil || limit.Cmp(last) <= 0 {
 		limit = numberOf(digit.ReplaceAllString(name, "9"))

@@ -38,6 +38,7 @@ type Plan struct {
 	bases      []FullBackup // the newest is first
 	stateFiles stateFiles
 	stateTime  instant // no later state is restored
+	isInPause  bool    // the goal's time; that may be the end of a setback that a skim does not see
 }
 
 // Plan chooses the revision of a goal, and reads its state. It fails with ErrNothingRestorable, ErrOutsideWindows,
@@ -127,14 +128,15 @@ func (p *Plan) chooseNewest(ctx context.Context, chains []*Chain) error {
 	return ErrNothingRestorable
 }
 
-// checkNotOvertaken fails if a single backup counts as the newest only by its clock. A continuous one with higher revisions
-// has gone on beside it, unless the cluster has gone back in time.
+// checkNotOvertaken fails if a single backup counts as the newest only by its clock. A continuous one with higher
+// revisions has gone on beside it, unless the cluster has gone back in time.
 func (c *Chain) checkNotOvertaken(ctx context.Context, chains []*Chain, chosen Window) error {
 	for _, other := range chains {
 		n := len(other.Windows)
 		if n > 0 && other.Windows[n-1].Last > chosen.Last && !c.mayBeContinuous(ctx) && other.mayBeContinuous(ctx) {
-			return refuse(ErrUncertainTime, "the newest revision is not certain: the single backup in chain %s is dated later, "+
-				"and has %v; the continuous one in chain %s has %v", c.ID, chosen, other.ID, other.Windows[n-1])
+			return refuse(ErrUncertainTime, "the newest revision is not certain: the single backup in chain %s "+
+				"is dated later, and has %v; the continuous one in chain %s has %v",
+				c.ID, chosen, other.ID, other.Windows[n-1])
 		}
 	}
 	return nil

@@ -2,6 +2,7 @@ package repository
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"runtime"
 	"testing"
@@ -159,15 +160,20 @@ func TestTimeWithWrongClocks(t *testing.T) {
 				w.now = at(seconds - 1)
 				w.step("a=1")
 			}
+			w.wantSound()
+			for _, mark := range w.names("setback") { // as earlier releases leave it
+				w.files.Remove(mark)
+			}
 			for seconds, want := range test.want {
 				if want != refused {
 					w.wantRestored(Goal{Time: at(seconds)}, want)
 					continue
 				}
 				_, err := w.restore(Goal{Time: at(seconds)})
-				wantError(t, err, ErrUncertainTime, "the nearest are revision")
+				if seconds != hour || !errors.Is(err, ErrOutsideWindows) { // it is after the end, too
+					wantError(t, err, ErrUncertainTime, "the nearest are revision")
+				}
 			}
-			w.wantSound()
 		})
 	}
 }

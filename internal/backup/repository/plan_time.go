@@ -1,9 +1,9 @@
 package repository
 
-// A time names a revision only as far as the backup's clock was right. A clock that leaps ahead skips times, and one that
-// is set back shows them twice. Of two clocks that contradict each other the timestamps do not tell the right one. So a
-// time is restored if the clock has shown it at one place only, and has not skipped it afterwards. That it was skipped
-// before does no harm: that is a clock which was ahead, and was corrected.
+// A time names a revision only as far as the backup's clock was right. A clock that leaps ahead skips times, and one
+// that is set back shows them twice. Of two clocks that contradict each other the timestamps do not tell the right one.
+// So a time is restored if the clock has shown it at one place only, and has not skipped it afterwards. That it was
+// skipped before does no harm: that is a clock which was ahead, and was corrected.
 
 import (
 	"context"
@@ -50,7 +50,7 @@ func (p *Plan) chooseTime(ctx context.Context, s *Survey, windows []Window, t ti
 			formatMillis(chosen.before.Time), formatTime(t))
 	}
 	p.chain, p.stateTime = s.Chain(chosen.window.Chain), instantOf(t)
-	p.Revision, p.Time = chosen.before.Revision, chosen.before.Time
+	p.Revision, p.Time, p.isInPause = chosen.before.Revision, chosen.before.Time, !chosen.isExact(t)
 	return nil
 }
 
@@ -60,7 +60,8 @@ func choosePassage(passages []passage, t time.Time, wasSetBack bool) (passage, b
 		if chosen.isExact(t) {
 			contradicts := func(p passage) bool { return !p.agrees(chosen) }
 			showsItToo := func(p passage) bool { return p.isExact(t) && contradicts(p) }
-			return chosen, !slices.ContainsFunc(passages[i+1:], contradicts) && !slices.ContainsFunc(passages[:i], showsItToo)
+			return chosen, !slices.ContainsFunc(passages[i+1:], contradicts) &&
+				!slices.ContainsFunc(passages[:i], showsItToo)
 		}
 	}
 	// The time lies in a pause. Earlier windows may have ended before it.
@@ -83,7 +84,8 @@ func uncertain(t time.Time, passages []passage) error {
 		}
 		for _, s := range stamps {
 			if s.Revision >= p.window.First {
-				choices = append(choices, fmt.Sprintf("revision %d of chain %s (%s)", s.Revision, p.window.Chain, formatMillis(s.Time)))
+				choices = append(choices, fmt.Sprintf("revision %d of chain %s (%s)",
+					s.Revision, p.window.Chain, formatMillis(s.Time)))
 			}
 		}
 	}

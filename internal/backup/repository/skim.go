@@ -1,6 +1,7 @@
 package repository
 
-// A busy month is 2.6 million files, and a takeover or a restore needs a few of them. Skimming finds these by their names.
+// A busy month is 2.6 million files, and a takeover or a restore needs a few of them. Skimming finds these by their
+// names.
 //
 // It searches for the last events files before the goal. The last of them names the newest manifest and state that its
 // writer knew, and the listings of the other folders begin there. The events between that full backup and the goal are
@@ -36,7 +37,7 @@ func (r *Repository) Plan(ctx context.Context, goal Goal, target shard.ClusterID
 	}
 	_, isRefusal := errors.AsType[*refusal](err)
 	switch {
-	case err == nil && p.Revision >= p.chain.stateFrom:
+	case err == nil && p.Revision >= p.chain.stateFrom && !p.isInPause:
 		return p, nil
 	case err != nil && !isRefusal && !isUnreadable(err):
 		return nil, err
@@ -56,8 +57,9 @@ func (s *Survey) endsBefore(goal Goal) bool {
 
 // skim returns a Survey of the chains that matter for a goal, without sizes.
 //
-// A cluster's continuous chains follow each other, and single ones lie beside them. So it goes back to the last continuous
-// chain that has the goal. The one before that is needed too: its revisions or its times may have been higher.
+// A cluster's continuous chains follow each other, and single ones lie beside them. So it goes back to the last
+// continuous chain that has the goal. The one before that is needed too: its revisions or its times may have been
+// higher.
 func (r *Repository) skim(ctx context.Context, goal Goal) (*Survey, error) {
 	ids, err := r.chainIDs(ctx)
 	if err != nil {

@@ -91,7 +91,8 @@ func (c *Chain) listAround(ctx context.Context, goal Goal) error {
 			return c.listAround(ctx, Goal{})
 		}
 		beyond := 0
-		files, err := c.list(ctx, "events/", justBefore(before[max(len(before)-filesAroundGoal, 0)].name), func(n fileName) bool {
+		first := before[max(len(before)-filesAroundGoal, 0)].name
+		files, err := c.list(ctx, "events/", justBefore(first), func(n fileName) bool {
 			beyond += max(goal.side(n), 0)
 			return beyond > filesAroundGoal
 		})
@@ -113,8 +114,8 @@ func (c *Chain) listAround(ctx context.Context, goal Goal) error {
 	return c.listFromWitness(ctx, witness, stateTime, upTo)
 }
 
-// listFromWitness lists all but the events, from what an events file names up to a revision. Without a readable witness the
-// full backups are listed from the first.
+// listFromWitness lists all but the events, from what an events file names up to a revision. Without a readable witness
+// the full backups are listed from the first.
 func (c *Chain) listFromWitness(ctx context.Context, witness eventsName, stateTime instant, upTo shard.Revision) error {
 	f, err := c.readEvents(ctx, witness)
 	if err != nil && !isUnreadable(err) {
@@ -165,8 +166,8 @@ func (c *Chain) listFromWitness(ctx context.Context, witness eventsName, stateTi
 	return err
 }
 
-// findState returns the name after which a section is listed. The witnessed file is zero if there is none. It is too late if the
-// writer was catching up.
+// findState returns the name after which a section is listed. The witnessed file is zero if there is none. It is too
+// late if the writer was catching up.
 func (c *Chain) findState(ctx context.Context, section string, witnessed stateName, t instant) (string, error) {
 	if witnessed.section != "" && witnessed.isUpTo(c.stateFrom, t) {
 		return justBefore(witnessed), nil
@@ -183,8 +184,8 @@ func (c *Chain) findState(ctx context.Context, section string, witnessed stateNa
 	return justBefore(before[len(before)-1].name), err
 }
 
-// listEventsAfter replaces the assumption about the events by the files that follow a revision. A writer ends a file where a full
-// backup begins.
+// listEventsAfter replaces the assumption about the events by the files that follow a revision. A writer ends a file
+// where a full backup begins.
 func (c *Chain) listEventsAfter(ctx context.Context, r shard.Revision) error {
 	later := c.events
 	first := later[0].path()
@@ -201,23 +202,27 @@ func (c *Chain) listEventsAfter(ctx context.Context, r shard.Revision) error {
 }
 
 // list returns the files with a prefix after a name, up to the first for which ends is true.
-func (c *Chain) list(ctx context.Context, prefix, after string, ends func(fileName) bool) (files []listedFile, _ error) {
+func (c *Chain) list(ctx context.Context, prefix, after string, ends func(fileName) bool) ([]listedFile, error) {
+	var files []listedFile
 	folder := string(c.ID) + "/"
 	for file, err := range c.repository.location.ListAfter(ctx, folder+prefix, folder+after) {
 		if err != nil {
 			return nil, err
 		}
-		if name := parseName(file.Name[len(folder):]); name != nil && ends(name) {
-			break
-		} else if name != nil {
-			files = append(files, listedFile{name, file.Size})
+		name := parseName(file.Name[len(folder):])
+		if name == nil {
+			continue
 		}
+		if ends(name) {
+			break
+		}
+		files = append(files, listedFile{name, file.Size})
 	}
 	return files, nil
 }
 
-// tail is Location.Tail within the chain.
-func (c *Chain) tail(ctx context.Context, prefix string, side func(fileName) int) (files []listedFile, isWhole bool, _ error) {
+// tail is Location.Tail within the chain. It also reports whether no file precedes those that it returns.
+func (c *Chain) tail(ctx context.Context, prefix string, side func(fileName) int) ([]listedFile, bool, error) {
 	folder := string(c.ID) + "/"
 	tail, err := c.repository.location.Tail(ctx, folder+prefix, func(path string) int {
 		if name := parseName(path[len(folder):]); name != nil {
@@ -225,6 +230,7 @@ func (c *Chain) tail(ctx context.Context, prefix string, side func(fileName) int
 		}
 		return 0
 	})
+	var files []listedFile
 	for _, file := range tail.Files {
 		files = append(files, listedFile{parseName(file.Name[len(folder):]), file.Size})
 	}

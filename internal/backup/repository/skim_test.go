@@ -146,3 +146,18 @@ func TestAMonthTakesAtMostTwiceAsLongAsAnHour(t *testing.T) {
 		}
 	}
 }
+
+// Each of the two places has more files around it than a search lists.
+func TestTimeThatWasShownTwiceFarApart(t *testing.T) {
+	w := newWorld(t, nil)
+	w.fullBackup()
+	for range 2 {
+		w.now = at(10)
+		for range 2 * filesAroundGoal {
+			w.revision++
+			w.flush()
+		}
+	}
+	_, err := w.restore(Goal{Time: at(20)})
+	wantError(t, err, ErrUncertainTime, "revision 11 of", fmt.Sprintf("revision %d of", 11+2*filesAroundGoal))
+}

@@ -30,8 +30,8 @@ func (c *Chain) timeOf(ctx context.Context, s stretch, r shard.Revision) (time.T
 	return time.Time{}, nil
 }
 
-// A passage is a place at which the backup's clock has passed a time: the last timestamp up to that time, and the next one.
-// That is zero if the events end before the time.
+// A passage is a place at which the backup's clock has passed a time: the last timestamp up to that time, and the next
+// one. That is zero if the events end before the time.
 type passage struct {
 	window        Window
 	before, after Timestamp
@@ -102,10 +102,19 @@ func (c *Chain) findPassages(ctx context.Context, w Window, t time.Time) (passag
 	return passages, nil
 }
 
-// wasSetBackOver reports whether the chain has a mark of a clock that was set back over a time, or close to it.
+// wasSetBackOver reports whether the clock was set back over a time, or close to it. Earlier releases write no marks,
+// so it also looks at the listed events. The files of two writers may be a little out of order.
 func (c *Chain) wasSetBackOver(t time.Time) bool {
+	low, high := instantOf(t.Add(-pauseMax)), instantOf(t.Add(pauseMax))
+	var previous instant
+	for _, e := range c.events {
+		if e.time != 0 && time.Duration(previous-e.time) > exactPauseMax && e.time <= high && low <= previous {
+			return true
+		}
+		previous = cmp.Or(e.time, previous)
+	}
 	return slices.ContainsFunc(c.setbacks, func(f listedFile) bool {
 		mark := f.name.(setbackName)
-		return instantOf(t.Add(pauseMax)) >= mark.to && instantOf(t.Add(-pauseMax)) <= mark.from
+		return mark.to <= high && low <= mark.from
 	})
 }
