@@ -57,3 +57,13 @@ func FuzzKey(f *testing.F) {
 		}
 	})
 }
+
+func FuzzOrigin(f *testing.F) {
+	f.Add("backup " + testCluster.String() + " 000001-20200301T120000Z-a75c7ab4 2 0 0 true")
+	f.Fuzz(func(t *testing.T, identity string) {
+		o := ParseOrigin(identity)
+		if again := ParseOrigin("backup " + o.Founder.String() + " " + string(o.Chain)); !o.Founder.IsZero() && again != o {
+			t.Errorf("%q is parsed as %+v, and that as %+v", identity, o, again)
+		}
+	})
+}
