@@ -133,7 +133,8 @@ func TestHoleBeforeTail(t *testing.T) {
 	for _, name := range hole {
 		h.files.Remove(name)
 	}
-	p = h.start()
+	// The hole lies in the last page. An earlier one is left to the audit.
+	p = h.start(func(cfg *Config) { cfg.Location = h.files.Share() })
 	h.awaitRestorable()
 	p.stop()
 	h.expectWhole()
