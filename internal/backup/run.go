@@ -147,7 +147,13 @@ func (p *process) openRepository(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	return p.probe(ctx)
+	if err := p.probe(ctx); err != nil {
+		return err
+	}
+	if err := p.repository.CopyHeader(ctx); err != nil {
+		p.Log.Warn("the backup has no copy of its first file", "error", err)
+	}
+	return nil
 }
 
 // runOnce takes a single backup. It writes no record, and so holds back no garbage collection. spare is the chain of a continuous backup.

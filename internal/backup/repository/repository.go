@@ -38,6 +38,10 @@ func (h header) appendTo(b []byte) []byte {
 	return codec.AppendBytes(b, h.keyCheck)
 }
 
+func (h header) seal() ([]byte, error) {
+	return envelope.Seal(nil, headerName, h.appendTo(newPayload()))
+}
+
 func decodeHeader(r *codec.Reader) (h header) {
 	copy(h.cluster[:], r.Take(uint64(len(h.cluster))))
 	h.created = readInstant(r)
@@ -72,7 +76,7 @@ func Open(ctx context.Context, l location.Location, key *Key) (*Repository, erro
 	}
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, withRepair(err)
 	case key == nil && len(h.keyCheck) > 0:
 		return nil, refuse(ErrKeyMissing, "the repository at %v is encrypted, and no key was given", l)
 	case key != nil && len(h.keyCheck) == 0:
@@ -143,7 +147,7 @@ func (r *Repository) String() string { return r.location.String() }
 
 func writeHeader(ctx context.Context, l location.Location, key *Key, h header) error {
 	h.keyCheck = h.checkOf(key)
-	file, err := envelope.Seal(nil, headerName, h.appendTo(newPayload()))
+	file, err := h.seal()
 	if err != nil {
 		return err
 	}

@@ -29,6 +29,25 @@ func TestWrongKey(t *testing.T) {
 	wantError(t, err, ErrDamaged, headerName)
 }
 
+func TestHeaderIsRepairedFromItsCopy(t *testing.T) {
+	w := newWorld(t, testKey)
+	w.fullBackup("a=1")
+	if err := w.repository.CopyHeader(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, damage := range []func(){func() { w.files.Flip(headerName, 45) }, func() { w.files.Remove(headerName) }} {
+		damage()
+		_, err := Open(t.Context(), w.files, testKey)
+		wantError(t, err, ErrDamaged, headerCopyName)
+		if err := w.files.Put(t.Context(), headerName, must(w.files.Get(t.Context(), headerCopyName))); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := must(Open(t.Context(), w.files, testKey)).Plan(t.Context(), Goal{}, testCluster); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func TestEncryptedRepositoryShowsNothing(t *testing.T) {
 	w := newWorld(t, testKey)
 	w.write("confidential=confidential")

@@ -55,7 +55,7 @@ func (r *Repository) Survey(ctx context.Context) (*Survey, error) {
 
 // add relies on the order of the listing.
 func (s *Survey) add(file location.File) {
-	if file.Name != headerName && !strings.HasPrefix(file.Name, heirsFolder) {
+	if file.Name != headerName && file.Name != headerCopyName && !strings.HasPrefix(file.Name, heirsFolder) {
 		folder, path, _ := strings.Cut(file.Name, "/")
 		name := parseName(path)
 		isKnown := len(s.Chains) > 0 && s.Chains[len(s.Chains)-1].ID == ChainID(folder)
