@@ -1,6 +1,6 @@
 package etcdapi
 
-// A call is charged to the rates of its user and its keys (package internal/limits/ratelimit) after it is authorized, and before its handler
+// A call is charged to the rates of its user and its keys (package internal/ratelimit) after it is authorized, and before its handler
 // runs. What the handler asks of the cluster is free, however many requests that takes.
 
 import (
@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kiloraft/kiloraft/internal/auth"
-	"github.com/kiloraft/kiloraft/internal/limits/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/etcdapi/concurrencypb"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
 )

@@ -4,7 +4,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/limits"
-	"github.com/kiloraft/kiloraft/internal/limits/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 )
 
 // newRates returns buckets that follow the node's copy of the limits.

@@ -115,7 +115,9 @@ func killExcused(_ context.Context, r *faultRun) error {
 	return nil
 }
 
-func hangLeader(_ context.Context, r *faultRun) error { return r.node(leader).Process().Signal(syscall.SIGSTOP) }
+func hangLeader(_ context.Context, r *faultRun) error {
+	return r.node(leader).Process().Signal(syscall.SIGSTOP)
+}
 
 func slowLeader(ctx context.Context, r *faultRun) (err error) {
 	for err == nil && ctx.Err() == nil {

@@ -30,7 +30,9 @@ func TestLeaseVerdicts(t *testing.T) {
 		{"a keep-alive is answered late", "before its time", func() error { return errors.Join(end(10), l.keptAlive(7, 5*time.Second)) }},
 		{"a keep-alive after the end", "after its end", func() error { return errors.Join(end(10), l.keptAlive(7, time.Minute)) }},
 		{"it comes back", "alive again", func() error { return errors.Join(end(10), record(0, 11)) }},
-		{"its key stays", "outlives", func() error { return l.applyRecord(&shard.Command{Kind: shard.KindDelete, Key: key}, m, time.Minute, false) }},
+		{"its key stays", "outlives", func() error {
+			return l.applyRecord(&shard.Command{Kind: shard.KindDelete, Key: key}, m, time.Minute, false)
+		}},
 		{"a put without a record", "outlives", func() error { return l.checkWrite("k", leased, version{meta: shard.KeyMeta{Lease: 8}}, false) }},
 		{"its key goes early", "is not ending", func() error { return l.checkWrite("k", leased, version{}, true) }},
 		{"it is denied", "all are alive", func() error { return l.notFound(7) }},

@@ -9,7 +9,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/kiloraft/kiloraft/internal/limits/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/ratelimit"
 )
 
 const (
