@@ -95,11 +95,11 @@ func (g *gate) options() []grpc.ServerOption {
 // admit returns the caller of ctx if it may call a method. Its errors are statuses, or a shard.DeniedError.
 func (g *gate) admit(ctx context.Context, method string) (authn.Caller, error) {
 	r := rpc.Table[method]
-	caller, err := g.admitBy(ctx, method, r)
-	if err == nil {
-		err = g.hold.waitIn(ctx, r)
+	// The hold comes first. A node whose founder is lost cannot confirm users either, and that error would hide the cause.
+	if err := g.hold.waitIn(ctx, r); err != nil {
+		return authn.Caller{}, err
 	}
-	return caller, err
+	return g.admitBy(ctx, method, r)
 }
 
 // admitBy is admit under a rule. what is the RPC or the route.

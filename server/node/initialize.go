@@ -228,7 +228,11 @@ func (i *Initializer) wait(reason string, err error) {
 	i.mu.Lock()
 	i.waitsFor = reason
 	i.mu.Unlock()
-	i.cfg.Logger.Info("the store is empty, and the node waits", "for", reason, "err", err)
+	log := i.cfg.Logger.With("for", reason)
+	if err != nil {
+		log = log.With("err", err)
+	}
+	log.Info("the store is empty, and the node waits")
 	i.busy = false
 	i.next = i.cfg.Env.AfterFunc(initializeInterval, i.queue, i.ask)
 }
