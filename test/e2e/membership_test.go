@@ -157,10 +157,10 @@ func TestReturningNodeDropsReplacedReplicas(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 4, 6)
 	c.mustRun(nil, "settings", "set", "placement.dead_after", "5s")
+	c.waitFor(60*time.Second, "the fourth node has its share of the replicas", func() bool { return c.balanced(4) })
 	c.stopRebalancing()
 	dead := c.Nodes[3]
 	id := c.nodeID(dead)
-	c.waitFor(30*time.Second, "the fourth node has replicas", func() bool { return c.node(id).Shards > 0 })
 	dead.Kill()
 	c.waitReplaced(id)
 	dead.start()
