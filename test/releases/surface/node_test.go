@@ -47,7 +47,7 @@ func (t *tree) addNode(s sources) {
 	for _, m := range regexp.MustCompile(`(?m)^# TYPE (kiloraft_\S+)`).FindAllStringSubmatch(metrics, -1) {
 		t.add("metric", m[1])
 	}
-	for _, m := range s.find(`^server/`, `NewDesc\("(kiloraft_[a-z_]+)"`) { // some appear only after a call
+	for _, m := range s.find(`^server/`, `(?:NewDesc|\.gauge|\.counter)\("(kiloraft_[a-z_]+)"`) { // some appear only after a call
 		t.add("metric", m[1])
 	}
 	for _, m := range s.find(`^server/`, `\.Handle(?:Func)?\("((?:[A-Z]+ )?(/[a-z][^"]*))"`) {
