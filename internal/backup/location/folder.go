@@ -62,7 +62,7 @@ func openFolder(root string, closed func(error)) (Location, error) {
 	case err != nil:
 		return nil, fmt.Errorf("open %s: %w", root, explainFileError(err))
 	case !info.IsDir():
-		return nil, fmt.Errorf("%s is a file; a backup needs a folder", root)
+		return nil, fmt.Errorf("%s is a file; a backup needs a folder, and `kiloraft import etcd` reads etcd's files", root)
 	default:
 		f.mu.anchor = root
 	}
