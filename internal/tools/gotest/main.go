@@ -155,6 +155,7 @@ func (r *report) endTest(t test, action string) {
 	case action == "fail":
 		r.failed = append(r.failed, t.String())
 		fmt.Fprint(r.out, strings.Join(output, ""))
+	case strings.HasPrefix(t.name, "Fuzz") && strings.Contains(t.name, "/"): // an input that its generator rejects
 	case !slices.Contains(r.long, t):
 		reason := ""
 		if len(output) > 1 { // the last line is go test's own
