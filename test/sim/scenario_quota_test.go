@@ -3,12 +3,14 @@ package sim
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/limits"
 	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/quota"
 )
@@ -92,12 +94,19 @@ func (x *tenant) grow(keys int) {
 	}
 }
 
-// overwrite writes many times the quota, and adds no key.
+// overwrite writes many times the quota, and adds no key. A full prefix takes updates too, so it asks the nodes.
 func (x *tenant) overwrite() {
 	for i := range int(quotaDelayMax / (tenantPause / 2)) {
-		x.Require(x.put(tenantKey(i%x.keys)), "a prefix is full with %d of %d keys", x.keys, tenantQuota)
+		x.Require(x.put(tenantKey(i%x.keys)) && !x.isFull(), "a prefix is full with %d of %d keys", x.keys, tenantQuota)
 		x.Sleep(tenantPause / 2)
 	}
+}
+
+func (x *tenant) isFull() bool {
+	isFull := func(g node.Gauge) bool { return g.Name == "quotas_full" && g.Value > 0 }
+	return slices.ContainsFunc(x.nodes, func(n *Node) bool {
+		return n.Serving() && slices.ContainsFunc(n.node.Gauges(), isFull)
+	})
 }
 
 // fill adds keys until a put is refused.

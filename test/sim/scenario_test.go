@@ -35,6 +35,7 @@ var scenarios = map[string]func(*Scenario){
 	"SplitComesAfterTheRemoval":      lateSplits,
 	"SplitsDuringGC":                 splitsDuringGC,
 	"LeaderDiesAfterLeave":           leaderDiesAfterLeave,
+	"GuardsOfFewKeys":                slowFrames,
 	"LeasesEndUnderLoad":             slowFrames,
 	"WatchesResumeUnderLoad":         resumingWatches,
 	"DeposedLeaderClosesNothing":     deposedLeaderCloses,
@@ -80,6 +81,8 @@ func scenarioConfig(t *testing.T, seed uint64, scenario string) Config {
 		cfg.Nodes, cfg.Duration = 4, 8*time.Second
 	case "LeasesEndUnderLoad":
 		cfg.Workload.LeaseInterval, cfg.Workload.Keys, cfg.Duration = 10*time.Millisecond, 24, 5*time.Second
+	case "GuardsOfFewKeys":
+		cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Workload.LeaseInterval, cfg.Duration = 8, 0, 0, 3*time.Second
 	case "WatchesResumeUnderLoad":
 		cfg.Workload.Watchers, cfg.Workload.Keys, cfg.Workload.Transactions, cfg.Duration = 4, 24, 20, 4*time.Second
 	case "DenseWatches":
