@@ -17,7 +17,7 @@
 // A chain is an unbroken history. Its folder is named by its number, its creation and a random ID.
 //
 //	repository                          format, cluster ID, time of creation, check of the key
-//	repository-copy                     the same bytes, for a repair by hand
+//	copy-of-repository                  the same bytes, for a repair by hand
 //	heirs/CLUSTER_ID                    a restored cluster writes here too; where the other histories ended then
 //	CHAIN/events/A-B-TIME-ID            all events above revision A up to B, and timestamps
 //	CHAIN/overflow/R-ID                 events up to R that did not fit into the events file that names it

@@ -9,7 +9,8 @@ import (
 )
 
 // headerCopyName is a file with the same bytes. No command reads it in place of the header: a person copies it back.
-const headerCopyName = "repository-copy"
+// SeaweedFS lists versioned files out of order if one name begins with another.
+const headerCopyName = "copy-of-repository"
 
 // CopyHeader makes sure that the repository has a copy of its first file.
 func (r *Repository) CopyHeader(ctx context.Context) error {
