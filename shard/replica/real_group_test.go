@@ -229,6 +229,7 @@ func TestOverRealGroups(t *testing.T) {
 	if s := n.store.Stats(); s.Reads != 0 || s.Writes != 0 || s.WriteBytes != 0 {
 		t.Errorf("outstanding: %+v", s)
 	}
+	n.store.Close() // closes the views that background work keeps between its steps
 	n.env.Close()
 	if err := n.engine.Close(); err != nil {
 		t.Fatal(err)
