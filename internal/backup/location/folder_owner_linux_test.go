@@ -26,7 +26,7 @@ func expectEverywhere(t *testing.T, root string, holds func(fs.FileInfo) bool) {
 
 func TestRootLeavesItsFilesToTheOwner(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("it needs root") //lacking: root //lacking: root
+		t.Skip("it needs root") //lacking: root
 	}
 	isOfService := func(info fs.FileInfo) bool { return info.Sys().(*syscall.Stat_t).Uid == serviceUser }
 	root := t.TempDir()
