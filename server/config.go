@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kiloraft/kiloraft/internal/env/memory"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
@@ -32,6 +33,9 @@ type Config struct {
 	Logger      *slog.Logger
 	// EtcdPort opens a second port, for etcd's clients alone.
 	EtcdPort EtcdPortConfig
+	// Member, if it is not nil, makes the node found and join a cluster as etcd does, in place of Join, and serve etcd's
+	// calls that change members. Advertise defaults to the address of its first peer URL.
+	Member *member.Config
 	// AuditLog is the file that records changes and refusals; "": none.
 	AuditLog string
 	// HTTPOptional lets the node run without its HTTP port if it cannot listen there. It is for an address that nobody chose.

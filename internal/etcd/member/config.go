@@ -1,0 +1,66 @@
+package member
+
+import (
+	"cmp"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// Config is what etcd's flags say about a member. URLs are kept as they were typed, because tools compare them.
+type Config struct {
+	Name       string   // --name
+	PeerURLs   []string // --initial-advertise-peer-urls; the first leads to the cluster port
+	ClientURLs []string // --advertise-client-urls
+
+	// These matter only to a store without an identity.
+	InitialCluster []Peer // --initial-cluster, with this member
+	Token          string // --initial-cluster-token
+	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
+}
+
+// Peer is a member in --initial-cluster.
+type Peer struct {
+	Name string
+	URLs []string // in the order of the flag
+}
+
+// ParseCluster parses the value of --initial-cluster, like "a=https://10.0.0.1:2380,b=https://10.0.0.2:2380". A name
+// that is repeated has several URLs. The peers are sorted by name. Its error is a shard.InvalidError.
+func ParseCluster(text string) ([]Peer, error) {
+	var peers []Peer
+	for entry := range strings.SplitSeq(text, ",") {
+		if entry = strings.TrimSpace(entry); entry == "" {
+			continue
+		}
+		name, peerURL, _ := strings.Cut(entry, "=")
+		if _, err := Address(peerURL); err != nil {
+			reason := fmt.Sprintf("has %q, which is not NAME=http://HOST:PORT or NAME=https://HOST:PORT", entry)
+			return nil, &shard.InvalidError{Field: "--initial-cluster", Reason: reason}
+		}
+		i := slices.IndexFunc(peers, func(p Peer) bool { return p.Name == name })
+		if i < 0 {
+			i, peers = len(peers), append(peers, Peer{Name: name})
+		}
+		peers[i].URLs = append(peers[i].URLs, peerURL)
+	}
+	slices.SortFunc(peers, func(a, b Peer) int { return cmp.Compare(a.Name, b.Name) })
+	return peers, nil
+}
+
+// Address returns the HOST:PORT of a peer URL. Its error is a shard.InvalidError.
+func Address(peerURL string) (string, error) {
+	u, err := url.Parse(peerURL)
+	if err == nil {
+		_, _, err = net.SplitHostPort(u.Host)
+	}
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || u.Path != "" {
+		reason := fmt.Sprintf("%q is not http://HOST:PORT or https://HOST:PORT", peerURL)
+		return "", &shard.InvalidError{Field: "peer URL", Reason: reason}
+	}
+	return u.Host, nil
+}

@@ -1,0 +1,31 @@
+package member
+
+import (
+	"reflect"
+	"testing"
+)
+
+func TestParseCluster(t *testing.T) {
+	got, err := ParseCluster("b=https://[::1]:2380, a=http://x:2,a=http://x:1,")
+	want := []Peer{{"a", []string{"http://x:2", "http://x:1"}}, {"b", []string{"https://[::1]:2380"}}}
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+	for _, bad := range []string{"a", "a=x:1", "a=http://x", "a=http://x:", "a=ftp://x:1", "a=http://x:1/path"} {
+		if peers, err := ParseCluster(bad); err == nil {
+			t.Errorf("%q is accepted as %v", bad, peers)
+		}
+	}
+}
+
+func FuzzParseCluster(f *testing.F) {
+	f.Add("a=http://x:1,b=https://[::1]:2380")
+	f.Fuzz(func(t *testing.T, text string) {
+		peers, _ := ParseCluster(text)
+		for _, p := range peers {
+			if _, err := Address(p.URLs[0]); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
