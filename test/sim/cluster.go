@@ -84,7 +84,8 @@ func NewCluster(loop *Loop, trace *Trace, checker *Checker, cfg ClusterConfig) (
 	c := &Cluster{loop: loop, trace: trace, checker: checker, raft: cfg.Raft, bootstrap: cfg.Bootstrap, initialShards: cfg.InitialShards, foundedByList: cfg.FoundedByList, drainRequested: make(map[shard.NodeID]bool),
 		advanceBoundBy: cfg.AdvanceBoundBy, syncsEarlyPerMille: cfg.SyncsEarlyPerMille, sweeps: replica.SweepConfig{StepKeys: sweepKeysMax}}
 	checker.cluster = c
-	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts)}
+	c.net = &Network{loop: loop, trace: trace, checker: checker, cluster: c, onSend: func(*Node) {}, injected: new(FaultCounts),
+		peerFlows: make(map[link]flow)}
 	c.peers = transporttest.NewNetwork(loop.NewEnv("peers", exactClockRate), transporttest.NetworkConfig{Hook: c.net.fate})
 	if len(cfg.Binaries) == 0 {
 		cfg.Binaries = []clusterversion.Version{clusterversion.Newest}

@@ -20,7 +20,8 @@
 //	interface             simulated by
 //	env.Env               Loop and Env: a seeded event loop with simulated time (loop.go)
 //	vfs.FS                Disk: drops unsynced data in a crash, fails, flips bits (disk.go)
-//	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go, link_faults.go)
+//	raftgroup.Transport   Network: drops, delays, duplicates and blocks frames (network.go, link_faults.go),
+//	                      and has a round-trip time for each pair of nodes (distances.go)
 //	links.Dialer          relays: paths through a third node (relays.go)
 //	router.Dialer         Dialer: streams of clients that stall and break (dialer.go)
 //
@@ -57,6 +58,7 @@
 //   - Restores: no client gets an answer that lacks a row, and no row follows the end (check_restore.go).
 //   - Service: puts, lists, watch events and ends of leases go on while a fault lasts (availability_test.go,
 //     service_probe_test.go).
+//   - Distance: how many round trips an operation takes (round_trips_test.go).
 //   - Stores: one that went back in time reaches no node, and stays refused (nemesis_roll_back.go).
 //   - Users and roles: no node serves by a policy from before a change that has returned (check_policy.go).
 //   - Cluster versions: no node gets or stores what its binary does not support (binaries.go,

@@ -23,13 +23,16 @@ const setupRoundTrips = 2
 // degrade gives the link between two nodes a fault, until Heal.
 func (n *Network) degrade(a, b string, f linkFault) {
 	if n.linkFaults == nil {
-		n.linkFaults, n.peerFlows = make(map[link]linkFault), make(map[link]flow)
+		n.linkFaults = make(map[link]linkFault)
 	}
 	n.linkFaults[link{a, b}], n.linkFaults[link{b, a}] = f, f
 }
 
-// lag returns what the faults of links add to one packet on a path, in either direction: their delay, and the time until a
-// retransmission gets through. Without such faults it draws no random number.
+// isUniform reports whether no link has a fault or a distance.
+func (n *Network) isUniform() bool { return n.linkFaults == nil && n.distances == nil }
+
+// lag returns what distances and the faults of links add to one packet on a path, in either direction: their delay, and
+// the time until a retransmission gets through. Without loss it draws no random number.
 func (n *Network) lag(source string, p links.Path, target string) (delay, retransmit time.Duration) {
 	hops := []link{{source, target}}
 	if relay := n.nodeAt(p.RelayAddress); p.Relay != 0 && relay != nil {
@@ -37,7 +40,7 @@ func (n *Network) lag(source string, p links.Path, target string) (delay, retran
 	}
 	for _, hop := range hops {
 		f := n.linkFaults[hop]
-		delay += f.delay
+		delay += f.delay + n.distances[hop]
 		for timeout := retransmitMin; f.lossPerMille > 0 && timeout < retransmitMax; timeout *= 2 {
 			if !n.loop.chance(f.lossPerMille) {
 				break
@@ -50,7 +53,7 @@ func (n *Network) lag(source string, p links.Path, target string) (delay, retran
 
 // packetsLag returns the lag of some packets on a path, each of which answers the one before.
 func (n *Network) packetsLag(packets int, source string, p links.Path, target string) (sum time.Duration) {
-	if n.linkFaults == nil {
+	if n.isUniform() {
 		return 0
 	}
 	for range packets {
@@ -68,11 +71,12 @@ func (n *Network) exchangeLag(packets int, source, target string) time.Duration 
 // flow is one direction of a connection.
 type flow struct {
 	stalledUntil time.Duration // by a retransmission
+	lastArrival  time.Duration // see keepOrder
 }
 
 // frameLag returns the lag of the next frame of a flow, on a connection that source has opened to target.
 func (n *Network) frameLag(f *flow, source, target string) time.Duration {
-	if n.linkFaults == nil {
+	if n.isUniform() {
 		return 0
 	}
 	delay, retransmit := n.lag(source, n.path(source, target), target)
@@ -86,7 +90,7 @@ func (n *Network) frameLag(f *flow, source, target string) time.Duration {
 func (n *Network) peerFrameLag(source, target string, snapshot bool) time.Duration {
 	direction := link{source, target}
 	switch {
-	case n.linkFaults == nil:
+	case n.isUniform():
 		return 0
 	case snapshot:
 		n.slowSnapshotFrames++

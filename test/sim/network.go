@@ -18,8 +18,9 @@ type Network struct {
 	cluster      *Cluster
 	streams      []*clientStream
 	blockedLinks []link
-	linkFaults   map[link]linkFault // nil: there are none
-	peerFlows    map[link]flow      // of the transport, while there are linkFaults
+	linkFaults   map[link]linkFault     // nil: there are none
+	distances    map[link]time.Duration // one way; nil: all nodes are in one place
+	peerFlows    map[link]flow          // of the transport, unless isUniform
 	faults       NetworkFaults
 	onSend       func(*Node) // called whenever a node has sent something
 	injected     *FaultCounts
@@ -79,6 +80,9 @@ func (n *Network) fate(d transporttest.Delivery) transporttest.Outcome {
 		return transporttest.Outcome{Drop: true}
 	}
 	f := transporttest.Outcome{Delay: n.latency() + n.peerFrameLag(sourceName, targetName, d.Snapshot)}
+	if !d.Snapshot {
+		f.Delay = n.keepOrder(link{sourceName, targetName}, f.Delay)
+	}
 	if target := n.cluster.nodeNamed(targetName); target.Up() && target.env.pausedUntil > n.loop.now {
 		// A paused process does not read. Frames wait for it, and arrive after the pause together
 		// with newer ones.
@@ -136,8 +140,11 @@ func (n *Network) Unblock(source, target string) {
 	n.blockedLinks = slices.DeleteFunc(n.blockedLinks, func(c link) bool { return c == link{source, target} })
 }
 
-// Heal unblocks all links, and ends their faults.
-func (n *Network) Heal() { n.blockedLinks, n.linkFaults, n.peerFlows = nil, nil, nil }
+// Heal unblocks all links, and ends their faults. Distances stay.
+func (n *Network) Heal() {
+	n.blockedLinks, n.linkFaults = nil, nil
+	clear(n.peerFlows)
+}
 
 // BreakStreams breaks the streams of a client or a node, or all streams for "". Nothing else
 // fails.

@@ -41,6 +41,10 @@ type Config struct {
 	// Policy lets the nodes follow the cluster's users and roles. Without a Scenario these are changed at random.
 	Policy bool
 
+	// RoundTrip returns the round-trip time between two nodes, by their indexes; a is the smaller. It holds for the whole
+	// run. nil: all nodes are in one place.
+	RoundTrip func(a, b int) time.Duration
+
 	// Relays lets the nodes connect through a third where a link is blocked.
 	Relays bool
 	// FiveReplicas raises the number of replicas even if no node is spare then. It is for random faults; see raiseReplicas.
@@ -239,6 +243,7 @@ func newRun(cfg Config) (*run, error) {
 		r.cluster.namedLeaseKeysMax = []int{0, 1, 2, 2}[r.loop.rand.IntN(4)]
 	}
 	r.cluster.hasRelays = cfg.Relays
+	r.placeNodes()
 	r.cluster.gc = randomGCConfig(r.loop)
 	if cfg.GC != nil {
 		r.cluster.gc = *cfg.GC

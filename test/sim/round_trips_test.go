@@ -1,0 +1,148 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// These tests count the round trips of operations in the simulation's clock, with the timeouts of production.
+
+const (
+	usualRoundTrip = 80 * ms
+	distantShards  = 2
+	// keysPerShard are the workload's keys in each shard. The first is for the operation that is counted.
+	keysPerShard = 16
+)
+
+// distant is a script on three nodes with the same distance between all. Its cluster has converged.
+type distant struct {
+	*Script
+	t         *testing.T
+	roundTrip time.Duration
+	nodes     []*Node
+}
+
+// runDistant runs a script at a distance. adjust may change the Config, such as the distances of some pairs.
+func runDistant(t *testing.T, roundTrip time.Duration, script func(*distant), adjust ...func(*Config)) {
+	t.Helper()
+	cfg := scripted{adjust: noLoad, script: func(s *Script) {
+		s.untilRegistered()
+		for s.Sleep(time.Second); s.run.cluster.WhyNotConverged() != ""; {
+			s.Sleep(200 * ms)
+		}
+		script(&distant{Script: s, t: t, roundTrip: roundTrip, nodes: s.run.cluster.nodes})
+	}}.config(t, firstSeed)
+	cfg.UserShards, cfg.Workload.Keys, cfg.Relays = distantShards, distantShards*keysPerShard, true
+	cfg.Raft = &node.RaftConfig{Workers: 1, SupportDuration: 2 * time.Second}
+	cfg.RoundTrip = func(int, int) time.Duration { return roundTrip }
+	for _, change := range adjust {
+		change(&cfg)
+	}
+	if *traceFlag != "" {
+		cfg.TraceTo = createTrace(t, *traceFlag)
+	}
+	runSeed(t, cfg)
+}
+
+// gather pauses placement, and returns when one node leads all shards.
+func (d *distant) gather(home *Node) {
+	d.run.cluster.setSetting(catalog.PlacementPaused, "true")
+	d.Sleep(time.Second + 10*d.roundTrip)
+	for _, s := range d.run.cluster.shards() {
+		d.lead(s.ID, home)
+	}
+	d.Sleep(time.Second)
+}
+
+// lead returns when a node leads a shard.
+func (d *distant) lead(id shard.ID, leader *Node) {
+	for d.Leader(id) != leader {
+		d.TransferLeader(id, leader)
+		d.Sleep(5 * d.roundTrip)
+	}
+}
+
+// clientAt returns a client that calls through a node's own router, as one of etcd does.
+func (d *distant) clientAt(n *Node) *workloadClient {
+	w := d.run.workload
+	w.clientsMade++
+	return &workloadClient{workload: w, id: w.clientsMade, env: n.env, core: n.node.Router(), timeoutMax: patientTimeout}
+}
+
+// key returns the key of the i-th user shard that the load leaves alone.
+func (d *distant) key(i int) []byte { return d.run.workload.keys[i*keysPerShard] }
+
+// load begins about 150 puts a second through all nodes, which last until the script ends.
+func (d *distant) load() {
+	w, loop := d.run.workload, d.run.loop
+	for _, n := range d.nodes {
+		wc := d.clientAt(n)
+		d.Every(20*ms, func() {
+			key := w.keys[loop.rand.IntN(distantShards)*keysPerShard+1+loop.rand.IntN(keysPerShard-1)]
+			putOf(key)(wc, func() {})
+		})
+	}
+	d.Sleep(10 * d.roundTrip)
+}
+
+// operation begins something, and calls done when it has returned.
+type operation func(wc *workloadClient, done func())
+
+// count returns the median of the round trips that an operation takes through a node. All its calls must succeed.
+func (d *distant) count(n *Node, op operation) float64 {
+	wc, w, loop := d.clientAt(n), d.run.workload, d.run.loop
+	failed := w.Refused + w.Undetermined
+	took := make([]time.Duration, 9)
+	for i := range took {
+		d.Sleep(loop.between(2*d.roundTrip, 3*d.roundTrip))
+		began, over := loop.now, false
+		op(wc, func() { over = true })
+		d.Until("the operation returns", func() bool { return over })
+		took[i] = loop.now - began
+	}
+	d.Require(w.Refused+w.Undetermined == failed, "an operation has failed")
+	slices.Sort(took)
+	return float64(took[len(took)/2]) / float64(d.roundTrip)
+}
+
+// expect fails the test if an operation takes more round trips through a node than most.
+func (d *distant) expect(what string, n *Node, most float64, op operation) {
+	d.t.Helper()
+	got := d.count(n, op)
+	d.t.Logf("%s through %s: %.2f round trips", what, n.Name, got)
+	if got > most {
+		d.t.Errorf("%s through %s takes %.2f round trips, want at most %.2f", what, n.Name, got, most)
+	}
+}
+
+func putOf(key []byte) operation {
+	return func(wc *workloadClient, done func()) {
+		value := wc.workload.value(wc.id)
+		put := shard.Command{Kind: shard.KindPut, Key: key, Value: []byte(value)}
+		wc.write(&Op{Kind: shard.KindPut, Value: value}, put, patientTimeout, 0, done)
+	}
+}
+
+func getOf(key []byte) operation {
+	return func(wc *workloadClient, done func()) { wc.get(key, patientTimeout, func(error) { done() }) }
+}
+
+func TestRoundTripsOfAQuietCluster(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		d.gather(home)
+		d.expect("a get", home, 0.1, getOf(d.key(0)))
+		d.expect("a get", away, 1.1, getOf(d.key(0)))
+		d.expect("a put", home, 1.1, putOf(d.key(0)))
+		d.expect("a put", away, 2.1, putOf(d.key(0)))
+
+		d.lead(shard.MetaID, away)
+		got := d.count(home, putOf(d.key(0)))
+		d.Require(got >= 2 && got <= 2.1, "a put takes %.2f round trips with a distant oracle, want 2", got)
+	})
+}
