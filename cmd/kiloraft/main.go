@@ -4,6 +4,8 @@ import (
 	"context"
 	"os"
 	"os/signal"
+	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
@@ -19,5 +21,14 @@ func main() {
 	if dir, set := os.LookupEnv("TMPDIR"); set { // package os reads this path itself
 		_ = os.Setenv("TMPDIR", cc.Path(dir)) // fails only for a NUL, which no variable has
 	}
-	os.Exit(cc.Run(ctx, commands.All(cc, server.Run), os.Args[1:]))
+	os.Exit(cc.Run(ctx, commands.All(cc, server.Run), arguments(os.Args)))
+}
+
+// arguments returns the command line without the program's name. Under the name etcd, also with a suffix like that of
+// etcd-v3.7.4, the program is `kiloraft etcd`.
+func arguments(args []string) []string {
+	if name := filepath.Base(args[0]); name == "etcd" || strings.HasPrefix(name, "etcd-") {
+		return append([]string{"etcd"}, args[1:]...)
+	}
+	return args[1:]
 }

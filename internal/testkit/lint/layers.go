@@ -52,6 +52,8 @@ var exceptions = map[string]struct{ imports, importers []string }{
 	"internal/input/address": {imports: []string{"internal/input"}, importers: []string{"client", "server", "cmd"}},
 	// URLs need package net.
 	"internal/etcd/member": {imports: []string{"shard"}, importers: []string{"server", "server/node", "server/etcdapi", "server/internal/admin", "cmd", "test/sim", "internal/testkit/clustertest"}},
+	// The data directory of etcd consists of real files.
+	"internal/etcd/datadir": {importers: []string{"server", "cmd"}},
 	// Snapshots of etcd need real files.
 	"internal/etcd/spool":         {importers: []string{"internal/etcd/etcdsnapshot", "internal/etcd/etcdimport"}},
 	"internal/etcd/etcdsnapshot":  {imports: []string{"internal/etcd/spool"}, importers: []string{"server/etcdapi", "server/doctor", "server/recovery", "server/internal/admin", "internal/etcd/etcdimport"}},

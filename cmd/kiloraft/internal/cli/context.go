@@ -25,6 +25,7 @@ type Context struct {
 	OpenClient  func(ctx context.Context, t connection.Target) (*client.Client, error)
 	MemoryLimit func() int64 // of the container, in bytes; 0: none
 	SetGoLimit  func(bytes int64) int64
+	Environ     func() []string // all variables, for a command that reports unknown ones
 
 	user         user
 	interrupt    <-chan struct{} // closed by Ctrl-C
@@ -45,7 +46,8 @@ type globalFlags struct {
 // New returns the context of a run with these streams and variables.
 func New(b Build, stdin io.Reader, stdout, stderr io.Writer, lookupEnv func(string) (string, bool)) *Context {
 	return &Context{Streams: output.Streams{Stdin: stdin, Stdout: stdout, Stderr: stderr, LookupEnv: lookupEnv, IsTerminal: output.IsTerminal}, Build: b,
-		OpenClient: connection.OpenClient, MemoryLimit: func() int64 { return cgroup.MemoryBytes(os.ReadFile) }, SetGoLimit: debug.SetMemoryLimit}
+		OpenClient: connection.OpenClient, MemoryLimit: func() int64 { return cgroup.MemoryBytes(os.ReadFile) }, SetGoLimit: debug.SetMemoryLimit,
+		Environ: os.Environ}
 }
 
 // RelaxGC makes the garbage collector of this process run less often: GOGC is 400, and memoryLimit, unless it is 0, is the

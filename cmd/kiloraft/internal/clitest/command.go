@@ -59,6 +59,12 @@ func (c Command) RunContext(t *testing.T, ctx context.Context, args ...string) R
 	})
 	cc.IsTerminal = func(any) bool { return c.Terminal }
 	cc.MemoryLimit = func() int64 { return 0 }
+	cc.Environ = func() (all []string) {
+		for name, value := range c.Env {
+			all = append(all, name+"="+value)
+		}
+		return all
+	}
 	var opened *client.Client
 	cc.OpenClient = func(ctx context.Context, to connection.Target) (_ *client.Client, err error) {
 		if c.Store == nil {

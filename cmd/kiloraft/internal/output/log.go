@@ -18,7 +18,12 @@ func (s *Streams) Logger(level string) *slog.Logger {
 	if err := l.UnmarshalText([]byte(level)); err != nil {
 		panic(err) // the flag accepts known levels only
 	}
-	return slog.New(&repeatFilter{Handler: slog.NewTextHandler(s.Stderr, &slog.HandlerOptions{Level: l}), seen: &seenLines{last: map[string]*seenLine{}}})
+	return WithoutRepeats(slog.NewTextHandler(s.Stderr, &slog.HandlerOptions{Level: l}))
+}
+
+// WithoutRepeats returns a logger that passes the same line to h at most once a minute.
+func WithoutRepeats(h slog.Handler) *slog.Logger {
+	return slog.New(&repeatFilter{Handler: h, seen: &seenLines{last: map[string]*seenLine{}}})
 }
 
 // repeatFilter writes a line, and the same line again after repeatInterval at the earliest, with the

@@ -9,9 +9,10 @@ import (
 	"github.com/kiloraft/kiloraft/server"
 )
 
-// Commands returns `demo`, `start` and `init`. `start` runs its node with runServer.
+// Commands returns `demo`, `start`, `init` and `etcd`. `start` and `etcd` run their node with runServer.
 func Commands(cc *cli.Context, runServer func(context.Context, server.Config) error) []*cobra.Command {
-	return []*cobra.Command{demoCommand(cc), startCommand(cc, runServer, afterCollections), initCommand(cc)}
+	return []*cobra.Command{demoCommand(cc), startCommand(cc, runServer, afterCollections), initCommand(cc),
+		etcdCommand(cc, runServer)}
 }
 
 // CertCommand returns `cert`.

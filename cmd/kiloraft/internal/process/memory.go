@@ -6,8 +6,6 @@ import (
 	"log/slog"
 	"runtime/debug"
 
-	"github.com/spf13/cobra"
-
 	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
 	"github.com/kiloraft/kiloraft/internal/env/memory"
 	"github.com/kiloraft/kiloraft/internal/input"
@@ -87,15 +85,16 @@ func (p memoryPlan) callBytesMax() int64 {
 }
 
 // planMemory chooses --memory unless it is given, and sets Go's limit unless GOMEMLIMIT does.
-func planMemory(cc *cli.Context, start *cobra.Command, c *server.Config, afterCollections func(context.Context, func(heapUse))) {
+func planMemory(ctx context.Context, cc *cli.Context, c *server.Config, given bool,
+	afterCollections func(context.Context, func(heapUse))) {
 	p := memoryPlan{limit: cc.MemoryLimit(), store: c.MemoryBytes, offHeap: builtWithCgo()}
-	if !start.Flags().Changed("memory") {
+	if !given {
 		p.store = defaultStoreBytes(p.limit)
 	}
 	c.MemoryBytes, c.CallBytesMax = p.store, p.callBytesMax()
 	current := p.goLimit(0)
 	cc.RelaxGC(current)
-	afterCollections(start.Context(), func(use heapUse) {
+	afterCollections(ctx, func(use heapUse) {
 		if limit := p.goLimit(use.calmLimit()); limit != current { // to set it stops the world
 			current = limit
 			cc.RelaxGC(limit)

@@ -1,0 +1,114 @@
+package dropin
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/kiloraft/kiloraft/internal/input"
+)
+
+// sections has, for each nested mapping of the file, the prefixes that turn its keys into flags. The first that gives a
+// known flag counts.
+var sections = map[string][]string{
+	"":                          {""},
+	"client-transport-security": {"", "client-", "client-cert-"},
+	"peer-transport-security":   {"peer-", "peer-cert-", ""},
+	"socket-options":            {"socket-"},
+	"discovery-config":          {"discovery-"},
+}
+
+// readFile reads etcd's YAML or JSON. As in etcd, an unknown key is no error, and the last of repeated keys counts.
+func (f *Flags) readFile(path string) error {
+	content, err := os.ReadFile(path)
+	if err == nil {
+		err = f.parseFile(content)
+	}
+	if err != nil {
+		return fmt.Errorf("--config-file %s: %w", path, err)
+	}
+	return nil
+}
+
+func (f *Flags) parseFile(content []byte) error {
+	content, err := input.DecodeText(content)
+	if err != nil {
+		return err
+	}
+	var document yaml.Node
+	if err := yaml.Unmarshal(content, &document); err != nil || len(document.Content) == 0 {
+		return err
+	}
+	return f.readMapping("", document.Content[0])
+}
+
+func (f *Flags) readMapping(section string, mapping *yaml.Node) error {
+	if mapping.Kind != yaml.MappingNode && mapping.Tag != "!!null" {
+		return fmt.Errorf("line %d: expected keys with values, like `name: a`", mapping.Line)
+	}
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		key, value := strings.ToLower(mapping.Content[i].Value), resolve(mapping.Content[i+1])
+		var err error
+		switch {
+		case key == "<<" && value.Line < mapping.Line: // an anchor that stands earlier cannot lead back here
+			err = f.readMapping(section, value)
+		case key == "<<":
+			err = fmt.Errorf("line %d: << needs the anchor of an earlier mapping", mapping.Content[i].Line)
+		case section == "" && key != "" && sections[key] != nil:
+			err = f.readMapping(key, value)
+		default:
+			err = f.readKey(section, key, value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *Flags) readKey(section, key string, value *yaml.Node) error {
+	for _, prefix := range sections[section] {
+		d, known := f.known[prefix+key]
+		if !known || d.name == "version" {
+			continue
+		}
+		text, err := textOf(value)
+		if err == nil && text != "" {
+			err = f.set(d, text)
+		}
+		if err != nil && d.treatment != ignored {
+			return fmt.Errorf("line %d: %s %w", value.Line, key, err)
+		}
+		return nil
+	}
+	f.unknown = append(f.unknown, strings.TrimPrefix(section+"."+key, "."))
+	return nil
+}
+
+// textOf returns a value as a flag would have it.
+func textOf(value *yaml.Node) (string, error) {
+	elements := []*yaml.Node{value}
+	if value.Kind == yaml.SequenceNode {
+		elements = value.Content
+	}
+	var texts []string
+	for _, e := range elements {
+		if e = resolve(e); e.Kind != yaml.ScalarNode {
+			return "", errors.New("must be a value, or a list of values")
+		}
+		if e.Tag != "!!null" {
+			texts = append(texts, e.Value)
+		}
+	}
+	return strings.Join(texts, ","), nil
+}
+
+func resolve(n *yaml.Node) *yaml.Node {
+	if n.Kind == yaml.AliasNode {
+		return n.Alias
+	}
+	return n
+}

@@ -1,0 +1,11 @@
+// Package dropin translates etcd's configuration into a server.Config, for `kiloraft etcd`.
+//
+//	table.go           every flag of etcd 3.4 to 3.7, and what becomes of it
+//	flags.go           the command line and the variables ETCD_*
+//	config_file.go     --config-file, which replaces both
+//	translate.go       ports and limits
+//	member.go          the name, the flags --initial-* and the data directory
+//	log.go             etcd's format of the log, and the notification of systemd
+//
+// Invariant: a flag that restricts access is honoured or refused, or Kiloraft is always stricter. It is never ignored.
+package dropin

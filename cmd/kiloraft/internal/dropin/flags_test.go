@@ -1,0 +1,135 @@
+package dropin
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+)
+
+func translate(args string, environment ...string) (*Node, error) {
+	f, err := Parse(strings.Fields(args), environment)
+	if err != nil {
+		return nil, err
+	}
+	return f.Translate()
+}
+
+func start(t *testing.T, args string, environment ...string) *Node {
+	t.Helper()
+	n, err := translate(args, environment...)
+	if err == nil {
+		err = n.Prepare()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
+func TestDefaults(t *testing.T) {
+	t.Chdir(t.TempDir())
+	c := start(t, "-log-level warn --unsafe-no-fsync --enable-v2=false", "ETCD_NAME=a\r", "ETCD_VERSION=3.5").Config
+	if c.Store != "a.etcd/member/kiloraft" || c.Listen != "localhost:2380" || c.Member.Existing ||
+		c.EtcdPort.ListenURLs[0] != "http://localhost:2379" {
+		t.Errorf("got %+v", c)
+	}
+	if state, err := datadir.Dir("a.etcd").Inspect(); state != datadir.Kiloraft {
+		t.Errorf("there is no decoy: %v, %v", state, err)
+	}
+}
+
+func TestRefusals(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, c := range []struct{ args, variable, want string }{
+		{"--nope", "", "not defined"},
+		{"--pre-vote false", "", "not a valid flag"},
+		{"grpc-proxy start", "", "there is no grpc-proxy"},
+		{"--name a", "ETCD_NAME=b", "conflicting"},
+		{"", "ETCD_WAL_DIR=/w", "--wal-dir is not supported"},
+		{"--client-cert-auth", "", "to restrict access"},
+		{"", "ETCD_PEER_CERT_ALLOWED_CN=a", "to restrict access"},
+		{"--listen-peer-urls https://localhost:2380", "", "one http:// URL"},
+		{"--max-txn-ops 1001", "", "limit, 1000"},
+		{"--initial-cluster a=http://localhost:2380", "", "lacks this member"},
+		{"--initial-cluster-state old", "", "new or existing"},
+	} {
+		if _, err := translate(c.args, c.variable); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s %s: got %v, want %q", c.variable, c.args, err, c.want)
+		}
+	}
+}
+
+func TestIntentOutlivesItsFlags(t *testing.T) {
+	t.Chdir(t.TempDir())
+	start(t, "--initial-cluster-state existing --initial-cluster default=http://localhost:2380,b=http://localhost:1")
+	n := start(t, "")
+	if m := n.Config.Member; !m.Existing || len(m.InitialCluster) != 2 {
+		t.Fatalf("without the flags the member is %+v", m)
+	}
+	if err := n.Fulfil(); err != nil {
+		t.Fatal(err)
+	}
+	if n, err := translate("--initial-cluster nonsense"); err != nil || !n.Config.Member.Existing {
+		t.Errorf("a member with a cluster heeds --initial-cluster: %v", err)
+	}
+}
+
+func TestEtcdsDatabaseIsRefused(t *testing.T) {
+	dir := datadir.Dir(t.TempDir())
+	if err := datadir.WriteFile(dir.Database(), make([]byte, 4096)); err != nil {
+		t.Fatal(err)
+	}
+	n, err := translate("", "ETCD_DATA_DIR="+string(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := n.Prepare(); err == nil || !strings.Contains(err.Error(), "etcd's database") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestConfigFileReplacesFlagsAndVariables(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "etcd.yml")
+	for _, content := range []string{
+		"\ufeffname: a\r\nwal-dir:\r\nproxy: off\r\nnope: 1\r\nclient-transport-security:\r\n  cert-file: c\r\n",
+		`{"name": "a", "log-outputs": ["stderr"], "client-transport-security": {"cert-file": "c"}}`,
+	} {
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		f, err := Parse([]string{"--config-file", path, "--data-dir", "d"}, []string{"ETCD_NAME=b"})
+		if err != nil || f.Dir() != "a.etcd" || f.Text("cert-file") != "c" {
+			t.Errorf("%q: %v", content, err)
+		}
+	}
+}
+
+func FuzzParseFile(f *testing.F) {
+	f.Add([]byte("a: &a {name: b}\npeer-transport-security:\n  <<: *a\n  allowed-cn: [x]\n"))
+	f.Add([]byte("&a {<<: *a}"))
+	f.Fuzz(func(t *testing.T, content []byte) {
+		flags := &Flags{known: byName(), given: map[string]string{}}
+		_ = flags.parseFile(content)
+		for name := range flags.given {
+			if flags.known[name].name != name {
+				t.Errorf("%q is not in the table", name)
+			}
+		}
+	})
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add("--name=a", "ETCD_DEBUG=true")
+	f.Fuzz(func(t *testing.T, argument, variable string) {
+		if strings.Contains(strings.ToLower(argument+variable), "config") {
+			return // it would read any file
+		}
+		flags, err := Parse([]string{argument}, []string{variable})
+		if err == nil && !flags.On("version") && len(flags.changed(refused)) > 0 {
+			t.Errorf("%v is accepted", flags.changed(refused))
+		}
+	})
+}

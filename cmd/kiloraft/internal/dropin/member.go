@@ -1,0 +1,91 @@
+package dropin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+)
+
+// Dir returns the data directory.
+func (f *Flags) Dir() datadir.Dir {
+	return datadir.Dir(cmp.Or(f.Text("data-dir"), f.Text("name")+".etcd"))
+}
+
+// intent returns the flags --initial-*. Those that are left out keep their saved values. After the member has had a
+// cluster only its own URLs can change, so that it can move.
+func (f *Flags) intent(saved datadir.Intent) datadir.Intent {
+	i := saved
+	i.PeerURLs = cmp.Or(strings.Join(f.list("initial-advertise-peer-urls"), ","), saved.PeerURLs, "http://localhost:2380")
+	if saved.Fulfilled {
+		return i
+	}
+	if f.Given("initial-cluster") {
+		i.Cluster, i.State = f.Text("initial-cluster"), ""
+	}
+	i.State = cmp.Or(f.given["initial-cluster-state"], i.State, f.Text("initial-cluster-state"))
+	i.Token = cmp.Or(f.given["initial-cluster-token"], i.Token, f.Text("initial-cluster-token"))
+	return i
+}
+
+// member returns the member that has an intent. Without --initial-cluster it is the only one.
+func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
+	m := &member.Config{Name: f.Text("name"), PeerURLs: strings.Split(i.PeerURLs, ","),
+		ClientURLs: f.list("advertise-client-urls"), Token: i.Token, Existing: i.State == "existing"}
+	for _, u := range m.PeerURLs {
+		if _, err := member.Address(u); err != nil {
+			return nil, fmt.Errorf("--initial-advertise-peer-urls: %w", err)
+		}
+	}
+	var err error
+	if m.InitialCluster, err = member.ParseCluster(i.Cluster); err != nil {
+		return nil, err
+	}
+	if len(m.InitialCluster) == 0 {
+		m.InitialCluster = []member.Peer{{Name: m.Name, URLs: m.PeerURLs}}
+	}
+	switch {
+	case i.Fulfilled:
+	case !m.Existing && i.State != "new":
+		return nil, fmt.Errorf("--initial-cluster-state is %q, and must be new or existing", i.State)
+	case !slices.ContainsFunc(m.InitialCluster, func(p member.Peer) bool { return p.Name == m.Name }):
+		return nil, fmt.Errorf("--initial-cluster lacks this member; add %s=%s, or correct --name", m.Name, m.PeerURLs[0])
+	}
+	return m, nil
+}
+
+// Prepare makes the data directory ready for server.Run.
+func (n *Node) Prepare() error {
+	state, err := n.dir.Inspect()
+	if err != nil {
+		return err
+	}
+	if state == datadir.Etcd {
+		return fmt.Errorf("%s is etcd's database; name a new --data-dir, and load the file with `kiloraft import etcd`",
+			n.dir.Database())
+	}
+	if err := n.save(n.intent); err != nil {
+		return err
+	}
+	if state == datadir.Empty {
+		return n.dir.PlaceDecoy()
+	}
+	return nil
+}
+
+// Fulfil records that the store has an identity.
+func (n *Node) Fulfil() error {
+	n.intent.Fulfilled = true
+	return n.save(n.intent)
+}
+
+func (n *Node) save(i datadir.Intent) error {
+	if i == n.saved {
+		return nil
+	}
+	n.saved = i
+	return n.dir.SaveIntent(i)
+}

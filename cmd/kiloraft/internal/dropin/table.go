@@ -1,0 +1,124 @@
+package dropin
+
+import (
+	"iter"
+	"strings"
+)
+
+// treatment is what becomes of a flag.
+type treatment string
+
+const (
+	honoured treatment = "honoured"
+	ignored  treatment = "ignored" // and logged
+	refused  treatment = "refused" // unless its value is empty, false or the default
+	own      treatment = "Kiloraft's own"
+)
+
+// row is flags with one treatment.
+type row struct {
+	treatment treatment
+	// flags are separated by spaces. NAME=VALUE has a default, and NAME? is a boolean.
+	flags string
+	// note says what the flags do here, or what to do instead.
+	note string
+}
+
+// table has every flag of etcd 3.4 to 3.7. Each may also be written with the prefix "experimental-", which etcd has
+// dropped from many of them.
+var table = []row{
+	{honoured, "name=default data-dir config-file version?", ""},
+	{honoured, "listen-client-urls=http://localhost:2379 listen-client-http-urls advertise-client-urls",
+		"all serve gRPC and HTTP, on loopback addresses"},
+	{honoured, "listen-peer-urls=http://localhost:2380 initial-advertise-peer-urls",
+		"the cluster port: one http:// URL on a loopback address"},
+	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
+		"saved at the first start, and ignored once the member has a cluster"},
+	{honoured, "cert-file key-file tls-min-version tls-max-version cipher-suites", ""},
+	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
+	{honoured, "max-request-bytes max-txn-ops", "Kiloraft's limits apply, and higher values are refused"},
+
+	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
+
+	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
+		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout max-learners " +
+		"strict-reconfig-check?", "raft needs no tuning, and changes of members are always checked"},
+	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
+		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},
+	{ignored, "quota-backend-bytes", "the disk is the limit; `kiloraft limit` bounds a prefix"},
+	{ignored, "auto-compaction-mode=periodic auto-compaction-retention=0", "kv.retention is a setting"},
+	{ignored, "watch-progress-notify-interval", "it is 5s"},
+	{ignored, "unsafe-no-fsync?", "writes are always synced"},
+	{ignored, "feature-gates initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? " +
+		"compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? downgrade-check-time " +
+		"txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag? set-member-localaddr?",
+		"these switch parts of etcd"},
+	{ignored, "grpc-keepalive-min-time grpc-keepalive-interval grpc-keepalive-timeout max-concurrent-streams " +
+		"socket-reuse-port? socket-reuse-address?", "connections have Kiloraft's own bounds"},
+	{ignored, "cors", "pages of other origins are always refused"},
+	{ignored, "bcrypt-cost self-signed-cert-validity client-cert-file client-key-file",
+		"the cost of hashes is fixed, and the gateway needs no certificate"},
+	{ignored, "metrics enable-pprof? warning-apply-duration warning-unary-request-duration " +
+		"enable-distributed-tracing? distributed-tracing-address distributed-tracing-service-name " +
+		"distributed-tracing-instance-id distributed-tracing-sampling-rate",
+		"all metrics are served, and no profiles or traces; log.slow_requests is a setting"},
+	{ignored, "logger log-package-levels enable-log-rotation? log-rotation-config-json",
+		"there is one logger, and it appends; rotate with copytruncate"},
+	{ignored, "v2-deprecation discovery-fallback discovery-proxy discovery-dial-timeout discovery-request-timeout " +
+		"discovery-keepalive-time discovery-keepalive-timeout discovery-insecure-transport? " +
+		"discovery-insecure-skip-tls-verify? discovery-cert discovery-key discovery-cacert discovery-user " +
+		"discovery-password proxy-failure-wait proxy-refresh-interval proxy-dial-timeout proxy-write-timeout " +
+		"proxy-read-timeout", "they tune what is refused"},
+	{ignored, "cluster-active-size cluster-remove-delay cluster-sync-interval config force? max-result-buffer " +
+		"max-retry-attempts peer-heartbeat-interval peer-election-timeout retry-interval snapshot? v? vv?",
+		"etcd ignores them, too"},
+
+	{refused, "trusted-ca-file client-cert-auth? client-crl-file client-cert-allowed-hostname auto-tls? " +
+		"host-whitelist=* enable-grpc-gateway?=true auth-token=simple auth-token-ttl peer-cert-file peer-key-file " +
+		"peer-client-cert-file peer-client-key-file peer-trusted-ca-file peer-client-cert-auth? peer-crl-file " +
+		"peer-cert-allowed-cn peer-cert-allowed-hostname peer-skip-client-san-verification? peer-auto-tls?",
+		"the peer port serves every local caller; to restrict access, run `kiloraft start --certs-dir`"},
+	{refused, "listen-metrics-urls", "the client URLs serve /metrics, /livez and /readyz"},
+	{refused, "force-new-cluster?", "`kiloraft debug recover` continues after the loss of a majority"},
+	{refused, "discovery discovery-srv discovery-srv-name discovery-endpoints discovery-token",
+		"list the members in --initial-cluster"},
+	{refused, "enable-v2? enable-v2v3", "only the API v3 is served; leave the flag out"},
+	{refused, "proxy=off", "give clients the members' URLs, or run etcd's grpc-proxy"},
+	{refused, "wal-dir", "the log is part of the store; leave the flag out, and put --data-dir on the fast disk"},
+}
+
+// definition is one flag of the table.
+type definition struct {
+	*row
+	name, fallback string
+	boolean        bool
+}
+
+// definitions returns the flags of a row.
+func (r *row) definitions() iter.Seq[definition] {
+	return func(yield func(definition) bool) {
+		for field := range strings.FieldsSeq(r.flags) {
+			d := definition{row: r}
+			d.name, d.fallback, _ = strings.Cut(field, "=")
+			if d.name, d.boolean = strings.CutSuffix(d.name, "?"); d.boolean && d.fallback == "" {
+				d.fallback = "false"
+			}
+			if !yield(d) {
+				return
+			}
+		}
+	}
+}
+
+const experimental = "experimental-"
+
+// byName has the flags under all their names.
+func byName() map[string]definition {
+	all := map[string]definition{}
+	for i := range table {
+		for d := range table[i].definitions() {
+			all[d.name], all[experimental+d.name] = d, d
+		}
+	}
+	return all
+}

@@ -1,0 +1,100 @@
+package process
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"runtime"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/cli"
+	"github.com/kiloraft/kiloraft/cmd/kiloraft/internal/dropin"
+	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+func etcdCommand(cc *cli.Context, runServer func(context.Context, server.Config) error) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "etcd [FLAGS OF ETCD]",
+		Short: "Run a node in place of etcd",
+		Long: "Run a node with the flags, the variables ETCD_* and the --config-file of etcd 3.4 to 3.7. " +
+			"This program does the same if its file, or a link to it, has the name etcd.\n\n" +
+			"Without any flag it serves a single node on localhost:2379, with its data in ./default.etcd. " +
+			"It listens on loopback addresses only, and its peer port trusts every local caller. " +
+			"Flags that tune etcd are ignored and logged, and those that cannot work are refused. " +
+			"--memory, --locality and --audit-log are those of `kiloraft start`.",
+		Example: `  kiloraft etcd
+  kiloraft etcd --name a --data-dir /var/lib/etcd --listen-client-urls http://127.0.0.1:2379`,
+		DisableFlagParsing: true,
+		PersistentPreRun:   func(*cobra.Command, []string) {}, // the variables of other commands mean nothing here
+		RunE: func(cmd *cobra.Command, args []string) error {
+			flags, err := dropin.Parse(args, cc.Environ())
+			switch {
+			case errors.Is(err, flag.ErrHelp):
+				return cmd.Help()
+			case err != nil:
+				return cli.Usagef("%v", err)
+			case flags.On("version"):
+				_, err = fmt.Fprintf(cc.Stdout, "etcd Version: %s\nKiloraft Version: %s\nGo Version: %s\nGo OS/Arch: %s/%s\n",
+					etcdapi.Version, cc.Build, runtime.Version(), runtime.GOOS, runtime.GOARCH)
+				return err
+			}
+			return runAsEtcd(cmd.Context(), cc, flags, runServer)
+		},
+	}
+	cli.IgnoreGlobalFlags(cmd, "endpoints", "certs-dir", "client", "user", "output", "timeout")
+	return cmd
+}
+
+func runAsEtcd(ctx context.Context, cc *cli.Context, flags *dropin.Flags,
+	runServer func(context.Context, server.Config) error) error {
+	log, err := flags.Logger(cc.Stdout, cc.Stderr)
+	if err != nil {
+		return err
+	}
+	node, err := flags.Translate()
+	if err != nil {
+		return err
+	}
+	c := &node.Config
+	c.Version, c.Logger = cc.Build.String(), log
+	if c.Locality, err = parseLocality(flags.Text("locality"), log); err != nil {
+		return cli.Usagef("--locality: %v", err)
+	}
+	if flags.Given("memory") {
+		if c.MemoryBytes, err = input.ParseSize(flags.Text("memory")); err != nil || c.MemoryBytes < minMemory {
+			return cli.Usagef("--memory must be a size of at least %s, like 2GiB", words.Size(minMemory))
+		}
+	}
+	log.Info("Kiloraft runs in place of etcd", "version", c.Version, "name", c.Member.Name, "data-dir", flags.Dir())
+	flags.LogIgnored(log)
+	log.Warn("the peer port trusts every caller on this machine, also while authentication is on", "address", c.Listen)
+	if err := node.Prepare(); err != nil {
+		return err
+	}
+	c.Ready = func(storage.Identity) {
+		if err := node.Fulfil(); err != nil {
+			log.Warn("the next start checks the flags --initial-* again", "err", err)
+		}
+		log.Info("ready to serve client requests")
+		if err := dropin.NotifyReady(cc.Variable("NOTIFY_SOCKET")); err != nil {
+			log.Warn("systemd was not told that the node is ready", "err", err)
+		}
+	}
+	planMemory(ctx, cc, c, flags.Given("memory"), afterCollections)
+	switch err = runServer(ctx, *c); {
+	case errors.Is(err, catalog.ErrRemoved):
+		// Bitnami's image takes this sentence as its order to erase the data, and to join again.
+		log.Warn("the member has been permanently removed from the cluster; to add it again, remove its data directory")
+		return nil
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return nil // a signal has stopped the node
+	}
+	return err
+}

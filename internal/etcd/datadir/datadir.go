@@ -1,0 +1,123 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Dir is the path of a data directory.
+type Dir string
+
+// Store returns the folder of Kiloraft's store.
+func (d Dir) Store() string { return filepath.Join(string(d), "member", "kiloraft") }
+
+// Database returns the path of etcd's database, or of the decoy.
+func (d Dir) Database() string { return filepath.Join(string(d), "member", "snap", "db") }
+
+// WAL returns the folder of etcd's log.
+func (d Dir) WAL() string { return filepath.Join(string(d), "member", "wal") }
+
+// decoy is the content of snap/db. It never changes, because Inspect compares with it.
+const decoy = "This is no database and no backup: the data is in ../kiloraft. Use etcdctl snapshot save.\n"
+
+// State says whose data a directory has.
+type State int
+
+const (
+	Empty    State = iota // there is no snap/db
+	Kiloraft              // snap/db is the decoy
+	Etcd                  // snap/db is anything else
+)
+
+// Inspect returns the state of the directory, which need not exist. It returns an error if the directory has had data
+// of which a part is missing.
+func (d Dir) Inspect() (State, error) {
+	start, err := readStart(d.Database(), len(decoy)+1)
+	state := Kiloraft
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		if logs, _ := fs.Glob(os.DirFS(d.WAL()), "*.wal"); len(logs) > 0 {
+			return 0, d.incomplete("etcd's log", d.Database())
+		}
+		state = Empty
+	case err != nil:
+		return 0, err
+	case start != decoy:
+		return Etcd, nil
+	}
+	intent, err := d.Intent()
+	hadStore := intent.Fulfilled || (state == Kiloraft && intent == Intent{})
+	if files, _ := os.ReadDir(d.Store()); err == nil && hadStore && len(files) == 0 {
+		err = d.incomplete("files of a Kiloraft node, whose snap/db holds no data", d.Store())
+	}
+	return state, err
+}
+
+func (d Dir) incomplete(has, lacks string) error {
+	return fmt.Errorf("%s has %s, but %s is missing; put the whole directory back, or remove %s to begin without data",
+		d, has, lacks, filepath.Join(string(d), "member"))
+}
+
+func readStart(path string, bytes int) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	start, err := io.ReadAll(io.LimitReader(f, int64(bytes)))
+	return string(start), err
+}
+
+// PlaceDecoy puts the decoy in place of snap/db, atomically and durably. The caller has saved the intent.
+func (d Dir) PlaceDecoy() error {
+	if err := makeDir(d.WAL()); err != nil {
+		return err
+	}
+	return WriteFile(d.Database(), []byte(decoy))
+}
+
+// WriteFile creates or replaces a private file, and its folders, atomically and durably.
+func WriteFile(path string, content []byte) error {
+	if err := makeDir(filepath.Dir(path)); err != nil {
+		return err
+	}
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	return syncDir(filepath.Dir(path))
+}
+
+// makeDir is os.MkdirAll, and syncs each folder to which it adds one.
+func makeDir(path string) error {
+	parent := filepath.Dir(path)
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) || parent == path {
+		return err
+	}
+	if err := makeDir(parent); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return err
+	}
+	return syncDir(parent)
+}
+
+func syncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(dir.Sync(), dir.Close())
+}

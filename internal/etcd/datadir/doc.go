@@ -1,0 +1,13 @@
+// Package datadir lays out etcd's --data-dir for `kiloraft etcd`.
+//
+//	member/kiloraft/              the store; tools that remove member/ wipe the node, as they do with etcd
+//	member/kiloraft.json          the flags --initial-* of the first start; see Intent
+//	member/snap/db                the decoy: a line of text in place of etcd's database
+//	member/wal/                   empty, unless etcd has left files there
+//
+// Tools take snap/db and wal/ for the sign that a member has joined. etcd refuses the decoy; without it, etcd would
+// serve an empty store from this directory.
+//
+// Invariant: the intent is durable before the decoy, and the decoy before the store has an identity. So a decoy without
+// an intent, or a fulfilled intent without a store, means that files were lost or left out of a copy.
+package datadir
