@@ -23,6 +23,12 @@ func diskReserve(capacity uint64, fullSpace int) float64 {
 	return max(min(freeReserveMax, share), min(freeReserveMin, float64(capacity)/8))
 }
 
+// DiskRoom returns the bytes that may be written before a disk counts as full. A fullSpace of 0 is the default.
+func DiskRoom(capacity, available uint64, fullSpace int) uint64 {
+	reserve := diskReserve(capacity, Limits{FullSpace: fullSpace}.withDefaults().FullSpace)
+	return available - min(available, uint64(reserve))
+}
+
 // DiskPressure returns how far a disk is from low on space to full: 0 or less if it is not low, and
 // 1 if it is full. A disk whose capacity is not known, 0, has no pressure.
 func (l Limits) DiskPressure(capacity, available uint64) float64 {

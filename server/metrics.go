@@ -1,12 +1,9 @@
 package server
 
 import (
-	"strconv"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
-	"github.com/kiloraft/kiloraft/server/etcdapi"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -38,7 +35,7 @@ func (out scrape) counter(name string, labels prometheus.Labels, value float64, 
 	out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.CounterValue, value)
 }
 
-// collectNode sends the tables of package node, and the totals of the node's report.
+// collectNode sends the tables of package node, the totals of the node's report, and etcd's metrics.
 func (s *server) collectNode(out scrape) {
 	report := s.node.Report(node.ReportQuery{LeadingOnly: true}).Node // it need not read the tables as well
 	out.gauge("kiloraft_shards", nil, float64(report.Shards), "Replicas on this node.")
@@ -47,31 +44,17 @@ func (s *server) collectNode(out scrape) {
 	out.gauge("kiloraft_disk_bytes", nil, float64(report.Bytes), "Bytes of the store on disk.")
 	for _, c := range s.node.Counters() {
 		out.counter("kiloraft_"+c.Name, nil, c.Value, c.Help)
+		if name, ok := etcdNames[c.Name]; ok {
+			out.counter(name, nil, c.Value, c.Help)
+		}
 	}
 	for _, g := range s.node.Gauges() {
 		out.gauge("kiloraft_"+g.Name, nil, g.Value, g.Help)
+		if name, ok := etcdNames[g.Name]; ok {
+			out.gauge(name, nil, g.Value, g.Help)
+		}
 	}
-}
-
-// collectEtcd sends those metrics of etcd that probes and common alerts read, and that are true of a node. As in etcd's
-// Status call, the leader is that of the meta shard.
-func (s *server) collectEtcd(out scrape) {
-	oneIf := map[bool]float64{true: 1}
-	leader, _ := s.node.MetaLeader()
-	if s.node.CutOff() { // what it believes of the leader may be stale
-		leader = 0
-	}
-	id, stored := strconv.FormatUint(uint64(s.identity.Node), 16), float64(s.engine.Stats().DiskBytes)
-	out.gauge("etcd_server_has_leader", nil, oneIf[leader != 0],
-		"1 if the meta shard has a leader that answers this node.")
-	out.gauge("etcd_server_is_leader", nil, oneIf[leader == s.identity.Node], "1 if this node leads the meta shard.")
-	out.gauge("etcd_server_id", prometheus.Labels{"server_id": id}, 1, "1, with the node's ID in hexadecimal.")
-	out.gauge("etcd_server_version", prometheus.Labels{"server_version": etcdapi.Version}, 1,
-		"1, with the version of etcd whose API is served.")
-	out.gauge("etcd_cluster_version", prometheus.Labels{"cluster_version": etcdapi.MinorVersion}, 1,
-		"1, with that version's first two numbers.")
-	out.gauge("etcd_mvcc_db_total_size_in_bytes", nil, stored, "Bytes of the store on disk.")
-	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", nil, stored, "The same: a store needs no defragmentation.")
+	s.collectEtcd(out, float64(report.Bytes))
 }
 
 // collectLimits sends two series for each quota, and three for each rate. Only operators choose their labels, and

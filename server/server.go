@@ -97,6 +97,7 @@ type server struct {
 	health       health
 	metrics      *prometheus.Registry
 	limitMetrics *prometheus.Registry // those that name tenants
+	probes       *probeMetrics
 	signals      *stopSignals
 	admin        atomic.Pointer[admin.Service] // nil until the node serves
 	calls        openCalls
@@ -158,12 +159,13 @@ func (s *server) startNode(ctx context.Context) error {
 		return err
 	}
 	s.dialer = newNodeDialer(s, router.NewGRPCDialer(s.security.credentials(), grpc.WithStreamInterceptor(asNode), s.links.option()))
+	s.probes = newProbeMetrics()
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
 		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
-		ProcessorTime: processorTime, Gauges: s.certificateGauges, Stop: s.stop, Raft: s.cfg.Raft,
+		ProcessorTime: processorTime, Gauges: s.certificateGauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
 		Join: s.cfg.Join, UnixNow: unixNow, RowCacheBytes: budget.RowCache, WriteBytesMax: budget.Writes, RaftQueueBytesMax: budget.RaftQueue,
 		Counts: replica.CountConfig{Bytes: budget.CountIndex}, Sweeps: replica.SweepConfig{StepsMax: sweepStepsMax(), RestFactor: sweepRestFactor},
 	})
@@ -218,7 +220,7 @@ func (s *server) serve(ctx context.Context) error {
 	all.Go(func() error { return s.record(ctx) })
 	cluster := s.newClusterRPC()
 	s.metrics.MustRegister(trafficCollector{s.node.Store().Traffic()})
-	s.metrics.MustRegister(collector(s.collectNode), collector(s.collectEtcd), s.etcd)
+	s.metrics.MustRegister(collector(s.collectNode), s.etcd)
 	s.limitMetrics.MustRegister(collector(s.collectLimits))
 	s.metrics.MustRegister(s.security.authenticator.Collectors()...)
 	close(s.dialer.serving)

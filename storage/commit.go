@@ -17,6 +17,7 @@ func (e *Engine) Commit(b *Batch) error {
 	if _, err := e.apply(p, false); err != nil {
 		return err
 	}
+	e.commitTimes.Observe(float64(p.CommitStats().TotalDuration))
 	b.admitEntries()
 	closeCommitted(p)
 	return nil

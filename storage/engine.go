@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
@@ -50,7 +51,8 @@ type Engine struct {
 	dead    deadSpans
 	copies  atomic.Pointer[setAsideSize]
 
-	syncTimes interface{ Write(*dto.Metric) error } // Pebble's histogram; nil if simulated
+	syncTimes   interface{ Write(*dto.Metric) error } // Pebble's histogram; nil if simulated
+	commitTimes prometheus.Histogram                  // of commits without a sync, in nanoseconds; nil if simulated
 
 	syncWaiters []*syncWaiter // by lane modulo len; none if simulated
 	waitersDone sync.WaitGroup

@@ -130,6 +130,7 @@ func (e *Engine) openLocked(format formatFile) error {
 	}
 	if !e.cfg.Simulated {
 		e.syncTimes = db.Metrics().LogWriter.FsyncLatency
+		e.commitTimes = newCommitTimes()
 	}
 	opts.EnsureDefaults()
 	e.sstOptions = opts

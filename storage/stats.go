@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 
 	"github.com/kiloraft/kiloraft/shard"
@@ -58,6 +59,21 @@ func (e *Engine) WALSyncs() (count uint64, total time.Duration) {
 		total = time.Duration(read.GetHistogram().GetSampleSum()) // Pebble's histogram is in nanoseconds
 	}
 	return e.fs.Syncs.Load(), total
+}
+
+// Durations returns the histograms of the WAL's syncs and of the calls of Commit, in nanoseconds. It takes no lock of
+// Pebble. A simulated engine has none.
+func (e *Engine) Durations() (syncs, commits *dto.Histogram) {
+	var s, c dto.Metric
+	if !e.cfg.Simulated {
+		_, _ = e.syncTimes.Write(&s), e.commitTimes.Write(&c) // a histogram's Write does not fail
+	}
+	return s.Histogram, c.Histogram
+}
+
+func newCommitTimes() prometheus.Histogram {
+	buckets := prometheus.ExponentialBuckets(float64(time.Millisecond), 2, 14)
+	return prometheus.NewHistogram(prometheus.HistogramOpts{Buckets: buckets})
 }
 
 func tableBytes(m *pebble.Metrics) (n int64) {

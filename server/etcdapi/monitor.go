@@ -171,7 +171,9 @@ func (s *Server) Monitor() {
 			if s.cfg.Partitioned != nil && s.cfg.Partitioned() {
 				s.monitor.endWaits()
 			}
-			if leader, _ := s.cfg.MetaLeader(); s.monitor.tick(leader != 0) && !asking {
+			leader, term := s.cfg.MetaLeader()
+			s.leaders.see(leader, term)
+			if s.monitor.tick(leader != 0) && !asking {
 				asking = true
 				go func() {
 					_, err := s.client.Revision(ctx)

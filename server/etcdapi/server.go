@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"log/slog"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
@@ -79,6 +80,8 @@ type Server struct {
 	watchGroups   watchGroups
 	joinSlot      chan struct{} // has an element while a large revision is joined
 	monitor       monitor
+	durations     *prometheus.HistogramVec
+	leaders       leaderChanges
 }
 
 // New returns the services of a node.
@@ -95,6 +98,7 @@ func New(cfg Config) *Server {
 		watchGroups: watchGroups{groups: map[watchGroupKey]*watchGroup{}},
 		joinSlot:    make(chan struct{}, 1),
 		monitor:     monitor{calls: map[*rpc.Call]monitored{}},
+		durations:   newDurations(),
 	}
 	s.calls, s.guests = rpc.NewServer(s.callConfig()), rpc.NewServer(s.guestConfig())
 	return s

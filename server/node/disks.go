@@ -61,7 +61,8 @@ type disks struct {
 type diskFigures struct {
 	storage.Stats
 	capacity, available uint64
-	copies              int // that were set aside
+	usable              uint64 // the store and what it may still take
+	copies              int    // that were set aside
 	copyBytes           uint64
 }
 
@@ -132,6 +133,7 @@ func (d *disks) figures() *diskFigures {
 	}
 	f := &diskFigures{Stats: e.Stats()}
 	f.capacity, f.available = e.DiskSpace()
+	f.usable = uint64(f.DiskBytes) + placement.DiskRoom(f.capacity, f.available, int(d.fullSpace.Load()))
 	f.copies, f.copyBytes = e.SetAsideCopies()
 	d.lastFigures.Store(f)
 	return f

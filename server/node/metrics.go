@@ -114,6 +114,10 @@ func (n *Node) counters(engine *diskFigures, host raftgroup.HostStats, peers tra
 
 		counter("peer_frames_sent_total", peers.FramesSent, "Frames of raft messages sent to other nodes."),
 		counter("peer_messages_sent_total", peers.MessagesSent, "Raft messages sent to other nodes."),
+		counter("peer_sent_bytes_total", peers.BytesSent+peers.SnapshotBytesSent,
+			"Bytes of raft messages and snapshots sent to other nodes."),
+		counter("peer_received_bytes_total", peers.BytesReceived+peers.SnapshotBytesRead,
+			"Bytes of raft messages and snapshots received from other nodes."),
 		counter("peer_messages_dropped_total", peers.MessagesDropped,
 			"Raft messages that were refused, or lost with a connection."),
 
@@ -150,6 +154,7 @@ func (n *Node) gauges(engine *diskFigures, host raftgroup.HostStats, peers trans
 		{"cluster_version_active", "Cluster version whose formats the node writes. Below the newest one, an upgrade is not finalized.", float64(versions.Active)},
 		{"capacity_bytes", "Size of the disk that holds the store. 0: unknown.", float64(engine.capacity)},
 		{"available_bytes", "Free bytes on the disk that holds the store.", float64(engine.available)},
+		{"usable_bytes", "Size to which the store can grow before its disk counts as full.", float64(engine.usable)},
 		{"set_aside_copies", "Copies of the store from before a recovery removed replicas.", float64(engine.copies)},
 		{"set_aside_bytes", "Bytes of these copies. What the store still has in common with them takes no space of its own.", float64(engine.copyBytes)},
 		{"disk_pressure", "Percent of the way from placement.low_space to a full disk. At 100 it is full. 0 while the disk has room for the store once more.", float64(n.disks.own.Load())},

@@ -52,6 +52,7 @@ type Config struct {
 	Logger        *slog.Logger
 	ProcessorTime func() ProcessorTime
 	Gauges        func() []Gauge // more metrics of the process
+	Probes        ProbeObserver  // nil: none
 	UnixNow       func() uint64  // wall clock in seconds, for records that operators read; nil: 0
 	// ContinueRestore is called every few seconds, from a step, while the node leads the meta shard and a restore is in a phase that
 	// nodes can end by themselves.
@@ -172,6 +173,7 @@ func New(cfg Config) (*Node, error) {
 	n.etcdURLs.init(n)
 	versions := cfg.Engine.Gate().State()
 	n.versions.reported.Store(&versions)
+	n.prober.observer = cfg.Probes
 	n.prober.now, n.prober.send = cfg.Env.Now, (*datagramSender)(n).SendDatagram
 	n.paths.init(&cfg, n.queue)
 	n.router = router.New(router.Config{

@@ -24,10 +24,18 @@ const probeBytes = 1 + 8 + 8
 // answers all probes of that time at once, and most of them say nothing new.
 const probesPending = 6
 
+// ProbeObserver is told of the probes to other nodes, for metrics. It is called concurrently, and does not block.
+type ProbeObserver interface {
+	ProbeSent(target shard.NodeID, ok bool)
+	ProbeAnswered(target shard.NodeID, roundTrip time.Duration)
+}
+
 // prober measures how fast other nodes answer.
 type prober struct {
 	now  func() time.Duration
 	send func(node shard.NodeID, datagram []byte) bool
+
+	observer ProbeObserver // may be nil
 
 	mu     sync.Mutex
 	number uint64                       // of the last probe
@@ -119,7 +127,10 @@ func (p *prober) probe(nodes []shard.NodeID) {
 	p.peers = peers // without those that have left the cluster
 	p.mu.Unlock()
 	for _, id := range nodes {
-		p.send(id, datagram)
+		ok := p.send(id, datagram)
+		if p.observer != nil {
+			p.observer.ProbeSent(id, ok)
+		}
 	}
 }
 
@@ -164,6 +175,9 @@ func (p *prober) receive(source shard.NodeID, datagram []byte) {
 	if number >= p.valid && number <= p.number && number+probesPending > p.number && len(peer.answers) < probesPending {
 		peer.answers = append(peer.answers, placement.Answer{Delay: now - p.sentAt[number%probesPending],
 			Sync: time.Duration(binary.BigEndian.Uint64(datagram[9:])), OwnSync: p.lastSync})
+		if p.observer != nil {
+			p.observer.ProbeAnswered(source, now-p.sentAt[number%probesPending])
+		}
 	}
 }
 

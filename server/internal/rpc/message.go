@@ -51,6 +51,7 @@ func (c *Call) readRequest() (mem.Buffer, error) {
 		return nil, err
 	}
 	defer pieces.Free()
+	c.Method.ReceivedBytes.Add(uint64(size))
 	if c.prefix[0] != 0 {
 		defer c.Memory.Release(int(size))
 		return c.inflate(pieces)
@@ -170,6 +171,7 @@ func (c *Call) send(response proto.Message) error {
 		if hasTail {
 			out.SliceBuffer = tailed.AppendTail(out.SliceBuffer)
 		}
+		c.Method.SentBytes.Add(uint64(size))
 		err = c.stream.SendMsg(out)
 	}
 	if err != nil || c.stream.Context().Err() != nil {

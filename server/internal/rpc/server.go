@@ -5,7 +5,9 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -38,6 +40,9 @@ type Config struct {
 	Intercept grpc.UnaryServerInterceptor
 	// OnResponse is told of each response that is sent, with the size of its encoding.
 	OnResponse func(c *Call, response proto.Message, size int)
+	// Durations returns the histogram for the seconds of a method's calls. It is called once, after the first call. Methods
+	// that wait have none.
+	Durations func(*Method) prometheus.Observer
 	// Refusals is told of the calls that a limit refuses.
 	Refusals *refusals.Log
 	// Log is told of the connections that are closed. A budget with a slot for large answers needs it.
@@ -63,6 +68,8 @@ type Method struct {
 	Lasting              bool // see the rule Lasting
 
 	Ended [codes.Unauthenticated + 1]atomic.Uint64 // calls, by code
+
+	Started, ReceivedBytes, SentBytes atomic.Uint64
 
 	ofAuth          bool // of the Auth service, whose handlers check the caller against the policy that they read
 	requestBytesMax int
@@ -94,6 +101,24 @@ func (s *Server) NewReservation(ctx context.Context) *admission.Reservation {
 // Wait returns when the handlers of all streams have returned. Call it after the gRPC server has stopped.
 func (s *Server) Wait() { s.handlers.Wait() }
 
+// epoch makes a reading of the clock half as expensive: time.Since reads only the monotonic one.
+var epoch = time.Now()
+
+// counting returns the handler of a method, which keeps its metrics.
+func (s *Server) counting(m *Method) grpc.StreamHandler {
+	durations := sync.OnceValue(func() prometheus.Observer { return s.cfg.Durations(m) })
+	return func(_ any, stream grpc.ServerStream) error {
+		m.Started.Add(1)
+		began := time.Since(epoch)
+		err := s.serveCall(m, stream)
+		m.Ended[status.Code(err)].Add(1)
+		if s.cfg.Durations != nil && !m.Waits {
+			durations().Observe((time.Since(epoch) - began).Seconds())
+		}
+		return err
+	}
+}
+
 type registrar struct {
 	*Server
 	target grpc.ServiceRegistrar
@@ -112,11 +137,7 @@ func (r registrar) RegisterService(generated *grpc.ServiceDesc, service any) {
 			ofAuth:          d.ServiceName == pb.Auth_ServiceDesc.ServiceName,
 			requestBytesMax: r.cfg.RequestBytesMax(name), handle: handle,
 		}
-		desc.Handler = func(_ any, stream grpc.ServerStream) error {
-			err := r.serveCall(m, stream)
-			m.Ended[status.Code(err)].Add(1)
-			return err
-		}
+		desc.Handler = r.counting(m)
 		r.methods, d.Streams = append(r.methods, m), append(d.Streams, desc)
 	}
 	for _, desc := range generated.Methods {

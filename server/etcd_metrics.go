@@ -1,0 +1,121 @@
+package server
+
+// A node has the metrics that etcd's standard alerts and dashboard read (its mixin). An alert on a metric that does not
+// exist stays silent. Package etcdapi has those about calls and the leader's changes.
+
+import (
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
+
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// etcdNames has the rows of package node's tables that also appear under a name of etcd.
+var etcdNames = map[string]string{
+	"usable_bytes":              "etcd_server_quota_backend_bytes",
+	"peer_sent_bytes_total":     "etcd_network_peer_sent_bytes_total",
+	"peer_received_bytes_total": "etcd_network_peer_received_bytes_total",
+}
+
+// memberLabel returns a node's ID as etcd writes a member's.
+func memberLabel(id shard.NodeID) string { return strconv.FormatUint(uint64(id), 16) }
+
+// collectEtcd sends the metrics that only etcd's names have. As in etcd's Status call, the leader is that of the meta
+// shard.
+func (s *server) collectEtcd(out scrape, storeBytes float64) {
+	oneIf := map[bool]float64{true: 1}
+	leader, _ := s.node.MetaLeader()
+	if s.node.CutOff() { // what it believes of the leader may be stale
+		leader = 0
+	}
+	out.gauge("etcd_server_has_leader", nil, oneIf[leader != 0],
+		"1 if the meta shard has a leader that answers this node.")
+	out.gauge("etcd_server_is_leader", nil, oneIf[leader == s.identity.Node], "1 if this node leads the meta shard.")
+	out.gauge("etcd_server_id", prometheus.Labels{"server_id": memberLabel(s.identity.Node)}, 1,
+		"1, with the node's ID in hexadecimal.")
+	out.gauge("etcd_server_version", prometheus.Labels{"server_version": etcdapi.Version}, 1,
+		"1, with the version of etcd whose API is served.")
+	out.gauge("etcd_cluster_version", prometheus.Labels{"cluster_version": etcdapi.MinorVersion}, 1,
+		"1, with that version's first two numbers.")
+	out.gauge("etcd_mvcc_db_total_size_in_bytes", nil, storeBytes, "Bytes of the store on disk.")
+	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", nil, storeBytes, "The same: a store needs no defragmentation.")
+	syncs, commits := s.engine.Durations()
+	out.seconds("etcd_disk_wal_fsync_duration_seconds", syncs, "Syncs of the write-ahead log.")
+	out.seconds("etcd_disk_backend_commit_duration_seconds", commits,
+		"Commits to the engine that wait for no sync, like those that apply log entries. They include write stalls.")
+	s.probes.collect(out, s.node.Addresses())
+}
+
+// seconds sends a histogram of nanoseconds in seconds. It keeps a bucket if its bound is half as much again as the last
+// one, from a millisecond on: Pebble has a hundred buckets.
+func (out scrape) seconds(name string, nanoseconds *dto.Histogram, help string) {
+	const second = float64(time.Second)
+	buckets, next := map[float64]uint64{}, float64(time.Millisecond)
+	for _, b := range nanoseconds.GetBucket() {
+		if b.GetUpperBound() >= next {
+			buckets[b.GetUpperBound()/second], next = b.GetCumulativeCount(), 1.5*b.GetUpperBound()
+		}
+	}
+	out <- prometheus.MustNewConstHistogram(prometheus.NewDesc(name, help, nil, nil),
+		nanoseconds.GetSampleCount(), nanoseconds.GetSampleSum()/second, buckets)
+}
+
+// probeMetrics implements node.ProbeObserver. It has two series for each other node of the cluster.
+type probeMetrics struct {
+	roundTrips *prometheus.HistogramVec
+	failures   *prometheus.CounterVec
+
+	mu    sync.Mutex
+	nodes map[shard.NodeID]bool // that have series
+}
+
+func newProbeMetrics() *probeMetrics {
+	return &probeMetrics{
+		nodes: map[shard.NodeID]bool{},
+		roundTrips: prometheus.NewHistogramVec(prometheus.HistogramOpts{
+			Name: "etcd_network_peer_round_trip_time_seconds", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 16),
+			Help: "Round trips of the probes to another node, which travel among the raft messages.",
+		}, []string{"To"}),
+		failures: prometheus.NewCounterVec(prometheus.CounterOpts{
+			Name: "etcd_network_peer_sent_failures_total",
+			Help: "Probes that could not be sent to another node. There are two probes a second.",
+		}, []string{"To"}),
+	}
+}
+
+func (m *probeMetrics) ProbeSent(target shard.NodeID, ok bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.nodes[target] = true
+	failures := m.failures.WithLabelValues(memberLabel(target))
+	if !ok {
+		failures.Inc()
+	}
+}
+
+func (m *probeMetrics) ProbeAnswered(target shard.NodeID, roundTrip time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.nodes[target] = true
+	m.roundTrips.WithLabelValues(memberLabel(target)).Observe(roundTrip.Seconds())
+}
+
+// collect forgets the nodes that have left the cluster, and sends the series of the others.
+func (m *probeMetrics) collect(out scrape, cluster map[shard.NodeID]string) {
+	m.mu.Lock()
+	for id := range m.nodes {
+		if _, ok := cluster[id]; !ok {
+			delete(m.nodes, id)
+			m.roundTrips.DeleteLabelValues(memberLabel(id))
+			m.failures.DeleteLabelValues(memberLabel(id))
+		}
+	}
+	m.mu.Unlock()
+	m.roundTrips.Collect(out)
+	m.failures.Collect(out)
+}
