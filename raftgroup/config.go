@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -58,6 +59,9 @@ type Config struct {
 	// from then on, and the node should end. It must not block. Default: the evidence is logged.
 	OnForgotten func(*ForgottenError)
 
+	// RoundTrip lets several entries of a group wait for a quorum if it is long. Default: all nodes are near.
+	RoundTrip *retry.RoundTrip
+
 	Workers        int           // default 1 for up to 4 cores, else a quarter of the cores
 	Tick           time.Duration // default 100 ms
 	ElectionTicks  int           // default 15
@@ -90,6 +94,9 @@ const (
 	//
 	// Throughput fell likewise.
 	uncommittedEntriesMax = 1
+	// distantEntriesMax replaces it if the round trip is long. Package replica paces up to eight batches of writes. The
+	// rest is for the steps of transactions, which would otherwise wait for these.
+	distantEntriesMax = 16
 
 	messageBytesMax       = 1 << 20  // of entries in one MsgApp, unless a single entry is larger
 	inflightMessagesMax   = 256      // unacknowledged MsgApps to one follower

@@ -99,7 +99,11 @@ func (q *proposals) accept(proposals []*Proposal) {
 // canPropose reports whether waiting operations may be proposed now. During a transfer of
 // leadership raft would drop them. They wait until the transfer has ended.
 func (q *proposals) canPropose() bool {
-	return len(q.waiting) > 0 && q.g.transfer == nil && q.uncommitted() < uncommittedEntriesMax
+	if len(q.waiting) == 0 || q.g.transfer != nil {
+		return false
+	}
+	n := q.uncommitted()
+	return n < uncommittedEntriesMax || (n < distantEntriesMax && q.g.host.cfg.RoundTrip.IsLong())
 }
 
 // uncommitted returns the number of this replica's entries that wait for a quorum. A committed

@@ -68,6 +68,8 @@ type connection struct {
 const (
 	// handshakeTimeout is how long a connection may take until the server handshake.
 	handshakeTimeout = 2 * time.Second
+	// connectRoundTrips is what TCP, TLS and the first request take.
+	connectRoundTrips = 3
 	// nodesMax bounds the addresses that the router keeps.
 	nodesMax = 10_000
 )

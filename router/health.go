@@ -76,7 +76,7 @@ func (r *Router) checkHealth(conn *connection) {
 	default:
 		conn.probing = true
 		askedAt, bytes := r.now, conn.stream.Bytes()
-		r.cfg.Dialer.Info(conn.node.address, probeTimeout, func(info Info, err error) {
+		r.cfg.Dialer.Info(conn.node.address, probeTimeout+r.cfg.RoundTrip.Times(connectRoundTrips), func(info Info, err error) {
 			r.post(func() {
 				r.probed(conn, conn.receivedAt >= askedAt || conn.stream.Bytes() != bytes, info, err)
 			})

@@ -105,7 +105,7 @@ func (r *Router) openStream(conn *connection) {
 	conn.drainTimer.owner = timerFunc(func() { r.drainExpired(conn) })
 	if !r.isRelayed(n) {
 		n.path = pathDirect
-		r.timers.set(&conn.handshakeTimer, r.now+handshakeTimeout)
+		r.timers.set(&conn.handshakeTimer, r.now+handshakeTimeout+r.cfg.RoundTrip.Times(connectRoundTrips))
 		r.probeLater(conn, directHeadStart)
 		conn.stream = r.cfg.Dialer.Open(n.address, conn)
 		return

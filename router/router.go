@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -40,6 +41,8 @@ type Config struct {
 	// RestoringIsFinal ends a request with shard.ErrRestoring. Otherwise it waits for the end of the restore, as watches
 	// always do. Nodes set it, so that etcd's clients learn the cause before their deadlines.
 	RestoringIsFinal bool
+	// RoundTrip extends the timeouts of new connections. Only nodes measure it; nil: none is known.
+	RoundTrip *retry.RoundTrip
 	// DirectOnly keeps the router from reaching nodes through its endpoints, also with a RelayDialer.
 	// Nodes set it: they need each other's own addresses anyway.
 	DirectOnly bool

@@ -6,4 +6,6 @@
 //	})
 //
 // Do and Sleep block. A step uses only Backoff and Jitter, with a timer and a random number of its environment.
+//
+// A node extends its timeouts by the RoundTrip that it has measured.
 package retry

@@ -22,7 +22,8 @@ const (
 	// successorTimeout ends them: a successor may be stopping itself.
 	successorPause   = 5 * time.Millisecond
 	successorTimeout = 500 * time.Millisecond
-	// handOverReportTimeout is the time in which a node must answer to get leaders.
+	// handOverReportTimeout is the time in which a node must answer to get leaders, besides the round trips of a
+	// new connection.
 	handOverReportTimeout = 500 * time.Millisecond
 	// slowNodeLeaders is more than any node leads.
 	slowNodeLeaders = 1 << 32
@@ -98,7 +99,7 @@ func (h *handOver) round() {
 // awaitSuccessors finishes when every shard that was transferred has a leader, or after
 // successorTimeout.
 func (h *handOver) awaitSuccessors() {
-	h.cfg.Env.AfterFunc(successorTimeout, h.handOverQueue, h.finish)
+	h.cfg.Env.AfterFunc(successorTimeout+h.roundTrip.Times(2), h.handOverQueue, h.finish)
 	h.lookForSuccessors()
 }
 
@@ -118,7 +119,7 @@ func (h *handOver) lookForSuccessors() {
 func (h *handOver) findTargets(done func(leaders map[shard.NodeID]uint64, late bool)) {
 	leaders, late := make(map[shard.NodeID]uint64), false
 	slowPeers := [][]*pb.SlowPeer{h.prober.slowPeers()}
-	query, timeout := ReportQuery{Stopping: h.cfg.Identity.Node}, within(handOverReportTimeout)
+	query, timeout := ReportQuery{Stopping: h.cfg.Identity.Node}, within(handOverReportTimeout+h.roundTrip.Times(4))
 	h.askForReports(h.others(), query, timeout, func(id shard.NodeID, r *pb.NodeReportResponse, err error) {
 		if err == nil && !r.Stopping {
 			leaders[id] = r.Node.Leaders

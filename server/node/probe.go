@@ -73,10 +73,11 @@ func (p *prober) datagram(kind byte, number uint64) []byte {
 }
 
 type probedPeer struct {
-	answers []placement.Answer // since the last probe
-	delays  placement.Delays
-	heard   bool          // an answer has arrived since the last probe, however late
-	heardAt time.Duration // of the last answer
+	answers  []placement.Answer // since the last probe
+	delays   placement.Delays
+	distance distance
+	heard    bool          // an answer has arrived since the last probe, however late
+	heardAt  time.Duration // of the last answer
 }
 
 // silent reports whether a node has not answered since the last probe.
@@ -145,6 +146,7 @@ func (p *prober) judge(now time.Duration) {
 		for _, answer := range peer.answers {
 			if !stalled {
 				peer.delays.Add(answer, now)
+				peer.distance.add(answer.Delay)
 			}
 		}
 		peer.answers, peer.heard = peer.answers[:0], false
@@ -200,6 +202,7 @@ func (n *Node) probeNodes() {
 	n.paths.update(others, n.addresses, &n.prober)
 	n.prober.synced(n.cfg.Engine.WALSyncs())
 	n.prober.probe(others)
+	n.roundTrip.Set(n.prober.farthest())
 	n.saveMarks()
 	n.periodically(placement.ProbeInterval, n.probeNodes)
 }

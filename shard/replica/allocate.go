@@ -3,6 +3,7 @@ package replica
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -16,11 +17,14 @@ type revisionAllocator struct {
 	r           *Replica
 	onAllocated func(first shard.Revision, err error) // allocated, bound once
 
-	mu       sync.Mutex
-	state    allocatorState
-	waiting  []*write
-	spare    []*write // the other buffer, empty
-	proposed int      // writes that have a revision and no outcome yet
+	mu      sync.Mutex
+	state   allocatorState
+	waiting []*write
+	spare   []*write       // the other buffer, empty
+	flights []flight       // oldest first
+	beganAt time.Duration  // of the last batch; only noted if the round trip is long
+	pacing  bool           // a timer will call paced
+	asking  shard.Revision // not above the revisions of the allocation in flight; noWrites if there is none
 	// lowest is not above the revision of any write that is on its way; noWrites if there is none. An
 	// allocation in flight gets revisions above all that were known when it was sent.
 	lowest shard.Revision
@@ -29,6 +33,7 @@ type revisionAllocator struct {
 	// Owned by the step that runs the current stage:
 	batch     []*write
 	stage     batchStage
+	overlaps  bool           // batch began while another one was in flight
 	first     shard.Revision // of batch[0], after stageAllocate
 	leasesErr error          // of stageCheckLeases, if a write has leases
 	previousRead
@@ -43,7 +48,7 @@ const spareMax = 256
 func (a *revisionAllocator) init(r *Replica) {
 	a.r = r
 	a.onAllocated = a.allocated
-	a.lowest = noWrites
+	a.lowest, a.asking = noWrites, noWrites
 }
 
 // add lets w wait for the next allocation. leaderChanged refuses the writes that wait when their
@@ -66,15 +71,14 @@ func (a *revisionAllocator) add(w *write) {
 
 // startLocked reports whether the caller must call run.
 func (a *revisionAllocator) startLocked() bool {
-	if a.state != allocatorIdle || a.proposed > 0 || len(a.waiting) == 0 {
+	if a.state != allocatorIdle || !a.mayBeginLocked() {
 		return false
 	}
 	a.state = allocatorRunning
 	return true
 }
 
-// run takes one batch after the other. It stops when a stage has to wait, when proposed
-// writes have no outcome yet, or when no write waits.
+// run takes one batch after the other. It stops when a stage has to wait, or when no batch may begin.
 func (a *revisionAllocator) run() {
 	for a.takeWaiting() {
 		if !a.runBatch() {
@@ -87,10 +91,14 @@ func (a *revisionAllocator) run() {
 func (a *revisionAllocator) takeWaiting() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if len(a.waiting) == 0 || a.proposed > 0 {
+	if !a.mayBeginLocked() {
 		a.state = allocatorIdle
 		return false
 	}
+	if cfg := &a.r.store.cfg; cfg.RoundTrip.IsLong() {
+		a.beganAt = cfg.Env.Now()
+	}
+	a.overlaps = len(a.flights) > 0
 	a.batch, a.waiting, a.spare = a.waiting, a.spare, nil
 	return true
 }
@@ -137,6 +145,11 @@ func (a *revisionAllocator) advance() {
 	case stageCheckLeases:
 		a.checkLeases()
 	case stageReadPrevious:
+		if a.overlaps { // an earlier batch may still write the keys
+			a.previousRead.reset()
+			a.advance()
+			return
+		}
 		a.readPrevious()
 	case stagePropose:
 		a.proposeBatch()
@@ -158,19 +171,20 @@ func (a *revisionAllocator) allocate() {
 		clear(w.enteredAt[writeProposed:]) // of an earlier revision
 	}
 	a.mu.Lock()
-	a.lowest = a.r.store.NewestRevision() + 1
+	a.asking = a.r.store.NewestRevision() + 1
+	a.lowest = a.lowestLocked()
 	a.mu.Unlock()
 	a.r.store.cfg.Revisions.Allocate(len(a.batch), a.onAllocated)
 }
 
 // allocated takes the revisions for batch. It is called once, before Allocate returns or later.
 func (a *revisionAllocator) allocated(first shard.Revision, err error) {
-	lowest := shard.Revision(noWrites)
 	a.mu.Lock()
+	a.asking = noWrites
 	if err == nil {
-		a.proposed, lowest = len(a.batch), first
+		a.flights = append(a.flights, a.newFlight(first))
 	}
-	reads := a.advanceLowest(lowest)
+	reads := a.advanceLowest(a.lowestLocked())
 	a.mu.Unlock()
 	confirmAll(reads)
 	a.first = first
@@ -226,13 +240,13 @@ func (a *revisionAllocator) recycle() {
 }
 
 // outcomeKnown is called for each write that had a revision.
-func (a *revisionAllocator) outcomeKnown() {
-	var reads []*read
+func (a *revisionAllocator) outcomeKnown(revision shard.Revision) {
 	a.mu.Lock()
-	a.proposed--
-	if a.proposed == 0 {
-		reads = a.advanceLowest(noWrites)
+	if !a.landLocked(revision) {
+		a.mu.Unlock()
+		return
 	}
+	reads := a.advanceLowest(a.lowestLocked())
 	start := a.startLocked()
 	a.mu.Unlock()
 	confirmAll(reads)
@@ -245,7 +259,7 @@ func (a *revisionAllocator) outcomeKnown() {
 func (a *revisionAllocator) isIdle() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.state == allocatorIdle && a.proposed == 0
+	return a.state == allocatorIdle && len(a.flights) == 0
 }
 
 // leaderChanged refuses the waiting writes that are not meant for the term of l, and all waiting
@@ -253,6 +267,9 @@ func (a *revisionAllocator) isIdle() bool {
 // which may take long.
 func (a *revisionAllocator) leaderChanged(l *raftgroup.Leadership) {
 	a.mu.Lock()
+	for i := range a.flights {
+		a.releaseLocked(&a.flights[i])
+	}
 	kept, refused := divide(a.waiting, func(w *write) bool { return !l.Leading || w.term != l.Term })
 	reads := a.reads
 	a.waiting, a.reads = kept, nil

@@ -7,6 +7,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/machine"
@@ -71,6 +72,8 @@ type Config struct {
 	// or is ready to lead. It must not block.
 	MetaLeaderChanged func(raftgroup.Leadership)
 	Logger            *slog.Logger
+	// RoundTrip extends timeouts, and lets batches of writes overlap if it is long. nil: all nodes are near.
+	RoundTrip *retry.RoundTrip
 	// Rates has the buckets that the commands of clients draw from. nil: nothing is limited.
 	Rates *ratelimit.Limiter
 	// CommandVersion returns the cluster version that a command belongs to, for tests; default:

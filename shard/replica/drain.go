@@ -20,11 +20,11 @@ const (
 func (r *Replica) withoutTransactions(propose func(ended func(error)), done func(error)) {
 	e := r.store.cfg.Env
 	r.draining.Store(true)
-	began := e.Now()
+	began, waitMax := e.Now(), drainWaitMax+r.store.cfg.RoundTrip.Times(6)
 	var try func()
 	ended := func(err error) {
 		var notReady *shard.NotReadyError
-		if errors.As(err, &notReady) && notReady.Reason == machine.ReasonTransaction && e.Now()-began < drainWaitMax {
+		if errors.As(err, &notReady) && notReady.Reason == machine.ReasonTransaction && e.Now()-began < waitMax {
 			e.AfterFunc(drainInterval, r.store.timerQueue, try)
 			return
 		}

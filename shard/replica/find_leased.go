@@ -89,7 +89,7 @@ func (f *leasedKeysSearch) closeShards() {
 		return
 	}
 	f.waiting = len(shards)
-	f.timer = s.cfg.Env.AfterFunc(searchWaitMax, s.cfg.DiskPool, f.stopWaiting)
+	f.timer = s.cfg.Env.AfterFunc(searchWaitMax+s.cfg.RoundTrip.Times(2), s.cfg.DiskPool, f.stopWaiting)
 	for _, x := range shards {
 		d := x.descriptor
 		c := shard.Command{Kind: shard.KindFindLeased, Start: d.Span.Start, End: d.Span.End, Revision: f.request.Closed}

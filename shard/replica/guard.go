@@ -24,7 +24,8 @@ import (
 // and goes through the log as a batch, finds the version and evaluates to the same result.
 //
 // The first evaluation decides nothing. The read evaluates the compares again, and lets the write go on if they hold there.
-// Wherever the leader does not know the key, the batch enters the log as it is.
+// Wherever the leader does not know the key, the batch enters the log as it is. So it does while an earlier allocation is
+// in flight; if that has the key, the write waits for its outcome first (flights.go).
 type guard struct {
 	compares        []shard.Compare // nil: the write is not guarded
 	then, otherwise []shard.BatchOp
@@ -63,6 +64,9 @@ func (g *guard) evaluate(previous shard.Row) {
 
 // readGuarded reads the keys of batch before the allocation, if it has a guarded write.
 func (a *revisionAllocator) readGuarded() {
+	if a.overlaps {
+		a.postponeBehindFlights()
+	}
 	if !slices.ContainsFunc(a.batch, (*write).isGuarded) {
 		a.advance()
 		return

@@ -154,8 +154,11 @@ func (m *mergeRun) probe(begin *shard.Command) {
 	}
 }
 
+// timeout adds the round trips of the begin, the freeze with its drain, and the questions to mergeTimeout.
+func (m *mergeRun) timeout() time.Duration { return mergeTimeout + m.r.store.cfg.RoundTrip.Times(10) }
+
 func (m *mergeRun) begin(c *shard.Command) {
-	m.step, m.deadline = mergeBeginning, m.now()+mergeTimeout
+	m.step, m.deadline = mergeBeginning, m.now()+m.timeout()
 	c.Revision = m.r.store.NewestRevision()
 	m.propose(c, func(_ shard.Result, err error) {
 		if err != nil {
@@ -204,7 +207,7 @@ func (m *mergeRun) ask(node shard.NodeID, pause time.Duration) {
 				m.commit()
 			}
 		case m.now() >= m.deadline:
-			m.abort(fmt.Sprintf("node %d was not ready within %v", node, mergeTimeout))
+			m.abort(fmt.Sprintf("node %d was not ready within %v", node, m.timeout().Round(100*time.Millisecond)))
 		default:
 			m.after(pause, func() { m.ask(node, min(2*pause, mergePauseMax)) })
 		}

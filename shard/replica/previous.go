@@ -20,7 +20,8 @@ import (
 // The leader allocates the revisions, then notes the parts of transactions, then opens the view. These could
 // write the key:
 //
-//   - Writes of earlier allocations and of earlier leaders. They were applied before the allocation was sent.
+//   - Writes of earlier allocations and of earlier leaders. They were applied before the allocation was sent. If one
+//     was still in flight when the batch began, the headers say nothing.
 //   - An earlier write of the same allocation, or a part that was noted. Then the header says nothing.
 //   - A part that was published later. Its decision has a larger revision than the write. So the write is
 //     refused, as blocked or as stale, unless it precedes the part in the log.

@@ -81,7 +81,8 @@ type resolver struct {
 const (
 	// resolveInterval is the time between two looks at the state, while there is something to do.
 	resolveInterval = 100 * time.Millisecond
-	// partAgeMin is how long a leader has a part before it asks for the outcome.
+	// partAgeMin is how long a leader has a part before it asks for the outcome, besides the four round trips
+	// for the answer to the prepare, the revision, the decision and the resolve.
 	partAgeMin = 200 * time.Millisecond
 	// resolveTimeout bounds a command to another shard. The next look repeats it.
 	resolveTimeout = 5 * time.Second
@@ -165,7 +166,7 @@ func (x *resolver) look() {
 		if p.IsSweep() {
 			continue // it has its outcome, and the decision may be forgotten
 		}
-		if now-x.seen[p.Attempt()] >= partAgeMin && !x.busy[p.Attempt()] {
+		if now-x.seen[p.Attempt()] >= partAgeMin+r.store.cfg.RoundTrip.Times(4) && !x.busy[p.Attempt()] {
 			x.busy[p.Attempt()] = true
 			x.askForOutcome(p, l.Term)
 		}

@@ -425,7 +425,8 @@ func (t *transaction) again() {
 		s.transactions.queue.Submit(t.begin)
 		return
 	}
-	bound := retry.Backoff{Min: conflictPauseMin, Max: conflictPauseMax}.Pause(t.conflicts)
+	trip := s.cfg.RoundTrip.Times(1) // the older transaction holds its keys for several
+	bound := retry.Backoff{Min: conflictPauseMin + trip/2, Max: conflictPauseMax + 4*trip}.Pause(t.conflicts)
 	s.cfg.Env.AfterFunc(time.Duration(s.cfg.Env.Uint64()%uint64(bound)), s.transactions.queue, t.begin)
 }
 

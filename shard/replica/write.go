@@ -40,7 +40,7 @@ type writeAttempt struct {
 
 	state       writeState
 	enteredAt   [writeStates]time.Duration // for the states that slowRequests shows
-	revision    shard.Revision             // 0 unless revisionAllocator.proposed counts the write
+	revision    shard.Revision             // 0 unless a flight counts the write
 	allocations int                        // of revisions, so far
 	measurement measurement
 	previous    previousValue
@@ -301,25 +301,25 @@ func (w *write) reallocate() {
 // group's turn the allocation would be sent before the other writes of the entry have their
 // outcome.
 func (w *write) repeat(step func()) {
-	r, hadRevision := w.r, w.revision != 0
+	r, revision := w.r, w.revision
 	w.revision = 0
 	r.store.cfg.DiskPool.Submit(step)
-	if hadRevision {
-		r.allocator.outcomeKnown()
+	if revision != 0 {
+		r.allocator.outcomeKnown(revision)
 	}
 }
 
 // releaseRevision is called when the outcome of a write's revision is known, and the write goes on without it.
 func (w *write) releaseRevision() {
-	if w.revision != 0 {
+	if revision := w.revision; revision != 0 {
 		w.revision = 0
-		w.r.allocator.outcomeKnown()
+		w.r.allocator.outcomeKnown(revision)
 	}
 }
 
 // finish replies. w must not be used afterwards.
 func (w *write) finish(p shard.Response) {
-	r, s, hadRevision, kind := w.r, w.r.store, w.revision != 0, shard.Kind(w.command[0])
+	r, s, revision, kind := w.r, w.r.store, w.revision, shard.Kind(w.command[0])
 	if t := w.transaction; t != nil {
 		t.ended(p.Err)
 		kind = shard.KindDecide // also if it did not come to that
@@ -342,7 +342,7 @@ func (w *write) finish(p shard.Response) {
 	w.writeAttempt = writeAttempt{}
 	w.proposal.Header, w.proposal.Body = nil, nil
 	s.writePool.Put(w)
-	if hadRevision {
-		r.allocator.outcomeKnown()
+	if revision != 0 {
+		r.allocator.outcomeKnown(revision)
 	}
 }

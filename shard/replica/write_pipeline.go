@@ -25,7 +25,7 @@ package replica
 //	write.enter <----------+
 //	    |       <----> writeBlocked     a part of a transaction holds one of its keys (blocked.go)
 //	    v
-//	writeWaiting <---> writePostponed   it is guarded, and an earlier write of the batch has its key (guard.go)
+//	writeWaiting <---> writePostponed   it is guarded, and an earlier write without an outcome has its key (guard.go)
 //	    |        ----> writeReading     a compare fails; back to write.enter if it holds after all
 //	    v
 //	writeAllocating                     revisions, then leases (put_leases.go), then keys (previous.go)
@@ -39,6 +39,17 @@ package replica
 //
 // Writes to the system keyspace, those of a restore, and those that begin or end a part, take no revision. They skip writeWaiting
 // and writeAllocating.
+//
+// # Several batches in flight
+//
+// Between distant nodes a write would wait half a round trip for the batch before it. So if the round trip is long, the next
+// batch may begin when the last one is proposed: an eighth of the round trip after that one began, and with at most eight in
+// flight (flights.go). On a fast network it waits, because large batches cost less CPU. Still one batch at a time
+// allocates and proposes. Two arguments need care:
+//
+//   - What the leader reads of a key may be overwritten by a batch in flight. So a batch that overlaps another has no
+//     Header.Previous, and its guarded writes enter the log whole.
+//   - Reads at a revision wait for all batches in flight: lowest is that of the oldest.
 
 // writeState says where a write is. Only the step that holds the write changes it, before it passes the write on.
 type writeState uint8
@@ -75,7 +86,7 @@ const (
 type allocatorState uint8
 
 const (
-	allocatorIdle     allocatorState = iota // the step that adds a write, or learns the last outcome
+	allocatorIdle     allocatorState = iota // the step that adds a write, ends a flight, or ends the pause between two batches
 	allocatorRunning                        // the one that is between two batches
 	allocatorCalling                        // the one in run, if the batch ends before advance returns to it
 	allocatorInFlight                       // the one that ends the batch

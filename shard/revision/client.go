@@ -8,6 +8,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	"github.com/kiloraft/kiloraft/internal/retry"
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/shard/replica"
@@ -34,15 +35,17 @@ type ClientConfig struct {
 	// Timeout bounds how long writes wait for a revision, from their request or from the last
 	// change of the meta shard's leader. The default of 5 s is longer than an election takes.
 	Timeout time.Duration
+	// RoundTrip extends the waits for the oracle. nil: all nodes are near.
+	RoundTrip *retry.RoundTrip
 }
 
 const (
 	defaultTimeout = 5 * time.Second
-	// oracleTimeout is how long the oracle that this node knows may take. After that, the router
-	// has to find the leader of the meta shard.
+	// oracleTimeout is how long the oracle that this node knows may take, besides two round trips: the
+	// request's, and its own to a majority. After that, the router has to find the leader of the meta shard.
 	oracleTimeout = 250 * time.Millisecond
-	// A new leader refuses requests until it has applied its first entry. For leaderStartMax after a
-	// change they are repeated every refusedPause.
+	// A new leader refuses requests until it has applied its first entry. For leaderStartMax and two round
+	// trips after a change they are repeated every refusedPause.
 	leaderStartMax = 200 * time.Millisecond
 	refusedPause   = 2 * time.Millisecond
 	// callersCapMax is the largest capacity that an idle client keeps in callers.
@@ -222,7 +225,7 @@ func (c *Client) newRequest() {
 
 func (c *Client) send(number uint64, n int) {
 	c.requests.Add(1)
-	c.startTimer(number, oracleTimeout, func() { c.askRouter(number, n) })
+	c.startTimer(number, oracleTimeout+c.cfg.RoundTrip.Times(2), func() { c.askRouter(number, n) })
 	if !c.askOracle(number, n) {
 		c.askRouter(number, n)
 	}
@@ -300,7 +303,7 @@ func (c *Client) oracleAnswered(number uint64, first, leaseEnd shard.Revision) {
 	c.mu.Lock()
 	refused := c.number == number && c.state == askingOracle
 	n := c.total
-	starting := c.leader != 0 && c.cfg.Env.Now()-c.leaderSince < leaderStartMax
+	starting := c.leader != 0 && c.cfg.Env.Now()-c.leaderSince < leaderStartMax+c.cfg.RoundTrip.Times(2)
 	c.mu.Unlock()
 	switch {
 	case !refused:

@@ -84,7 +84,7 @@
 //
 //   - this node knows no leader,
 //   - the oracle refuses because it does not lead, or
-//   - it does not answer within 250 ms.
+//   - it does not answer within 250 ms and two round trips.
 //
 // All answers are confirmed, so the first one counts. Revisions of another answer stay unused.
 //
@@ -98,6 +98,6 @@
 //	a message    each node with a replica of the meta shard repeats its request at once, until the
 //	             new leader is ready (Client.MetaLeaderChanged)
 //
-// A node without such a replica turns to the router after the 250 ms. That gives a silent node up after 2 s
+// A node without such a replica turns to the router after that time. That gives a silent node up after 2 s
 // (router/health.go) and then asks the other replicas, at most 0.5 s apart.
 package revision

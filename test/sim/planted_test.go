@@ -79,6 +79,8 @@ var plantedBugs = []struct {
 	{planted.SnapshotWithoutParts, 40, "everything converges once healed", "differs at index|has 0 leaders|not converged|has result revision|" + wrongResult, "", ""},
 	{planted.GuardIgnoresEarlierWrite, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "GuardsOfFewKeys"},
 	{planted.PreviousKeptOverEntries, 20, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", ""},
+	{planted.PreviousInSpiteOfFlight, 5, "a compare holds where its write lands", wrongResult + "|has wrong versions", "", "BatchesOverlap"},
+	{planted.LowestOfNewestFlight, 5, "a watch misses nothing", wrongEvents + "|contradicts the logs|missed a write", "", "BatchesOverlap"},
 	{planted.LeaseEndNotNoted, 1, "no key outlives its lease", "outlives its lease", "", "SharedLeaseEnds"},
 	{planted.EarlierLeaseEndsForgotten, 1, "no key outlives its lease", "outlives its lease", "", "SharedLeaseEnds"},
 	{planted.LeaseAtStart, 20, "no key outlives its lease", "outlives its lease", "", "LeasesEndUnderLoad"},

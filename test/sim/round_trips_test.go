@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/server/node"
 	"github.com/kiloraft/kiloraft/shard"
@@ -77,12 +78,12 @@ func (d *distant) clientAt(n *Node) *workloadClient {
 // key returns the key of the i-th user shard that the load leaves alone.
 func (d *distant) key(i int) []byte { return d.run.workload.keys[i*keysPerShard] }
 
-// load begins about 150 puts a second through all nodes, which last until the script ends.
+// load begins about 300 puts a second through all nodes, which last until the script ends.
 func (d *distant) load() {
 	w, loop := d.run.workload, d.run.loop
 	for _, n := range d.nodes {
 		wc := d.clientAt(n)
-		d.Every(20*ms, func() {
+		d.Every(10*ms, func() {
 			key := w.keys[loop.rand.IntN(distantShards)*keysPerShard+1+loop.rand.IntN(keysPerShard-1)]
 			putOf(key)(wc, func() {})
 		})
@@ -145,4 +146,77 @@ func TestRoundTripsOfAQuietCluster(t *testing.T) {
 		got := d.count(home, putOf(d.key(0)))
 		d.Require(got >= 2 && got <= 2.1, "a put takes %.2f round trips with a distant oracle, want 2", got)
 	})
+}
+
+// updateOf is a guarded put of a key that exists.
+func updateOf(key []byte) operation {
+	return func(wc *workloadClient, done func()) {
+		cmd := wc.compareAndSwap(key)
+		cmd.Compares[0] = shard.Compare{Kind: shard.ComparePresent, Key: key}
+		wc.runMultiOp(cmd, patientTimeout, 0, done)
+	}
+}
+
+// transactionOf is a guarded put of each key, in one batch.
+func transactionOf(keys ...[]byte) operation {
+	return func(wc *workloadClient, done func()) {
+		cmd := shard.Command{Kind: shard.KindBatch}
+		for _, key := range keys {
+			value := []byte(wc.workload.value(wc.id))
+			cmd.Compares = append(cmd.Compares, shard.Compare{Kind: shard.ComparePresent, Key: key})
+			cmd.Then = append(cmd.Then, shard.BatchOp{Kind: shard.KindPut, Key: key, Value: value})
+		}
+		cmd.Compares = append(cmd.Compares, shard.Compare{Kind: shard.CompareAbsent, Key: wc.workload.unusedKeyAfter(keys[0])})
+		wc.runMultiOp(cmd, patientTimeout, 0, done)
+	}
+}
+
+func TestRoundTripsOfWritesUnderLoad(t *testing.T) {
+	cputest.Long(t)
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home, away := d.nodes[0], d.nodes[1]
+		d.gather(home)
+		d.Fill(shard.UserSpan())
+		d.load()
+		d.expect("an update", home, 1.3, updateOf(d.key(0)))
+		d.expect("an update", away, 2.3, updateOf(d.key(0)))
+		d.expect("a transaction", home, 2.5, transactionOf(d.key(0), d.key(1)))
+		d.expect("a transaction", away, 3.5, transactionOf(d.key(0), d.key(1)))
+	})
+}
+
+func TestRoundTripsCauseNoTimeouts(t *testing.T) {
+	runDistant(t, 300*ms, func(d *distant) {
+		oracle, other := d.nodes[0], d.nodes[1]
+		d.gather(oracle)
+		d.Fill(shard.UserSpan())
+		d.lead(d.run.cluster.shardOf(d.key(0)), other)
+		allocated := d.count(other, putOf(d.key(0)))
+		d.Require(allocated < 2.1, "a put takes %.2f round trips, want 2", allocated)
+		first := d.run.workload.observed.newestRevision()
+		d.count(other, putOf(d.key(0)))
+		last := d.run.workload.observed.newestRevision()
+		d.Require(last-first == 9, "9 puts take %d revisions: requests to the oracle are repeated", last-first)
+	})
+}
+
+// In this scenario the usual clients write few keys of shards that have several batches in flight.
+var overlapScripts = addScripts(map[string]scripted{"BatchesOverlap": {
+	script: func(s *Script) {
+		s.Sleep(2 * time.Second)
+		for _, d := range s.run.cluster.shards() {
+			s.TransferLeader(d.ID, s.run.cluster.nodes[0])
+		}
+		s.Sleep(4 * time.Second)
+	},
+	adjust: func(cfg *Config) {
+		cfg.UserShards, cfg.RoundTrip = distantShards, func(int, int) time.Duration { return 40 * ms }
+		cfg.Workload.Clients, cfg.Workload.Concurrent, cfg.Workload.Keys, cfg.Workload.Watchers = 4, 3, 12, 2
+		cfg.Workload.Think = 20 * ms
+	},
+}})
+
+func TestOverlappingBatches(t *testing.T) {
+	cputest.Long(t)
+	runScripts(t, overlapScripts)
 }

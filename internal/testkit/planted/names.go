@@ -31,6 +31,8 @@ const (
 	RetryGuardedByLeader        Bug = "guard-retry: the leader evaluates a marked attempt"
 	GuardIgnoresEarlierWrite    Bug = "guard-same-key: earlier write of the entry ignored"
 	PreviousKeptOverEntries     Bug = "guard-stale: key not read again after an entry"
+	PreviousInSpiteOfFlight     Bug = "flight-previous: key read while a batch is in flight"
+	LowestOfNewestFlight        Bug = "flight-lowest: only the newest batch is awaited"
 	LeaseAtStart                Bug = "lease-at-start: checked before the allocation"
 	LeaseEndNotNoted            Bug = "lease-end: not told to the oracle"
 	EarlierLeaseEndsForgotten   Bug = "lease-end: those of earlier terms forgotten"
@@ -223,7 +225,7 @@ func Bugs() []Bug {
 		ReadBeforeOwnTerm, UninitializedReplicaAppends, ReadDuringInstall, RetryWithoutLookup, RevisionAllocatedAhead, AllocateWithoutConfirming, UpperBoundNotApplied, ReadFromViewBelow, ReadIndexBySuccessor,
 		StaleScan, ReadAtRevisionSkipsWrites, ReadAtRevisionNotConfirmed, ReadAtRevisionNotKnown,
 		GCThresholdIgnoredByReads, StaleStreamNotDropped, StaleRevisionApplied, ProposedInLaterTerm, TombstoneCollectedFirst, NoMarkerForNoOp,
-		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries,
+		RetryGuardedByLeader, GuardIgnoresEarlierWrite, PreviousKeptOverEntries, PreviousInSpiteOfFlight, LowestOfNewestFlight,
 		LeaseAtStart, LeaseEndNotNoted, EarlierLeaseEndsForgotten, ForeignRevoke, LeaseKeysUnchecked, BlindDelete, ClosedWithoutConfirming, ClosedDuringAllocation, ClosedDuringWrites, ClosedInSpiteOfParts, ClosedAfterSplit,
 		SettledWithoutLease, SettledWithUnappliedEntries, SettledInSpiteOfWrites, SettledInSpiteOfParts, TransactionTakenAsExclusive, BundleKeepsStalled,
 		HoldAfterAdvance, FloorNotRaised, FragmentRepeated, EndedWithoutClosing, ExclusiveBeyondSpan,

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"cmp"
+	"time"
+)
+
+// distanceAnswers is the number of a node's answers in half a minute.
+const distanceAnswers = 60
+
+// distance is the time of the fastest probe of a node in the last half to whole minute. Load delays most answers, but
+// hardly all of so many.
+type distance struct {
+	newer, older time.Duration // minima; 0: no answer
+	answers      int           // in newer
+}
+
+func (d *distance) add(delay time.Duration) {
+	if d.answers == distanceAnswers {
+		*d = distance{older: d.newer}
+	}
+	d.newer = min(cmp.Or(d.newer, delay), delay)
+	d.answers++
+}
+
+func (d *distance) roundTrip() time.Duration { return min(d.newer, cmp.Or(d.older, d.newer)) }
+
+// farthest returns the round-trip time to the farthest node.
+func (p *prober) farthest() (longest time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, peer := range p.peers { //order-free: a maximum
+		longest = max(longest, peer.distance.roundTrip())
+	}
+	return longest
+}
