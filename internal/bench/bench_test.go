@@ -467,6 +467,22 @@ func TestSplitKeys(t *testing.T) {
 	}
 }
 
+func TestSplitKeysOfManyParts(t *testing.T) {
+	c := config(Put)
+	c.Distribution, c.Prefix = Uniform, "p/"
+	for parts, first := range map[int]string{2: "p/\x80\x00", 1001: "p/\x00\x41", 100_000: "p/\x00\x00\xa7\xc5"} {
+		splits := c.SplitKeys(parts)
+		if len(splits) != parts-1 || string(splits[0]) != first {
+			t.Errorf("%d parts: %d keys, of which the first is %q", parts, len(splits), splits[0])
+		}
+		for i := 1; i < len(splits); i++ {
+			if bytes.Compare(splits[i-1], splits[i]) >= 0 {
+				t.Fatalf("%d parts: %q follows %q", parts, splits[i], splits[i-1])
+			}
+		}
+	}
+}
+
 func TestValues(t *testing.T) {
 	v := newValues(256, 7)
 	r := rand.New(rand.NewPCG(1, 2))

@@ -48,14 +48,21 @@ func (k *keyBuilder) key(i uint64) []byte {
 // last returns the key of the last call of key.
 func (k *keyBuilder) last() []byte { return k.buf[:] }
 
-// SplitKeys returns the keys that divide those of the run into equal parts, at most 1,000. For Transfer
+// shortSplitPartsMax is the number of parts up to which a split key has two bytes of the hash. Beyond it the parts
+// would differ too much in size, so it has four. Later runs find the shards of earlier ones by these keys.
+const shortSplitPartsMax = 1001
+
+// SplitKeys returns the keys that divide those of the run into equal parts, at most a million. For Transfer
 // the parts are equal within each half of the keys, so that the middle is a split key also if their
 // number is odd.
 func (c *Config) SplitKeys(parts int) (keys [][]byte) {
 	k := newKeyBuilder(c)
-	total := c.Keys
+	total, width := c.Keys, 2
+	if parts > shortSplitPartsMax {
+		width = 4
+	}
 	if k.hashed {
-		total = 1 << 16 // values of the first two bytes
+		total = 1 << (8 * width) // values of the first bytes
 	}
 	for i := 1; i < parts; i++ {
 		at := uint64(i) * total / uint64(parts)
@@ -63,7 +70,7 @@ func (c *Config) SplitKeys(parts int) (keys [][]byte) {
 			at = splitInHalves(uint64(i), uint64(parts), total)
 		}
 		if k.hashed {
-			keys = append(keys, binary.BigEndian.AppendUint16([]byte(c.Prefix), uint16(at)))
+			keys = append(keys, append([]byte(c.Prefix), binary.BigEndian.AppendUint64(nil, at)[8-width:]...))
 		} else {
 			keys = append(keys, bytes.Clone(k.key(at)))
 		}

@@ -1,7 +1,6 @@
 package benchmark
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -185,8 +184,29 @@ func benchProgress(line *output.ProgressLine) func(bench.Progress) {
 	}
 }
 
-// maxBenchShards is one more than the keys of a request to split.
-const maxBenchShards = 1001
+const (
+	maxBenchShards = 100_000
+	// splitRequestKeysMax is the server's bound on the keys of a request to split.
+	splitRequestKeysMax = 1000
+)
+
+// splitRequests divides ascending keys into requests. The first is an even sample of all keys. Each later one then
+// splits several shards at once, instead of one shard many times in a row.
+func splitRequests(keys [][]byte) [][][]byte {
+	if len(keys) == 0 {
+		return nil
+	}
+	stride := (len(keys) + splitRequestKeysMax - 1) / splitRequestKeysMax
+	var sample, rest [][]byte
+	for i, key := range keys {
+		if i%stride == 0 {
+			sample = append(sample, key)
+		} else {
+			rest = append(rest, key)
+		}
+	}
+	return slices.AppendSeq([][][]byte{sample}, slices.Chunk(rest, splitRequestKeysMax))
+}
 
 // splitBenchKeys divides the keys of a run into shards, and gives the leaders of those time to
 // spread over the nodes: a benchmark would measure one node otherwise.
@@ -194,20 +214,24 @@ func splitBenchKeys(ctx context.Context, cc *cli.Context, cluster *connection.Co
 	if c.shards < 2 {
 		return nil
 	}
-	splitCtx, cancel := cc.WithTimeout(ctx)
+	listCtx, cancel := cc.WithTimeout(ctx)
 	defer cancel()
-	existing, err := cluster.ListShards(splitCtx, &kiloraftpb.ListShardsRequest{})
+	existing, err := cluster.ListShards(listCtx, &kiloraftpb.ListShardsRequest{})
 	if err != nil {
 		return err
 	}
 	// An earlier benchmark may have left its shards.
-	keys := slices.DeleteFunc(c.SplitKeys(c.shards), func(key []byte) bool {
-		return slices.ContainsFunc(existing.GetShards(), func(s *kiloraftpb.ShardInfo) bool {
-			return bytes.Equal(s.GetDescriptor_().GetStart(), shard.UserKey(key))
-		})
-	})
-	if len(keys) > 0 {
-		if _, err := connection.CallAdmin(splitCtx, cluster, kiloraftpb.AdminClient.SplitShard, &kiloraftpb.SplitShardRequest{Keys: keys}); err != nil {
+	starts := make(map[string]bool)
+	for _, s := range existing.GetShards() {
+		starts[string(s.GetDescriptor_().GetStart())] = true
+	}
+	keys := slices.DeleteFunc(c.SplitKeys(c.shards), func(key []byte) bool { return starts[string(shard.UserKey(key))] })
+	for _, some := range splitRequests(keys) {
+		splitCtx, cancel := cc.WithTimeout(ctx)
+		request := &kiloraftpb.SplitShardRequest{Keys: some}
+		_, err := connection.CallAdmin(splitCtx, cluster, kiloraftpb.AdminClient.SplitShard, request)
+		cancel()
+		if err != nil {
 			return fmt.Errorf("--shards: %w", err)
 		}
 	}

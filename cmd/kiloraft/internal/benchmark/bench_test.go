@@ -138,3 +138,22 @@ func TestBenchProgressOnTerminal(t *testing.T) {
 		t.Errorf("progress: %q", b.String())
 	}
 }
+
+func TestSplitRequestsHaveEachKeyOnce(t *testing.T) {
+	c := bench.Config{Prefix: benchPrefix, Distribution: bench.Uniform}
+	for shards, want := range map[int]int{1: 0, 2: 1, 1001: 1, 1002: 2, maxBenchShards: 100} {
+		keys := c.SplitKeys(shards)
+		requests := splitRequests(keys)
+		if len(requests) != want {
+			t.Errorf("%d shards take %d requests, want %d", shards, len(requests), want)
+		}
+		if slices.ContainsFunc(requests, func(r [][]byte) bool { return len(r) > splitRequestKeysMax }) {
+			t.Errorf("%d shards: a request has too many keys", shards)
+		}
+		sent := slices.Concat(requests...)
+		slices.SortFunc(sent, bytes.Compare)
+		if !slices.EqualFunc(sent, keys, bytes.Equal) {
+			t.Errorf("%d shards: the requests have other keys", shards)
+		}
+	}
+}
