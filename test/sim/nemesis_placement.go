@@ -74,6 +74,9 @@ func (n *Nemesis) cancelOperation(id shard.ID) {
 }
 
 func (n *Nemesis) requestNodeState(at, node *Node, drain bool) {
+	if at.node.Founding().Err() != nil {
+		return // the server holds such calls back: without every node the founding would never end
+	}
 	state := shard.Serving
 	if drain {
 		state = shard.Draining
