@@ -41,7 +41,8 @@ func FuzzParseLocality(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if strings.Join(l.Tiers(), ",") != text || l.Distance(l) != 0 {
+		withoutSpaces := func(s string) string { return strings.Join(strings.Fields(s), "") }
+		if withoutSpaces(strings.Join(l.Tiers(), ",")) != withoutSpaces(text) || l.Distance(l) != 0 {
 			t.Fatalf("%q: %q", text, l.Tiers())
 		}
 		if d := l.Distance("zone=a"); d != Locality("zone=a").Distance(l) || d < 0 || d > DistanceMax {

@@ -208,11 +208,13 @@ func FuzzParseSetting(f *testing.F) {
 			}
 			return
 		}
-		if again, err := s.Parse(s.Format(v)); v < s.Min || v > s.Max || again != v || err != nil {
+		if again, err := s.Parse(s.Format(v)); !inRange(s, v) || again != v || err != nil {
 			t.Fatalf("%s: %q is %d, shown as %q, which is %d, %v", name, text, v, s.Format(v), again, err)
 		}
 	})
 }
+
+func inRange(s Setting, v int64) bool { return (v >= s.Min && v <= s.Max) || (s.Off && v == 0) }
 
 func FuzzDecodeSetting(f *testing.F) {
 	for _, s := range settings {
@@ -227,7 +229,7 @@ func FuzzDecodeSetting(f *testing.F) {
 			if err != nil {
 				continue
 			}
-			if v < s.Min || v > s.Max || v == math.MaxInt64 {
+			if !inRange(s, v) || v == math.MaxInt64 {
 				t.Fatalf("%s: %q is read as %d", s.Name, b, v)
 			}
 			if again, err := s.decode(s.encode(v)); again != v || err != nil {

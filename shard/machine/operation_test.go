@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -124,7 +125,8 @@ func FuzzDecodeOperation(f *testing.F) {
 		}
 		var h2 Header
 		var c2 shard.Command
-		if err := DecodeOperation(shard.AppendCommand(AppendHeader(nil, h), &c), &h2, &c2); err != nil || h2 != h || fmt.Sprintf("%+v", c2) != fmt.Sprintf("%+v", c) {
+		err := DecodeOperation(shard.AppendCommand(AppendHeader(nil, h), &c), &h2, &c2)
+		if err != nil || h2 != h || !reflect.DeepEqual(c2, c) {
 			t.Fatalf("%+v %+v became %+v %+v, %v", h, c, h2, c2, err)
 		}
 	})

@@ -124,13 +124,17 @@ func list(match *regexp.Regexp) ([]target, error) {
 // status is the line that go test prints from time to time.
 var status = regexp.MustCompile(`execs: (\d+) \(.*new interesting: (\d+)`)
 
+// endedByTime is a failure that no input caused. When -fuzztime is over, go test may see the end of its context before
+// that of the workers' context, and then takes it for an error (CoordinateFuzzing in Go 1.26).
+var endedByTime = regexp.MustCompile(`\n--- FAIL: \w+ \(.*\)\n +context deadline exceeded\nFAIL\n`)
+
 func (t *target) fuzz(d time.Duration) (r result, err error) {
 	cmd := exec.Command("go", "test", "-run", "^$", "-fuzz", "^"+t.name+"$", "-fuzztime", d.String(), t.pkg)
 	r.output, err = cmd.CombinedOutput()
 	if err != nil && !errors.As(err, new(*exec.ExitError)) {
 		return r, err
 	}
-	r.failed = err != nil
+	r.failed = err != nil && !endedByTime.Match(r.output)
 	for lines := bufio.NewScanner(bytes.NewReader(r.output)); lines.Scan(); {
 		if m := status.FindStringSubmatch(lines.Text()); m != nil {
 			r.executions, _ = strconv.Atoi(m[1])
