@@ -42,7 +42,7 @@ func (c *config) measureBackupCost(ctx context.Context, r *report) error {
 		err := withCluster(ctx, s, func(cluster *cluster) error {
 			t := &backupTurn{config: c, cluster: cluster, figures: &r.Backup, puts: c.task(cluster, bench.Put, backupClients)}
 			t.puts.Fill = true
-			err := errors.Join(c.pausePlacement(ctx, cluster), t.findHalfLoad(ctx))
+			err := errors.Join(c.keepShards(ctx, cluster), t.findHalfLoad(ctx))
 			t.note(s.name+": half load, puts/s", t.puts.Rate)
 			for round := 0; err == nil && round < c.rounds; round++ {
 				err = t.measureCost(ctx, s.name+": ")

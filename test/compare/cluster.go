@@ -30,10 +30,11 @@ type cluster struct {
 	localcluster.Cluster[*node]
 	peakBytes uint64 // see peakMemory
 
-	// The part faults changes these before the nodes start.
-	size  int
-	proxy *proxy.Proxy // between the nodes; nil: none
-	certs string       // their folder; "": no TLS
+	// Some parts change these before the nodes start.
+	wrapper []string // a command that runs each node; nil: none
+	size    int
+	proxy   *proxy.Proxy // between the nodes; nil: none
+	certs   string       // their folder; "": no TLS
 
 	spawning sync.Mutex // see processOf
 }
@@ -54,6 +55,7 @@ func newCluster() (*cluster, error) {
 func (c *cluster) start(n *node) error {
 	c.spawning.Lock()
 	defer c.spawning.Unlock()
+	n.Wrapper = c.wrapper
 	return errors.Join(c.Add(n), n.Exec(n.binary, n.args...))
 }
 

@@ -113,7 +113,8 @@ func TestFlags(t *testing.T) {
 	}
 	for _, wrong := range []string{"-parts nothing", "-watch nothing", "-watch-events 0", "-clients 0", "-clients 1,,2", "-idle-shards x", "-rounds 0", "-seconds 0", "-shards 0", "-o yaml", "more",
 		"-stores tikv", "-guarded-keys 1", "-large-keys 1", "-survive-downtime -1s", "-delete-keys 1", "-delete-shards 1", "-delete-leased-keys 0", "-merge nothing", "-merge-duration 0s", "-merge-shards 1",
-		"-faults nothing", "-fault-duration 1s", "-faults-at-once 0"} {
+		"-faults nothing", "-fault-duration 1s", "-faults-at-once 0",
+		"-sustained-nodes 0", "-sustained-pods -1", "-retention 1s", "-round-trip 0s", "-disk-delay 1h"} {
 		if c, err := readFlags(strings.Fields(wrong)); err == nil {
 			t.Errorf("%s: %+v", wrong, c)
 		}

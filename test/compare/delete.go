@@ -69,13 +69,13 @@ func (c *config) measureDeletes(ctx context.Context, r *report, s system) error 
 	})
 }
 
-// split divides the range evenly, waits until the leaders have spread, and pauses placement.
+// split divides the range evenly, waits until the leaders have spread, and keeps the shards.
 func (t *deleteTurn) split(ctx context.Context) error {
 	if err := t.splitRange(ctx, t.cluster, t.deletes.keys, t.deletes.shards); err != nil {
 		return err
 	}
 	_ = t.cluster.waitUntil(ctx, balanceTimeout, func(ctx context.Context) bool { return t.readStatus(ctx, t.cluster).balanced() })
-	return t.pausePlacement(ctx, t.cluster)
+	return t.keepShards(ctx, t.cluster)
 }
 
 // splitRange divides the first keys of the range evenly among some shards.

@@ -56,12 +56,18 @@
 // The part `faults`, not a default one, measures the seconds without service while a fault lasts. Each fault of faults.go gets a
 // new cluster of each store, whose nodes reach one another through package proxy. Package probe calls every node.
 //
-// Three parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last two are not among the default ones, and
-// have one round:
+// These parts measure etcd beside a Kiloraft as `kiloraft init` creates it. The last four are not among the default
+// ones, and the last two have one round:
 //
 //	kubernetes  the limit that `kiloraft bench kubernetes --find-limit` finds, and the costs at one common size
+//	list        a range of 50,000 small keys without pages
+//	distance    round trips of each call with a delay between the nodes, from a client next to each (site.go)
+//	slow-disk   updates with slow syncs, and Kiloraft's gets and puts with slow reads; strace delays the system calls
+//	sustained   the load of Kubernetes for twice kv.retention, with the p99 of each minute
 //	large       filling 10 GiB, then counts and first pages, also right after restarts; etcd gets small values
 //	survive     the load of Kubernetes on 10 million objects, while a node is killed, returns and catches up
+//
+// -charts draws the results of the workloads, of distance and of sustained with package chart.
 //
 // `make compare` measures the build that `make release` ships. For another one: bin/compare -kiloraft BINARY.
 package main

@@ -147,8 +147,7 @@ func (r *faultRun) leads(ctx context.Context, i int) bool {
 		return false
 	}
 	defer root.Close()
-	s, err := root.Status(ctx, r.cluster.Nodes[i].Address)
-	return err == nil && s.Leader == s.Header.MemberId
+	return leads(ctx, root)
 }
 
 func (r *faultRun) prepare(ctx context.Context) error {

@@ -24,7 +24,7 @@ type guardedConfig struct {
 func (c *config) measureGuarded(ctx context.Context, r *report, s system, round int) error {
 	return withCluster(ctx, s, func(cluster *cluster) error {
 		if s.name != etcdSystem {
-			if err := c.pausePlacement(ctx, cluster); err != nil {
+			if err := c.keepShards(ctx, cluster); err != nil {
 				return err
 			}
 		}

@@ -54,19 +54,24 @@ type config struct {
 	duration       time.Duration // of each figure
 	keys           uint64
 	json           bool
+	charts         string // their folder; "": none
 
 	// Of the parts that measure etcd and one Kiloraft:
 	stores          []string
 	memoryMiB       int
 	kubernetes      bool
 	kubernetesNodes int
-	usageKeys       int           // zero without the part
-	large           largeConfig   // zero without the part
-	restore         largeConfig   // zero without the part
-	survive         surviveConfig // zero without the part
-	deletes         deleteConfig  // zero without the part
-	merges          mergeConfig   // zero without the part
-	faults          faultsConfig  // zero without the part
+	usageKeys       int             // zero without the part
+	large           largeConfig     // zero without the part
+	restore         largeConfig     // zero without the part
+	survive         surviveConfig   // zero without the part
+	deletes         deleteConfig    // zero without the part
+	merges          mergeConfig     // zero without the part
+	faults          faultsConfig    // zero without the part
+	sustained       sustainedConfig // zero without the part
+	roundTrip       time.Duration   // of the part distance; zero without it
+	diskDelay       time.Duration   // of the part slow-disk; zero without it
+	list            bool
 }
 
 func main() {
@@ -104,7 +109,7 @@ func run(ctx context.Context, args []string) int {
 		err = c.measure(ctx, r)
 	}
 	if r != nil && len(r.tables()) > 0 {
-		err = errors.Join(err, r.write(os.Stdout, c.json)) // after an interrupt, what there is
+		err = errors.Join(err, r.write(os.Stdout, c.json), r.drawCharts(c.charts)) // after an interrupt, what there is
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "compare:", err)
@@ -124,7 +129,7 @@ func readFlags(args []string) (*config, error) {
 	f := flag.NewFlagSet("compare", flag.ContinueOnError)
 	f.StringVar(&c.kiloraft, "kiloraft", "bin/kiloraft", "path of the `BINARY` of Kiloraft")
 	f.StringVar(&c.etcd, "etcd", "bin/compare-etcd", "path of the `BINARY` with etcd")
-	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also large, survive, restore, usage, delete, merge and faults")
+	parts := f.String("parts", "put,get,reads,scan,guarded,json,users,rates,backup,kubernetes,list,distance,watch,overload,idle", "measure these `PARTS`; reads is 95 % gets, 5 % puts; there are also sustained, slow-disk, large, survive, restore, usage, delete, merge and faults")
 	steps := f.String("watch", "idle,latency,cost,rate,catch-up", "measure these `STEPS` of the part watch")
 	f.Uint64Var(&c.watchEvents, "watch-events", 1_000_000, "catch up from `N` events ago")
 	clients := f.String("clients", "", "measure with these `NUMBERS` of clients (default "+workloadClients+"; for the parts guarded and json "+guardedClients+")")
@@ -134,7 +139,7 @@ func readFlags(args []string) (*config, error) {
 	f.IntVar(&c.rounds, "rounds", 3, "measure each figure `N` times")
 	seconds := f.Float64("seconds", 4, "measure each figure for `SECONDS`")
 	f.Uint64Var(&c.keys, "keys", 100_000, "`N` different keys")
-	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts rates, kubernetes, large, survive, delete and faults")
+	stores := f.String("stores", "etcd,kiloraft", "measure these `STORES` in the parts that compare etcd with one Kiloraft")
 	f.IntVar(&c.memoryMiB, "memory-mib", 512, "give Kiloraft a --memory of `N` MiB in these parts")
 	f.IntVar(&c.kubernetesNodes, "kubernetes-nodes", 5000, "`N` nodes of Kubernetes: the common size, the start of the search, and the load of survive")
 	eventRate := f.Int("event-rate", 1000, "the part rates limits events to `N` puts per second")
@@ -158,6 +163,11 @@ func readFlags(args []string) (*config, error) {
 	chosenFaults := f.String("faults", faultNames(), "the part faults injects these `FAULTS`")
 	f.DurationVar(&faults.duration, "fault-duration", 20*time.Second, "each for `DURATION`")
 	f.IntVar(&faults.atOnce, "faults-at-once", 3, "into `N` clusters at a time")
+	var sustained sustainedConfig
+	sustained.addFlags(f)
+	roundTrip := f.Duration("round-trip", 80*time.Millisecond, "the part distance has this `DURATION` between nodes")
+	diskDelay := f.Duration("disk-delay", 2*time.Millisecond, "the part slow-disk adds `DURATION` to each read or sync")
+	f.StringVar(&c.charts, "charts", "", "draw charts of the results into this `FOLDER`")
 	output := f.String("o", "table", "`FORMAT` of the report: table or json")
 	if err := f.Parse(args); err != nil {
 		return nil, err
@@ -207,6 +217,14 @@ func readFlags(args []string) (*config, error) {
 			c.merges = merges
 		case name == faultsPart:
 			c.faults = faults
+		case name == sustainedPart:
+			c.sustained = sustained
+		case name == distancePart:
+			c.roundTrip = *roundTrip
+		case name == slowDiskPart:
+			c.diskDelay = *diskDelay
+		case name == listPart:
+			c.list = true
 		case w == load.Guarded:
 			c.guarded.clients, _ = splitNumbers(cmp.Or(*clients, guardedClients), 100_000) // checked above
 		case name == jsonPart:
@@ -217,7 +235,7 @@ func readFlags(args []string) (*config, error) {
 			c.workloads = append(c.workloads, w)
 		default:
 			return nil, fmt.Errorf("-parts: %q is neither a workload nor one of %s", name,
-				strings.Join([]string{f.Lookup("parts").DefValue, largePart, survivePart, restorePart, usagePart, deletePart, mergePart, faultsPart}, ","))
+				strings.Join([]string{f.Lookup("parts").DefValue, sustainedPart, slowDiskPart, largePart, survivePart, restorePart, usagePart, deletePart, mergePart, faultsPart}, ","))
 		}
 	}
 	c.stores = strings.Split(*stores, ",")
@@ -249,6 +267,9 @@ func readFlags(args []string) (*config, error) {
 		return nil, fmt.Errorf("-keys: it is %d and must be between 1000 and 100000000", c.keys)
 	}
 	return c, errors.Join(
+		sustained.check(),
+		checkBounds("-round-trip", *roundTrip, time.Millisecond, time.Second),
+		checkBounds("-disk-delay", *diskDelay, time.Microsecond, time.Second),
 		checkBounds("-guarded-keys", c.guarded.keys, 1000, 1_000_000),
 		checkBounds("-faults-at-once", faults.atOnce, 1, 100),
 		checkBounds("-event-rate", *eventRate, 100, 100_000),
@@ -265,9 +286,9 @@ func readFlags(args []string) (*config, error) {
 		checkBounds("-survive-bytes", survive.valueBytes, 32, 1<<20))
 }
 
-func checkBounds[N int | uint64](flag string, value, least, most N) error {
+func checkBounds[N int | uint64 | time.Duration](flag string, value, least, most N) error {
 	if value < least || value > most {
-		return fmt.Errorf("%s: it is %d and must be between %d and %d", flag, value, least, most)
+		return fmt.Errorf("%s: it is %v and must be between %v and %v", flag, value, least, most)
 	}
 	return nil
 }

@@ -78,6 +78,17 @@ func (c *config) expectedTime() time.Duration {
 	if c.kubernetes {
 		total += time.Duration(c.rounds) * stores * (startAndStop + (searchSteps+2)*(c.kubernetesStep()+c.duration))
 	}
+	turn := 2 * c.sustained.retention
+	if c.list {
+		turn += startAndStop
+	}
+	if c.roundTrip > 0 {
+		turn += distanceTurnTime
+	}
+	if c.diskDelay > 0 {
+		turn += 3*startAndStop + 6*c.duration
+	}
+	total += time.Duration(c.rounds) * stores * turn
 	if c.large.keys > 0 {
 		total += stores*3*startAndStop + time.Duration(c.large.keys*uint64(c.large.valueBytes)/fillBytesPerSecond+c.large.keys/fillKeysPerSecond)*time.Second
 	}
@@ -139,6 +150,9 @@ func (c *config) measure(ctx context.Context, r *report) error {
 			return fmt.Errorf("kubernetes, %w", err)
 		}
 	}
+	if err := c.measureConditions(ctx, r); err != nil {
+		return err
+	}
 	for _, s := range c.systems() {
 		if err := c.measureWatches(ctx, r, s); err != nil {
 			return fmt.Errorf("%s, watch: %w", s.name, err)
@@ -162,6 +176,28 @@ func (c *config) measure(ctx context.Context, r *report) error {
 		return fmt.Errorf("faults, %w", err)
 	}
 	return c.measureLongParts(ctx, r)
+}
+
+// measureConditions measures the parts list, distance, slow-disk and sustained.
+func (c *config) measureConditions(ctx context.Context, r *report) error {
+	for _, part := range []struct {
+		name    string
+		chosen  bool
+		measure func(context.Context, *report, system) error
+	}{
+		{listPart, c.list, c.measureList},
+		{distancePart, c.roundTrip > 0, c.measureDistance},
+		{slowDiskPart, c.diskDelay > 0, c.measureSlowDisk},
+		{sustainedPart, c.sustained.retention > 0, c.measureSustained},
+	} {
+		if !part.chosen {
+			continue
+		}
+		if err := c.inTurns(c.pair(), func(s system, _ int) error { return part.measure(ctx, r, s) }); err != nil {
+			return fmt.Errorf("%s, %w", part.name, err)
+		}
+	}
+	return nil
 }
 
 // measureLongParts measures the parts large and survive, once for each store, and the parts delete, merge and restore.
@@ -200,10 +236,16 @@ func (c *config) measureLongParts(ctx context.Context, r *report) error {
 	return nil
 }
 
-// checkLongParts returns an error if the disk is too small for them.
+// checkLongParts returns an error if the machine lacks what they need.
 func (c *config) checkLongParts() (err error) {
 	if c.large.keys > 0 {
 		err = checkSpace(largePart, c.large.bytes())
+	}
+	if c.sustained.retention > 0 {
+		err = errors.Join(err, checkSpace(sustainedPart, c.sustained.dataBytes()))
+	}
+	if c.diskDelay > 0 {
+		err = errors.Join(err, checkStrace())
 	}
 	if c.restore.keys > 0 {
 		err = errors.Join(err, checkSpace(restorePart, c.restore.bytes()*(clusterNodes+1)/clusterNodes)) // and the repository

@@ -72,7 +72,7 @@ func (c *config) measureMerges(ctx context.Context, r *report) error {
 
 // churn offers half the peak of puts and gets: alone, while shards are split and merged, and alone again.
 func (t *mergeTurn) churn(ctx context.Context) error {
-	if err := t.pausePlacement(ctx, t.cluster); err != nil {
+	if err := t.keepShards(ctx, t.cluster); err != nil {
 		return err
 	}
 	task := t.task(t.cluster, bench.Mixed, churnClients)

@@ -77,7 +77,7 @@ func (c *config) measureRates(ctx context.Context, r *report) error {
 				// etcd has no limits. Its first condition is the same load without one.
 				return t.measureEtcdAPI(ctx, etcdSystem, slices.DeleteFunc(slices.Clone(floods), func(f flood) bool { return f.limited && f != floods[0] }))
 			}
-			if err := errors.Join(t.limit(ctx, true), c.pausePlacement(ctx, cluster)); err != nil {
+			if err := errors.Join(t.limit(ctx, true), c.keepShards(ctx, cluster)); err != nil {
 				return err
 			}
 			return errors.Join(t.measureEtcdAPI(ctx, kiloraftName+etcdAPISuffix, floods), t.measureNative(ctx))

@@ -34,14 +34,19 @@ type report struct {
 	Overload []overloadFigures `json:"overload"`
 	Idle     []idleFigures     `json:"idle"`
 
-	Kubernetes     namedFigures    `json:"kubernetes"`
-	Large          namedFigures    `json:"large"`
-	Survive        namedFigures    `json:"survive"`
-	Delete         namedFigures    `json:"delete"`
-	Usage          namedFigures    `json:"usage"`
-	Merge          namedFigures    `json:"merge"`
-	Faults         []faultFigures  `json:"faults"`
-	KubernetesRuns []kubernetesRun `json:"kubernetes_runs"` // of the parts kubernetes and survive
+	Kubernetes     namedFigures     `json:"kubernetes"`
+	Large          namedFigures     `json:"large"`
+	Survive        namedFigures     `json:"survive"`
+	Delete         namedFigures     `json:"delete"`
+	Usage          namedFigures     `json:"usage"`
+	Merge          namedFigures     `json:"merge"`
+	List           namedFigures     `json:"list"`
+	Distance       []distanceFigure `json:"distance"`
+	CutOff         namedFigures     `json:"cut_off"` // of the part distance
+	SlowDisk       namedFigures     `json:"slow_disk"`
+	Sustained      []sustainedRun   `json:"sustained"`
+	Faults         []faultFigures   `json:"faults"`
+	KubernetesRuns []kubernetesRun  `json:"kubernetes_runs"` // of the parts kubernetes, sustained and survive
 }
 
 // machine is the machine, and the version of Kiloraft.
@@ -184,7 +189,8 @@ func (r *report) write(w io.Writer, asJSON bool) error {
 func (r *report) tables() [][][]string {
 	all := [][][]string{r.loadTable(), r.guardedTable(), r.usersTable(), r.ratesTable(), r.backupTable(), r.Kubernetes.sideBySide("Kubernetes"), r.watchTable(), r.overloadTable(), r.idleTable(),
 		r.Large.sideBySide("large"), r.Survive.sideBySide("a node is killed"), r.Delete.sideBySide("delete"), r.usageTable(), r.mergeTable(),
-		r.faultsTable()}
+		r.faultsTable(), r.List.sideBySide("lists of " + words.Count(listKeys) + " keys"), r.distanceTable(),
+		r.CutOff.sideBySide("on a node that is cut off"), r.SlowDisk.sideBySide("slow disk"), r.sustainedTable()}
 	return slices.DeleteFunc(all, func(rows [][]string) bool { return len(rows) == 1 })
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -30,6 +31,16 @@ type system struct {
 	start func(ctx context.Context, c *cluster, timeout time.Duration) error
 	// ready reports whether all nodes serve, and have caught up.
 	ready func(context.Context, *cluster) bool
+}
+
+// wrapped returns the system with a command that runs each node.
+func (s system) wrapped(wrapper []string) system {
+	start := s.start
+	s.start = func(ctx context.Context, c *cluster, timeout time.Duration) error {
+		c.wrapper = wrapper
+		return start(ctx, c, timeout)
+	}
+	return s
 }
 
 func (c *config) etcdSystem() system {
@@ -133,9 +144,13 @@ func (c *config) startKiloraft(ctx context.Context, cluster *cluster, shards int
 	return ctx.Err()
 }
 
-// pausePlacement keeps a Kiloraft from splitting, for figures that are about a number of shards.
-func (c *config) pausePlacement(ctx context.Context, cluster *cluster) error {
-	return c.command(ctx, cluster, "placement", "pause")
+// keepShards keeps a Kiloraft from splitting and merging, for figures that are about a number of shards. Placement still
+// moves leaders.
+func (c *config) keepShards(ctx context.Context, cluster *cluster) (err error) {
+	for _, name := range []string{"split.load", "split.size", "merge.size"} {
+		err = errors.Join(err, c.command(ctx, cluster, "settings", "set", name, "0"))
+	}
+	return err
 }
 
 // command runs a command of Kiloraft at the first node.

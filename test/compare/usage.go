@@ -44,7 +44,7 @@ func usageValueBytes(i int) int {
 func (c *config) measureUsage(ctx context.Context, r *report) error {
 	s, n := c.plainKiloraft(), c.usageKeys
 	return withCluster(ctx, s, func(cluster *cluster) error {
-		if err := c.pausePlacement(ctx, cluster); err != nil {
+		if err := c.keepShards(ctx, cluster); err != nil {
 			return err
 		}
 		put := func(i, valueBytes int) client.BatchOp { return client.PutOp(usageKey(i, n), make([]byte, valueBytes)) }

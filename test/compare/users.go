@@ -60,7 +60,7 @@ func (c *config) measureUsers(ctx context.Context, r *report) error {
 			return err
 		}
 		defer t.root.Close()
-		err = errors.Join(c.pausePlacement(ctx, cluster), t.prepare(ctx))
+		err = errors.Join(c.keepShards(ctx, cluster), t.prepare(ctx))
 		for round := 0; err == nil && round < c.rounds; round++ {
 			for _, name := range []string{"etcd get", "etcd put", "native get", "native put"} {
 				err = errors.Join(err, t.measureCost(ctx, name))

@@ -78,7 +78,7 @@ func (c *config) measureWatches(ctx context.Context, r *report, s system) (err e
 		return err
 	}
 	if s.name != etcdSystem {
-		if err := c.pausePlacement(ctx, cluster); err != nil {
+		if err := c.keepShards(ctx, cluster); err != nil {
 			return err
 		}
 	}

@@ -47,6 +47,7 @@ type Config struct {
 	// lists follow from it.
 	Interval         time.Duration
 	Warmup, Duration time.Duration // with FindLimit, of each step
+	Period           time.Duration // of Report.Periods
 	FindLimit        bool
 	// Threshold is what the p99 of writes and of watch lag must stay below in a step of FindLimit.
 	Threshold time.Duration
@@ -74,8 +75,8 @@ func DefaultConfig() Config {
 	return Config{
 		Credentials: insecure.NewCredentials(), Timeout: 10 * time.Second,
 		Nodes: 5000, APIServers: 3, Interval: 10 * time.Second, Warmup: 2 * time.Second, Duration: 30 * time.Second,
-		Threshold: 250 * time.Millisecond,
-		Prefix:    "/kiloraft-bench/", PodBytes: 10_000, Compaction: CompactAuto, CompactInterval: 20 * time.Second,
+		Period: time.Minute, Threshold: 250 * time.Millisecond,
+		Prefix: "/kiloraft-bench/", PodBytes: 10_000, Compaction: CompactAuto, CompactInterval: 20 * time.Second,
 	}
 }
 

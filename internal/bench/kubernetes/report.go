@@ -27,6 +27,7 @@ type Report struct {
 	NeverBegun   uint64        `json:"never_begun"`
 	Latency      bench.Latency `json:"latency_ms"`       // of all writes, from the time when they were due
 	LeaseLatency bench.Latency `json:"lease_latency_ms"` // of the updates of leases alone
+	Periods      []Period      `json:"periods"`          // whole ones, of a minute each
 
 	Events           uint64        `json:"events"`       // of all apiservers that are not stalled
 	WatchLag         bench.Latency `json:"watch_lag_ms"` // from when a write was sent until its event has arrived
@@ -83,6 +84,7 @@ func (s *step) newReport(ended time.Duration, interrupted bool) *Report {
 		own, _ := c.countBounds()
 		r.Objects += c.others + own
 	}
+	r.Periods = append([]Period{}, s.periods.closed...)
 	r.Ops, r.Latency = s.writes.Summary()
 	_, r.LeaseLatency = s.leaseUpdates.Summary()
 	r.Events, r.WatchLag = s.lag.Summary()
@@ -136,6 +138,7 @@ type Progress struct {
 	Done, Total uint64
 	Problems    uint64     // failed requests and broken promises in the step
 	Step        *LimitStep // for StepEnded
+	Periods     []Period   // while measuring, those that have ended
 
 	step *step // for the latencies, which only String computes
 }
@@ -143,7 +146,7 @@ type Progress struct {
 func (s *step) progress() Progress {
 	p := Progress{Phase: WarmingUp, Elapsed: s.now() - s.schedule.start, Nodes: s.nodes, Done: s.begun.Load(), step: s}
 	if p.Elapsed >= s.Warmup {
-		p.Phase, p.Elapsed = Measuring, p.Elapsed-s.Warmup
+		p.Phase, p.Elapsed, p.Periods = Measuring, p.Elapsed-s.Warmup, s.periods.closed
 		p.Done -= min(p.Done, s.schedule.dueBefore(s.measureStart))
 	}
 	for _, n := range s.findings.counts() {

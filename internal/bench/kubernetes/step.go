@@ -36,6 +36,7 @@ type step struct {
 	slowWrites, slowEvents    atomic.Uint64 // at or above the threshold
 	listsFellBack             atomic.Uint64
 	lastAnswer                atomic.Int64
+	periods                   periods
 
 	// Of the warmup, too:
 	findings                         findings
@@ -54,12 +55,14 @@ func (r *run) runStep(ctx context.Context, nodes int) (*Report, error) {
 	}
 	s := &step{run: r, nodes: nodes, loadEnded: make(chan struct{})}
 	r.retries.Store(0)
+	s.periods.open.Store(&openPeriod{})
 	closeWatches, err := s.openWatches(ctx)
 	defer closeWatches()
 	if err != nil {
 		return nil, fmt.Errorf("opening the watches: %w", err)
 	}
 	ended := s.load(ctx)
+	s.periods.closeDue(&s.Config, ended-s.measureStart)
 	if ctx.Err() == nil {
 		s.check(ctx, closeWatches)
 	}
@@ -122,6 +125,7 @@ func (s *step) load(ctx context.Context) (ended time.Duration) {
 	for s.report(s.progress()); !s.FindLimit || !s.isHopeless(); s.report(s.progress()) {
 		select {
 		case <-ticker.C:
+			s.periods.closeDue(&s.Config, s.now()-s.measureStart)
 		case <-s.Stop:
 			return min(s.now(), s.end)
 		case <-dispatched:
@@ -190,6 +194,7 @@ func (s *step) write(ctx context.Context, w *writer, due dueWrite) {
 		s.findings.add(failedRequest, 1, "a write: %v", err)
 	case due.at >= s.measureStart:
 		s.writes.Record(now - due.at)
+		s.periods.open.Load().writes.Record(now - due.at)
 		s.lastAnswer.Store(int64(now))
 		if due.resource == leases {
 			s.leaseUpdates.Record(now - due.at)
@@ -238,6 +243,7 @@ func (s *step) record(h *bench.Histogram, began time.Duration) {
 func (s *step) recordEvent(sentAt, now time.Duration) {
 	if sentAt >= s.measureStart {
 		s.lag.Record(now - sentAt)
+		s.periods.open.Load().lag.Record(now - sentAt)
 		if now-sentAt >= s.Threshold {
 			s.slowEvents.Add(1)
 		}

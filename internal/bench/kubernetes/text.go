@@ -1,7 +1,9 @@
 package kubernetes
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -71,6 +73,12 @@ func (r *Report) Text() string {
 		line("", "%s more were due, but never begun: the store does not keep up", n(r.NeverBegun))
 	}
 	line("latency", "%s", r.Latency.Text())
+	if len(r.Periods) > 1 {
+		byP99 := func(a, b Period) int { return cmp.Compare(a.WriteP99Millis, b.WriteP99Millis) }
+		worst := slices.MaxFunc(r.Periods, byP99)
+		line("", "p99 %.1f ms in the first of %d periods, and %.1f ms in the worst, which ended after %.0f s",
+			r.Periods[0].WriteP99Millis, len(r.Periods), worst.WriteP99Millis, worst.EndSeconds)
+	}
 	line("leases", "%s", r.LeaseLatency.Text())
 	line("watch lag", "%s", r.WatchLag.Text())
 	line("events", "%s   watches resumed: %s, compacted: %s", n(r.Events), n(r.WatchesResumed), n(r.WatchesCompacted))

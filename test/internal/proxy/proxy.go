@@ -152,8 +152,9 @@ func (px *Proxy) awaitUnblocked(ctx context.Context, source, target int) bool {
 
 const (
 	chunkBytes = 16 << 10
-	// chunksInFlight is the number of delayed chunks per direction. Further data is not read.
-	chunksInFlight = 64
+	// chunksInFlight is the number of delayed chunks per direction: the largest window of TCP in Linux. Further data is
+	// not read.
+	chunksInFlight = 384
 	// retransmitDelay is the delay of a lost chunk. It doubles with every further loss.
 	retransmitDelay = 200 * time.Millisecond
 	// One lost chunk in breakOneIn breaks the connection.
