@@ -120,6 +120,9 @@ func (p *Plan) Next(s *Shard) (Step, bool) {
 		return p.merge(s)
 	}
 	if need.none() {
+		if st, ok := p.supplyLearnerNode(s, &need); ok {
+			return st, true
+		}
 		if st, ok := p.removeSurplusVoter(s, &need); ok {
 			return st, true
 		}

@@ -27,7 +27,8 @@
 //  4. up-replicate: add a learner for every voter that is missing, or whose node is dead or being
 //     decommissioned; once all have caught up, promote them and demote the voters that they
 //     replace, in one joint change. With Node.Shrink a voter goes without a replacement (downreplicate.go);
-//  5. remove a learner that is not needed, or else demote one voter beyond the replication factor (Limits.Exact);
+//  5. remove a learner that is not needed, or else demote one voter beyond the replication factor (Limits.Exact). Or give a
+//     replica to a node that may not vote yet (learner_nodes.go);
 //  6. absorb its right neighbour, if the two are a Pair and on the same nodes (merge.go);
 //  7. split the shard where its leader suggests it, by load only if that helps (split_by_load.go);
 //  8. after an up-replication, transfer leadership to the voter's node with the least load.

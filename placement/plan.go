@@ -88,6 +88,7 @@ type nodeStats struct {
 	indexing bool
 	state    shard.NodeState
 	shrink   bool
+	learner  bool
 	locality int // index into localityIndex
 
 	replicas    int // once all relocations are done
@@ -105,7 +106,7 @@ type nodeStats struct {
 }
 
 // isCandidate reports whether the node may be given replicas.
-func (n *nodeStats) isCandidate() bool { return n.live && n.state == shard.Serving }
+func (n *nodeStats) isCandidate() bool { return n.live && n.state == shard.Serving && !n.learner }
 
 // mayLead reports whether the node may be given leaders to balance load.
 func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow && !n.indexing }
@@ -127,8 +128,8 @@ func NewPlan(v View, limits Limits) *Plan {
 		merging: v.Merging, initialSplitsDue: slices.ContainsFunc(v.Shards, hasInitialKeys)}
 	for _, n := range v.Nodes {
 		p.nodes = append(p.nodes, nodeStats{id: n.ID, live: n.Live, dead: n.Dead, silence: n.Silence, slow: n.Slow > 0, indexing: n.Indexing, state: n.State, processors: n.Processors,
-			shrink: n.Shrink && n.State == shard.Decommissioning})
-		if n.Live && n.State == shard.Serving {
+			shrink: n.Shrink && n.State == shard.Decommissioning, learner: n.Learner})
+		if n.Live && n.State == shard.Serving && !n.Learner {
 			p.candidates++
 		}
 	}
@@ -148,7 +149,7 @@ func (p *Plan) countShard(s *Shard) {
 	upReplicating := s.Relocation == nil && voterCount(d) != len(d.Replicas) && p.voterNeed(d).missing > 0
 	for _, r := range d.Replicas {
 		p.addReplicas(r.Node, s.replicaCost(), 1)
-		if r.Role == shard.Learner && (upReplicating || s.Relocation != nil && r.Node == s.Relocation.Target) {
+		if r.Role == shard.Learner && (upReplicating || p.isBeingSupplied(s, r) || (s.Relocation != nil && r.Node == s.Relocation.Target)) {
 			p.addLearners(r.Node, s.replicaCost(), 1)
 		} else if !isVoter(r) && s.Relocation == nil {
 			p.addDemoted(r.Node, s.replicaCost())

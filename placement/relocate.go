@@ -96,6 +96,8 @@ func (p *Plan) refusal(id shard.NodeID) string {
 		return fmt.Sprintf("node %d is %v and takes no replicas", id, n.state)
 	case n.dead:
 		return fmt.Sprintf("node %d is dead", id)
+	case n.learner:
+		return fmt.Sprintf("node %d is a learner, and gets no votes", id)
 	}
 	return ""
 }

@@ -44,6 +44,8 @@ type Node struct {
 	State    shard.NodeState
 	// Shrink lets shards lose their voters on a node that is being decommissioned, even if no node replaces them.
 	Shrink bool
+	// Learner withholds votes from the node. It only gets the replicas whose votes will be wanted (learner_nodes.go).
+	Learner bool
 	// Locality is where the node is; "" if that is not known.
 	Locality shard.Locality
 	// Capacity is the size of the node's disk, Available what is free of it, and StoreBytes

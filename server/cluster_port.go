@@ -26,7 +26,7 @@ func (s *server) newClusterRPC() *grpc.Server {
 	})
 	s.admin.Store(service)
 	s.control = s.security.gate().control(rpc, s.calls.countUnary)
-	pb.RegisterClusterServer(s.control, service)
+	pb.RegisterClusterServer(s.control, memberInfo{service, s.node.Members()})
 	pb.RegisterClusterServer(s.console.control, service)
 	pb.RegisterAdminServer(s.control, service)
 	pb.RegisterPeerServer(s.control, &peerService{node: s.node, recorder: s.recorder})

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"log/slog"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
@@ -46,7 +47,7 @@ type Config struct {
 	//
 	// Deprecated: a restart after a lost disk founds a second cluster. Call Admin.Init once instead.
 	InitialShards int
-	// Ready, if it is not nil, is called once, when the node serves.
+	// Ready, if it is not nil, is called once, when the node serves. With Member, see node.Members.Ready.
 	Ready func(storage.Identity)
 	// CallBytesMax is etcdapi.Config.BytesMax.
 	CallBytesMax int64
@@ -60,6 +61,14 @@ type Config struct {
 func (c *Config) check() error {
 	if c.Logger == nil {
 		c.Logger = slog.Default()
+	}
+	if c.Member != nil {
+		if err := member.CheckURLs(c.Member.PeerURLs); err != nil {
+			return err
+		}
+		if address, _ := member.Address(c.Member.PeerURLs[0]); !strings.HasSuffix(address, ":0") {
+			c.Advertise = cmp.Or(c.Advertise, address)
+		}
 	}
 	switch {
 	case c.Insecure && c.CertsDir != "":

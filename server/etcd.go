@@ -19,6 +19,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		Cluster:    s.identity.Cluster,
 		Node:       s.identity.Node,
 		Member:     etcdMember{s},
+		Members:    s.newEtcdMembers(),
 		Log:        s.log,
 		Gate:       s.engine.Gate(),
 		MetaLeader: s.node.MetaLeader,
@@ -32,6 +33,7 @@ func (s *server) newEtcdAPI() *etcdapi.Server {
 		KnownRevision: s.node.Store().NewestRevision,
 		SpansShards:   s.spansShards,
 		Partitioned:   s.node.Partitioned,
+		QuotaBytes:    s.quotaBytes,
 
 		MemoryBytes: s.cfg.MemoryBytes,
 		BytesMax:    s.cfg.CallBytesMax,
@@ -59,4 +61,10 @@ func (s *server) spansShards(start, end []byte, n int) bool {
 func (s *server) openBulkClient() *client.Client {
 	s.bulkRouter = router.New(router.Config{Env: s.env, Dialer: s.dialer, Endpoints: []string{s.advertise}, Cluster: s.identity.Cluster, Logger: s.log, DirectOnly: true, RestoringIsFinal: true})
 	return client.FromRouter(s.bulkRouter)
+}
+
+// quotaBytes is etcdapi.Config.QuotaBytes: what the store has, and what is free on its disk.
+func (s *server) quotaBytes() int64 {
+	_, available := s.engine.DiskSpace()
+	return s.engine.Stats().DiskBytes + int64(available)
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -49,7 +50,7 @@ func (h *health) ready(ctx context.Context) error {
 // for some seconds passes: it may wait for nodes that are started only after it has passed.
 func (h *health) caughtUp(context.Context) error {
 	if n := h.node.Load(); n != nil {
-		return n.CatchUp().Check()
+		return cmp.Or(n.Members().Check(), n.CatchUp().Check())
 	}
 	if since := h.waitsSince.Load(); since != nil && time.Since(*since) >= clusterWait {
 		return nil

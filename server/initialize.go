@@ -26,10 +26,16 @@ func (s *server) initialize(ctx context.Context) (storage.Identity, error) {
 		id  storage.Identity
 		err error
 	}
+	if s.cfg.Member != nil {
+		if err := s.cfg.Member.Check(); err != nil {
+			return storage.Identity{}, err
+		}
+	}
 	done := make(chan outcome, 1)
 	waiting := &uninitializedNode{gate: s.engine.Gate(), Initializer: node.NewInitializer(node.InitializerConfig{
 		Env: s.env, Engine: s.engine, Peers: s.peers, Advertise: s.advertise, Join: s.cfg.Join, Logger: s.log,
-		Done: func(id storage.Identity, err error) { done <- outcome{id, err} },
+		Member: s.cfg.Member,
+		Done:   func(id storage.Identity, err error) { done <- outcome{id, err} },
 	})}
 	defer waiting.Close()
 	if s.cfg.foundsAtStart() {
@@ -83,7 +89,10 @@ func (u *uninitializedNode) newRPC(s *security) (*grpc.Server, *rpc.Control) {
 	return served, control
 }
 
-func (u *uninitializedNode) Info(context.Context, *pb.InfoRequest) (*pb.InfoResponse, error) {
+func (u *uninitializedNode) Info(ctx context.Context, q *pb.InfoRequest) (*pb.InfoResponse, error) {
+	if call, ok := memberCallOf(ctx, q); ok {
+		u.Called(call)
+	}
 	return fromIntroduction(u.Introduce()), nil
 }
 

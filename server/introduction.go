@@ -25,7 +25,9 @@ func (s *server) info() *pb.InfoResponse {
 
 func fromIntroduction(said node.Introduction) *pb.InfoResponse {
 	if said.Cluster.IsZero() {
-		return &pb.InfoResponse{Uninitialized: &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor}, NewestClusterVersion: uint32(said.Newest)}
+		u := &pb.Uninitialized{Token: said.Token, Addresses: said.Addresses, WaitsFor: said.WaitsFor,
+			InitialCluster: said.InitialCluster.Members, InitialClusterTokenDigest: said.InitialCluster.TokenDigest}
+		return &pb.InfoResponse{Uninitialized: u, NewestClusterVersion: uint32(said.Newest)}
 	}
 	return &pb.InfoResponse{ClusterId: said.Cluster[:], NodeId: uint64(said.Node), Nodes: fromNodeAddresses(said.Nodes), NewestClusterVersion: uint32(said.Newest)}
 }
@@ -36,7 +38,8 @@ func toIntroduction(r *pb.InfoResponse) (node.Introduction, error) {
 	}
 	newest := api.ToClusterVersion(r.NewestClusterVersion)
 	if u := r.Uninitialized; u != nil {
-		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest}, nil
+		return node.Introduction{Token: u.Token, Addresses: u.Addresses, WaitsFor: u.WaitsFor, Newest: newest,
+			InitialCluster: node.InitialCluster{Members: u.InitialCluster, TokenDigest: u.InitialClusterTokenDigest}}, nil
 	}
 	cluster, err := api.ToClusterID(r.ClusterId)
 	return node.Introduction{Cluster: cluster, Node: shard.NodeID(r.NodeId), Nodes: toNodeAddresses(r.Nodes), Newest: newest}, err

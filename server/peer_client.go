@@ -97,6 +97,14 @@ func (p *peerClient) Introduce(address string, timeout time.Duration, done func(
 	}, done)
 }
 
+// CallMember implements node.MemberCaller.
+func (p *peerClient) CallMember(address string, call node.MemberCall, timeout time.Duration, done func()) {
+	ask(p, address, timeout, func(ctx context.Context, c grpc.ClientConnInterface) (*pb.InfoResponse, error) {
+		q := &pb.MemberCall{ClusterId: call.Cluster[:], Address: call.Address, Majority: call.Majority}
+		return pb.NewClusterClient(c).Info(ctx, &pb.InfoRequest{MemberCall: q})
+	}, func(*pb.InfoResponse, error) { done() })
+}
+
 // running is transport.Config.Running.
 func (p *peerClient) running(address string, cluster shard.ClusterID, id shard.NodeID, timeout time.Duration) (incarnation uint64, answers bool) {
 	info, err := await.Result(context.Background(), func(done func(*pb.InfoResponse, error)) {

@@ -63,7 +63,7 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	s.log.Info("the node serves", "address", s.advertise, "http", s.cfg.HTTP, "locality", s.cfg.Locality, "console", consoleAt(s.advertise, s.security.secure()))
 	s.logRefusingNodes()
-	if cfg.Ready != nil {
+	if cfg.Ready != nil && cfg.Member == nil {
 		cfg.Ready(s.identity)
 	}
 	if err := s.serve(ctx); err != nil {
@@ -163,6 +163,7 @@ func (s *server) startNode(ctx context.Context) error {
 	budget := s.cfg.budget()
 	s.node, err = node.New(node.Config{
 		Identity: s.identity, Env: s.env, Engine: s.engine, Addresses: addresses, Transport: s.transport, Witness: s.witness,
+		Member: s.cfg.Member, MemberCaller: s.peers,
 		Dialer: s.dialer, Peers: s.peers, Links: s.links, ContinueRestore: s.continueRestore,
 		Advertise: s.advertise, HTTPAddress: s.cfg.HTTP, EtcdURLs: s.etcdPort.advertised(), Version: s.cfg.Version, Locality: s.cfg.Locality, Logger: s.log,
 		ProcessorTime: processorTime, Gauges: s.certificateGauges, Probes: s.probes, Stop: s.stop, Raft: s.cfg.Raft,
@@ -239,6 +240,7 @@ func (s *server) serve(ctx context.Context) error {
 		s.serveEtcdPort(all)
 	}
 	all.Go(func() error {
+		s.announceMember(ctx)
 		<-ctx.Done()
 		cause := context.Cause(ctx)
 		s.stopServing(cluster, errors.Is(cause, context.Canceled) || errors.Is(cause, catalog.ErrRemoved))

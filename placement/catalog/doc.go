@@ -1,5 +1,5 @@
 // Package catalog reads and writes the records of the meta shard: the nodes of the cluster,
-// their states and URLs, the directory of shards, the operations on shards that operators requested, the
+// their states and URLs, etcd's members, the directory of shards, the operations on shards that operators requested, the
 // counters that IDs come from, the cluster version, the settings with their types and bounds, the users
 // and roles, the limits, and the state of the backup and of restores. A caller gives New a KV that routes commands to the meta shard.
 //

@@ -32,6 +32,8 @@
 // shard's leader nor the directory lists a replica on it, and the node itself, if it is live,
 // reports that it holds none.
 //
+// In a cluster that etcd's flags have founded, the driver also completes promotions and removals of members (roster.go).
+//
 // # Steps and polls
 //
 // When a step has ended, its answer has the shard's new descriptor, and the next step begins

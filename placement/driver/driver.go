@@ -31,6 +31,7 @@ type Config struct {
 	Env     env.Env
 	Cluster Cluster
 	Records Records
+	Roster  RosterRecords // nil: the cluster has none
 	Limits  placement.Limits
 	Logger  *slog.Logger // nil: none
 	// UnixNow returns the Unix time in seconds, for records that operators read. nil: 0.
@@ -60,14 +61,15 @@ type Tuning struct {
 // Driver carries out placement's steps while it is started. Its methods return at once and are
 // safe for concurrent use.
 type Driver struct {
-	env     env.Env
-	queue   env.Queue
-	cluster Cluster
-	records Records
-	limits  placement.Limits
-	log     *throttledLog
-	unixNow func() uint64
-	summary atomic.Pointer[Summary]
+	env           env.Env
+	queue         env.Queue
+	cluster       Cluster
+	records       Records
+	rosterRecords RosterRecords
+	limits        placement.Limits
+	log           *throttledLog
+	unixNow       func() uint64
+	summary       atomic.Pointer[Summary]
 
 	mergesDone, mergesFailed atomic.Uint64
 
@@ -84,6 +86,7 @@ type Driver struct {
 	operations  map[shard.ID]*runningOperation
 	merges      []*runningMerge
 	recordsRead recordsRead
+	roster      rosterState
 	cleaning    cleaning
 	initial     initialShards
 	poll        poll
@@ -133,13 +136,14 @@ func New(cfg Config) *Driver {
 		cfg.UnixNow = func() uint64 { return 0 }
 	}
 	return &Driver{
-		env:     cfg.Env,
-		queue:   cfg.Env.NewQueue("placement"),
-		cluster: cfg.Cluster,
-		records: cfg.Records,
-		limits:  cfg.Limits,
-		log:     newThrottledLog(cfg.Logger, cfg.Env),
-		unixNow: cfg.UnixNow,
+		env:           cfg.Env,
+		queue:         cfg.Env.NewQueue("placement"),
+		cluster:       cfg.Cluster,
+		records:       cfg.Records,
+		rosterRecords: cfg.Roster,
+		limits:        cfg.Limits,
+		log:           newThrottledLog(cfg.Logger, cfg.Env),
+		unixNow:       cfg.UnixNow,
 	}
 }
 
@@ -221,6 +225,7 @@ func (d *Driver) reset() {
 	d.shards = shardTable{byID: map[shard.ID]*shardState{}}
 	d.operations = map[shard.ID]*runningOperation{}
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
+	d.roster = rosterState{absent: d.roster.absent}
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
 	d.merges, d.deciding = nil, false
@@ -272,6 +277,7 @@ func (d *Driver) decide() {
 		}
 	}
 	d.removeEmptyNodes(now)
+	d.advanceRoster()
 	d.publishSummary(now)
 }
 
@@ -305,6 +311,9 @@ func (d *Driver) decideFor(ids []shard.ID) {
 // effectiveLimits returns the configured limits with those that are settings.
 func (d *Driver) effectiveLimits() placement.Limits {
 	l := d.limits.WithReplicas(d.tuning.Replicas)
+	if d.tuning.Replicas == 0 {
+		l.ReplicationFactor = max(l.ReplicationFactor, d.roster.members.Replicas())
+	}
 	l.LowSpace, l.FullSpace = d.tuning.LowSpace, d.tuning.FullSpace
 	if d.tuning.MovesMax > 0 {
 		l.MovesMax = d.tuning.MovesMax
@@ -317,7 +326,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 	v := placement.View{
 		Nodes:                d.viewNodes(now),
 		Shards:               make([]*placement.Shard, len(d.shards.sorted)),
-		AwaitingNodes:        now < d.nodes.joinedAt+joinGrace,
+		AwaitingNodes:        now < d.nodes.joinedAt+joinGrace && d.roster.expectsNodes(),
 		Paused:               d.tuning.Paused,
 		AwaitingInitialNodes: d.awaitsInitialNodes(now),
 		Rebalance:            d.tuning.Rebalance,

@@ -178,7 +178,7 @@ func (d *Driver) viewNodes(now time.Duration) (nodes []placement.Node) {
 	for id, n := range d.nodes.byID { //order-free: the plan sorts nodes
 		v := placement.Node{ID: id, Live: n.isLive(now) && !n.stopping, Dead: d.isDead(n, now), Silence: n.silence, Slow: d.slowFor(id, now), State: n.record.State, Locality: n.record.Locality,
 			Indexing: n.indexing, Capacity: n.capacity, Available: n.available, StoreBytes: n.storeBytes,
-			Shrink: n.record.Shrink}
+			Shrink: n.record.Shrink, Learner: d.roster.withholdsVotes(id)}
 		if n.loadMovedAt == 0 || now >= n.loadMovedAt+processorsGrace {
 			v.Processors = n.processors
 		}

@@ -26,7 +26,7 @@ func (d *Driver) readRecords() {
 		return
 	}
 	d.recordsRead.inFlight, d.recordsRead.again = true, false
-	run, version := d.leadership.run, d.cluster.RecordsVersion()
+	run, version, noRoster := d.leadership.run, d.cluster.RecordsVersion(), d.roster.absent
 	end := func(update func() (changed bool), err error) {
 		d.submit(run, func() {
 			d.recordsRead.inFlight, d.recordsRead.version = false, version
@@ -53,11 +53,18 @@ func (d *Driver) readRecords() {
 				end(nil, err)
 				return
 			}
-			d.readInitialShards(run, func(err error) {
-				end(func() bool {
-					changed := d.updateNodes(nodes)
-					return d.updateOperations(ops) || changed
-				}, err)
+			d.readRoster(noRoster, func(roster catalog.Roster, err error) {
+				if err != nil {
+					end(nil, err)
+					return
+				}
+				d.readInitialShards(run, func(err error) {
+					end(func() bool {
+						changed := d.updateNodes(nodes)
+						changed = d.roster.update(roster) || changed
+						return d.updateOperations(ops) || changed
+					}, err)
+				})
 			})
 		})
 	})

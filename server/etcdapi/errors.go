@@ -18,6 +18,7 @@ import (
 	"github.com/kiloraft/kiloraft/api"
 	"github.com/kiloraft/kiloraft/client"
 	"github.com/kiloraft/kiloraft/internal/auth"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/server/internal/authn"
 	"github.com/kiloraft/kiloraft/server/internal/rpc"
@@ -39,6 +40,16 @@ var errorTable = []struct{ own, etcd error }{
 	{shard.ErrNoRevision, rpctypes.ErrGRPCNoLeader},
 	{shard.ErrDropped, rpctypes.ErrGRPCLeaderChanged},
 	{context.DeadlineExceeded, rpctypes.ErrGRPCTimeout},
+	{member.ErrBadURLs, rpctypes.ErrGRPCMemberBadURLs},
+	{member.ErrURLExists, rpctypes.ErrGRPCPeerURLExist},
+	{member.ErrNotFound, rpctypes.ErrGRPCMemberNotFound},
+	{member.ErrTooManyLearners, rpctypes.ErrGRPCTooManyLearners},
+	{member.ErrNotLearner, rpctypes.ErrGRPCMemberNotLearner},
+	{member.ErrNotInSync, rpctypes.ErrGRPCLearnerNotReady},
+	{member.ErrLastVoter, rpctypes.ErrGRPCMemberNotEnoughStarted},
+	{member.ErrNoMajority, rpctypes.ErrGRPCUnhealthy},
+	{member.ErrNotLeader, rpctypes.ErrGRPCNotLeader},
+	{member.ErrBadTransferee, rpctypes.ErrGRPCBadLeaderTransferee},
 }
 
 // statusOf returns the gRPC status of an error that a handler returns. A status is returned as it is. An error that etcd does not

@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/kiloraft/kiloraft/server/internal/audit"
+	"github.com/kiloraft/kiloraft/shard"
 )
 
 const (
@@ -53,6 +54,10 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	header, size := s.header(newest), s.cfg.Member.StoreBytes()
 	r := &pb.StatusResponse{Header: header, Version: Version, DbSize: size, DbSizeInUse: size, Leader: uint64(leader),
 		RaftTerm: header.RaftTerm, RaftIndex: uint64(newest), RaftAppliedIndex: uint64(newest), DowngradeInfo: &pb.DowngradeInfo{}}
+	r.StorageVersion, r.IsLearner = MinorVersion+".0", s.isLearner(ctx)
+	if s.cfg.QuotaBytes != nil {
+		r.DbSizeQuota = s.cfg.QuotaBytes()
+	}
 	if err != nil {
 		r.Leader, r.Errors = 0, []string{rpctypes.ErrNoLeader.Error()}
 	}
@@ -77,8 +82,13 @@ func (*maintenanceService) Hash(context.Context, *pb.HashRequest) (*pb.HashRespo
 	return nil, notOffered("nodes store different shards; `kiloraft debug check` compares replicas")
 }
 
-func (*maintenanceService) MoveLeader(context.Context, *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
-	return nil, notOffered("each shard has its own leader: run `kiloraft shard transfer-leader` or `kiloraft node drain`")
+func (s *maintenanceService) MoveLeader(ctx context.Context, q *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {
+	if s.cfg.Members == nil {
+		return nil, notOffered("each shard has its own leader: run `kiloraft shard transfer-leader` or `kiloraft node drain`")
+	}
+	err := s.cfg.Members.MoveLeader(ctx, shard.NodeID(q.TargetID))
+	recordCall(ctx, audit.Change, q, err)
+	return &pb.MoveLeaderResponse{Header: s.header(0)}, err
 }
 
 func (*maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {

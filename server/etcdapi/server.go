@@ -27,6 +27,8 @@ type Config struct {
 	Node    shard.NodeID
 	Member  Member
 	Log     *slog.Logger // for the progress of snapshots, and for connections that it closes
+	// Members, if it is not nil, serves etcd's calls that list and change members.
+	Members Members
 	// BulkClient returns a second client with connections of its own, always the same. It is for the watches of connections that
 	// have many.
 	BulkClient func() *client.Client
@@ -64,6 +66,8 @@ type Config struct {
 	// Partitioned, if it is not nil, reports whether the node has no path to leaders that other nodes reach. It does not
 	// block. The services find out by themselves that the meta shard does not answer.
 	Partitioned func() bool
+	// QuotaBytes, if it is not nil, returns the size up to which the store can grow.
+	QuotaBytes func() int64
 	// Stopping is closed when clients should leave the node.
 	Stopping <-chan struct{}
 }
@@ -109,7 +113,7 @@ func (s *Server) Register(target grpc.ServiceRegistrar) {
 	r := s.calls.Registrar(target)
 	kv := newKVService(s)
 	pb.RegisterKVServer(r, kv)
-	pb.RegisterClusterServer(r, &clusterService{Server: s})
+	pb.RegisterClusterServer(r, s.newClusterService())
 	pb.RegisterMaintenanceServer(r, newMaintenanceService(s))
 	pb.RegisterAuthServer(r, s.newAuthService())
 	pb.RegisterWatchServer(r, watchService{Server: s})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -15,8 +16,22 @@ const newNodeStartTime = 100 * time.Millisecond
 // Admit gives an identity to a node that joins the cluster. It first checks that the address leads to
 // that node, which token proves. Otherwise the cluster would have a node that none can reach. It
 // returns a NotReadyError if the address does not lead there, or not yet, and a DeniedError if the node's
-// binary is too old for the cluster.
+// binary is too old for the cluster, or if the cluster has a roster without the address.
 func (n *Node) Admit(address string, token uint64, done func(Membership, error)) {
+	n.members.Read(func(before catalog.Roster, err error) {
+		if err != nil {
+			done(Membership{}, err)
+			return
+		}
+		allocate := func(done func(shard.NodeID, error)) { n.members.admit(before, address, token, done) }
+		n.admitProcess(address, token, allocate, done)
+	})
+}
+
+// idAllocator gets the ID for a node that is admitted.
+type idAllocator func(done func(shard.NodeID, error))
+
+func (n *Node) admitProcess(address string, token uint64, allocate idAllocator, done func(Membership, error)) {
 	n.cfg.Peers.Introduce(address, introduceTimeout, func(said Introduction, err error) {
 		switch {
 		case err != nil:
@@ -24,13 +39,13 @@ func (n *Node) Admit(address string, token uint64, done func(Membership, error))
 		case !said.Cluster.IsZero() || said.Token != token:
 			done(Membership{}, &shard.NotReadyError{Reason: fmt.Sprintf("at %s, which is the --advertise of the new node, node %d reaches another process", address, n.cfg.Identity.Node)})
 		default:
-			n.admitBinary(said.Newest, done)
+			n.admitBinary(said.Newest, allocate, done)
 		}
 	})
 }
 
 // admitBinary allocates an ID for a node whose binary has the given newest version.
-func (n *Node) admitBinary(newest clusterversion.Version, done func(Membership, error)) {
+func (n *Node) admitBinary(newest clusterversion.Version, allocate idAllocator, done func(Membership, error)) {
 	n.clusterVersion(func(cluster clusterversion.State, err error) {
 		if err != nil {
 			done(Membership{}, err)
@@ -40,7 +55,7 @@ func (n *Node) admitBinary(newest clusterversion.Version, done func(Membership, 
 			done(Membership{}, denied(err))
 			return
 		}
-		n.maintenance.catalog.AllocateNode(func(id shard.NodeID, err error) {
+		allocate(func(id shard.NodeID, err error) {
 			if err != nil {
 				done(Membership{}, err)
 				return

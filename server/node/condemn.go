@@ -21,6 +21,10 @@ var ErrOutdatedStore = errors.New("the store is a copy, or went back in time")
 func Condemn(e *storage.Engine, self shard.NodeID, evidence error, stop func(error), log *slog.Logger) {
 	err := fmt.Errorf("%w: %w. To rejoin, empty the store and start the node with --join: it gets a new ID. Then, unless node %d runs elsewhere, "+
 		"run `kiloraft node decommission %[3]d`. If the cluster has no better store, see `kiloraft debug accept-loss --help`", ErrOutdatedStore, evidence, self)
+	takeOutOfService(e, err, stop, log)
+}
+
+func takeOutOfService(e *storage.Engine, err error, stop func(error), log *slog.Logger) {
 	stop(err)
 	if err := e.Condemn(err.Error()); err != nil {
 		log.Error("the store could not be marked as out of service; do not start the node on it again", "err", err)

@@ -18,7 +18,7 @@ const (
 	foundingPoll     = 50 * time.Millisecond
 	foundingPatience = 5 * time.Second
 
-	waitsForVoters = "the other nodes of --join to get their replicas; a new cluster serves nothing before that"
+	waitsForVoters = "the other nodes of its list to get their replicas; a new cluster serves nothing before that"
 	founderLost    = "node 1, which has lost its store while it founded the cluster. If this lasts and no node was ever " +
 		"ready, nothing was acknowledged: stop all nodes, empty their stores, and start them again"
 )

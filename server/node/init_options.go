@@ -15,7 +15,8 @@ type InitOptions struct {
 	Version  clusterversion.Version // 0: the newest that all nodes of --join support
 	Replicas int                    // the setting placement.replicas; 0: it gets no value
 
-	voters int // that each shard needs before clients are served (Founding); 0: one
+	voters int            // that each shard needs before clients are served (Founding); 0: one
+	roster catalog.Roster // of a cluster that etcd's flags found
 }
 
 // replicasOfLongList is the number of replicas if at least that many addresses found a cluster. Those who list five
@@ -49,6 +50,9 @@ func (o InitOptions) records(shards int) (records []catalog.Record, err error) {
 	}
 	if o.voters > 0 {
 		records = append(records, catalog.InitialVotersRecord(o.voters))
+	}
+	if o.roster != nil {
+		records = append(records, o.roster.Records()...)
 	}
 	if o.Replicas == 0 {
 		return records, nil

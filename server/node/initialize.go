@@ -11,6 +11,7 @@ import (
 
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/env"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/shard"
 	"github.com/kiloraft/kiloraft/storage"
 )
@@ -33,8 +34,9 @@ type Initializer struct {
 	cfg       InitializerConfig
 	queue     env.Queue
 	token     uint64
-	addresses []string // of --join and the node's own, sorted
-	others    []string // addresses without the node's own
+	addresses []string     // of --join and the node's own, sorted
+	others    []string     // addresses without the node's own
+	member    *memberStart // nil without etcd's flags
 
 	// These belong to the queue.
 	answers  map[string]introduced // of this round
@@ -55,7 +57,9 @@ type InitializerConfig struct {
 	Peers     Introducer
 	Advertise string   // address at which others reach this node
 	Join      []string // addresses that may lead to the cluster; the node's own may be among them
-	Logger    *slog.Logger
+	// Member, if it is not nil, replaces Join; see initialize_member.go. It has passed its Check.
+	Member *etcdmember.Config
+	Logger *slog.Logger
 	// Done is called once, from a step, when the identity is durable, or with the error that
 	// makes waiting useless. It is not called after Close.
 	Done func(storage.Identity, error)
@@ -77,9 +81,10 @@ type Introduction struct {
 	Newest  clusterversion.Version               // that its binary supports
 
 	// These are of a node with an empty store.
-	Token     uint64   // random; it proves that an address leads to this process
-	Addresses []string // of --join and the node's own, sorted
-	WaitsFor  string   // text for people
+	Token          uint64   // random; it proves that an address leads to this process
+	Addresses      []string // of --join and the node's own, sorted
+	WaitsFor       string   // text for people
+	InitialCluster InitialCluster
 }
 
 // Membership is the identity that a cluster gives to a joining node, the addresses of its
@@ -122,6 +127,9 @@ func NewInitializer(cfg InitializerConfig) *Initializer {
 	slices.Sort(i.addresses)
 	i.addresses = slices.Compact(i.addresses)
 	i.others = slices.DeleteFunc(slices.Clone(i.addresses), func(a string) bool { return a == cfg.Advertise })
+	if cfg.Member != nil {
+		i.member = newMemberStart(cfg.Member, cfg.Env.Now())
+	}
 	i.queue.Submit(i.ask)
 	return i
 }
@@ -133,7 +141,11 @@ func (i *Initializer) Close() { i.queue.Submit(func() { i.ended = true }) }
 func (i *Initializer) Introduce() Introduction {
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	return Introduction{Token: i.token, Addresses: i.addresses, WaitsFor: i.waitsFor, Newest: i.cfg.Engine.Gate().State().Newest}
+	said := Introduction{Token: i.token, Addresses: i.addresses, WaitsFor: i.waitsFor, Newest: i.cfg.Engine.Gate().State().Newest}
+	if i.member != nil {
+		said.InitialCluster = i.member.said
+	}
+	return said
 }
 
 // Init founds a cluster whose keys are divided into shards. It returns a NotReadyError if the
@@ -164,6 +176,9 @@ func (i *Initializer) ask() {
 	if i.next != nil {
 		i.next.Stop()
 	}
+	if i.member != nil {
+		i.others = i.member.addresses()
+	}
 	i.asked = len(i.requests)
 	i.busy, i.answers = true, make(map[string]introduced, len(i.others))
 	for _, address := range i.others {
@@ -185,7 +200,12 @@ func (i *Initializer) decide() {
 	if i.ended {
 		return
 	}
-	d := decideInitialization(i.cfg.Advertise, i.token, i.addresses, i.answers)
+	var d initialization
+	if i.member != nil {
+		d = i.member.decide(i.cfg.Env.Now(), i.token, i.answers)
+	} else {
+		d = decideInitialization(i.cfg.Advertise, i.token, i.addresses, i.answers)
+	}
 	if d.initRefusal != "" {
 		i.refuseRequests(d.initRefusal)
 	}
@@ -196,6 +216,8 @@ func (i *Initializer) decide() {
 		i.bootstrap(r)
 	case d.err != nil:
 		i.end(storage.Identity{}, d.err)
+	case d.found && i.member != nil:
+		i.foundAsMember()
 	case d.found:
 		version, _ := i.foundingVersion(0) // only a requested version is refused
 		i.bootstrap(initRequest{optionsOfList(len(i.addresses), version), func(storage.Identity, error) {}})
@@ -304,7 +326,7 @@ func (i *Initializer) join(members []string) {
 			switch {
 			case i.ended:
 			case errors.As(err, &denied):
-				i.end(storage.Identity{}, fmt.Errorf("--join %s: %w", members[0], err))
+				i.end(storage.Identity{}, fmt.Errorf("%s %s: %w", i.listFlag(), members[0], err))
 			case err != nil && len(members) > 1:
 				i.join(members[1:])
 			case err != nil:

@@ -48,6 +48,7 @@ func (n *Node) startMaintenance() {
 	n.queue.Submit(n.startFollowingVersion)
 	n.policy.start()
 	n.founding.start()
+	n.members.start()
 	for _, address := range n.cfg.Join {
 		n.queue.Submit(func() { n.findNodes(address) })
 	}

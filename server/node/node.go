@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/dialer/links"
 	"github.com/kiloraft/kiloraft/internal/env"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
 	"github.com/kiloraft/kiloraft/internal/limits/refusals"
 	"github.com/kiloraft/kiloraft/internal/ratelimit"
 	"github.com/kiloraft/kiloraft/internal/retry"
@@ -61,6 +62,9 @@ type Config struct {
 	// Stop ends the process, because the cluster refuses this store. It is called from a step,
 	// perhaps more than once.
 	Stop func(reason error)
+	// Member is optional. It makes the node a member in etcd's sense (Members), and needs MemberCaller.
+	Member       *etcdmember.Config
+	MemberCaller MemberCaller
 	// Raft configures the host. Zero fields take its defaults.
 	Raft RaftConfig
 	// AdvanceBoundBy is revision.OracleConfig.AdvanceBy.
@@ -149,6 +153,7 @@ type Node struct {
 	etcdURLs         etcdURLs
 	versions         versionFollower
 	founding         *Founding
+	members          *Members
 	policy           *PolicyCopy
 	limits           *LimitsCopy
 	rates            *ratelimit.Limiter
@@ -188,6 +193,9 @@ func New(cfg Config) (*Node, error) {
 	if n.founding, err = newFounding(n); err != nil {
 		return nil, err
 	}
+	if n.members, err = newMembers(n); err != nil {
+		return nil, err
+	}
 	if n.policy, err = newPolicyCopy(n); err != nil {
 		return nil, err
 	}
@@ -196,7 +204,8 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.rates = newRates(n)
 	n.directoryUpdater = driver.NewDirectoryUpdater(driver.DirectoryUpdaterConfig{Node: cfg.Identity.Node, Env: cfg.Env, Directory: n.maintenance.catalog, Logger: cfg.Logger})
-	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow})
+	n.driver = driver.New(driver.Config{Env: cfg.Env, Cluster: (*driverCluster)(n), Records: n.maintenance.catalog, Logger: cfg.Logger, UnixNow: cfg.UnixNow,
+		Roster: n.maintenance.catalog})
 	// The oracle reads n.store, which is set before the first allocation.
 	n.oracle = revision.NewOracle(revision.OracleConfig{Meta: func() (revision.Meta, bool) { return revision.MetaIn(n.store) }, Now: cfg.Env.Now, AdvanceBy: cfg.AdvanceBoundBy})
 	n.revisions = revision.NewClient(revision.ClientConfig{Env: cfg.Env, Queue: cfg.Env.NewQueue("revisions"), KV: n.router, Oracle: n.oracle, Datagrams: (*datagramSender)(n), Gate: n.gate(),

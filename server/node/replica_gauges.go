@@ -39,7 +39,7 @@ func countAnsweringVoters(d *shard.Descriptor, leader *raftgroup.Status) (count 
 
 func (n *Node) replicaGauges() []Gauge {
 	var h replicaHealth
-	factor := n.maintenance.settings.replication().ReplicationFactor
+	factor := max(n.maintenance.settings.replication().ReplicationFactor, n.members.replicas())
 	wanted := max(placement.ReplicationFactor, min(factor, len(n.addresses.Nodes())))
 	for _, r := range n.store.Replicas() {
 		if state, initialized := r.State(); initialized {

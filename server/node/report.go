@@ -95,7 +95,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
 		Stopping: n.stopping.Load() || stalled || n.disks.spared.Load(), Indexing: n.store.UnindexedKeys() > indexingKeysMin}
-	report.ReplicasSetting = uint32(n.maintenance.settings.replicas.Load())
+	report.ReplicasSetting = uint32(n.members.replicas())
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
 	}

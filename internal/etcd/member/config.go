@@ -16,9 +16,11 @@ type Config struct {
 	Name       string   // --name
 	PeerURLs   []string // --initial-advertise-peer-urls; the first leads to the cluster port
 	ClientURLs []string // --advertise-client-urls
+	// LearnersMax is --max-learners; 0: one.
+	LearnersMax int
 
 	// These matter only to a store without an identity.
-	InitialCluster []Peer // --initial-cluster, with this member
+	InitialCluster []Peer // --initial-cluster, with this member, sorted by name
 	Token          string // --initial-cluster-token
 	Existing       bool   // --initial-cluster-state=existing: the member joins, and never founds
 }
@@ -58,9 +60,50 @@ func Address(peerURL string) (string, error) {
 	if err == nil {
 		_, _, err = net.SplitHostPort(u.Host)
 	}
-	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || u.Path != "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Port() == "" || u.Path != "" ||
+		len(peerURL) > urlBytesMax {
 		reason := fmt.Sprintf("%q is not http://HOST:PORT or https://HOST:PORT", peerURL)
 		return "", &shard.InvalidError{Field: "peer URL", Reason: reason}
 	}
 	return u.Host, nil
+}
+
+const (
+	urlsMax     = 16
+	urlBytesMax = 300
+)
+
+// CheckURLs returns a shard.InvalidError unless a member can have the peer URLs.
+func CheckURLs(peerURLs []string) error {
+	if len(peerURLs) == 0 || len(peerURLs) > urlsMax {
+		return &shard.InvalidError{Field: "peer URLs", Reason: fmt.Sprintf("must be 1 to %d", urlsMax)}
+	}
+	for _, peerURL := range peerURLs {
+		if _, err := Address(peerURL); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Check returns a shard.InvalidError unless a store without an identity can start with the configuration.
+func (c *Config) Check() error {
+	for _, p := range c.InitialCluster {
+		if err := CheckURLs(p.URLs); err != nil {
+			return err
+		}
+	}
+	if !slices.ContainsFunc(c.InitialCluster, func(p Peer) bool { return p.Name == c.Name }) {
+		return &shard.InvalidError{Field: "--initial-cluster", Reason: fmt.Sprintf("lacks this member's --name %q", c.Name)}
+	}
+	return CheckURLs(c.PeerURLs)
+}
+
+// IsLocal reports whether the member advertises an address that no other machine can have in its list: loopback, or
+// the unspecified one.
+func (c *Config) IsLocal() bool {
+	address, _ := Address(c.PeerURLs[0])
+	host, _, _ := net.SplitHostPort(address)
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
 }

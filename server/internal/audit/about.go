@@ -52,6 +52,7 @@ func (e *Event) about() about {
 		return a // nobody has checked the names in the request
 	}
 	a.takePolicy(e.Request)
+	a.takeMember(e.Request)
 	a.takeLimit(e.Request)
 	if errors.Is(e.Err, rpctypes.ErrGRPCUserNotFound) {
 		a.User = "" // as in `user passwd NAME:PASSWORD`
@@ -84,6 +85,22 @@ func (a *about) takePolicy(request any) {
 		a.Key, a.RangeEnd = text(q.Perm.GetKey()), text(q.Perm.GetRangeEnd())
 	case *etcdpb.AuthRoleRevokePermissionRequest:
 		a.Role = text(q.Role) // takeKeys has the range
+	}
+}
+
+// takeMember takes the member and the peer URLs of one of etcd's calls that change members.
+func (a *about) takeMember(request any) {
+	switch q := request.(type) {
+	case *etcdpb.MemberAddRequest:
+		a.SetTo = text(strings.Join(q.PeerURLs, ","))
+	case *etcdpb.MemberUpdateRequest:
+		a.Node, a.SetTo = q.ID, text(strings.Join(q.PeerURLs, ","))
+	case *etcdpb.MemberPromoteRequest:
+		a.Node = q.ID
+	case *etcdpb.MemberRemoveRequest:
+		a.Node = q.ID
+	case *etcdpb.MoveLeaderRequest:
+		a.TargetNode = q.TargetID
 	}
 }
 

@@ -1,0 +1,166 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/api"
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
+	"github.com/kiloraft/kiloraft/internal/certs"
+	"github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/internal/retry"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/server/etcdapi"
+	"github.com/kiloraft/kiloraft/server/internal/await"
+	"github.com/kiloraft/kiloraft/server/node"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+const (
+	// listPatience is how long a list that need not be linearizable waits for the meta shard.
+	listPatience = 500 * time.Millisecond
+	// memberChangeWait bounds the wait of a call without a deadline. The change goes on, and the next call joins it.
+	memberChangeWait = time.Minute
+)
+
+var memberChangeBackoff = retry.Backoff{Min: 10 * time.Millisecond, Max: 100 * time.Millisecond}
+
+// etcdMembers implements etcdapi.Members. It waits for the steps of node.Members.
+type etcdMembers struct{ *server }
+
+func (s *server) newEtcdMembers() etcdapi.Members {
+	if s.cfg.Member == nil {
+		return nil
+	}
+	return etcdMembers{s}
+}
+
+func (m etcdMembers) List(ctx context.Context, linearizable bool) (catalog.Roster, error) {
+	if linearizable {
+		return await.Result(ctx, m.node.Members().Read)
+	}
+	if !m.node.CutOff() {
+		ctx, cancel := context.WithTimeout(ctx, listPatience)
+		defer cancel()
+		_, _ = await.Result(ctx, m.node.Members().Read)
+	}
+	return m.node.Members().Known(), nil
+}
+
+func (m etcdMembers) Add(ctx context.Context, urls []string, learner bool) (shard.NodeID, catalog.Roster, error) {
+	type added struct {
+		id     shard.NodeID
+		roster catalog.Roster
+	}
+	a, err := await.MetaWrite(ctx, func(done func(added, error)) {
+		m.node.Members().Add(urls, learner, func(id shard.NodeID, r catalog.Roster, err error) { done(added{id, r}, err) })
+	})
+	return a.id, a.roster, err
+}
+
+func (m etcdMembers) Update(ctx context.Context, id shard.NodeID, urls []string) (catalog.Roster, error) {
+	return await.MetaWrite(ctx, func(done func(catalog.Roster, error)) { m.node.Members().Update(id, urls, done) })
+}
+
+func (m etcdMembers) Promote(ctx context.Context, id shard.NodeID) (catalog.Roster, error) {
+	r, err := m.complete(ctx, id, m.node.Members().Promote, func(learner *catalog.Member) bool {
+		return learner == nil || learner.Leaving || learner.Role == catalog.Voting
+	})
+	if promoted := r.Find(id); err == nil && (promoted == nil || promoted.Role != catalog.Voting) {
+		return nil, member.ErrNotFound // a removal has overtaken it
+	}
+	return r, err
+}
+
+func (m etcdMembers) Remove(ctx context.Context, id shard.NodeID) (catalog.Roster, error) {
+	return m.complete(ctx, id, m.node.Members().Remove, func(leaving *catalog.Member) bool { return leaving == nil })
+}
+
+// complete begins a change of a member, and returns the first roster in which it is over.
+func (m etcdMembers) complete(ctx context.Context, id shard.NodeID,
+	begin func(shard.NodeID, func(catalog.Roster, error)), over func(*catalog.Member) bool) (catalog.Roster, error) {
+	ctx, cancel := context.WithTimeout(ctx, memberChangeWait)
+	defer cancel()
+	r, err := await.MetaWrite(ctx, func(done func(catalog.Roster, error)) { begin(id, done) })
+	if err != nil || over(r.Find(id)) {
+		return r, err
+	}
+	err = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+		r, err = m.List(ctx, true)
+		return err != nil || !over(r.Find(id)), nil
+	})
+	return r, err
+}
+
+// MoveLeader moves the leader of the meta shard, which is the one that Status names.
+func (m etcdMembers) MoveLeader(ctx context.Context, target shard.NodeID) error {
+	meta, leader, _ := m.node.Meta()
+	if leader != m.identity.Node {
+		return member.ErrNotLeader
+	}
+	r, err := m.List(ctx, true)
+	if err != nil {
+		return err
+	}
+	if t := r.Find(target); t == nil || t.Role != catalog.Voting || t.Leaving {
+		return member.ErrBadTransferee
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberChangeWait)
+	defer cancel()
+	if _, has := meta.ReplicaOn(target); !has {
+		other := slices.IndexFunc(meta.Replicas, func(r shard.Replica) bool { return r.Node != leader })
+		move := &pb.ChangeReplicasRequest{Shard: uint64(shard.MetaID), TargetNode: uint64(target)}
+		if other >= 0 {
+			move.SourceNode = uint64(meta.Replicas[other].Node)
+		}
+		if _, err := m.admin.Load().ChangeReplicas(ctx, move); err != nil {
+			return err
+		}
+	}
+	err = retry.Do(ctx, memberChangeBackoff, func() (again bool, err error) {
+		meta, _, _ = m.node.Meta()
+		own, has := meta.ReplicaOn(target)
+		return !has || own.Role != shard.Voter, nil
+	})
+	if err != nil {
+		return err
+	}
+	transfer := &pb.TransferLeaderRequest{Shard: uint64(shard.MetaID), TargetNode: uint64(target)}
+	_, err = m.admin.Load().TransferLeader(ctx, transfer)
+	return err
+}
+
+// memberCallOf returns the call that a request of Cluster.Info carries. With certificates only nodes can make one.
+func memberCallOf(ctx context.Context, q *pb.InfoRequest) (call node.MemberCall, ok bool) {
+	if _, shown := certs.CallerFromContext(ctx); q.MemberCall == nil || (shown && !fromNode(ctx)) {
+		return call, false
+	}
+	cluster, err := api.ToClusterID(q.MemberCall.ClusterId)
+	return node.MemberCall{Cluster: cluster, Address: q.MemberCall.Address, Majority: q.MemberCall.Majority}, err == nil
+}
+
+// memberInfo is the service Cluster of a node that has started. It tells the node of calls.
+type memberInfo struct {
+	pb.ClusterServer
+	members *node.Members
+}
+
+func (m memberInfo) Info(ctx context.Context, q *pb.InfoRequest) (*pb.InfoResponse, error) {
+	if call, ok := memberCallOf(ctx, q); ok {
+		m.members.Called(call)
+	}
+	return m.ClusterServer.Info(ctx, q)
+}
+
+// announceMember calls Config.Ready for a member, unless ctx ends before it is ready.
+func (s *server) announceMember(ctx context.Context) {
+	if s.cfg.Member == nil || s.cfg.Ready == nil {
+		return
+	}
+	select {
+	case <-s.node.Members().Ready():
+		s.cfg.Ready(s.identity)
+	case <-ctx.Done():
+	}
+}

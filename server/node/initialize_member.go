@@ -1,0 +1,176 @@
+package node
+
+import (
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/clusterversion"
+	etcdmember "github.com/kiloraft/kiloraft/internal/etcd/member"
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+	"github.com/kiloraft/kiloraft/storage"
+)
+
+// With etcd's flags an Initializer asks the addresses of --initial-cluster, and joins a cluster at any of them. It
+// founds one only if the state is "new" and every other member answers that its store is empty, with the same list and
+// token. etcd needs only a majority, but two lost disks of three are one.
+//
+// A list of one proves nothing: kubeadm gives it to the first machine of many, for good. So members call those that
+// are silent (members_call.go), and an empty node listens for a while before it founds alone. A caller counts like an
+// address of the list from then on.
+
+const (
+	// loneListen is longer than the interval of calls plus gRPC's longest pause between attempts to connect.
+	loneListen = 3 * time.Second
+	// callersMax bounds the callers that an Initializer asks. One is enough to keep it from founding.
+	callersMax = 8
+)
+
+// InitialCluster is what a node with etcd's flags and an empty store says of them.
+type InitialCluster struct {
+	Members     string // --initial-cluster in a canonical form; "": the node founds no cluster by that flag
+	TokenDigest uint64
+}
+
+// memberStart is the part of an Initializer that etcd's flags configure. It belongs to the Initializer's queue, except
+// for said, which never changes.
+type memberStart struct {
+	cfg      *etcdmember.Config
+	said     InitialCluster
+	peers    []string // the addresses of the list's other members
+	callers  []string
+	foundsAt time.Duration // not before
+}
+
+func newMemberStart(cfg *etcdmember.Config, now time.Duration) *memberStart {
+	m := &memberStart{cfg: cfg}
+	var entries []string
+	for _, p := range cfg.InitialCluster {
+		for _, url := range p.URLs {
+			entries = append(entries, p.Name+"="+url)
+		}
+		if address, err := etcdmember.Address(p.URLs[0]); err == nil && p.Name != cfg.Name {
+			m.peers = append(m.peers, address)
+		}
+	}
+	if !cfg.Existing {
+		digest := fnv.New64a()
+		_, _ = digest.Write([]byte(cfg.Token)) // it never fails
+		m.said = InitialCluster{strings.Join(slices.Sorted(slices.Values(entries)), ","), digest.Sum64()}
+	}
+	if len(m.peers) == 0 && !cfg.IsLocal() {
+		m.foundsAt = now + loneListen
+	}
+	return m
+}
+
+// Called tells the Initializer that a cluster has a member at this node's address.
+func (i *Initializer) Called(call MemberCall) {
+	i.queue.Submit(func() {
+		if m := i.member; m != nil && len(m.callers) < callersMax && !slices.Contains(m.callers, call.Address) {
+			m.callers = append(m.callers, call.Address)
+		}
+	})
+}
+
+// addresses returns those to ask, sorted.
+func (m *memberStart) addresses() []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.peers, m.callers))))
+}
+
+// decide is decideInitialization for etcd's flags. A caller that has come during the round has no answer yet.
+func (m *memberStart) decide(now time.Duration, token uint64, answers map[string]introduced) initialization {
+	d := initialization{initRefusal: "it founds or joins a cluster by etcd's flags"}
+	var cluster shard.ClusterID
+	var silent, obstacles []string
+	tokens := map[uint64]bool{token: true}
+	for _, address := range m.addresses() {
+		a, asked := answers[address]
+		switch {
+		case !asked:
+			silent = append(silent, address)
+		case a.err != nil:
+			silent, d.silence = append(silent, address), append(d.silence, fmt.Errorf("%s: %w", address, a.err))
+		case !a.Cluster.IsZero() && len(d.members) > 0 && a.Cluster != cluster:
+			d.err = fmt.Errorf("the members belong to two clusters: %s to %v, and %s to %v; stop those of the wrong one",
+				d.members[0], cluster, address, a.Cluster)
+		case !a.Cluster.IsZero():
+			cluster, d.members = a.Cluster, append(d.members, address)
+		case !slices.Contains(m.peers, address): // a caller that has lost its store since
+		case tokens[a.Token]:
+			obstacles = append(obstacles, address+" leads to the same process as another member's URL")
+		default:
+			tokens[a.Token] = true
+			if why := m.disagreement(a.InitialCluster); why != "" {
+				obstacles = append(obstacles, address+" "+why)
+			}
+		}
+	}
+	switch founder := m.cfg.InitialCluster[0].Name; {
+	case d.err != nil || len(d.members) > 0:
+	case m.cfg.Existing:
+		d.waitsFor = "a cluster at a URL of --initial-cluster. It founds none, because --initial-cluster-state is existing"
+	case len(silent) > 0:
+		d.waitsFor = "an answer from " + strings.Join(silent, ", ") + ", which may have the cluster's data. Start " +
+			"Kiloraft there: a new cluster needs all of its members, and none of them may run etcd itself"
+	case len(obstacles) > 0:
+		d.waitsFor = "the members to agree: " + strings.Join(obstacles, "; ") + ". Correct the flags, and restart"
+	case founder != m.cfg.Name:
+		d.waitsFor = "member " + founder + " to found the cluster"
+	case now < m.foundsAt:
+		d.waitsFor = "a few seconds, in which a cluster would call that has a member at this address"
+	default:
+		d.found = true
+	}
+	return d
+}
+
+func (m *memberStart) disagreement(other InitialCluster) string {
+	switch {
+	case other.Members == "":
+		return "does not have --initial-cluster-state=new"
+	case other.Members != m.said.Members:
+		return fmt.Sprintf("has --initial-cluster %s, and this member %s", other.Members, m.said.Members)
+	case other.TokenDigest != m.said.TokenDigest:
+		return "has another --initial-cluster-token"
+	}
+	return ""
+}
+
+// options returns those of the cluster that this node founds. The other members are listed as voters from the start,
+// because nobody sees the list before they are (Founding).
+func (m *memberStart) options(advertise string, token uint64) InitOptions {
+	o := InitOptions{Shards: 1}
+	for i, p := range m.cfg.InitialCluster {
+		o.roster = append(o.roster, catalog.Member{ID: firstNode + shard.NodeID(i), Name: p.Name, PeerURLs: p.URLs})
+	}
+	self := &o.roster[0]
+	self.Token, self.Address, self.Started = token, advertise, true
+	self.PeerURLs, self.ClientURLs = m.cfg.PeerURLs, m.cfg.ClientURLs
+	if len(o.roster) > 1 {
+		o.voters = catalog.VotersOfMembers(len(o.roster))
+	}
+	return o
+}
+
+// foundAsMember raises the store first, so that no crash leaves a roster in a cluster of an older version.
+func (i *Initializer) foundAsMember() {
+	i.raise(clusterversion.V8, clusterversion.V8, func(err error) {
+		if err != nil {
+			i.end(storage.Identity{}, err)
+			return
+		}
+		i.bootstrap(initRequest{i.member.options(i.cfg.Advertise, i.token), func(storage.Identity, error) {}})
+	})
+}
+
+// listFlag returns the flag that has the addresses, for errors.
+func (i *Initializer) listFlag() string {
+	if i.member != nil {
+		return "--initial-cluster"
+	}
+	return "--join"
+}

@@ -1,0 +1,57 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/kiloraft/kiloraft/placement/catalog"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// admit returns the ID for an empty store. before is the roster from before the address was found to lead to the
+// process with that token. So a request that was delayed cannot displace a later process.
+//
+// Invariant: an ID is given to one process. An empty store at the address of a member that has had one has forgotten
+// that member's votes. So that member is removed, and the store joins as a new one.
+func (m *Members) admit(before catalog.Roster, address string, token uint64, done func(shard.NodeID, error)) {
+	seen := memberAt(before, address)
+	switch {
+	case before == nil:
+		m.catalog.AllocateNode(done)
+	case seen == nil:
+		done(0, &shard.DeniedError{Reason: fmt.Sprintf("no member of the cluster has a peer URL with %s; run "+
+			"`etcdctl member add`, and start this one with the flags that it prints", address)})
+	case seen.Leaving:
+		done(0, &shard.NotReadyError{Reason: "the member at " + address + " is being removed"})
+	case seen.Token == 0 || seen.Token == token: // the second: an answer was lost
+		m.assign(*seen, catalog.Member{ID: seen.ID, Token: token, Address: address}, done)
+	default:
+		m.catalog.AllocateNode(func(id shard.NodeID, err error) {
+			if err != nil {
+				done(0, err)
+				return
+			}
+			m.assign(*seen, catalog.Member{ID: id, Token: token, Address: address}, done)
+		})
+	}
+}
+
+// assign records that a process has the ID of admitted, which is that of seen or replaces it.
+func (m *Members) assign(seen, admitted catalog.Member, done func(shard.NodeID, error)) {
+	m.change(func(r catalog.Roster) (catalog.Roster, error) {
+		switch old, own := r.Find(seen.ID), r.Find(admitted.ID); {
+		case own != nil && own.Token == admitted.Token:
+		case old == nil || old.Token != seen.Token || old.Leaving:
+			return nil, &shard.NotReadyError{Reason: "the member at " + admitted.Address + " has just changed"}
+		case own != nil:
+			own.Token, own.Address = admitted.Token, admitted.Address
+		default:
+			admitted.Role, admitted.PeerURLs = catalog.Joining, old.PeerURLs
+			if old.Role == catalog.Learning {
+				admitted.Role = catalog.Learning
+			}
+			old.Leaving = true
+			return append(r, admitted), nil
+		}
+		return r, nil
+	}, func(_ catalog.Roster, err error) { done(admitted.ID, err) })
+}

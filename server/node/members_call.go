@@ -1,0 +1,65 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// A member whose flags list only itself founds a new cluster when it has lost its disk. Only its old cluster knows
+// better, and so calls it (initialize_member.go).
+
+// callTimeout is short, because the next call waits for the end of the last.
+const callTimeout = time.Second
+
+// ErrSecondCluster means that the node is a cluster of its own, at the address of another cluster's member.
+var ErrSecondCluster = errors.New("this member has founded a second cluster")
+
+// MemberCall says that the caller's cluster has a member at the address that it calls.
+type MemberCall struct {
+	Cluster  shard.ClusterID
+	Address  string // of the caller
+	Majority bool   // its meta shard answers
+}
+
+// MemberCaller calls a member. The call returns at once. done is called exactly once, from any goroutine.
+type MemberCaller interface {
+	CallMember(address string, call MemberCall, timeout time.Duration, done func())
+}
+
+// callSilent calls the nodes that do not answer probes, and is repeated.
+func (m *Members) callSilent() {
+	n := m.node
+	silent, _ := n.prober.unheardSince(n.cfg.Env.Now() - doubtAfter)
+	for _, id := range n.addresses.Nodes() {
+		if m.calling[id] || !slices.Contains(silent, id) {
+			continue
+		}
+		m.calling[id] = true
+		call := MemberCall{Cluster: n.cfg.Identity.Cluster, Address: n.cfg.Advertise, Majority: !n.CutOff()}
+		n.cfg.MemberCaller.CallMember(n.Address(id), call, callTimeout, func() {
+			n.queue.Submit(func() { delete(m.calling, id) })
+		})
+	}
+	n.periodically(placement.ProbeInterval, m.callSilent)
+}
+
+// Called ends the node for good if it is the only member of its cluster, and another cluster that works has a member
+// at its address. Clients would write to both. The store is kept, because it may have acknowledged writes.
+func (m *Members) Called(call MemberCall) {
+	n := m.node
+	if m.cfg == nil || m.cfg.IsLocal() || call.Cluster == n.cfg.Identity.Cluster || !call.Majority {
+		return
+	}
+	if len(m.Known()) != 1 {
+		return // the address may have been reused, and a cluster of several members is no accident
+	}
+	err := fmt.Errorf("%w: cluster %v, which has a majority at %s, has a member at this address. To rejoin that one, "+
+		"move the data directory away and start again. To keep this one, remove the member there, and see "+
+		"`kiloraft debug accept-loss --help`", ErrSecondCluster, call.Cluster, call.Address)
+	n.queue.Submit(func() { takeOutOfService(n.cfg.Engine, err, n.cfg.Stop, n.log) })
+}
