@@ -322,3 +322,23 @@ func TestMoveLeaderGivesTheTargetAVote(t *testing.T) {
 		t.Errorf("member %d leads, want %d", leader, target.id)
 	}
 }
+
+func TestARemovalCannotBeCancelled(t *testing.T) {
+	cputest.Long(t)
+	nodes := newEtcdNodes(t, 3, 3)
+	a, c, ctx := nodes[0], nodes[2], t.Context()
+	startEtcdNodes(nodes...)
+	admin := pb.NewAdminClient(a.conn)
+	must(admin.SetSetting(ctx, &pb.SetSettingRequest{Name: catalog.PlacementPaused, Value: "true"}))
+	go func() { _, _ = a.remove(c.id) }()
+	var ops []*pb.Operation
+	clustertest.Eventually(t, "the removal has begun", func() error {
+		if ops = must(pb.NewClusterClient(a.conn).ListOperations(ctx, &pb.ListOperationsRequest{})).Operations; ops == nil {
+			return errors.New("there is no operation")
+		}
+		return nil
+	})
+	if _, err := admin.CancelOperation(ctx, &pb.CancelOperationRequest{Id: ops[0].Id}); err == nil {
+		t.Error("the removal was cancelled, and the driver begins it again")
+	}
+}

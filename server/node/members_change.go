@@ -70,7 +70,7 @@ func checkPeerURLs(others catalog.Roster, urls []string) error {
 func memberAt(r catalog.Roster, address string) *catalog.Member {
 	for i := range slices.Backward(r) {
 		for _, url := range r[i].PeerURLs {
-			if a, _ := etcdmember.Address(url); a == address {
+			if etcdmember.IsAt(url, address) {
 				return &r[i]
 			}
 		}

@@ -54,7 +54,8 @@ func ParseCluster(text string) ([]Peer, error) {
 	return peers, nil
 }
 
-// Address returns the HOST:PORT of a peer URL. Its error is a shard.InvalidError.
+// Address returns the HOST:PORT at which a peer URL is dialled, in one spelling. The unspecified address stands for
+// loopback. Its error is a shard.InvalidError.
 func Address(peerURL string) (string, error) {
 	u, err := url.Parse(peerURL)
 	if err == nil {
@@ -65,7 +66,27 @@ func Address(peerURL string) (string, error) {
 		reason := fmt.Sprintf("%q is not http://HOST:PORT or https://HOST:PORT", peerURL)
 		return "", &shard.InvalidError{Field: "peer URL", Reason: reason}
 	}
-	return u.Host, nil
+	host := strings.ToLower(u.Hostname())
+	if ip := net.ParseIP(host); host == "" || ip.IsUnspecified() {
+		host = loopback
+	} else if ip != nil {
+		host = ip.String()
+	}
+	return net.JoinHostPort(host, u.Port()), nil
+}
+
+const loopback = "127.0.0.1"
+
+// IsAt reports whether a peer URL leads to a result of Address. It resolves no name but localhost.
+func IsAt(peerURL, address string) bool {
+	resolved := func(address string) string {
+		if port, local := strings.CutPrefix(address, "localhost:"); local {
+			return loopback + ":" + port
+		}
+		return address
+	}
+	own, err := Address(peerURL)
+	return err == nil && resolved(own) == resolved(address)
 }
 
 const (
@@ -104,6 +125,5 @@ func (c *Config) Check() error {
 func (c *Config) IsLocal() bool {
 	address, _ := Address(c.PeerURLs[0])
 	host, _, _ := net.SplitHostPort(address)
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip.IsLoopback() || ip.IsUnspecified()
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
 }

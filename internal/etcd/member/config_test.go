@@ -29,3 +29,20 @@ func FuzzParseCluster(f *testing.F) {
 		}
 	})
 }
+
+func TestIsAt(t *testing.T) {
+	for _, c := range []struct {
+		url, address string
+		want         bool
+	}{
+		{"http://LocalHost:1", "127.0.0.1:1", true},
+		{"https://0.0.0.0:1", "localhost:1", true},
+		{"http://[fd00:0::1]:1", "[fd00::1]:1", true},
+		{"http://a:1", "a:2", false},
+		{"a:1", "", false},
+	} {
+		if got := IsAt(c.url, c.address); got != c.want {
+			t.Errorf("%s at %s: %v", c.url, c.address, got)
+		}
+	}
+}

@@ -311,6 +311,15 @@ func (s *Service) endedDecommission(ctx context.Context, q *pb.DecommissionNodeR
 
 // setState changes a node's state, or returns a forecast of the consequences for a dry run.
 func (s *Service) setState(ctx context.Context, v *clusterView, id uint64, to shard.NodeState, dry bool) (*pb.OperationResponse, error) {
+	if to == shard.Serving {
+		roster, err := await.Meta(ctx, s.cfg.Catalog.ReadRoster)
+		if err != nil {
+			return nil, err
+		}
+		if m := roster.Find(shard.NodeID(id)); m != nil && m.Leaving { // the driver would begin again
+			return nil, invalidf("node", "%d is a member of etcd whose removal cannot be undone; add it again afterwards", id)
+		}
+	}
 	if dry {
 		_, err := await.Meta(ctx, func(done func(router.NodeRecord, error)) {
 			s.cfg.Catalog.CheckSetNodeState(shard.NodeID(id), to, done)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/kiloraft/kiloraft/internal/etcd/datadir"
@@ -41,6 +42,9 @@ func (f *Flags) member(i datadir.Intent) (*member.Config, error) {
 		}
 	}
 	var err error
+	if m.LearnersMax, err = strconv.Atoi(f.Text("max-learners")); err != nil || m.LearnersMax < 1 {
+		return nil, fmt.Errorf("--max-learners is %q, and must be a number above 0", f.Text("max-learners"))
+	}
 	if m.InitialCluster, err = member.ParseCluster(i.Cluster); err != nil {
 		return nil, err
 	}

@@ -34,6 +34,7 @@ var table = []row{
 		"the cluster port: one http:// URL on a loopback address"},
 	{honoured, "initial-cluster initial-cluster-state=new initial-cluster-token=etcd-cluster",
 		"saved at the first start, and ignored once the member has a cluster"},
+	{honoured, "max-learners=1", ""},
 	{honoured, "cert-file key-file tls-min-version tls-max-version cipher-suites", ""},
 	{honoured, "log-level=info debug? log-format=json log-outputs=default log-output", ""},
 	{honoured, "max-request-bytes max-txn-ops", "Kiloraft's limits apply, and higher values are refused"},
@@ -41,7 +42,7 @@ var table = []row{
 	{own, "memory locality audit-log", "as in `kiloraft start`; their variables begin with KILORAFT_"},
 
 	{ignored, "heartbeat-interval election-timeout initial-election-tick-advance? pre-vote? snapshot-count " +
-		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout max-learners " +
+		"snapshot-catchup-entries max-snapshots max-wals raft-read-timeout raft-write-timeout " +
 		"strict-reconfig-check?", "raft needs no tuning, and changes of members are always checked"},
 	{ignored, "backend-batch-interval backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit " +
 		"compaction-sleep-interval bootstrap-defrag-threshold-megabytes memory-mlock?", "there is no bbolt"},

@@ -41,15 +41,6 @@ func (f *Flags) Translate() (n *Node, err error) {
 	if c.Listen, err = member.Address(f.list("listen-peer-urls")[0]); err != nil {
 		return nil, err
 	}
-	c.Advertise, _ = member.Address(c.Member.PeerURLs[0])
-	if len(c.Member.InitialCluster) == 1 && !c.Member.Existing {
-		c.InitialShards = 1 //lint:ignore SA1019 A list of one founds a cluster.
-	} else {
-		for _, p := range c.Member.InitialCluster {
-			address, _ := member.Address(p.URLs[0])
-			c.Join = append(c.Join, address)
-		}
-	}
 	c.EtcdPort = server.EtcdPortConfig{
 		ListenURLs:    append(f.list("listen-client-urls"), f.list("listen-client-http-urls")...),
 		AdvertiseURLs: c.Member.ClientURLs,
