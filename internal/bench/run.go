@@ -106,6 +106,9 @@ func (r *run) reportProgress(ctx context.Context, finished chan struct{}) (befor
 		r.config.report(newProgress(now.Sub(start), r.config.Duration, now.Sub(last), recent, r.records.total.errors))
 		last = now
 	}
+	if r.config.Warmup == 0 {
+		before, measuring = readCounters(ctx, r.config), true
+	}
 	next := time.NewTimer(time.Until(r.nextProgress(r.schedule.start)))
 	defer next.Stop()
 	for {
