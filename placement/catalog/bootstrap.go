@@ -10,7 +10,7 @@ import (
 )
 
 // InitialShardsMax bounds the user shards that a new cluster may be asked for.
-const InitialShardsMax = 1 << 14
+const InitialShardsMax = 1 << 16
 
 // A new cluster that was asked for more than DirectShardsMax user shards begins with FoundingShards of them.
 // They are replicated first, by snapshots, and then split into as many as it was asked for, which costs far
