@@ -66,6 +66,9 @@ type Config struct {
 	Tick           time.Duration // default 100 ms
 	ElectionTicks  int           // default 15
 	HeartbeatTicks int           // default 3
+	// CrowdedGroups is the number of groups that may be awake before steady ones get fewer ticks (steady.go).
+	// Default 128; negative: none.
+	CrowdedGroups int
 	// SupportDuration is how long a node supports another one after it has heard it (support.go). When a
 	// node dies, its shards have other leaders after about this time. Default 2 s.
 	SupportDuration time.Duration
@@ -135,6 +138,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.HeartbeatTicks <= 0 {
 		c.HeartbeatTicks = 3
+	}
+	if c.CrowdedGroups == 0 {
+		c.CrowdedGroups = 128
 	}
 	if c.SupportDuration <= 0 {
 		c.SupportDuration = defaultSupportDuration

@@ -26,8 +26,8 @@ import (
 //     first entry.
 //   - Many bytes wait, in this group or in all groups of the worker.
 //
-// Invariant: while entries wait, their group is on the worker's list and its timer is running. An
-// installed snapshot replaces them.
+// Invariant: while entries wait, their group is on the worker's list and its timer is running, or it is
+// steady and awake (steady.go). An installed snapshot replaces them.
 const (
 	applyDelay            = 50 * time.Millisecond
 	waitingBytesMax       = 64 << 10 // of one group
@@ -110,9 +110,12 @@ func (g *Group) dropCommitted() {
 	}
 }
 
+// stopWaiting lets the group apply the entries that wait when its turn next ends.
+func (g *Group) stopWaiting() { g.committed.urgent = len(g.committed.msg.Entries) > 0 }
+
 // letWait puts g on the list of groups with entries that wait, and starts the timer for the first.
 func (w *worker) letWait(g *Group) {
-	if g.committed.listed {
+	if g.committed.listed || g.steadiness.steady.Load() {
 		return
 	}
 	g.committed.listed = true
@@ -132,8 +135,8 @@ func (w *worker) endWait() {
 	}
 	for _, g := range w.waiting {
 		g.committed.listed = false
-		if len(g.committed.msg.Entries) > 0 {
-			g.committed.urgent = true
+		g.stopWaiting()
+		if g.committed.urgent {
 			_ = g.push(func(*mail) {}) // wakes the group, unless it has stopped
 		}
 	}

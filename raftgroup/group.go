@@ -42,6 +42,7 @@ type Group struct {
 	terms         leadershipTerms
 	scratch       []memberPromise // reused by hasLease
 	sleep         sleepState
+	steadiness    steadiness
 
 	replicas          knownReplicas
 	proposals         proposals
@@ -196,6 +197,7 @@ func (g *Group) publishLeadership() {
 		Leading: st.RaftState == raft.StateLeader && g.applied.Term == st.Term}
 	if current != g.leadership {
 		g.leadership = current
+		g.unsteady()
 		g.machine.LeaderChanged(current)
 	}
 }

@@ -39,7 +39,7 @@ type leadershipTerms struct {
 // hasLease reports whether no other replica can lead now.
 func (g *Group) hasLease() bool {
 	g.scratch = g.appendPromises(g.scratch[:0])
-	return len(g.scratch) > 0 && g.host.support.hasQuorum(g.scratch, g.host.env.Now())
+	return len(g.scratch) > 0 && g.host.support.hasQuorumNow(g.scratch)
 }
 
 // memberPromise is what a leader knows of a member's promise to vote for nobody else.
@@ -65,6 +65,10 @@ func (g *Group) appendPromises(promises []memberPromise) []memberPromise {
 		promises = append(promises, p)
 	}
 	return promises
+}
+
+func (s *nodeSupport) hasQuorumNow(promises []memberPromise) bool {
+	return s.hasQuorum(promises, s.latest()) || s.hasQuorum(promises, s.h.env.Now())
 }
 
 // hasQuorum reports whether the promises of a majority are in force. A replica on this node needs no

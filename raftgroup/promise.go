@@ -39,6 +39,7 @@ func (g *Group) bound() bool {
 func (g *Group) endPromise() {
 	g.promise = promise{}
 	g.wakeUp()
+	g.unsteady()
 	_ = g.raft.ForgetLeader() // an error is returned by leaders alone
 }
 
@@ -137,7 +138,7 @@ func (g *Group) standInTurn(leader shard.ReplicaID, ticks uint64) {
 // node was silent for long enough. Then the replicas stand at once, in order of their IDs, each of
 // them standPause after the one before: the first may lack entries.
 func (g *Group) tickFollower() {
-	if g.host.support.silent() || g.bound() {
+	if g.bound() || g.host.support.silent() {
 		return
 	}
 	if p := g.promise; p.term != 0 {

@@ -33,7 +33,7 @@ func (g *Group) IsSettled(term uint64) bool {
 		return false
 	}
 	// An epoch of support that lasts now has lasted since its promise was made.
-	return g.host.support.hasQuorum(l.promises, g.host.env.Now())
+	return g.host.support.hasQuorumNow(l.promises)
 }
 
 // unsettle is called before a turn changes anything.

@@ -161,6 +161,8 @@ func (g *Group) sleepIfRoundComplete() {
 type sleepers struct {
 	h *Host
 
+	crowded atomic.Bool // at the last tick (steady.go)
+
 	mu      sync.Mutex
 	awake   []*Group       // those that get ticks, and some that have fallen asleep since the last one
 	nodes   []shard.NodeID // whose support for this node, or this node's for them, has changed
@@ -251,8 +253,12 @@ func (s *sleepers) tick() {
 	awake, nodes := slices.Clone(kept), s.nodes
 	s.nodes = nil
 	s.mu.Unlock()
+	s.crowded.Store(len(awake) > s.h.cfg.CrowdedGroups)
+	number := s.h.ticks.Load()
 	for _, g := range awake {
-		g.pushTick()
+		if g.wantsTick(number) {
+			g.pushTick()
+		}
 	}
 	s.wake(nodes)
 }

@@ -47,7 +47,7 @@ type publishedStatus struct {
 	stale      bool   // a lease that was there may be gone; used on the turn only
 }
 
-// Status returns what the group has last published. It publishes at least once per tick if
+// Status returns what the group has last published. It publishes with each tick that it gets if
 // anything has changed. The caller must not modify Progress.
 func (g *Group) Status() Status {
 	s := *g.status.current.Load()

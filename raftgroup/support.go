@@ -51,6 +51,8 @@ const (
 type nodeSupport struct {
 	h        *Host
 	duration time.Duration
+	// latest is never behind the clock, and cheaper to read. The clock decides whenever latest finds that a time is over.
+	latest func() time.Duration
 	// silentUntil is the end of the time after a start in which the node neither votes nor
 	// campaigns. It is constant after Load.
 	silentUntil time.Duration
@@ -94,7 +96,7 @@ type support struct {
 }
 
 func (s *nodeSupport) init(h *Host) {
-	s.h, s.duration = h, h.cfg.SupportDuration
+	s.h, s.duration, s.latest = h, h.cfg.SupportDuration, env.UpperBound(h.env)
 	s.granted, s.received = make(map[shard.NodeID]*grant), make(map[shard.NodeID]support)
 }
 
@@ -223,11 +225,19 @@ func (s *nodeSupport) lastsLocked(g *grant, now time.Duration) bool {
 	return !g.ended
 }
 
+// nowFor returns a time that is on the same side of a deadline as the clock.
+func (s *nodeSupport) nowFor(deadline time.Duration) time.Duration {
+	if latest := s.latest(); latest < deadline {
+		return latest
+	}
+	return s.h.env.Now()
+}
+
 // epochOf returns the epoch in which this node supports another one now; 0 if it does not.
 func (s *nodeSupport) epochOf(node shard.NodeID) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if g := s.granted[node]; g != nil && s.lastsLocked(g, s.h.env.Now()) {
+	if g := s.granted[node]; g != nil && s.lastsLocked(g, s.nowFor(g.until)) {
 		return g.epoch
 	}
 	return 0
@@ -261,6 +271,9 @@ func (h *Host) SupportedBy(node shard.NodeID) bool {
 
 // supportedBy reports whether a node supports this one now, and in which epoch.
 func (s *nodeSupport) supportedBy(node shard.NodeID) (epoch uint64, ok bool) {
+	if epoch, ok = s.supportedAt(node, s.latest()); ok || epoch == 0 {
+		return epoch, ok
+	}
 	return s.supportedAt(node, s.h.env.Now())
 }
 

@@ -35,6 +35,9 @@ func (g *Group) turn(r *round) {
 	if m.empty() {
 		g.mailbox.take()
 	}
+	if m.wake {
+		g.unsteady()
+	}
 	if m.wake || len(m.proposals) > 0 || m.snapshot != nil {
 		g.wakeUp()
 	}
@@ -65,6 +68,7 @@ func (g *Group) turn(r *round) {
 // turnStopped is the turn of a replica that has stopped. It sends no messages that a member
 // could answer with a notice of its removal, so it has to inquire.
 func (g *Group) turnStopped() {
+	g.steadiness.steady.Store(false)
 	if nextAllowed := g.removal.nextAllowedReplica(); nextAllowed != 0 {
 		g.removal.erase(nextAllowed)
 	} else if !g.removal.erased.Load() {
@@ -129,6 +133,10 @@ func (g *Group) stepTicks(ticks int) {
 	if ticks == 0 {
 		return
 	}
+	if g.updateSteadiness() {
+		g.stepSteadyTick()
+		return
+	}
 	for range ticks {
 		g.clock++
 		if _, leads := g.raft.leads(); leads {
@@ -140,6 +148,11 @@ func (g *Group) stepTicks(ticks int) {
 			g.tickFollower()
 		}
 	}
+	g.afterTicks()
+}
+
+// afterTicks does what depends on the group's clock.
+func (g *Group) afterTicks() {
 	if g.raft.calledElection() {
 		g.host.stats.elections.Add(1)
 	}
@@ -173,7 +186,8 @@ func (g *Group) release() {
 	if g.incomingSnapshot.parked() {
 		return // it stays marked as queued, so only the end of the ingest wakes it
 	}
-	if g.stopped == nil && (!g.mailbox.taken.empty() || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()) {
+	more := !g.mailbox.taken.empty() || g.committed.urgent
+	if g.stopped == nil && (more || g.raft.HasReady() || g.proposals.canPropose() || g.takeOverIsDue()) {
 		g.worker.enqueue(g)
 		return
 	}

@@ -99,6 +99,7 @@ type RaftConfig struct {
 	ElectionTicks  int
 	HeartbeatTicks int
 	LogBytesMax    int64
+	CrowdedGroups  int
 	// SupportDuration is how long a silent node keeps its leaders.
 	SupportDuration time.Duration
 }
@@ -233,6 +234,7 @@ func New(cfg Config) (*Node, error) {
 		OnForgotten: n.forgotten, Workers: cfg.Raft.Workers, Tick: cfg.Raft.Tick, ElectionTicks: cfg.Raft.ElectionTicks,
 		HeartbeatTicks: cfg.Raft.HeartbeatTicks, LogBytesMax: cfg.Raft.LogBytesMax, SupportDuration: cfg.Raft.SupportDuration,
 		ProposalBytesMax: cfg.RaftQueueBytesMax, IncomingBytesMax: cfg.RaftQueueBytesMax, RoundTrip: &n.roundTrip,
+		CrowdedGroups: cfg.Raft.CrowdedGroups,
 	})
 	if err != nil {
 		return nil, err

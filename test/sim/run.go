@@ -275,12 +275,14 @@ func randomRunDuration(l *Loop) time.Duration {
 
 // randomRaftConfig returns the settings of raft. Short election timeouts cause many elections,
 // with several candidates in one term. Logs are truncated early, so a node that was away needs a
-// snapshot.
+// snapshot. Most runs with the default timeouts have crowded hosts.
 func randomRaftConfig(l *Loop) node.RaftConfig {
 	cfg := node.RaftConfig{Workers: 1, LogBytesMax: 16 << 10,
 		SupportDuration: []time.Duration{400 * time.Millisecond, 400 * time.Millisecond, 800 * time.Millisecond}[l.rand.IntN(3)]}
 	if l.rand.IntN(3) > 0 {
 		cfg.ElectionTicks, cfg.HeartbeatTicks = 3+l.rand.IntN(4), 1
+	} else if cfg.SupportDuration == 400*time.Millisecond {
+		cfg.CrowdedGroups = -1
 	}
 	return cfg
 }

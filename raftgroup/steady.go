@@ -1,0 +1,79 @@
+package raftgroup
+
+import (
+	"sync/atomic"
+
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// With thousands of busy groups each one has only a few entries in a second. Its ticks and heartbeats then cost more
+// turns than its entries do. So on a crowded host, which has more than Config.CrowdedGroups groups awake, a steady
+// replica does less. A leader is steady while it has a lease, and a follower while its promise is in force: nobody is to
+// be elected, so nothing depends on a single tick.
+//
+//   - It gets one tick in each interval of heartbeats, which counts for all ticks of that interval.
+//   - A leader leaves out the heartbeat of an interval in which every member has acknowledged a new entry. Appends and
+//     their answers carry all that a heartbeat does. So the last commit reaches the followers up to one interval later.
+//   - A follower applies its committed entries with that tick, and not after applyDelay.
+//
+// Invariant: a tick counts for several only if the replica is still steady when it takes the tick. So no election begins
+// early. None begins late, because whatever ends a promise or a term ends the steadiness. A leader that loses its lease
+// notices that with its next tick.
+//
+// Safety does not depend on any of this: leases are measured by the node's clock, and not in ticks.
+type steadiness struct {
+	steady atomic.Bool // stored on the group's turn
+	held   uint64      // heldByAll at a steady leader's last tick
+}
+
+// wantsTick reports whether the group gets the host's tick with a number. Groups take theirs at different times.
+func (g *Group) wantsTick(number uint64) bool {
+	return !g.steadiness.steady.Load() || (number+uint64(g.shard))%uint64(g.host.cfg.HeartbeatTicks) == 0
+}
+
+// updateSteadiness is called before ticks are stepped. It reports whether the replica was steady, and still is.
+func (g *Group) updateSteadiness() bool {
+	// Everything waits for the meta shard.
+	steady := g.host.sleepers.crowded.Load() && g.shard != shard.MetaID && !g.joint.active
+	if _, leads := g.raft.leads(); leads {
+		steady = steady && g.hasLease() && !g.host.support.resigned.Load()
+	} else {
+		steady = steady && g.bound() && !g.hasWork()
+	}
+	if !g.steadiness.steady.Swap(steady) {
+		return false
+	}
+	g.stopWaiting()
+	return steady
+}
+
+// unsteady gives the replica every tick again.
+func (g *Group) unsteady() {
+	if g.steadiness.steady.Swap(false) {
+		g.stopWaiting()
+	}
+}
+
+// stepSteadyTick lets one interval of heartbeats pass.
+func (g *Group) stepSteadyTick() {
+	_, leads := g.raft.leads()
+	for range g.host.cfg.HeartbeatTicks {
+		g.clock++
+		if leads {
+			g.noteLags()
+		}
+	}
+	g.afterTicks()
+	if !leads {
+		return
+	}
+	g.terms.unsupported = 0
+	before := g.steadiness.held
+	g.steadiness.held = g.heldByAll()
+	if g.steadiness.held > before || g.sleep.roundAt == g.clock { // the last heartbeats before sleep have just left
+		return
+	}
+	for range g.host.cfg.HeartbeatTicks {
+		g.raft.Tick()
+	}
+}
