@@ -57,15 +57,19 @@ func (p *Plan) Decide(shards []*Shard) (steps []Step, deferred []*Shard) {
 // if it is healthy, or nil.
 func (p *Plan) rebalanceAll(healthy []*Shard, meta *Shard, busy, mayRebalance bool) (steps []Step) {
 	decided := map[shard.ID]bool{} // shards that have got a step here
+	all := healthy
+	if meta != nil {
+		// The meta shard's leader goes home first. Placement goes with it, and does the rest from there.
+		if steps = p.leadersHome([]*Shard{meta}, decided); steps != nil {
+			return steps
+		}
+		all = append(all, meta)
+	}
+	steps = p.leadersHome(healthy, decided)
 	moveReplicas := p.rebalance && mayRebalance
 	if moveReplicas {
-		if meta != nil {
-			healthy = append(healthy, meta)
-		}
-		steps = append(steps, p.improveDiversity(healthy, decided)...)
-		if meta != nil {
-			healthy = healthy[:len(healthy)-1]
-		}
+		steps = append(steps, p.improveDiversity(all, decided)...)
+		steps = append(steps, p.replicasHome(all, decided)...)
 		steps = append(steps, p.rebalanceReplicas(healthy, decided)...)
 	}
 	steps = append(steps, p.rebalanceLeaders(healthy, decided)...)

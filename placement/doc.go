@@ -43,12 +43,15 @@
 //
 // For healthy shards, which need none of these steps, Decide looks for improvements in this order:
 //
-//  1. improve diversity: move replicas to nodes whose localities are farther apart;
-//  2. rebalance replicas: move them from the nodes that store the most for their disk space to
+//  1. transfer leadership to View.Home, the meta shard's first. Only nodes there get leaders by the later rules. A
+//     HomeChooser decides where the home is (home.go);
+//  2. improve diversity: move replicas to nodes whose localities are farther apart;
+//  3. move a replica home, if the shard has none there and keeps its diversity. No later rule takes the last one away;
+//  4. rebalance replicas: move them from the nodes that store the most for their disk space to
 //     those that store the least. A replica costs its bytes and a constant;
-//  3. rebalance leaders: transfer leadership to nodes with less load. A leader costs its
+//  5. rebalance leaders: transfer leadership to nodes with less load. A leader costs its
 //     operations per second and a constant;
-//  4. rebalance load: move replicas of hot shards to where leadership can follow.
+//  6. rebalance load: move replicas of hot shards to where leadership can follow.
 //
 // A move begins only if its source still exceeds its target by more than a tolerance afterwards,
 // with everything that is under way counted as done. So moves end. Transfers that have begun go on to

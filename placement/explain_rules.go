@@ -138,6 +138,8 @@ func (p *Plan) sizeText(s *Shard, blocked bool) string {
 		return text + ": the meta shard does not move for this, because placement runs on its leader"
 	case p.diversityGain(&s.Descriptor, source, target) < 0:
 		return text + ": a move would bring its replicas nearer to each other"
+	case p.takesLastFromHome(&s.Descriptor, source, target):
+		return text + ": a move would leave it without a voter at home"
 	}
 	return text + p.whyMoveWaits(s, source, target, blocked)
 }
@@ -194,6 +196,9 @@ func (p *Plan) leaderText(s *Shard) string {
 		return "none is known"
 	}
 	text := fmt.Sprintf("on node %d it serves %.0f reads and %.0f writes per second", source.id, s.Load.Reads, s.Load.Writes)
+	if source.away && p.atHome(s.Descriptor.Replicas) == 0 {
+		return text + "; it has no voter at home, and gets one by rebalancing unless that costs diversity or disk space"
+	}
 	target, _ := p.transferTarget(s, nil)
 	if target == nil {
 		return text + "; no voter on another serving node has caught up"
@@ -201,15 +206,20 @@ func (p *Plan) leaderText(s *Shard) string {
 	if target.slow {
 		return text + fmt.Sprintf("; node %d and all others with a voter are slow", target.id)
 	}
+	if target.away {
+		return text + "; no other voter at home can lead (setting placement.leaders)"
+	}
 	if target.indexing {
 		return text + fmt.Sprintf("; node %d gets leaders when it has indexed its keys", target.id)
 	}
 	text += fmt.Sprintf("; all leaders on node %d count as %d operations per second, those on node %d as %d", source.id, source.leaderCost, target.id, target.leaderCost)
 	switch {
-	case !p.isTransferWorthwhile(source, target, s.leaderCost()):
+	case !source.away && !p.isTransferWorthwhile(source, target, s.leaderCost()):
 		return text + ": the difference is too small for a transfer"
 	case p.paused:
 		return text + ": not while placement is paused"
+	case source.away:
+		return text + ": the leader is about to go home"
 	case s.Descriptor.ID == shard.MetaID:
 		return text + ": the meta shard's leader moves when nothing else is to be done"
 	}
@@ -248,6 +258,9 @@ func (p *Plan) ExplainNode(id shard.NodeID) (lines []string) {
 	add("it takes part in %s for rebalancing; the limit is %d (setting placement.moves_max)", words.PlainPlural(n.moves, "move"), p.limits.MovesMax)
 	if n.slow {
 		add("it is slow, as most other nodes find: it gets no leaders, and those that it has leave if a faster node has a voter")
+	}
+	if n.away {
+		add("it is not at home, and leads only what no node there can lead (setting placement.leaders)")
 	}
 	if n.indexing {
 		add("it is indexing its keys for counts, and gets no leaders to balance load until then")

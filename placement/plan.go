@@ -64,6 +64,7 @@ type Plan struct {
 	deadAfter            time.Duration
 	merging              MergePolicy
 	initialSplitsDue     bool
+	hasHome              bool // some node is away
 
 	nodes         []nodeStats // in order of ID
 	localities    localityIndex
@@ -86,6 +87,7 @@ type nodeStats struct {
 	silence  time.Duration
 	slow     bool
 	indexing bool
+	away     bool // outside the home
 	state    shard.NodeState
 	shrink   bool
 	learner  bool
@@ -109,12 +111,15 @@ type nodeStats struct {
 func (n *nodeStats) isCandidate() bool { return n.live && n.state == shard.Serving && !n.learner }
 
 // mayLead reports whether the node may be given leaders to balance load.
-func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow && !n.indexing }
+func (n *nodeStats) mayLead() bool { return n.isCandidate() && !n.slow && !n.indexing && !n.away }
 
 // leadsBetterThan reports whether a leader is better off on n than on o.
 func (n *nodeStats) leadsBetterThan(o *nodeStats) bool {
 	if n.slow != o.slow {
 		return o.slow
+	}
+	if n.away != o.away {
+		return o.away
 	}
 	if n.indexing != o.indexing {
 		return o.indexing
@@ -134,6 +139,7 @@ func NewPlan(v View, limits Limits) *Plan {
 		}
 	}
 	slices.SortFunc(p.nodes, func(a, b nodeStats) int { return cmp.Compare(a.id, b.id) })
+	p.setHome(v.Home)
 	p.setWeights(v.Nodes)
 	p.indexLocalities(v.Nodes)
 	for _, s := range v.Shards {

@@ -123,7 +123,7 @@ func (b *rebalancer) pickShard(healthy []*Shard, sourceIndex, targetIndex int) *
 		b.examined++
 		d, cost := &s.Descriptor, s.replicaCost()
 		if _, member := d.ReplicaOn(target.id); member || b.decided[d.ID] || !p.isMoveWorthwhile(source, target, cost) ||
-			!p.spaceAllowsMove(source, target, cost) || p.diversityGain(d, source, target) < 0 {
+			!p.spaceAllowsMove(source, target, cost) || !p.keepsSpread(d, source, target) {
 			continue
 		}
 		switch {

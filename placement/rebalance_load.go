@@ -70,7 +70,7 @@ func (p *Plan) loadMove(s *Shard) (source, target *nodeStats) {
 		for _, r := range d.Replicas {
 			from := p.node(r.Node)
 			if from == nil || from == leader || from.moves >= p.limits.MovesMax || !p.spaceAllowsMove(from, to, s.replicaCost()) ||
-				p.diversityGain(d, from, to) < 0 || p.wouldMoveBack(from, to, s.replicaCost()) {
+				!p.keepsSpread(d, from, to) || p.wouldMoveBack(from, to, s.replicaCost()) {
 				continue
 			}
 			if target != to || from.score() > source.score() {

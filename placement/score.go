@@ -77,14 +77,18 @@ func (p *Plan) setMeans(shards []*Shard) {
 	if p.candidates == 0 {
 		return
 	}
+	atHome := 0
 	for i := range p.nodes {
 		if n := &p.nodes[i]; n.isCandidate() {
 			p.meanReplicaCost += n.replicaCost
 			p.meanLeaderCost += n.leaderCost
+			if !n.away {
+				atHome++
+			}
 		}
 	}
 	p.meanReplicaCost /= int64(p.candidates)
-	p.meanLeaderCost /= int64(p.candidates)
+	p.meanLeaderCost /= int64(atHome)
 	// squares/sum is the size of a typical shard: the one in which an average byte lies.
 	sum, squares := 1.0, 0.0
 	for _, s := range shards {

@@ -20,7 +20,7 @@ import (
 //	  10:cpu=USED/COUNT[:idle=N][:idlest-worker=PART]
 //
 // where ! marks a node that does not answer, !! a dead one, and disks are in GiB. Lines with paused,
-// rebalance, awaiting-nodes, awaiting-initial-nodes or dead-after=DURATION set fields of the view. Each shard has
+// home=NODE,NODE, rebalance, awaiting-nodes, awaiting-initial-nodes or dead-after=DURATION set fields of the view. Each shard has
 // a line, or "shards FIRST-LAST …" stands for several alike:
 //
 //	shard ID epoch=V.C leader=NODE commit=N [bytes=MIB] [load=N] [split=KEY:REASON] [worker=PART] [initial=KEY,KEY]
@@ -120,6 +120,10 @@ func parseView(t *testing.T, input string) (v View) {
 			v.Paused = true
 		case "dead-after":
 			v.DeadAfter = duration(t, value)
+		case "home":
+			for id := range strings.SplitSeq(value, ",") {
+				v.Home = append(v.Home, shard.NodeID(number(t, id)))
+			}
 		case "rebalance":
 			v.Rebalance = true
 		case "awaiting-nodes":

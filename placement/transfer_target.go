@@ -42,8 +42,8 @@ func (p *Plan) transferLeader(s *Shard, excluded []shard.Replica) (Step, bool) {
 }
 
 // transferTarget returns the voter that should lead instead of the leader: of those that have
-// caught up and are not excluded, the one on the candidate that is not slow, then not indexing, then
-// with the least load, then with the smallest ID. target is nil if there is none.
+// caught up and are not excluded, the one on the candidate that is not slow, then at home, then not
+// indexing, then with the least load, then with the smallest ID. target is nil if there is none.
 func (p *Plan) transferTarget(s *Shard, excluded []shard.Replica) (target *nodeStats, replica shard.ReplicaID) {
 	for _, r := range s.Descriptor.Replicas {
 		n := p.node(r.Node)

@@ -271,9 +271,10 @@ func (p *Plan) removeLearner(s *Shard, r shard.Replica) Step {
 func (p *Plan) allocateTarget(s *Shard, limitLearners bool) *nodeStats {
 	d := &s.Descriptor
 	var kept []shard.Replica
-	if p.hasLocalities() {
+	if p.hasLocalities() || p.hasHome {
 		kept = p.keptReplicas(d)
 	}
+	needsHome := p.hasHome && p.atHome(kept) == 0
 	var best *nodeStats
 	var bestDistance int
 	for i := range p.nodes {
@@ -284,7 +285,10 @@ func (p *Plan) allocateTarget(s *Shard, limitLearners bool) *nodeStats {
 		if _, member := d.ReplicaOn(n.id); member {
 			continue
 		}
-		distance := p.distanceFrom(n, kept, 0)
+		distance := 2 * p.distanceFrom(n, kept, 0)
+		if needsHome && !n.away {
+			distance++ // decides among nodes that are equally far
+		}
 		if best == nil || p.isBetterTarget(n, best, distance-bestDistance) {
 			best, bestDistance = n, distance
 		}

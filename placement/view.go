@@ -23,6 +23,8 @@ type View struct {
 	// DeadAfter is the silence after which a node is declared dead, for messages. 0: not known.
 	DeadAfter time.Duration
 	Merging   MergePolicy
+	// Home has the nodes on which leaders are to be; empty: all.
+	Home []shard.NodeID
 }
 
 // Node is a node that may hold replicas.

@@ -1188,6 +1188,7 @@ type StatusResponse struct {
 	Replicas               uint64                 `protobuf:"varint,21,opt,name=replicas,proto3" json:"replicas,omitempty"`                                                             // the setting placement.replicas; 0: the node is too old to tell, and it is 3
 	MayFail                *FaultTolerance        `protobuf:"bytes,22,opt,name=may_fail,json=mayFail,proto3" json:"may_fail,omitempty"`                                                 // absent if the node is too old to tell
 	ShardsWithoutRevisions uint64                 `protobuf:"varint,23,opt,name=shards_without_revisions,json=shardsWithoutRevisions,proto3" json:"shards_without_revisions,omitempty"` // they have a leader, which gets no revisions from the meta shard
+	Home                   []uint64               `protobuf:"varint,30,rep,packed,name=home,proto3" json:"home,omitempty"`                                                              // the nodes on which leaders are to be; empty: all
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
 }
@@ -1381,6 +1382,13 @@ func (x *StatusResponse) GetShardsWithoutRevisions() uint64 {
 		return x.ShardsWithoutRevisions
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetHome() []uint64 {
+	if x != nil {
+		return x.Home
+	}
+	return nil
 }
 
 // FaultTolerance is what may fail now, so that every shard keeps a majority of live and caught-up voters.
@@ -5207,7 +5215,7 @@ func (x *ListSettingsResponse) GetSettings() []*Setting {
 type Setting struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Kind    string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // "duration", "integer", "bytes" or "boolean"
+	Kind    string                 `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"` // "duration", "integer", "bytes", "boolean" or "text"; a text has its default as min and max
 	Value   string                 `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Default string                 `protobuf:"bytes,4,opt,name=default,proto3" json:"default,omitempty"`
 	Min     string                 `protobuf:"bytes,5,opt,name=min,proto3" json:"min,omitempty"`
@@ -6874,6 +6882,7 @@ type NodeReportResponse struct {
 	Rates           []*LimitInfo           `protobuf:"bytes,20,rep,name=rates,proto3" json:"rates,omitempty"`                                             // with placement: the rates that were used on this node in the last 10 s
 	ReplicasSetting uint32                 `protobuf:"varint,21,opt,name=replicas_setting,json=replicasSetting,proto3" json:"replicas_setting,omitempty"` // the value of placement.replicas on this node; 0: it has none
 	NoRevisions     bool                   `protobuf:"varint,22,opt,name=no_revisions,json=noRevisions,proto3" json:"no_revisions,omitempty"`             // if requested: the meta shard has not answered in time
+	RoundTrips      []*PeerRoundTrip       `protobuf:"bytes,30,rep,name=round_trips,json=roundTrips,proto3" json:"round_trips,omitempty"`                 // of the nodes that have answered several probes
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -6999,6 +7008,65 @@ func (x *NodeReportResponse) GetNoRevisions() bool {
 	return false
 }
 
+func (x *NodeReportResponse) GetRoundTrips() []*PeerRoundTrip {
+	if x != nil {
+		return x.RoundTrips
+	}
+	return nil
+}
+
+type PeerRoundTrip struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
+	Nanoseconds   uint64                 `protobuf:"varint,2,opt,name=nanoseconds,proto3" json:"nanoseconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PeerRoundTrip) Reset() {
+	*x = PeerRoundTrip{}
+	mi := &file_api_kiloraft_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PeerRoundTrip) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PeerRoundTrip) ProtoMessage() {}
+
+func (x *PeerRoundTrip) ProtoReflect() protoreflect.Message {
+	mi := &file_api_kiloraft_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PeerRoundTrip.ProtoReflect.Descriptor instead.
+func (*PeerRoundTrip) Descriptor() ([]byte, []int) {
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *PeerRoundTrip) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *PeerRoundTrip) GetNanoseconds() uint64 {
+	if x != nil {
+		return x.Nanoseconds
+	}
+	return 0
+}
+
 type SlowPeer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -7009,7 +7077,7 @@ type SlowPeer struct {
 
 func (x *SlowPeer) Reset() {
 	*x = SlowPeer{}
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7021,7 +7089,7 @@ func (x *SlowPeer) String() string {
 func (*SlowPeer) ProtoMessage() {}
 
 func (x *SlowPeer) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[93]
+	mi := &file_api_kiloraft_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7034,7 +7102,7 @@ func (x *SlowPeer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowPeer.ProtoReflect.Descriptor instead.
 func (*SlowPeer) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{93}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SlowPeer) GetNode() uint64 {
@@ -7065,13 +7133,14 @@ type PlacementReport struct {
 	LowSpace         uint32                 `protobuf:"varint,9,opt,name=low_space,json=lowSpace,proto3" json:"low_space,omitempty"`                 // percent of disk use above which replicas move away
 	FullSpace        uint32                 `protobuf:"varint,10,opt,name=full_space,json=fullSpace,proto3" json:"full_space,omitempty"`             // percent above which the node gets no replicas; 0: not known yet
 	InitialShards    uint64                 `protobuf:"varint,11,opt,name=initial_shards,json=initialShards,proto3" json:"initial_shards,omitempty"` // that a new cluster was asked for, while it has fewer; else 0
+	Home             []uint64               `protobuf:"varint,12,rep,packed,name=home,proto3" json:"home,omitempty"`                                 // as in StatusResponse
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PlacementReport) Reset() {
 	*x = PlacementReport{}
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7083,7 +7152,7 @@ func (x *PlacementReport) String() string {
 func (*PlacementReport) ProtoMessage() {}
 
 func (x *PlacementReport) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[94]
+	mi := &file_api_kiloraft_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7096,7 +7165,7 @@ func (x *PlacementReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementReport.ProtoReflect.Descriptor instead.
 func (*PlacementReport) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{94}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PlacementReport) GetTerm() uint64 {
@@ -7176,6 +7245,13 @@ func (x *PlacementReport) GetInitialShards() uint64 {
 	return 0
 }
 
+func (x *PlacementReport) GetHome() []uint64 {
+	if x != nil {
+		return x.Home
+	}
+	return nil
+}
+
 type PlacementNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -7194,7 +7270,7 @@ type PlacementNode struct {
 
 func (x *PlacementNode) Reset() {
 	*x = PlacementNode{}
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7206,7 +7282,7 @@ func (x *PlacementNode) String() string {
 func (*PlacementNode) ProtoMessage() {}
 
 func (x *PlacementNode) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[95]
+	mi := &file_api_kiloraft_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7219,7 +7295,7 @@ func (x *PlacementNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNode.ProtoReflect.Descriptor instead.
 func (*PlacementNode) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{95}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PlacementNode) GetId() uint64 {
@@ -7302,7 +7378,7 @@ type PlacementNote struct {
 
 func (x *PlacementNote) Reset() {
 	*x = PlacementNote{}
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7314,7 +7390,7 @@ func (x *PlacementNote) String() string {
 func (*PlacementNote) ProtoMessage() {}
 
 func (x *PlacementNote) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[96]
+	mi := &file_api_kiloraft_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7327,7 +7403,7 @@ func (x *PlacementNote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementNote.ProtoReflect.Descriptor instead.
 func (*PlacementNote) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{96}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PlacementNote) GetId() uint64 {
@@ -7358,7 +7434,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7370,7 +7446,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[97]
+	mi := &file_api_kiloraft_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7383,7 +7459,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{97}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ChangeReplicasRequest) GetShard() uint64 {
@@ -7425,7 +7501,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7437,7 +7513,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[98]
+	mi := &file_api_kiloraft_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7450,7 +7526,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{98}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *DrainNodeRequest) GetNode() uint64 {
@@ -7485,7 +7561,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7497,7 +7573,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[99]
+	mi := &file_api_kiloraft_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7510,7 +7586,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{99}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *DecommissionNodeRequest) GetNode() uint64 {
@@ -7543,7 +7619,7 @@ type CancelOperationRequest struct {
 
 func (x *CancelOperationRequest) Reset() {
 	*x = CancelOperationRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7555,7 +7631,7 @@ func (x *CancelOperationRequest) String() string {
 func (*CancelOperationRequest) ProtoMessage() {}
 
 func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[100]
+	mi := &file_api_kiloraft_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7568,7 +7644,7 @@ func (x *CancelOperationRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperationRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperationRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{100}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CancelOperationRequest) GetId() uint64 {
@@ -7588,7 +7664,7 @@ type OperationResponse struct {
 
 func (x *OperationResponse) Reset() {
 	*x = OperationResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7600,7 +7676,7 @@ func (x *OperationResponse) String() string {
 func (*OperationResponse) ProtoMessage() {}
 
 func (x *OperationResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[101]
+	mi := &file_api_kiloraft_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7613,7 +7689,7 @@ func (x *OperationResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperationResponse.ProtoReflect.Descriptor instead.
 func (*OperationResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{101}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *OperationResponse) GetOperation() *Operation {
@@ -7639,7 +7715,7 @@ type ListOperationsRequest struct {
 
 func (x *ListOperationsRequest) Reset() {
 	*x = ListOperationsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7651,7 +7727,7 @@ func (x *ListOperationsRequest) String() string {
 func (*ListOperationsRequest) ProtoMessage() {}
 
 func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[102]
+	mi := &file_api_kiloraft_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7664,7 +7740,7 @@ func (x *ListOperationsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperationsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{102}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ListOperationsRequest) GetId() uint64 {
@@ -7683,7 +7759,7 @@ type ListOperationsResponse struct {
 
 func (x *ListOperationsResponse) Reset() {
 	*x = ListOperationsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +7771,7 @@ func (x *ListOperationsResponse) String() string {
 func (*ListOperationsResponse) ProtoMessage() {}
 
 func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[103]
+	mi := &file_api_kiloraft_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +7784,7 @@ func (x *ListOperationsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperationsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperationsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{103}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ListOperationsResponse) GetOperations() []*Operation {
@@ -7747,7 +7823,7 @@ type Operation struct {
 
 func (x *Operation) Reset() {
 	*x = Operation{}
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7759,7 +7835,7 @@ func (x *Operation) String() string {
 func (*Operation) ProtoMessage() {}
 
 func (x *Operation) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[104]
+	mi := &file_api_kiloraft_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7772,7 +7848,7 @@ func (x *Operation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operation.ProtoReflect.Descriptor instead.
 func (*Operation) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{104}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Operation) GetId() uint64 {
@@ -7913,7 +7989,7 @@ type ScatterShardsRequest struct {
 
 func (x *ScatterShardsRequest) Reset() {
 	*x = ScatterShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7925,7 +8001,7 @@ func (x *ScatterShardsRequest) String() string {
 func (*ScatterShardsRequest) ProtoMessage() {}
 
 func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[105]
+	mi := &file_api_kiloraft_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7938,7 +8014,7 @@ func (x *ScatterShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsRequest.ProtoReflect.Descriptor instead.
 func (*ScatterShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{105}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ScatterShardsRequest) GetShard() uint64 {
@@ -7965,7 +8041,7 @@ type ScatterShardsResponse struct {
 
 func (x *ScatterShardsResponse) Reset() {
 	*x = ScatterShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7977,7 +8053,7 @@ func (x *ScatterShardsResponse) String() string {
 func (*ScatterShardsResponse) ProtoMessage() {}
 
 func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[106]
+	mi := &file_api_kiloraft_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7990,7 +8066,7 @@ func (x *ScatterShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScatterShardsResponse.ProtoReflect.Descriptor instead.
 func (*ScatterShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{106}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ScatterShardsResponse) GetOperations() []*Operation {
@@ -8017,7 +8093,7 @@ type ExplainPlacementRequest struct {
 
 func (x *ExplainPlacementRequest) Reset() {
 	*x = ExplainPlacementRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8105,7 @@ func (x *ExplainPlacementRequest) String() string {
 func (*ExplainPlacementRequest) ProtoMessage() {}
 
 func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[107]
+	mi := &file_api_kiloraft_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8118,7 @@ func (x *ExplainPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementRequest.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{107}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ExplainPlacementRequest) GetShard() uint64 {
@@ -8070,7 +8146,7 @@ type ExplainPlacementResponse struct {
 
 func (x *ExplainPlacementResponse) Reset() {
 	*x = ExplainPlacementResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8082,7 +8158,7 @@ func (x *ExplainPlacementResponse) String() string {
 func (*ExplainPlacementResponse) ProtoMessage() {}
 
 func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[108]
+	mi := &file_api_kiloraft_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8095,7 +8171,7 @@ func (x *ExplainPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainPlacementResponse.ProtoReflect.Descriptor instead.
 func (*ExplainPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{108}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ExplainPlacementResponse) GetLines() []string {
@@ -8129,7 +8205,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8141,7 +8217,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[109]
+	mi := &file_api_kiloraft_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8154,7 +8230,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{109}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ChangeMembershipRequest) GetShard() uint64 {
@@ -8180,7 +8256,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8192,7 +8268,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[110]
+	mi := &file_api_kiloraft_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8205,7 +8281,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{110}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ChangeMembershipResponse) GetDescriptor_() *Descriptor {
@@ -8228,7 +8304,7 @@ type SplitShardRequest struct {
 
 func (x *SplitShardRequest) Reset() {
 	*x = SplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8240,7 +8316,7 @@ func (x *SplitShardRequest) String() string {
 func (*SplitShardRequest) ProtoMessage() {}
 
 func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[111]
+	mi := &file_api_kiloraft_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8253,7 +8329,7 @@ func (x *SplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardRequest.ProtoReflect.Descriptor instead.
 func (*SplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{111}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SplitShardRequest) GetShard() uint64 {
@@ -8293,7 +8369,7 @@ type SplitShardResponse struct {
 
 func (x *SplitShardResponse) Reset() {
 	*x = SplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8305,7 +8381,7 @@ func (x *SplitShardResponse) String() string {
 func (*SplitShardResponse) ProtoMessage() {}
 
 func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[112]
+	mi := &file_api_kiloraft_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8318,7 +8394,7 @@ func (x *SplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitShardResponse.ProtoReflect.Descriptor instead.
 func (*SplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{112}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SplitShardResponse) GetSplits() []*ShardSplit {
@@ -8340,7 +8416,7 @@ type ShardSplit struct {
 
 func (x *ShardSplit) Reset() {
 	*x = ShardSplit{}
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8352,7 +8428,7 @@ func (x *ShardSplit) String() string {
 func (*ShardSplit) ProtoMessage() {}
 
 func (x *ShardSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[113]
+	mi := &file_api_kiloraft_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8365,7 +8441,7 @@ func (x *ShardSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardSplit.ProtoReflect.Descriptor instead.
 func (*ShardSplit) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{113}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ShardSplit) GetKey() []byte {
@@ -8399,7 +8475,7 @@ type MergeShardsRequest struct {
 
 func (x *MergeShardsRequest) Reset() {
 	*x = MergeShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8411,7 +8487,7 @@ func (x *MergeShardsRequest) String() string {
 func (*MergeShardsRequest) ProtoMessage() {}
 
 func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[114]
+	mi := &file_api_kiloraft_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8424,7 +8500,7 @@ func (x *MergeShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsRequest.ProtoReflect.Descriptor instead.
 func (*MergeShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{114}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *MergeShardsRequest) GetKey() []byte {
@@ -8454,7 +8530,7 @@ type MergeShardsResponse struct {
 
 func (x *MergeShardsResponse) Reset() {
 	*x = MergeShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8466,7 +8542,7 @@ func (x *MergeShardsResponse) String() string {
 func (*MergeShardsResponse) ProtoMessage() {}
 
 func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[115]
+	mi := &file_api_kiloraft_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8479,7 +8555,7 @@ func (x *MergeShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeShardsResponse.ProtoReflect.Descriptor instead.
 func (*MergeShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{115}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *MergeShardsResponse) GetOperation() *Operation {
@@ -8528,7 +8604,7 @@ type UnsplitShardsRequest struct {
 
 func (x *UnsplitShardsRequest) Reset() {
 	*x = UnsplitShardsRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8540,7 +8616,7 @@ func (x *UnsplitShardsRequest) String() string {
 func (*UnsplitShardsRequest) ProtoMessage() {}
 
 func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[116]
+	mi := &file_api_kiloraft_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8553,7 +8629,7 @@ func (x *UnsplitShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsRequest.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{116}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *UnsplitShardsRequest) GetKeys() [][]byte {
@@ -8586,7 +8662,7 @@ type UnsplitShardsResponse struct {
 
 func (x *UnsplitShardsResponse) Reset() {
 	*x = UnsplitShardsResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8598,7 +8674,7 @@ func (x *UnsplitShardsResponse) String() string {
 func (*UnsplitShardsResponse) ProtoMessage() {}
 
 func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[117]
+	mi := &file_api_kiloraft_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8611,7 +8687,7 @@ func (x *UnsplitShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsplitShardsResponse.ProtoReflect.Descriptor instead.
 func (*UnsplitShardsResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{117}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *UnsplitShardsResponse) GetBorders() []*Border {
@@ -8632,7 +8708,7 @@ type Border struct {
 
 func (x *Border) Reset() {
 	*x = Border{}
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8644,7 +8720,7 @@ func (x *Border) String() string {
 func (*Border) ProtoMessage() {}
 
 func (x *Border) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[118]
+	mi := &file_api_kiloraft_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8657,7 +8733,7 @@ func (x *Border) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Border.ProtoReflect.Descriptor instead.
 func (*Border) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{118}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *Border) GetKey() []byte {
@@ -8695,7 +8771,7 @@ type PeerSplitShardRequest struct {
 
 func (x *PeerSplitShardRequest) Reset() {
 	*x = PeerSplitShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8707,7 +8783,7 @@ func (x *PeerSplitShardRequest) String() string {
 func (*PeerSplitShardRequest) ProtoMessage() {}
 
 func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[119]
+	mi := &file_api_kiloraft_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8720,7 +8796,7 @@ func (x *PeerSplitShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardRequest.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{119}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PeerSplitShardRequest) GetShard() uint64 {
@@ -8768,7 +8844,7 @@ type PeerSplitShardResponse struct {
 
 func (x *PeerSplitShardResponse) Reset() {
 	*x = PeerSplitShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8780,7 +8856,7 @@ func (x *PeerSplitShardResponse) String() string {
 func (*PeerSplitShardResponse) ProtoMessage() {}
 
 func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[120]
+	mi := &file_api_kiloraft_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8793,7 +8869,7 @@ func (x *PeerSplitShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerSplitShardResponse.ProtoReflect.Descriptor instead.
 func (*PeerSplitShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{120}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PeerSplitShardResponse) GetParent() *Descriptor {
@@ -8820,7 +8896,7 @@ type TransferShardRequest struct {
 
 func (x *TransferShardRequest) Reset() {
 	*x = TransferShardRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8832,7 +8908,7 @@ func (x *TransferShardRequest) String() string {
 func (*TransferShardRequest) ProtoMessage() {}
 
 func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[121]
+	mi := &file_api_kiloraft_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8845,7 +8921,7 @@ func (x *TransferShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardRequest.ProtoReflect.Descriptor instead.
 func (*TransferShardRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{121}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TransferShardRequest) GetShard() uint64 {
@@ -8870,7 +8946,7 @@ type TransferShardResponse struct {
 
 func (x *TransferShardResponse) Reset() {
 	*x = TransferShardResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8882,7 +8958,7 @@ func (x *TransferShardResponse) String() string {
 func (*TransferShardResponse) ProtoMessage() {}
 
 func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[122]
+	mi := &file_api_kiloraft_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8895,7 +8971,7 @@ func (x *TransferShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferShardResponse.ProtoReflect.Descriptor instead.
 func (*TransferShardResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{122}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
 }
 
 type ExportPolicyRequest struct {
@@ -8906,7 +8982,7 @@ type ExportPolicyRequest struct {
 
 func (x *ExportPolicyRequest) Reset() {
 	*x = ExportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8918,7 +8994,7 @@ func (x *ExportPolicyRequest) String() string {
 func (*ExportPolicyRequest) ProtoMessage() {}
 
 func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[123]
+	mi := &file_api_kiloraft_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8931,7 +9007,7 @@ func (x *ExportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ExportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{123}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
 }
 
 type ExportPolicyResponse struct {
@@ -8943,7 +9019,7 @@ type ExportPolicyResponse struct {
 
 func (x *ExportPolicyResponse) Reset() {
 	*x = ExportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8955,7 +9031,7 @@ func (x *ExportPolicyResponse) String() string {
 func (*ExportPolicyResponse) ProtoMessage() {}
 
 func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[124]
+	mi := &file_api_kiloraft_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8968,7 +9044,7 @@ func (x *ExportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ExportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{124}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ExportPolicyResponse) GetPolicy() []byte {
@@ -8988,7 +9064,7 @@ type ImportPolicyRequest struct {
 
 func (x *ImportPolicyRequest) Reset() {
 	*x = ImportPolicyRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9000,7 +9076,7 @@ func (x *ImportPolicyRequest) String() string {
 func (*ImportPolicyRequest) ProtoMessage() {}
 
 func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[125]
+	mi := &file_api_kiloraft_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9013,7 +9089,7 @@ func (x *ImportPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyRequest.ProtoReflect.Descriptor instead.
 func (*ImportPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{125}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ImportPolicyRequest) GetRestoreId() uint64 {
@@ -9038,7 +9114,7 @@ type ImportPolicyResponse struct {
 
 func (x *ImportPolicyResponse) Reset() {
 	*x = ImportPolicyResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9050,7 +9126,7 @@ func (x *ImportPolicyResponse) String() string {
 func (*ImportPolicyResponse) ProtoMessage() {}
 
 func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[126]
+	mi := &file_api_kiloraft_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9063,7 +9139,7 @@ func (x *ImportPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportPolicyResponse.ProtoReflect.Descriptor instead.
 func (*ImportPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{126}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
 }
 
 // GrantedLease is a lease as it was granted.
@@ -9078,7 +9154,7 @@ type GrantedLease struct {
 
 func (x *GrantedLease) Reset() {
 	*x = GrantedLease{}
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9090,7 +9166,7 @@ func (x *GrantedLease) String() string {
 func (*GrantedLease) ProtoMessage() {}
 
 func (x *GrantedLease) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[127]
+	mi := &file_api_kiloraft_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9103,7 +9179,7 @@ func (x *GrantedLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantedLease.ProtoReflect.Descriptor instead.
 func (*GrantedLease) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{127}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *GrantedLease) GetId() uint64 {
@@ -9137,7 +9213,7 @@ type ExportLeasesRequest struct {
 
 func (x *ExportLeasesRequest) Reset() {
 	*x = ExportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9149,7 +9225,7 @@ func (x *ExportLeasesRequest) String() string {
 func (*ExportLeasesRequest) ProtoMessage() {}
 
 func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[128]
+	mi := &file_api_kiloraft_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9162,7 +9238,7 @@ func (x *ExportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ExportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{128}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExportLeasesRequest) GetFirstId() uint64 {
@@ -9189,7 +9265,7 @@ type ExportLeasesResponse struct {
 
 func (x *ExportLeasesResponse) Reset() {
 	*x = ExportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9201,7 +9277,7 @@ func (x *ExportLeasesResponse) String() string {
 func (*ExportLeasesResponse) ProtoMessage() {}
 
 func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[129]
+	mi := &file_api_kiloraft_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9214,7 +9290,7 @@ func (x *ExportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ExportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{129}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ExportLeasesResponse) GetLeases() []*GrantedLease {
@@ -9241,7 +9317,7 @@ type ImportLeasesRequest struct {
 
 func (x *ImportLeasesRequest) Reset() {
 	*x = ImportLeasesRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9253,7 +9329,7 @@ func (x *ImportLeasesRequest) String() string {
 func (*ImportLeasesRequest) ProtoMessage() {}
 
 func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[130]
+	mi := &file_api_kiloraft_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9266,7 +9342,7 @@ func (x *ImportLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ImportLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{130}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ImportLeasesRequest) GetRestoreId() uint64 {
@@ -9291,7 +9367,7 @@ type ImportLeasesResponse struct {
 
 func (x *ImportLeasesResponse) Reset() {
 	*x = ImportLeasesResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9303,7 +9379,7 @@ func (x *ImportLeasesResponse) String() string {
 func (*ImportLeasesResponse) ProtoMessage() {}
 
 func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[131]
+	mi := &file_api_kiloraft_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9316,7 +9392,7 @@ func (x *ImportLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ImportLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{131}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
 }
 
 // Backup is what the process that runs the continuous backup records in the cluster. Texts are cut to 1 KiB.
@@ -9341,7 +9417,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9353,7 +9429,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[132]
+	mi := &file_api_kiloraft_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9366,7 +9442,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{132}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *Backup) GetOwner() string {
@@ -9464,7 +9540,7 @@ type FullCopy struct {
 
 func (x *FullCopy) Reset() {
 	*x = FullCopy{}
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9476,7 +9552,7 @@ func (x *FullCopy) String() string {
 func (*FullCopy) ProtoMessage() {}
 
 func (x *FullCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[133]
+	mi := &file_api_kiloraft_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9489,7 +9565,7 @@ func (x *FullCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullCopy.ProtoReflect.Descriptor instead.
 func (*FullCopy) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{133}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *FullCopy) GetBytesDone() uint64 {
@@ -9517,7 +9593,7 @@ type BackupVersion struct {
 
 func (x *BackupVersion) Reset() {
 	*x = BackupVersion{}
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9529,7 +9605,7 @@ func (x *BackupVersion) String() string {
 func (*BackupVersion) ProtoMessage() {}
 
 func (x *BackupVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[134]
+	mi := &file_api_kiloraft_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9542,7 +9618,7 @@ func (x *BackupVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupVersion.ProtoReflect.Descriptor instead.
 func (*BackupVersion) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{134}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *BackupVersion) GetCounter() uint64 {
@@ -9567,7 +9643,7 @@ type GetBackupRequest struct {
 
 func (x *GetBackupRequest) Reset() {
 	*x = GetBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9579,7 +9655,7 @@ func (x *GetBackupRequest) String() string {
 func (*GetBackupRequest) ProtoMessage() {}
 
 func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[135]
+	mi := &file_api_kiloraft_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9592,7 +9668,7 @@ func (x *GetBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupRequest.ProtoReflect.Descriptor instead.
 func (*GetBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{135}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
 }
 
 type GetBackupResponse struct {
@@ -9605,7 +9681,7 @@ type GetBackupResponse struct {
 
 func (x *GetBackupResponse) Reset() {
 	*x = GetBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9617,7 +9693,7 @@ func (x *GetBackupResponse) String() string {
 func (*GetBackupResponse) ProtoMessage() {}
 
 func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[136]
+	mi := &file_api_kiloraft_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9630,7 +9706,7 @@ func (x *GetBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBackupResponse.ProtoReflect.Descriptor instead.
 func (*GetBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{136}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *GetBackupResponse) GetBackup() *Backup {
@@ -9657,7 +9733,7 @@ type UpdateBackupRequest struct {
 
 func (x *UpdateBackupRequest) Reset() {
 	*x = UpdateBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9669,7 +9745,7 @@ func (x *UpdateBackupRequest) String() string {
 func (*UpdateBackupRequest) ProtoMessage() {}
 
 func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[137]
+	mi := &file_api_kiloraft_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9682,7 +9758,7 @@ func (x *UpdateBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupRequest.ProtoReflect.Descriptor instead.
 func (*UpdateBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{137}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *UpdateBackupRequest) GetExpected() *BackupVersion {
@@ -9710,7 +9786,7 @@ type UpdateBackupResponse struct {
 
 func (x *UpdateBackupResponse) Reset() {
 	*x = UpdateBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9722,7 +9798,7 @@ func (x *UpdateBackupResponse) String() string {
 func (*UpdateBackupResponse) ProtoMessage() {}
 
 func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[138]
+	mi := &file_api_kiloraft_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9735,7 +9811,7 @@ func (x *UpdateBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateBackupResponse.ProtoReflect.Descriptor instead.
 func (*UpdateBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{138}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *UpdateBackupResponse) GetUpdated() bool {
@@ -9767,7 +9843,7 @@ type StopBackupRequest struct {
 
 func (x *StopBackupRequest) Reset() {
 	*x = StopBackupRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +9855,7 @@ func (x *StopBackupRequest) String() string {
 func (*StopBackupRequest) ProtoMessage() {}
 
 func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[139]
+	mi := &file_api_kiloraft_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +9868,7 @@ func (x *StopBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupRequest.ProtoReflect.Descriptor instead.
 func (*StopBackupRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{139}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
 }
 
 type StopBackupResponse struct {
@@ -9804,7 +9880,7 @@ type StopBackupResponse struct {
 
 func (x *StopBackupResponse) Reset() {
 	*x = StopBackupResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9816,7 +9892,7 @@ func (x *StopBackupResponse) String() string {
 func (*StopBackupResponse) ProtoMessage() {}
 
 func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[140]
+	mi := &file_api_kiloraft_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9829,7 +9905,7 @@ func (x *StopBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopBackupResponse.ProtoReflect.Descriptor instead.
 func (*StopBackupResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{140}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *StopBackupResponse) GetStopped() *Backup {
@@ -9857,7 +9933,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9869,7 +9945,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[141]
+	mi := &file_api_kiloraft_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9882,7 +9958,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{141}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Restore) GetId() uint64 {
@@ -9963,7 +10039,7 @@ type RestoreProgress struct {
 
 func (x *RestoreProgress) Reset() {
 	*x = RestoreProgress{}
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9975,7 +10051,7 @@ func (x *RestoreProgress) String() string {
 func (*RestoreProgress) ProtoMessage() {}
 
 func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[142]
+	mi := &file_api_kiloraft_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9988,7 +10064,7 @@ func (x *RestoreProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreProgress.ProtoReflect.Descriptor instead.
 func (*RestoreProgress) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{142}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *RestoreProgress) GetStep() string {
@@ -10046,7 +10122,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10058,7 +10134,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[143]
+	mi := &file_api_kiloraft_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10071,7 +10147,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{143}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *BeginRestoreRequest) GetIdentity() string {
@@ -10119,7 +10195,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10131,7 +10207,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[144]
+	mi := &file_api_kiloraft_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10144,7 +10220,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{144}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *BeginRestoreResponse) GetRestore() *Restore {
@@ -10169,7 +10245,7 @@ type GetRestoreRequest struct {
 
 func (x *GetRestoreRequest) Reset() {
 	*x = GetRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10181,7 +10257,7 @@ func (x *GetRestoreRequest) String() string {
 func (*GetRestoreRequest) ProtoMessage() {}
 
 func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[145]
+	mi := &file_api_kiloraft_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10194,7 +10270,7 @@ func (x *GetRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreRequest.ProtoReflect.Descriptor instead.
 func (*GetRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{145}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
 }
 
 type GetRestoreResponse struct {
@@ -10206,7 +10282,7 @@ type GetRestoreResponse struct {
 
 func (x *GetRestoreResponse) Reset() {
 	*x = GetRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10218,7 +10294,7 @@ func (x *GetRestoreResponse) String() string {
 func (*GetRestoreResponse) ProtoMessage() {}
 
 func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[146]
+	mi := &file_api_kiloraft_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10231,7 +10307,7 @@ func (x *GetRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRestoreResponse.ProtoReflect.Descriptor instead.
 func (*GetRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{146}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *GetRestoreResponse) GetRestore() *Restore {
@@ -10251,7 +10327,7 @@ type UpdateRestoreRequest struct {
 
 func (x *UpdateRestoreRequest) Reset() {
 	*x = UpdateRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10263,7 +10339,7 @@ func (x *UpdateRestoreRequest) String() string {
 func (*UpdateRestoreRequest) ProtoMessage() {}
 
 func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[147]
+	mi := &file_api_kiloraft_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10276,7 +10352,7 @@ func (x *UpdateRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreRequest.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{147}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *UpdateRestoreRequest) GetId() uint64 {
@@ -10302,7 +10378,7 @@ type UpdateRestoreResponse struct {
 
 func (x *UpdateRestoreResponse) Reset() {
 	*x = UpdateRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10314,7 +10390,7 @@ func (x *UpdateRestoreResponse) String() string {
 func (*UpdateRestoreResponse) ProtoMessage() {}
 
 func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[148]
+	mi := &file_api_kiloraft_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10327,7 +10403,7 @@ func (x *UpdateRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateRestoreResponse.ProtoReflect.Descriptor instead.
 func (*UpdateRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{148}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *UpdateRestoreResponse) GetRestore() *Restore {
@@ -10346,7 +10422,7 @@ type EndRestoreRequest struct {
 
 func (x *EndRestoreRequest) Reset() {
 	*x = EndRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10358,7 +10434,7 @@ func (x *EndRestoreRequest) String() string {
 func (*EndRestoreRequest) ProtoMessage() {}
 
 func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[149]
+	mi := &file_api_kiloraft_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10371,7 +10447,7 @@ func (x *EndRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreRequest.ProtoReflect.Descriptor instead.
 func (*EndRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{149}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *EndRestoreRequest) GetId() uint64 {
@@ -10389,7 +10465,7 @@ type EndRestoreResponse struct {
 
 func (x *EndRestoreResponse) Reset() {
 	*x = EndRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10401,7 +10477,7 @@ func (x *EndRestoreResponse) String() string {
 func (*EndRestoreResponse) ProtoMessage() {}
 
 func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[150]
+	mi := &file_api_kiloraft_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10414,7 +10490,7 @@ func (x *EndRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndRestoreResponse.ProtoReflect.Descriptor instead.
 func (*EndRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{150}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
 }
 
 // PrefixRestore is the record of a restore of a prefix into a live cluster. A cluster has at most 16. Texts are cut to 1 KiB.
@@ -10433,7 +10509,7 @@ type PrefixRestore struct {
 
 func (x *PrefixRestore) Reset() {
 	*x = PrefixRestore{}
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10445,7 +10521,7 @@ func (x *PrefixRestore) String() string {
 func (*PrefixRestore) ProtoMessage() {}
 
 func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[151]
+	mi := &file_api_kiloraft_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10458,7 +10534,7 @@ func (x *PrefixRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrefixRestore.ProtoReflect.Descriptor instead.
 func (*PrefixRestore) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{151}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *PrefixRestore) GetTarget() []byte {
@@ -10519,7 +10595,7 @@ type PutPrefixRestoreRequest struct {
 
 func (x *PutPrefixRestoreRequest) Reset() {
 	*x = PutPrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10531,7 +10607,7 @@ func (x *PutPrefixRestoreRequest) String() string {
 func (*PutPrefixRestoreRequest) ProtoMessage() {}
 
 func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[152]
+	mi := &file_api_kiloraft_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10544,7 +10620,7 @@ func (x *PutPrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{152}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *PutPrefixRestoreRequest) GetRestore() *PrefixRestore {
@@ -10562,7 +10638,7 @@ type PutPrefixRestoreResponse struct {
 
 func (x *PutPrefixRestoreResponse) Reset() {
 	*x = PutPrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10574,7 +10650,7 @@ func (x *PutPrefixRestoreResponse) String() string {
 func (*PutPrefixRestoreResponse) ProtoMessage() {}
 
 func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[153]
+	mi := &file_api_kiloraft_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10587,7 +10663,7 @@ func (x *PutPrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutPrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*PutPrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{153}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
 }
 
 type ListPrefixRestoresRequest struct {
@@ -10598,7 +10674,7 @@ type ListPrefixRestoresRequest struct {
 
 func (x *ListPrefixRestoresRequest) Reset() {
 	*x = ListPrefixRestoresRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10610,7 +10686,7 @@ func (x *ListPrefixRestoresRequest) String() string {
 func (*ListPrefixRestoresRequest) ProtoMessage() {}
 
 func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[154]
+	mi := &file_api_kiloraft_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10623,7 +10699,7 @@ func (x *ListPrefixRestoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresRequest.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{154}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
 }
 
 type ListPrefixRestoresResponse struct {
@@ -10635,7 +10711,7 @@ type ListPrefixRestoresResponse struct {
 
 func (x *ListPrefixRestoresResponse) Reset() {
 	*x = ListPrefixRestoresResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10647,7 +10723,7 @@ func (x *ListPrefixRestoresResponse) String() string {
 func (*ListPrefixRestoresResponse) ProtoMessage() {}
 
 func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[155]
+	mi := &file_api_kiloraft_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10660,7 +10736,7 @@ func (x *ListPrefixRestoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPrefixRestoresResponse.ProtoReflect.Descriptor instead.
 func (*ListPrefixRestoresResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{155}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *ListPrefixRestoresResponse) GetRestores() []*PrefixRestore {
@@ -10681,7 +10757,7 @@ type RemovePrefixRestoreRequest struct {
 
 func (x *RemovePrefixRestoreRequest) Reset() {
 	*x = RemovePrefixRestoreRequest{}
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10693,7 +10769,7 @@ func (x *RemovePrefixRestoreRequest) String() string {
 func (*RemovePrefixRestoreRequest) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[156]
+	mi := &file_api_kiloraft_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10706,7 +10782,7 @@ func (x *RemovePrefixRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreRequest.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{156}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RemovePrefixRestoreRequest) GetTarget() []byte {
@@ -10739,7 +10815,7 @@ type RemovePrefixRestoreResponse struct {
 
 func (x *RemovePrefixRestoreResponse) Reset() {
 	*x = RemovePrefixRestoreResponse{}
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10751,7 +10827,7 @@ func (x *RemovePrefixRestoreResponse) String() string {
 func (*RemovePrefixRestoreResponse) ProtoMessage() {}
 
 func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[157]
+	mi := &file_api_kiloraft_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10764,7 +10840,7 @@ func (x *RemovePrefixRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemovePrefixRestoreResponse.ProtoReflect.Descriptor instead.
 func (*RemovePrefixRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{157}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *RemovePrefixRestoreResponse) GetRemoved() []*PrefixRestore {
@@ -10789,7 +10865,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10801,7 +10877,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[158]
+	mi := &file_api_kiloraft_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10814,7 +10890,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{158}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *BackupStatus) GetBackup() *Backup {
@@ -10870,7 +10946,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10882,7 +10958,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_api_kiloraft_proto_msgTypes[159]
+	mi := &file_api_kiloraft_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10895,7 +10971,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_api_kiloraft_proto_rawDescGZIP(), []int{159}
+	return file_api_kiloraft_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *ErrorDetail) GetError() []byte {
@@ -10992,7 +11068,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04role\x18\x03 \x01(\rR\x04role\"'\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06shards\x18\x01 \x01(\bR\x06shards\"\x85\a\n" +
+	"\x06shards\x18\x01 \x01(\bR\x06shards\"\x99\a\n" +
 	"\x0eStatusResponse\x12\x18\n" +
 	"\ahealthy\x18\x01 \x01(\bR\ahealthy\x12\x1d\n" +
 	"\n" +
@@ -11023,7 +11099,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x06limits\x18\x14 \x03(\v2\x16.kiloraft.v1.LimitInfoR\x06limits\x12\x1a\n" +
 	"\breplicas\x18\x15 \x01(\x04R\breplicas\x126\n" +
 	"\bmay_fail\x18\x16 \x01(\v2\x1b.kiloraft.v1.FaultToleranceR\amayFail\x128\n" +
-	"\x18shards_without_revisions\x18\x17 \x01(\x04R\x16shardsWithoutRevisionsB\x15\n" +
+	"\x18shards_without_revisions\x18\x17 \x01(\x04R\x16shardsWithoutRevisions\x12\x12\n" +
+	"\x04home\x18\x1e \x03(\x04R\x04homeB\x15\n" +
 	"\x13_compacted_revision\"F\n" +
 	"\x0eFaultTolerance\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\x04R\x05nodes\x12\x1e\n" +
@@ -11511,7 +11588,7 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\x0fage_nanoseconds\x18\b \x01(\x03R\x0eageNanoseconds\x12)\n" +
 	"\x10versions_written\x18\t \x01(\x04R\x0fversionsWritten\x12#\n" +
 	"\rbytes_written\x18\n" +
-	" \x01(\x04R\fbytesWritten\"\xc7\x04\n" +
+	" \x01(\x04R\fbytesWritten\"\x84\x05\n" +
 	"\x12NodeReportResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12)\n" +
@@ -11529,10 +11606,15 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	" \x03(\v2\x16.kiloraft.v1.LimitInfoR\x06quotas\x12,\n" +
 	"\x05rates\x18\x14 \x03(\v2\x16.kiloraft.v1.LimitInfoR\x05rates\x12)\n" +
 	"\x10replicas_setting\x18\x15 \x01(\rR\x0freplicasSetting\x12!\n" +
-	"\fno_revisions\x18\x16 \x01(\bR\vnoRevisions\"8\n" +
+	"\fno_revisions\x18\x16 \x01(\bR\vnoRevisions\x12;\n" +
+	"\vround_trips\x18\x1e \x03(\v2\x1a.kiloraft.v1.PeerRoundTripR\n" +
+	"roundTrips\"E\n" +
+	"\rPeerRoundTrip\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\x04R\x04node\x12 \n" +
+	"\vnanoseconds\x18\x02 \x01(\x04R\vnanoseconds\"8\n" +
 	"\bSlowPeer\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
-	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xac\x03\n" +
+	"\aseconds\x18\x02 \x01(\x01R\aseconds\"\xc0\x03\n" +
 	"\x0fPlacementReport\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06paused\x18\x02 \x01(\bR\x06paused\x12\x1c\n" +
@@ -11548,7 +11630,8 @@ const file_api_kiloraft_proto_rawDesc = "" +
 	"\n" +
 	"full_space\x18\n" +
 	" \x01(\rR\tfullSpace\x12%\n" +
-	"\x0einitial_shards\x18\v \x01(\x04R\rinitialShards\"\x99\x02\n" +
+	"\x0einitial_shards\x18\v \x01(\x04R\rinitialShards\x12\x12\n" +
+	"\x04home\x18\f \x03(\x04R\x04home\"\x99\x02\n" +
 	"\rPlacementNode\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -11890,7 +11973,7 @@ func file_api_kiloraft_proto_rawDescGZIP() []byte {
 	return file_api_kiloraft_proto_rawDescData
 }
 
-var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 162)
+var file_api_kiloraft_proto_msgTypes = make([]protoimpl.MessageInfo, 163)
 var file_api_kiloraft_proto_goTypes = []any{
 	(*RefreshPolicyRequest)(nil),        // 0: kiloraft.v1.RefreshPolicyRequest
 	(*RefreshPolicyResponse)(nil),       // 1: kiloraft.v1.RefreshPolicyResponse
@@ -11985,75 +12068,76 @@ var file_api_kiloraft_proto_goTypes = []any{
 	(*QuotaSegment)(nil),                // 90: kiloraft.v1.QuotaSegment
 	(*QuotaTally)(nil),                  // 91: kiloraft.v1.QuotaTally
 	(*NodeReportResponse)(nil),          // 92: kiloraft.v1.NodeReportResponse
-	(*SlowPeer)(nil),                    // 93: kiloraft.v1.SlowPeer
-	(*PlacementReport)(nil),             // 94: kiloraft.v1.PlacementReport
-	(*PlacementNode)(nil),               // 95: kiloraft.v1.PlacementNode
-	(*PlacementNote)(nil),               // 96: kiloraft.v1.PlacementNote
-	(*ChangeReplicasRequest)(nil),       // 97: kiloraft.v1.ChangeReplicasRequest
-	(*DrainNodeRequest)(nil),            // 98: kiloraft.v1.DrainNodeRequest
-	(*DecommissionNodeRequest)(nil),     // 99: kiloraft.v1.DecommissionNodeRequest
-	(*CancelOperationRequest)(nil),      // 100: kiloraft.v1.CancelOperationRequest
-	(*OperationResponse)(nil),           // 101: kiloraft.v1.OperationResponse
-	(*ListOperationsRequest)(nil),       // 102: kiloraft.v1.ListOperationsRequest
-	(*ListOperationsResponse)(nil),      // 103: kiloraft.v1.ListOperationsResponse
-	(*Operation)(nil),                   // 104: kiloraft.v1.Operation
-	(*ScatterShardsRequest)(nil),        // 105: kiloraft.v1.ScatterShardsRequest
-	(*ScatterShardsResponse)(nil),       // 106: kiloraft.v1.ScatterShardsResponse
-	(*ExplainPlacementRequest)(nil),     // 107: kiloraft.v1.ExplainPlacementRequest
-	(*ExplainPlacementResponse)(nil),    // 108: kiloraft.v1.ExplainPlacementResponse
-	(*ChangeMembershipRequest)(nil),     // 109: kiloraft.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil),    // 110: kiloraft.v1.ChangeMembershipResponse
-	(*SplitShardRequest)(nil),           // 111: kiloraft.v1.SplitShardRequest
-	(*SplitShardResponse)(nil),          // 112: kiloraft.v1.SplitShardResponse
-	(*ShardSplit)(nil),                  // 113: kiloraft.v1.ShardSplit
-	(*MergeShardsRequest)(nil),          // 114: kiloraft.v1.MergeShardsRequest
-	(*MergeShardsResponse)(nil),         // 115: kiloraft.v1.MergeShardsResponse
-	(*UnsplitShardsRequest)(nil),        // 116: kiloraft.v1.UnsplitShardsRequest
-	(*UnsplitShardsResponse)(nil),       // 117: kiloraft.v1.UnsplitShardsResponse
-	(*Border)(nil),                      // 118: kiloraft.v1.Border
-	(*PeerSplitShardRequest)(nil),       // 119: kiloraft.v1.PeerSplitShardRequest
-	(*PeerSplitShardResponse)(nil),      // 120: kiloraft.v1.PeerSplitShardResponse
-	(*TransferShardRequest)(nil),        // 121: kiloraft.v1.TransferShardRequest
-	(*TransferShardResponse)(nil),       // 122: kiloraft.v1.TransferShardResponse
-	(*ExportPolicyRequest)(nil),         // 123: kiloraft.v1.ExportPolicyRequest
-	(*ExportPolicyResponse)(nil),        // 124: kiloraft.v1.ExportPolicyResponse
-	(*ImportPolicyRequest)(nil),         // 125: kiloraft.v1.ImportPolicyRequest
-	(*ImportPolicyResponse)(nil),        // 126: kiloraft.v1.ImportPolicyResponse
-	(*GrantedLease)(nil),                // 127: kiloraft.v1.GrantedLease
-	(*ExportLeasesRequest)(nil),         // 128: kiloraft.v1.ExportLeasesRequest
-	(*ExportLeasesResponse)(nil),        // 129: kiloraft.v1.ExportLeasesResponse
-	(*ImportLeasesRequest)(nil),         // 130: kiloraft.v1.ImportLeasesRequest
-	(*ImportLeasesResponse)(nil),        // 131: kiloraft.v1.ImportLeasesResponse
-	(*Backup)(nil),                      // 132: kiloraft.v1.Backup
-	(*FullCopy)(nil),                    // 133: kiloraft.v1.FullCopy
-	(*BackupVersion)(nil),               // 134: kiloraft.v1.BackupVersion
-	(*GetBackupRequest)(nil),            // 135: kiloraft.v1.GetBackupRequest
-	(*GetBackupResponse)(nil),           // 136: kiloraft.v1.GetBackupResponse
-	(*UpdateBackupRequest)(nil),         // 137: kiloraft.v1.UpdateBackupRequest
-	(*UpdateBackupResponse)(nil),        // 138: kiloraft.v1.UpdateBackupResponse
-	(*StopBackupRequest)(nil),           // 139: kiloraft.v1.StopBackupRequest
-	(*StopBackupResponse)(nil),          // 140: kiloraft.v1.StopBackupResponse
-	(*Restore)(nil),                     // 141: kiloraft.v1.Restore
-	(*RestoreProgress)(nil),             // 142: kiloraft.v1.RestoreProgress
-	(*BeginRestoreRequest)(nil),         // 143: kiloraft.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),        // 144: kiloraft.v1.BeginRestoreResponse
-	(*GetRestoreRequest)(nil),           // 145: kiloraft.v1.GetRestoreRequest
-	(*GetRestoreResponse)(nil),          // 146: kiloraft.v1.GetRestoreResponse
-	(*UpdateRestoreRequest)(nil),        // 147: kiloraft.v1.UpdateRestoreRequest
-	(*UpdateRestoreResponse)(nil),       // 148: kiloraft.v1.UpdateRestoreResponse
-	(*EndRestoreRequest)(nil),           // 149: kiloraft.v1.EndRestoreRequest
-	(*EndRestoreResponse)(nil),          // 150: kiloraft.v1.EndRestoreResponse
-	(*PrefixRestore)(nil),               // 151: kiloraft.v1.PrefixRestore
-	(*PutPrefixRestoreRequest)(nil),     // 152: kiloraft.v1.PutPrefixRestoreRequest
-	(*PutPrefixRestoreResponse)(nil),    // 153: kiloraft.v1.PutPrefixRestoreResponse
-	(*ListPrefixRestoresRequest)(nil),   // 154: kiloraft.v1.ListPrefixRestoresRequest
-	(*ListPrefixRestoresResponse)(nil),  // 155: kiloraft.v1.ListPrefixRestoresResponse
-	(*RemovePrefixRestoreRequest)(nil),  // 156: kiloraft.v1.RemovePrefixRestoreRequest
-	(*RemovePrefixRestoreResponse)(nil), // 157: kiloraft.v1.RemovePrefixRestoreResponse
-	(*BackupStatus)(nil),                // 158: kiloraft.v1.BackupStatus
-	(*ErrorDetail)(nil),                 // 159: kiloraft.v1.ErrorDetail
-	nil,                                 // 160: kiloraft.v1.NodeInfo.CountersEntry
-	nil,                                 // 161: kiloraft.v1.NodeInfo.GaugesEntry
+	(*PeerRoundTrip)(nil),               // 93: kiloraft.v1.PeerRoundTrip
+	(*SlowPeer)(nil),                    // 94: kiloraft.v1.SlowPeer
+	(*PlacementReport)(nil),             // 95: kiloraft.v1.PlacementReport
+	(*PlacementNode)(nil),               // 96: kiloraft.v1.PlacementNode
+	(*PlacementNote)(nil),               // 97: kiloraft.v1.PlacementNote
+	(*ChangeReplicasRequest)(nil),       // 98: kiloraft.v1.ChangeReplicasRequest
+	(*DrainNodeRequest)(nil),            // 99: kiloraft.v1.DrainNodeRequest
+	(*DecommissionNodeRequest)(nil),     // 100: kiloraft.v1.DecommissionNodeRequest
+	(*CancelOperationRequest)(nil),      // 101: kiloraft.v1.CancelOperationRequest
+	(*OperationResponse)(nil),           // 102: kiloraft.v1.OperationResponse
+	(*ListOperationsRequest)(nil),       // 103: kiloraft.v1.ListOperationsRequest
+	(*ListOperationsResponse)(nil),      // 104: kiloraft.v1.ListOperationsResponse
+	(*Operation)(nil),                   // 105: kiloraft.v1.Operation
+	(*ScatterShardsRequest)(nil),        // 106: kiloraft.v1.ScatterShardsRequest
+	(*ScatterShardsResponse)(nil),       // 107: kiloraft.v1.ScatterShardsResponse
+	(*ExplainPlacementRequest)(nil),     // 108: kiloraft.v1.ExplainPlacementRequest
+	(*ExplainPlacementResponse)(nil),    // 109: kiloraft.v1.ExplainPlacementResponse
+	(*ChangeMembershipRequest)(nil),     // 110: kiloraft.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),    // 111: kiloraft.v1.ChangeMembershipResponse
+	(*SplitShardRequest)(nil),           // 112: kiloraft.v1.SplitShardRequest
+	(*SplitShardResponse)(nil),          // 113: kiloraft.v1.SplitShardResponse
+	(*ShardSplit)(nil),                  // 114: kiloraft.v1.ShardSplit
+	(*MergeShardsRequest)(nil),          // 115: kiloraft.v1.MergeShardsRequest
+	(*MergeShardsResponse)(nil),         // 116: kiloraft.v1.MergeShardsResponse
+	(*UnsplitShardsRequest)(nil),        // 117: kiloraft.v1.UnsplitShardsRequest
+	(*UnsplitShardsResponse)(nil),       // 118: kiloraft.v1.UnsplitShardsResponse
+	(*Border)(nil),                      // 119: kiloraft.v1.Border
+	(*PeerSplitShardRequest)(nil),       // 120: kiloraft.v1.PeerSplitShardRequest
+	(*PeerSplitShardResponse)(nil),      // 121: kiloraft.v1.PeerSplitShardResponse
+	(*TransferShardRequest)(nil),        // 122: kiloraft.v1.TransferShardRequest
+	(*TransferShardResponse)(nil),       // 123: kiloraft.v1.TransferShardResponse
+	(*ExportPolicyRequest)(nil),         // 124: kiloraft.v1.ExportPolicyRequest
+	(*ExportPolicyResponse)(nil),        // 125: kiloraft.v1.ExportPolicyResponse
+	(*ImportPolicyRequest)(nil),         // 126: kiloraft.v1.ImportPolicyRequest
+	(*ImportPolicyResponse)(nil),        // 127: kiloraft.v1.ImportPolicyResponse
+	(*GrantedLease)(nil),                // 128: kiloraft.v1.GrantedLease
+	(*ExportLeasesRequest)(nil),         // 129: kiloraft.v1.ExportLeasesRequest
+	(*ExportLeasesResponse)(nil),        // 130: kiloraft.v1.ExportLeasesResponse
+	(*ImportLeasesRequest)(nil),         // 131: kiloraft.v1.ImportLeasesRequest
+	(*ImportLeasesResponse)(nil),        // 132: kiloraft.v1.ImportLeasesResponse
+	(*Backup)(nil),                      // 133: kiloraft.v1.Backup
+	(*FullCopy)(nil),                    // 134: kiloraft.v1.FullCopy
+	(*BackupVersion)(nil),               // 135: kiloraft.v1.BackupVersion
+	(*GetBackupRequest)(nil),            // 136: kiloraft.v1.GetBackupRequest
+	(*GetBackupResponse)(nil),           // 137: kiloraft.v1.GetBackupResponse
+	(*UpdateBackupRequest)(nil),         // 138: kiloraft.v1.UpdateBackupRequest
+	(*UpdateBackupResponse)(nil),        // 139: kiloraft.v1.UpdateBackupResponse
+	(*StopBackupRequest)(nil),           // 140: kiloraft.v1.StopBackupRequest
+	(*StopBackupResponse)(nil),          // 141: kiloraft.v1.StopBackupResponse
+	(*Restore)(nil),                     // 142: kiloraft.v1.Restore
+	(*RestoreProgress)(nil),             // 143: kiloraft.v1.RestoreProgress
+	(*BeginRestoreRequest)(nil),         // 144: kiloraft.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),        // 145: kiloraft.v1.BeginRestoreResponse
+	(*GetRestoreRequest)(nil),           // 146: kiloraft.v1.GetRestoreRequest
+	(*GetRestoreResponse)(nil),          // 147: kiloraft.v1.GetRestoreResponse
+	(*UpdateRestoreRequest)(nil),        // 148: kiloraft.v1.UpdateRestoreRequest
+	(*UpdateRestoreResponse)(nil),       // 149: kiloraft.v1.UpdateRestoreResponse
+	(*EndRestoreRequest)(nil),           // 150: kiloraft.v1.EndRestoreRequest
+	(*EndRestoreResponse)(nil),          // 151: kiloraft.v1.EndRestoreResponse
+	(*PrefixRestore)(nil),               // 152: kiloraft.v1.PrefixRestore
+	(*PutPrefixRestoreRequest)(nil),     // 153: kiloraft.v1.PutPrefixRestoreRequest
+	(*PutPrefixRestoreResponse)(nil),    // 154: kiloraft.v1.PutPrefixRestoreResponse
+	(*ListPrefixRestoresRequest)(nil),   // 155: kiloraft.v1.ListPrefixRestoresRequest
+	(*ListPrefixRestoresResponse)(nil),  // 156: kiloraft.v1.ListPrefixRestoresResponse
+	(*RemovePrefixRestoreRequest)(nil),  // 157: kiloraft.v1.RemovePrefixRestoreRequest
+	(*RemovePrefixRestoreResponse)(nil), // 158: kiloraft.v1.RemovePrefixRestoreResponse
+	(*BackupStatus)(nil),                // 159: kiloraft.v1.BackupStatus
+	(*ErrorDetail)(nil),                 // 160: kiloraft.v1.ErrorDetail
+	nil,                                 // 161: kiloraft.v1.NodeInfo.CountersEntry
+	nil,                                 // 162: kiloraft.v1.NodeInfo.GaugesEntry
 }
 var file_api_kiloraft_proto_depIdxs = []int32{
 	5,   // 0: kiloraft.v1.InfoRequest.member_call:type_name -> kiloraft.v1.MemberCall
@@ -12066,12 +12150,12 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	14,  // 7: kiloraft.v1.Merge.right_epoch:type_name -> kiloraft.v1.Epoch
 	25,  // 8: kiloraft.v1.StatusResponse.node_infos:type_name -> kiloraft.v1.NodeInfo
 	33,  // 9: kiloraft.v1.StatusResponse.shard_infos:type_name -> kiloraft.v1.ShardInfo
-	158, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
+	159, // 10: kiloraft.v1.StatusResponse.backup:type_name -> kiloraft.v1.BackupStatus
 	57,  // 11: kiloraft.v1.StatusResponse.limits:type_name -> kiloraft.v1.LimitInfo
 	20,  // 12: kiloraft.v1.StatusResponse.may_fail:type_name -> kiloraft.v1.FaultTolerance
 	25,  // 13: kiloraft.v1.ListNodesResponse.nodes:type_name -> kiloraft.v1.NodeInfo
-	160, // 14: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
-	161, // 15: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
+	161, // 14: kiloraft.v1.NodeInfo.counters:type_name -> kiloraft.v1.NodeInfo.CountersEntry
+	162, // 15: kiloraft.v1.NodeInfo.gauges:type_name -> kiloraft.v1.NodeInfo.GaugesEntry
 	30,  // 16: kiloraft.v1.NodeInfo.large_keys:type_name -> kiloraft.v1.LargeKey
 	29,  // 17: kiloraft.v1.NodeInfo.processors:type_name -> kiloraft.v1.Processors
 	7,   // 18: kiloraft.v1.NodeInfo.cluster_versions:type_name -> kiloraft.v1.ClusterVersions
@@ -12125,161 +12209,162 @@ var file_api_kiloraft_proto_depIdxs = []int32{
 	90,  // 66: kiloraft.v1.QuotaPoll.segments:type_name -> kiloraft.v1.QuotaSegment
 	25,  // 67: kiloraft.v1.NodeReportResponse.node:type_name -> kiloraft.v1.NodeInfo
 	34,  // 68: kiloraft.v1.NodeReportResponse.replicas:type_name -> kiloraft.v1.ReplicaInfo
-	94,  // 69: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
-	93,  // 70: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
+	95,  // 69: kiloraft.v1.NodeReportResponse.placement:type_name -> kiloraft.v1.PlacementReport
+	94,  // 70: kiloraft.v1.NodeReportResponse.slow_peers:type_name -> kiloraft.v1.SlowPeer
 	91,  // 71: kiloraft.v1.NodeReportResponse.quota_tallies:type_name -> kiloraft.v1.QuotaTally
 	57,  // 72: kiloraft.v1.NodeReportResponse.quotas:type_name -> kiloraft.v1.LimitInfo
 	57,  // 73: kiloraft.v1.NodeReportResponse.rates:type_name -> kiloraft.v1.LimitInfo
-	95,  // 74: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
-	96,  // 75: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
-	96,  // 76: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
-	104, // 77: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
-	84,  // 78: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
-	104, // 79: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
-	104, // 80: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
-	96,  // 81: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
-	96,  // 82: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
-	15,  // 83: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
-	113, // 84: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
-	15,  // 85: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
-	15,  // 86: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
-	104, // 87: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
-	84,  // 88: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
-	15,  // 89: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
-	15,  // 90: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
-	118, // 91: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
-	14,  // 92: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
-	15,  // 93: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
-	15,  // 94: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
-	127, // 95: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
-	127, // 96: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
-	133, // 97: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
-	132, // 98: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	134, // 99: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	134, // 100: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
-	132, // 101: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
-	132, // 102: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
-	134, // 103: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
-	132, // 104: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
-	142, // 105: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
-	141, // 106: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	141, // 107: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	142, // 108: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
-	141, // 109: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
-	151, // 110: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
-	151, // 111: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
-	151, // 112: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
-	151, // 113: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
-	132, // 114: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
-	141, // 115: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
-	151, // 116: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
-	4,   // 117: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
-	18,  // 118: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
-	23,  // 119: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
-	31,  // 120: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
-	42,  // 121: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
-	47,  // 122: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
-	68,  // 123: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
-	59,  // 124: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
-	78,  // 125: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
-	75,  // 126: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
-	102, // 127: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
-	107, // 128: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
-	10,  // 129: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
-	82,  // 130: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
-	71,  // 131: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
-	62,  // 132: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
-	64,  // 133: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
-	97,  // 134: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
-	98,  // 135: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
-	99,  // 136: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
-	100, // 137: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
-	105, // 138: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
-	73,  // 139: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
-	111, // 140: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
-	114, // 141: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
-	116, // 142: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
-	21,  // 143: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
-	12,  // 144: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
-	123, // 145: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
-	128, // 146: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
-	135, // 147: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
-	137, // 148: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
-	139, // 149: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
-	143, // 150: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
-	145, // 151: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
-	147, // 152: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
-	130, // 153: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
-	125, // 154: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
-	66,  // 155: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
-	149, // 156: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
-	152, // 157: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
-	154, // 158: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
-	156, // 159: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
-	86,  // 160: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
-	88,  // 161: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
-	52,  // 162: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
-	109, // 163: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
-	119, // 164: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
-	121, // 165: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
-	0,   // 166: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
-	2,   // 167: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
-	6,   // 168: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
-	19,  // 169: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
-	24,  // 170: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
-	32,  // 171: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
-	43,  // 172: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
-	48,  // 173: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
-	69,  // 174: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
-	60,  // 175: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
-	79,  // 176: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
-	76,  // 177: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
-	103, // 178: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
-	108, // 179: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
-	11,  // 180: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
-	83,  // 181: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
-	72,  // 182: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
-	63,  // 183: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
-	65,  // 184: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
-	101, // 185: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
-	101, // 186: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
-	101, // 187: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
-	101, // 188: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
-	106, // 189: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
-	74,  // 190: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
-	112, // 191: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
-	115, // 192: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
-	117, // 193: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
-	22,  // 194: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
-	13,  // 195: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
-	124, // 196: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
-	129, // 197: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
-	136, // 198: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
-	138, // 199: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
-	140, // 200: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
-	144, // 201: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
-	146, // 202: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
-	148, // 203: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
-	131, // 204: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
-	126, // 205: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
-	67,  // 206: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
-	150, // 207: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
-	153, // 208: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
-	155, // 209: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
-	157, // 210: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
-	87,  // 211: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
-	92,  // 212: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
-	53,  // 213: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
-	110, // 214: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
-	120, // 215: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
-	122, // 216: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
-	1,   // 217: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
-	3,   // 218: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
-	168, // [168:219] is the sub-list for method output_type
-	117, // [117:168] is the sub-list for method input_type
-	117, // [117:117] is the sub-list for extension type_name
-	117, // [117:117] is the sub-list for extension extendee
-	0,   // [0:117] is the sub-list for field type_name
+	93,  // 74: kiloraft.v1.NodeReportResponse.round_trips:type_name -> kiloraft.v1.PeerRoundTrip
+	96,  // 75: kiloraft.v1.PlacementReport.nodes:type_name -> kiloraft.v1.PlacementNode
+	97,  // 76: kiloraft.v1.PlacementReport.shards:type_name -> kiloraft.v1.PlacementNote
+	97,  // 77: kiloraft.v1.PlacementReport.operations:type_name -> kiloraft.v1.PlacementNote
+	105, // 78: kiloraft.v1.OperationResponse.operation:type_name -> kiloraft.v1.Operation
+	84,  // 79: kiloraft.v1.OperationResponse.forecast:type_name -> kiloraft.v1.Forecast
+	105, // 80: kiloraft.v1.ListOperationsResponse.operations:type_name -> kiloraft.v1.Operation
+	105, // 81: kiloraft.v1.ScatterShardsResponse.operations:type_name -> kiloraft.v1.Operation
+	97,  // 82: kiloraft.v1.ScatterShardsResponse.refused:type_name -> kiloraft.v1.PlacementNote
+	97,  // 83: kiloraft.v1.ExplainPlacementResponse.shards:type_name -> kiloraft.v1.PlacementNote
+	15,  // 84: kiloraft.v1.ChangeMembershipResponse.descriptor:type_name -> kiloraft.v1.Descriptor
+	114, // 85: kiloraft.v1.SplitShardResponse.splits:type_name -> kiloraft.v1.ShardSplit
+	15,  // 86: kiloraft.v1.ShardSplit.parent:type_name -> kiloraft.v1.Descriptor
+	15,  // 87: kiloraft.v1.ShardSplit.child:type_name -> kiloraft.v1.Descriptor
+	105, // 88: kiloraft.v1.MergeShardsResponse.operation:type_name -> kiloraft.v1.Operation
+	84,  // 89: kiloraft.v1.MergeShardsResponse.forecast:type_name -> kiloraft.v1.Forecast
+	15,  // 90: kiloraft.v1.MergeShardsResponse.left:type_name -> kiloraft.v1.Descriptor
+	15,  // 91: kiloraft.v1.MergeShardsResponse.right:type_name -> kiloraft.v1.Descriptor
+	119, // 92: kiloraft.v1.UnsplitShardsResponse.borders:type_name -> kiloraft.v1.Border
+	14,  // 93: kiloraft.v1.PeerSplitShardRequest.epoch:type_name -> kiloraft.v1.Epoch
+	15,  // 94: kiloraft.v1.PeerSplitShardResponse.parent:type_name -> kiloraft.v1.Descriptor
+	15,  // 95: kiloraft.v1.PeerSplitShardResponse.children:type_name -> kiloraft.v1.Descriptor
+	128, // 96: kiloraft.v1.ExportLeasesResponse.leases:type_name -> kiloraft.v1.GrantedLease
+	128, // 97: kiloraft.v1.ImportLeasesRequest.leases:type_name -> kiloraft.v1.GrantedLease
+	134, // 98: kiloraft.v1.Backup.copy:type_name -> kiloraft.v1.FullCopy
+	133, // 99: kiloraft.v1.GetBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	135, // 100: kiloraft.v1.GetBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	135, // 101: kiloraft.v1.UpdateBackupRequest.expected:type_name -> kiloraft.v1.BackupVersion
+	133, // 102: kiloraft.v1.UpdateBackupRequest.backup:type_name -> kiloraft.v1.Backup
+	133, // 103: kiloraft.v1.UpdateBackupResponse.backup:type_name -> kiloraft.v1.Backup
+	135, // 104: kiloraft.v1.UpdateBackupResponse.version:type_name -> kiloraft.v1.BackupVersion
+	133, // 105: kiloraft.v1.StopBackupResponse.stopped:type_name -> kiloraft.v1.Backup
+	143, // 106: kiloraft.v1.Restore.progress:type_name -> kiloraft.v1.RestoreProgress
+	142, // 107: kiloraft.v1.BeginRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	142, // 108: kiloraft.v1.GetRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	143, // 109: kiloraft.v1.UpdateRestoreRequest.progress:type_name -> kiloraft.v1.RestoreProgress
+	142, // 110: kiloraft.v1.UpdateRestoreResponse.restore:type_name -> kiloraft.v1.Restore
+	152, // 111: kiloraft.v1.PutPrefixRestoreRequest.restore:type_name -> kiloraft.v1.PrefixRestore
+	152, // 112: kiloraft.v1.ListPrefixRestoresResponse.restores:type_name -> kiloraft.v1.PrefixRestore
+	152, // 113: kiloraft.v1.RemovePrefixRestoreRequest.replaced:type_name -> kiloraft.v1.PrefixRestore
+	152, // 114: kiloraft.v1.RemovePrefixRestoreResponse.removed:type_name -> kiloraft.v1.PrefixRestore
+	133, // 115: kiloraft.v1.BackupStatus.backup:type_name -> kiloraft.v1.Backup
+	142, // 116: kiloraft.v1.BackupStatus.restore:type_name -> kiloraft.v1.Restore
+	152, // 117: kiloraft.v1.BackupStatus.prefix_restores:type_name -> kiloraft.v1.PrefixRestore
+	4,   // 118: kiloraft.v1.Cluster.Info:input_type -> kiloraft.v1.InfoRequest
+	18,  // 119: kiloraft.v1.Cluster.Status:input_type -> kiloraft.v1.StatusRequest
+	23,  // 120: kiloraft.v1.Cluster.ListNodes:input_type -> kiloraft.v1.ListNodesRequest
+	31,  // 121: kiloraft.v1.Cluster.ListShards:input_type -> kiloraft.v1.ListShardsRequest
+	42,  // 122: kiloraft.v1.Cluster.History:input_type -> kiloraft.v1.HistoryRequest
+	47,  // 123: kiloraft.v1.Cluster.HeatMap:input_type -> kiloraft.v1.HeatMapRequest
+	68,  // 124: kiloraft.v1.Cluster.ListSettings:input_type -> kiloraft.v1.ListSettingsRequest
+	59,  // 125: kiloraft.v1.Cluster.ListLimits:input_type -> kiloraft.v1.ListLimitsRequest
+	78,  // 126: kiloraft.v1.Cluster.InspectKey:input_type -> kiloraft.v1.InspectKeyRequest
+	75,  // 127: kiloraft.v1.Cluster.Usage:input_type -> kiloraft.v1.UsageRequest
+	103, // 128: kiloraft.v1.Cluster.ListOperations:input_type -> kiloraft.v1.ListOperationsRequest
+	108, // 129: kiloraft.v1.Cluster.ExplainPlacement:input_type -> kiloraft.v1.ExplainPlacementRequest
+	10,  // 130: kiloraft.v1.Admin.Init:input_type -> kiloraft.v1.InitRequest
+	82,  // 131: kiloraft.v1.Admin.TransferLeader:input_type -> kiloraft.v1.TransferLeaderRequest
+	71,  // 132: kiloraft.v1.Admin.SetSetting:input_type -> kiloraft.v1.SetSettingRequest
+	62,  // 133: kiloraft.v1.Admin.SetLimit:input_type -> kiloraft.v1.SetLimitRequest
+	64,  // 134: kiloraft.v1.Admin.RemoveLimit:input_type -> kiloraft.v1.RemoveLimitRequest
+	98,  // 135: kiloraft.v1.Admin.ChangeReplicas:input_type -> kiloraft.v1.ChangeReplicasRequest
+	99,  // 136: kiloraft.v1.Admin.DrainNode:input_type -> kiloraft.v1.DrainNodeRequest
+	100, // 137: kiloraft.v1.Admin.DecommissionNode:input_type -> kiloraft.v1.DecommissionNodeRequest
+	101, // 138: kiloraft.v1.Admin.CancelOperation:input_type -> kiloraft.v1.CancelOperationRequest
+	106, // 139: kiloraft.v1.Admin.ScatterShards:input_type -> kiloraft.v1.ScatterShardsRequest
+	73,  // 140: kiloraft.v1.Admin.CheckShard:input_type -> kiloraft.v1.CheckShardRequest
+	112, // 141: kiloraft.v1.Admin.SplitShard:input_type -> kiloraft.v1.SplitShardRequest
+	115, // 142: kiloraft.v1.Admin.MergeShards:input_type -> kiloraft.v1.MergeShardsRequest
+	117, // 143: kiloraft.v1.Admin.UnsplitShards:input_type -> kiloraft.v1.UnsplitShardsRequest
+	21,  // 144: kiloraft.v1.Admin.AdvanceRevision:input_type -> kiloraft.v1.AdvanceRevisionRequest
+	12,  // 145: kiloraft.v1.Admin.FinalizeUpgrade:input_type -> kiloraft.v1.FinalizeUpgradeRequest
+	124, // 146: kiloraft.v1.Admin.ExportPolicy:input_type -> kiloraft.v1.ExportPolicyRequest
+	129, // 147: kiloraft.v1.Admin.ExportLeases:input_type -> kiloraft.v1.ExportLeasesRequest
+	136, // 148: kiloraft.v1.Admin.GetBackup:input_type -> kiloraft.v1.GetBackupRequest
+	138, // 149: kiloraft.v1.Admin.UpdateBackup:input_type -> kiloraft.v1.UpdateBackupRequest
+	140, // 150: kiloraft.v1.Admin.StopBackup:input_type -> kiloraft.v1.StopBackupRequest
+	144, // 151: kiloraft.v1.Admin.BeginRestore:input_type -> kiloraft.v1.BeginRestoreRequest
+	146, // 152: kiloraft.v1.Admin.GetRestore:input_type -> kiloraft.v1.GetRestoreRequest
+	148, // 153: kiloraft.v1.Admin.UpdateRestore:input_type -> kiloraft.v1.UpdateRestoreRequest
+	131, // 154: kiloraft.v1.Admin.ImportLeases:input_type -> kiloraft.v1.ImportLeasesRequest
+	126, // 155: kiloraft.v1.Admin.ImportPolicy:input_type -> kiloraft.v1.ImportPolicyRequest
+	66,  // 156: kiloraft.v1.Admin.ImportLimits:input_type -> kiloraft.v1.ImportLimitsRequest
+	150, // 157: kiloraft.v1.Admin.EndRestore:input_type -> kiloraft.v1.EndRestoreRequest
+	153, // 158: kiloraft.v1.Admin.PutPrefixRestore:input_type -> kiloraft.v1.PutPrefixRestoreRequest
+	155, // 159: kiloraft.v1.Admin.ListPrefixRestores:input_type -> kiloraft.v1.ListPrefixRestoresRequest
+	157, // 160: kiloraft.v1.Admin.RemovePrefixRestore:input_type -> kiloraft.v1.RemovePrefixRestoreRequest
+	86,  // 161: kiloraft.v1.Peer.Join:input_type -> kiloraft.v1.JoinRequest
+	88,  // 162: kiloraft.v1.Peer.NodeReport:input_type -> kiloraft.v1.NodeReportRequest
+	52,  // 163: kiloraft.v1.Peer.NodeHistory:input_type -> kiloraft.v1.NodeHistoryRequest
+	110, // 164: kiloraft.v1.Peer.ChangeMembership:input_type -> kiloraft.v1.ChangeMembershipRequest
+	120, // 165: kiloraft.v1.Peer.SplitShard:input_type -> kiloraft.v1.PeerSplitShardRequest
+	122, // 166: kiloraft.v1.Peer.TransferShard:input_type -> kiloraft.v1.TransferShardRequest
+	0,   // 167: kiloraft.v1.Peer.RefreshPolicy:input_type -> kiloraft.v1.RefreshPolicyRequest
+	2,   // 168: kiloraft.v1.Peer.RefreshLimits:input_type -> kiloraft.v1.RefreshLimitsRequest
+	6,   // 169: kiloraft.v1.Cluster.Info:output_type -> kiloraft.v1.InfoResponse
+	19,  // 170: kiloraft.v1.Cluster.Status:output_type -> kiloraft.v1.StatusResponse
+	24,  // 171: kiloraft.v1.Cluster.ListNodes:output_type -> kiloraft.v1.ListNodesResponse
+	32,  // 172: kiloraft.v1.Cluster.ListShards:output_type -> kiloraft.v1.ListShardsResponse
+	43,  // 173: kiloraft.v1.Cluster.History:output_type -> kiloraft.v1.HistoryResponse
+	48,  // 174: kiloraft.v1.Cluster.HeatMap:output_type -> kiloraft.v1.HeatMapResponse
+	69,  // 175: kiloraft.v1.Cluster.ListSettings:output_type -> kiloraft.v1.ListSettingsResponse
+	60,  // 176: kiloraft.v1.Cluster.ListLimits:output_type -> kiloraft.v1.ListLimitsResponse
+	79,  // 177: kiloraft.v1.Cluster.InspectKey:output_type -> kiloraft.v1.InspectKeyResponse
+	76,  // 178: kiloraft.v1.Cluster.Usage:output_type -> kiloraft.v1.UsageResponse
+	104, // 179: kiloraft.v1.Cluster.ListOperations:output_type -> kiloraft.v1.ListOperationsResponse
+	109, // 180: kiloraft.v1.Cluster.ExplainPlacement:output_type -> kiloraft.v1.ExplainPlacementResponse
+	11,  // 181: kiloraft.v1.Admin.Init:output_type -> kiloraft.v1.InitResponse
+	83,  // 182: kiloraft.v1.Admin.TransferLeader:output_type -> kiloraft.v1.TransferLeaderResponse
+	72,  // 183: kiloraft.v1.Admin.SetSetting:output_type -> kiloraft.v1.SetSettingResponse
+	63,  // 184: kiloraft.v1.Admin.SetLimit:output_type -> kiloraft.v1.SetLimitResponse
+	65,  // 185: kiloraft.v1.Admin.RemoveLimit:output_type -> kiloraft.v1.RemoveLimitResponse
+	102, // 186: kiloraft.v1.Admin.ChangeReplicas:output_type -> kiloraft.v1.OperationResponse
+	102, // 187: kiloraft.v1.Admin.DrainNode:output_type -> kiloraft.v1.OperationResponse
+	102, // 188: kiloraft.v1.Admin.DecommissionNode:output_type -> kiloraft.v1.OperationResponse
+	102, // 189: kiloraft.v1.Admin.CancelOperation:output_type -> kiloraft.v1.OperationResponse
+	107, // 190: kiloraft.v1.Admin.ScatterShards:output_type -> kiloraft.v1.ScatterShardsResponse
+	74,  // 191: kiloraft.v1.Admin.CheckShard:output_type -> kiloraft.v1.CheckShardResponse
+	113, // 192: kiloraft.v1.Admin.SplitShard:output_type -> kiloraft.v1.SplitShardResponse
+	116, // 193: kiloraft.v1.Admin.MergeShards:output_type -> kiloraft.v1.MergeShardsResponse
+	118, // 194: kiloraft.v1.Admin.UnsplitShards:output_type -> kiloraft.v1.UnsplitShardsResponse
+	22,  // 195: kiloraft.v1.Admin.AdvanceRevision:output_type -> kiloraft.v1.AdvanceRevisionResponse
+	13,  // 196: kiloraft.v1.Admin.FinalizeUpgrade:output_type -> kiloraft.v1.FinalizeUpgradeResponse
+	125, // 197: kiloraft.v1.Admin.ExportPolicy:output_type -> kiloraft.v1.ExportPolicyResponse
+	130, // 198: kiloraft.v1.Admin.ExportLeases:output_type -> kiloraft.v1.ExportLeasesResponse
+	137, // 199: kiloraft.v1.Admin.GetBackup:output_type -> kiloraft.v1.GetBackupResponse
+	139, // 200: kiloraft.v1.Admin.UpdateBackup:output_type -> kiloraft.v1.UpdateBackupResponse
+	141, // 201: kiloraft.v1.Admin.StopBackup:output_type -> kiloraft.v1.StopBackupResponse
+	145, // 202: kiloraft.v1.Admin.BeginRestore:output_type -> kiloraft.v1.BeginRestoreResponse
+	147, // 203: kiloraft.v1.Admin.GetRestore:output_type -> kiloraft.v1.GetRestoreResponse
+	149, // 204: kiloraft.v1.Admin.UpdateRestore:output_type -> kiloraft.v1.UpdateRestoreResponse
+	132, // 205: kiloraft.v1.Admin.ImportLeases:output_type -> kiloraft.v1.ImportLeasesResponse
+	127, // 206: kiloraft.v1.Admin.ImportPolicy:output_type -> kiloraft.v1.ImportPolicyResponse
+	67,  // 207: kiloraft.v1.Admin.ImportLimits:output_type -> kiloraft.v1.ImportLimitsResponse
+	151, // 208: kiloraft.v1.Admin.EndRestore:output_type -> kiloraft.v1.EndRestoreResponse
+	154, // 209: kiloraft.v1.Admin.PutPrefixRestore:output_type -> kiloraft.v1.PutPrefixRestoreResponse
+	156, // 210: kiloraft.v1.Admin.ListPrefixRestores:output_type -> kiloraft.v1.ListPrefixRestoresResponse
+	158, // 211: kiloraft.v1.Admin.RemovePrefixRestore:output_type -> kiloraft.v1.RemovePrefixRestoreResponse
+	87,  // 212: kiloraft.v1.Peer.Join:output_type -> kiloraft.v1.JoinResponse
+	92,  // 213: kiloraft.v1.Peer.NodeReport:output_type -> kiloraft.v1.NodeReportResponse
+	53,  // 214: kiloraft.v1.Peer.NodeHistory:output_type -> kiloraft.v1.NodeHistoryResponse
+	111, // 215: kiloraft.v1.Peer.ChangeMembership:output_type -> kiloraft.v1.ChangeMembershipResponse
+	121, // 216: kiloraft.v1.Peer.SplitShard:output_type -> kiloraft.v1.PeerSplitShardResponse
+	123, // 217: kiloraft.v1.Peer.TransferShard:output_type -> kiloraft.v1.TransferShardResponse
+	1,   // 218: kiloraft.v1.Peer.RefreshPolicy:output_type -> kiloraft.v1.RefreshPolicyResponse
+	3,   // 219: kiloraft.v1.Peer.RefreshLimits:output_type -> kiloraft.v1.RefreshLimitsResponse
+	169, // [169:220] is the sub-list for method output_type
+	118, // [118:169] is the sub-list for method input_type
+	118, // [118:118] is the sub-list for extension type_name
+	118, // [118:118] is the sub-list for extension extendee
+	0,   // [0:118] is the sub-list for field type_name
 }
 
 func init() { file_api_kiloraft_proto_init() }
@@ -12296,7 +12381,7 @@ func file_api_kiloraft_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_api_kiloraft_proto_rawDesc), len(file_api_kiloraft_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   162,
+			NumMessages:   163,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -119,6 +119,7 @@ var All = []Entry{
 			"a cluster that etcd's flags found has a record of its members; introductions carry those flags, and calls",
 			"a user's record may have the revision at which the password was set, which tokens sign",
 			"the record of the backup may say that its trouble is the break of a chain",
+			"the setting placement.leaders, and the record of the leaders' home; nodes report their round trips",
 		},
 	},
 }

@@ -123,9 +123,9 @@ func ReplicasRecord(replicas int) (Record, error) {
 	if err != nil {
 		return Record{}, err
 	}
-	v, err := s.Parse(strconv.Itoa(replicas))
+	v, err := s.ParseValue(strconv.Itoa(replicas))
 	if err != nil {
 		return Record{}, err
 	}
-	return Record{Key: settingKey(s.Name), Value: s.encode(v)}, nil
+	return Record{Key: settingKey(s.Name), Value: v.encode()}, nil
 }

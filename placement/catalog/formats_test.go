@@ -18,8 +18,8 @@ func TestFormatOfSettingsAndCounters(t *testing.T) {
 		}
 		s.Bytes("key of "+name, settingKey(name))
 		for _, v := range values {
-			if got, err := setting.decode(s.Bytes("a value of "+name, setting.encode(v))); got != v || err != nil {
-				t.Errorf("%s: %d is decoded as %d, %v", name, v, got, err)
+			if got, err := setting.decode(s.Bytes("a value of "+name, encodeNumber(setting, v))); got.Value != v || err != nil {
+				t.Errorf("%s: %d is decoded as %d, %v", name, v, got.Value, err)
 			}
 		}
 	}
@@ -50,7 +50,7 @@ func TestAcceptedSettings(t *testing.T) {
 		}
 	}
 	s := Settings()[0]
-	l.Values("record of format", s.encode(s.Default), 0, goldentest.ErrorOf(s.decode))
+	l.Values("record of format", encodeNumber(s, s.Default), 0, goldentest.ErrorOf(s.decode))
 	l.Add("%d bytes of a value", settingTextMax)
 	for line, version := range l.Check() {
 		if declared, ok := since[line]; ok && declared != version {

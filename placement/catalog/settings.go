@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/internal/codec"
 	"github.com/kiloraft/kiloraft/internal/input"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -27,6 +29,7 @@ const (
 	MergeSize          = "merge.size"
 	PlacementDeadAfter = "placement.dead_after"
 	PlacementFullSpace = "placement.full_space"
+	PlacementLeaders   = "placement.leaders"
 	PlacementLowSpace  = "placement.low_space"
 	PlacementMovesMax  = "placement.moves_max"
 	PlacementPaused    = "placement.paused"
@@ -46,6 +49,7 @@ const (
 	SettingInteger  SettingKind = "integer"
 	SettingBytes    SettingKind = "bytes"
 	SettingBoolean  SettingKind = "boolean" // 0 is false, 1 is true
+	SettingText     SettingKind = "text"    // in SettingValue.Text; its number is always 0
 )
 
 // Setting describes a setting of the cluster. It has one value for all nodes, which follow a
@@ -59,7 +63,23 @@ type Setting struct {
 	// Since is the cluster version that has introduced the setting; 0: version 1. An older node would ignore it.
 	Since clusterversion.Version
 
-	odd bool // only odd values are allowed
+	odd  bool         // only odd values are allowed
+	text *textSetting // of a SettingText
+}
+
+// textSetting describes the values of a setting that is no number.
+type textSetting struct {
+	preset, allowed string
+	canonical       func(string) (string, error)
+}
+
+var leadersText = textSetting{
+	preset:  string(placement.LeadersAuto),
+	allowed: "auto, any, or localities with spaces between them, like 'region=eu,zone=a region=us'",
+	canonical: func(text string) (string, error) {
+		policy, err := placement.ParseLeaderPolicy(text)
+		return string(policy), err
+	},
 }
 
 // settings has all settings in order of name. Bounds exclude only values that cannot work.
@@ -82,6 +102,8 @@ var settings = []Setting{
 		Doc: "silence after which a node is declared dead and its replicas are replaced"},
 	{Name: PlacementFullSpace, Kind: SettingInteger, Default: 95, Min: 1, Max: 100,
 		Doc: "disk usage in percent from which on a node gets no replicas, and its shards go on without it or refuse new keys"},
+	{Name: PlacementLeaders, Kind: SettingText, text: &leadersText, Since: clusterversion.V8,
+		Doc: "where leaders are: auto keeps them near the meta shard's leader, any spreads them, localities name their home"},
 	{Name: PlacementLowSpace, Kind: SettingInteger, Default: 80, Min: 1, Max: 100,
 		Doc: "disk usage in percent from which on replicas go to other nodes if they can, and kv.retention is shortened"},
 	{Name: PlacementMovesMax, Kind: SettingInteger, Default: 8, Min: 1, Max: 1000,
@@ -135,7 +157,7 @@ func (s *Setting) CheckVersion(versions clusterversion.State) error {
 var booleans = []string{"false", "true"}
 
 // Parse returns the value that text stands for, as package input reads it. It returns an InvalidError that says
-// what is allowed if text is not a value, or out of bounds.
+// what is allowed if text is not a value, or out of bounds. It returns 0 for all values of a SettingText.
 func (s *Setting) Parse(text string) (int64, error) {
 	var v int64
 	var err error
@@ -148,6 +170,8 @@ func (s *Setting) Parse(text string) (int64, error) {
 		v, err = strconv.ParseInt(input.Digits(text), 10, 64)
 	case SettingBytes:
 		v, err = input.ParseSize(text)
+	case SettingText:
+		_, err = s.text.canonical(text)
 	case SettingBoolean:
 		var on bool
 		if on, err = input.ParseBool(text); on {
@@ -160,9 +184,22 @@ func (s *Setting) Parse(text string) (int64, error) {
 	return v, nil
 }
 
-// Format returns the canonical text of a value, which Parse of every release reads. Records have no other.
+// ParseValue is Parse for settings of all kinds.
+func (s *Setting) ParseValue(text string) (SettingValue, error) {
+	number, err := s.Parse(text)
+	v := SettingValue{Setting: *s, Value: number, Set: true}
+	if err == nil && s.Kind == SettingText {
+		v.Text, err = s.text.canonical(text)
+	}
+	return v, err
+}
+
+// Format returns the canonical text of a value, which Parse of every release reads. Records have no other. For a
+// SettingText it returns the default.
 func (s *Setting) Format(v int64) string {
 	switch {
+	case s.Kind == SettingText:
+		return s.text.preset
 	case s.Kind == SettingDuration:
 		return input.FormatDuration(time.Duration(v))
 	case s.Kind == SettingBytes:
@@ -177,6 +214,9 @@ func (s *Setting) Format(v int64) string {
 func (s *Setting) Allowed() string {
 	if s.Kind == SettingBoolean {
 		return strings.Join(booleans, " or ")
+	}
+	if s.Kind == SettingText {
+		return s.text.allowed
 	}
 	what := "a whole number"
 	switch s.Kind {
@@ -207,7 +247,7 @@ const (
 	settingPrefix = "set/"
 	// A setting's record has a format byte and the value's text.
 	settingFormat  = 1
-	settingTextMax = 64 // bytes
+	settingTextMax = 64 // bytes of a number
 )
 
 func settingKey(name string) []byte {
@@ -218,23 +258,21 @@ func settingSpan() shard.Span {
 	return shard.Span{Start: settingKey(""), End: append([]byte{shard.SystemKeyspace}, "set0"...)} // '0' follows '/'
 }
 
-func (s *Setting) encode(v int64) []byte {
-	return append([]byte{settingFormat}, s.Format(v)...)
-}
+func (v *SettingValue) encode() []byte { return append([]byte{settingFormat}, v.Canonical()...) }
 
 // decode returns the value of a record. A newer version of Kiloraft may have written a format, or
 // a value, that this one refuses.
-func (s *Setting) decode(b []byte) (int64, error) {
+func (s *Setting) decode(b []byte) (SettingValue, error) {
 	r := codec.NewReader(b)
 	r.Format(settingFormat)
 	text := r.Rest()
-	if len(text) > settingTextMax {
+	if len(text) > settingTextMax && s.Kind != SettingText {
 		r.Fail("a value of %d bytes", len(text))
 	}
 	if err := r.Done(); err != nil {
-		return 0, fmt.Errorf("record of setting %s: %w", s.Name, err)
+		return SettingValue{}, fmt.Errorf("record of setting %s: %w", s.Name, err)
 	}
-	return s.Parse(string(text))
+	return s.ParseValue(string(text))
 }
 
 // SettingValue is a setting with its value in the cluster.
@@ -245,7 +283,12 @@ type SettingValue struct {
 	// Err is set if this version of Kiloraft cannot use the record. Value is the default then. A
 	// node that has an older value keeps that instead.
 	Err error
+	// Text is the value of a SettingText; "": the default.
+	Text string
 }
+
+// Canonical returns the value as Setting.Format writes it, for settings of all kinds.
+func (v *SettingValue) Canonical() string { return cmp.Or(v.Text, v.Format(v.Value)) }
 
 // ListSettings lists all settings that this version of Kiloraft knows, in order of name. It
 // ignores records of other settings, which a newer version wrote.
@@ -277,7 +320,7 @@ func (c *Catalog) ListSettingsAndBackup(done func([]SettingValue, BackupState, e
 				if value, err := s.decode(record); err != nil {
 					v.Err = err
 				} else {
-					v.Value = value
+					v = value
 				}
 			}
 			values = append(values, v)
@@ -308,9 +351,9 @@ func findValue(records []shard.Row, key []byte) (value []byte, found bool) {
 func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) {
 	fail := func(err error) { done(SettingValue{}, err) }
 	s, err := FindSetting(name)
-	var v int64
+	var v SettingValue
 	if err == nil {
-		v, err = s.Parse(text)
+		v, err = s.ParseValue(text)
 	}
 	if err != nil {
 		fail(err)
@@ -318,8 +361,8 @@ func (c *Catalog) SetSetting(name, text string, done func(SettingValue, error)) 
 	}
 	r := &request{c: c, what: "writing setting " + name, end: fail}
 	r.run(func() {
-		r.do(shard.Command{Kind: shard.KindPut, Key: settingKey(name), Value: s.encode(v)}, func(shard.Result) {
-			done(SettingValue{Setting: s, Value: v, Set: true}, nil)
+		r.do(shard.Command{Kind: shard.KindPut, Key: settingKey(name), Value: v.encode()}, func(shard.Result) {
+			done(v, nil)
 		})
 	})
 }

@@ -18,6 +18,8 @@ func (h *fixture) set(name, text string) (v SettingValue, err error) {
 	return await(h, func(done func(SettingValue, error)) { h.SetSetting(name, text, done) })
 }
 
+func encodeNumber(s Setting, v int64) []byte { return (&SettingValue{Setting: s, Value: v}).encode() }
+
 func TestSettingsAreInOrderWithinTheirBoundsAndDocumented(t *testing.T) {
 	all := Settings()
 	if !slices.IsSortedFunc(all, func(a, b Setting) int { return strings.Compare(a.Name, b.Name) }) {
@@ -31,8 +33,8 @@ func TestSettingsAreInOrderWithinTheirBoundsAndDocumented(t *testing.T) {
 			if got, err := s.Parse(s.Format(v)); got != v || err != nil {
 				t.Errorf("%s: %d is written %q and read as %d, %v", s.Name, v, s.Format(v), got, err)
 			}
-			if got, err := s.decode(s.encode(v)); got != v || err != nil {
-				t.Errorf("%s: record %x of %d is read as %d, %v", s.Name, s.encode(v), v, got, err)
+			if got, err := s.decode(encodeNumber(s, v)); got.Value != v || err != nil {
+				t.Errorf("%s: record %x of %d is read as %d, %v", s.Name, encodeNumber(s, v), v, got.Value, err)
 			}
 		}
 	}
@@ -113,12 +115,15 @@ func TestSettingValues(t *testing.T) {
 		{SplitSize, "63KiB", `split.size cannot be "63KiB": it is 0 or a number of bytes, like 500KiB, 64MiB or 2GiB, from 64KiB to 1TiB`}, {SplitSize, "-1", "0 or a number"},
 		{PlacementReplicas, "4", `placement.replicas cannot be "4": it is an odd number from 3 to 7`},
 		{PlacementReplicas, "1", "from 3 to 7"}, {PlacementReplicas, "9", "from 3 to 7"},
+		{PlacementLeaders, "eu", `placement.leaders cannot be "eu": it is auto, any, or localities with spaces between them`},
+		{PlacementLeaders, "", "auto, any"}, {PlacementLeaders, "region=eu,region=us", "with spaces between"},
+		{PlacementLeaders, "auto zone=a", "auto, any"}, {PlacementLeaders, strings.Repeat("zone=a ", 200), "…"},
 		{PlacementPaused, "2", `placement.paused cannot be "2": it is false or true`}, {PlacementPaused, "", "false or true"},
-		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, kv.drop_rate"},
+		{"kv.nope", "1", `setting "kv.nope" does not exist; there are auth.token_ttl, backup.hold, kv.drop_rate, kv.retention, log.slow_requests, merge.after, merge.size, placement.dead_after, placement.full_space, placement.leaders, placement.low_space, placement.moves_max, placement.paused, placement.rebalance, placement.replicas, shard.check_interval, snapshot.rate, split.load, split.size`}, {"", "1", "there are auth.token_ttl, backup.hold, kv.drop_rate"},
 	} {
 		h := newFixture(t)
 		var invalid *shard.InvalidError
-		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 365 || h.kv.Commands != 0 {
+		if _, err := h.set(c.name, c.text); !errors.As(err, &invalid) || !strings.Contains(err.Error(), c.says) || len(err.Error()) > 385 || h.kv.Commands != 0 {
 			t.Errorf("%s %q: %v after %d commands, want an error that says %q", c.name, c.text, err, h.kv.Commands, c.says)
 		}
 	}
@@ -218,22 +223,23 @@ func inRange(s Setting, v int64) bool { return (v >= s.Min && v <= s.Max) || (s.
 
 func FuzzDecodeSetting(f *testing.F) {
 	for _, s := range settings {
-		f.Add(s.encode(s.Default))
+		f.Add(encodeNumber(s, s.Default))
 	}
 	f.Add([]byte(nil))
 	f.Add([]byte("\x0230d"))
 	f.Add([]byte("\x0129d23h59m59.999999999s"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, s := range settings {
-			v, err := s.decode(b)
+			value, err := s.decode(b)
+			v := value.Value
 			if err != nil {
 				continue
 			}
 			if !inRange(s, v) || v == math.MaxInt64 {
 				t.Fatalf("%s: %q is read as %d", s.Name, b, v)
 			}
-			if again, err := s.decode(s.encode(v)); again != v || err != nil {
-				t.Fatalf("%s: %q is read as %d, and that as %d, %v", s.Name, b, v, again, err)
+			if again, err := s.decode(value.encode()); again != value || err != nil {
+				t.Fatalf("%s: %q is read as %d, and that as %d, %v", s.Name, b, v, again.Value, err)
 			}
 		}
 	})

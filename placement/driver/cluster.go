@@ -86,6 +86,8 @@ type Report struct {
 	Processors                      placement.Processors
 	// SlowPeers are the nodes that this one finds slow.
 	SlowPeers []SlowPeer
+	// RoundTrips has the time of the fastest recent probe of each node that has answered several.
+	RoundTrips map[shard.NodeID]time.Duration
 }
 
 // SlowPeer is a node that another one finds slow, and since how long.

@@ -33,6 +33,7 @@ type cluster struct {
 	disks         map[shard.NodeID][2]uint64 // capacity and available bytes
 	extraReplicas map[shard.NodeID]int       // replicas that no shard lists
 	processors    map[shard.NodeID]placement.Processors
+	roundTrip     func(a, b shard.NodeID) time.Duration // nil: not known
 	records       *catalog.Catalog
 	kv            *fake.KV
 
@@ -160,6 +161,7 @@ func (w *cluster) Reports(only []shard.ID, done func([]Report)) {
 				continue
 			}
 			r := Report{Node: n, ReplicaCount: w.extraReplicas[n], Capacity: w.disks[n][0], Available: w.disks[n][1], Processors: w.processors[n], Indexing: n == w.indexing}
+			r.RoundTrips = w.roundTripsOf(n)
 			if w.quiet {
 				r.IdleSince = 1
 			}

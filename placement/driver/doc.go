@@ -34,6 +34,11 @@
 //
 // In a cluster that etcd's flags have founded, the driver also completes promotions and removals of members (roster.go).
 //
+// # The home
+//
+// The nodes on which leaders are to be are a record of the meta shard, too. A driver reads it before its first decision,
+// and follows another home only when it has stored that (home.go).
+//
 // # Steps and polls
 //
 // When a step has ended, its answer has the shard's new descriptor, and the next step begins

@@ -32,6 +32,7 @@ type Config struct {
 	Cluster Cluster
 	Records Records
 	Roster  RosterRecords // nil: the cluster has none
+	Home    HomeRecord    // nil: leaders are balanced over all nodes
 	Limits  placement.Limits
 	Logger  *slog.Logger // nil: none
 	// UnixNow returns the Unix time in seconds, for records that operators read. nil: 0.
@@ -53,6 +54,8 @@ type Tuning struct {
 	Merging placement.MergePolicy
 	// Replicas is the argument of placement.Limits.WithReplicas.
 	Replicas int
+	// Leaders says where leaders are to be; "": placement.LeadersAuto.
+	Leaders placement.LeaderPolicy
 	// Unread holds back all decisions until the settings have been read. With the default number of replicas in place
 	// of a higher one, a voter could be removed that has to be replaced.
 	Unread bool
@@ -66,6 +69,7 @@ type Driver struct {
 	cluster       Cluster
 	records       Records
 	rosterRecords RosterRecords
+	homeRecord    HomeRecord
 	limits        placement.Limits
 	log           *throttledLog
 	unixNow       func() uint64
@@ -89,6 +93,7 @@ type Driver struct {
 	roster      rosterState
 	cleaning    cleaning
 	initial     initialShards
+	home        homeState
 	poll        poll
 
 	plan     *placement.Plan // of the last decision
@@ -144,6 +149,7 @@ func New(cfg Config) *Driver {
 		limits:        cfg.Limits,
 		log:           newThrottledLog(cfg.Logger, cfg.Env),
 		unixNow:       cfg.UnixNow,
+		homeRecord:    cfg.Home,
 	}
 }
 
@@ -226,6 +232,7 @@ func (d *Driver) reset() {
 	d.operations = map[shard.ID]*runningOperation{}
 	d.recordsRead, d.initial = recordsRead{}, initialShards{}
 	d.roster = rosterState{absent: d.roster.absent}
+	d.home = homeState{}
 	d.summary.Store(nil)
 	d.plan, d.deferred = nil, nil
 	d.merges, d.deciding = nil, false
@@ -250,6 +257,7 @@ func (d *Driver) decide() {
 	d.assignRelocations(now)
 	d.assignInitialKeys()
 	v := d.view(now)
+	d.chooseHome(&v, now)
 	limits := d.effectiveLimits()
 	p := placement.NewPlan(v, limits)
 	if d.endRelocations(p, now) {
@@ -332,6 +340,7 @@ func (d *Driver) view(now time.Duration) placement.View {
 		Rebalance:            d.tuning.Rebalance,
 		DeadAfter:            d.tuning.DeadAfter,
 		Merging:              d.mergePolicy(),
+		Home:                 d.home.stored.Nodes,
 	}
 	d.shards.linkNeighbours()
 	d.countColdTime(&v.Merging, now)

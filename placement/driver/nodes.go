@@ -60,6 +60,8 @@ type nodeState struct {
 	processors                      placement.Processors
 	loadMovedAt                     time.Duration // when a split by load last moved load from or to it; 0: never
 	slowPeers                       []SlowPeer    // of its last report
+
+	roundTrips map[shard.NodeID]time.Duration // of its last report
 }
 
 func (n *nodeState) isLive(now time.Duration) bool {
@@ -95,6 +97,7 @@ func (d *Driver) nodeAnswered(r *Report, now time.Duration) {
 	n.lastSeen, n.everSeen, n.silence, n.empty = now, true, 0, r.ReplicaCount == 0
 	d.poll.idle = d.poll.idle && r.IdleSince != 0 && r.IdleSince == n.idleSince && !r.Stopping && len(r.SlowPeers) == 0
 	n.indexing, n.idleSince = r.Indexing, r.IdleSince
+	n.roundTrips = r.RoundTrips
 	n.setStopping(r.Stopping, now)
 	n.capacity, n.available, n.storeBytes, n.slowPeers, n.processors = r.Capacity, r.Available, r.StoreBytes, r.SlowPeers, r.Processors
 }

@@ -58,7 +58,7 @@ func (d *Driver) readRecords() {
 					end(nil, err)
 					return
 				}
-				d.readInitialShards(run, func(err error) {
+				d.readOnce(run, func(err error) {
 					end(func() bool {
 						changed := d.updateNodes(nodes)
 						changed = d.roster.update(roster) || changed
@@ -67,6 +67,13 @@ func (d *Driver) readRecords() {
 				})
 			})
 		})
+	})
+}
+
+// readOnce reads the records that are read once in a term.
+func (d *Driver) readOnce(run uint64, done func(error)) {
+	d.readInitialShards(run, func(initialErr error) {
+		d.readHome(run, func(err error) { done(cmp.Or(initialErr, err)) })
 	})
 }
 

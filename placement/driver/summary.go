@@ -22,6 +22,8 @@ type Summary struct {
 	Shards []ShardStatus
 	// Operations has the running operations.
 	Operations []OperationStatus
+	// Home has the nodes on which leaders are to be; empty: all.
+	Home []shard.NodeID
 }
 
 // NodeSummary is what a driver knows of a node.
@@ -59,6 +61,9 @@ func (d *Driver) Summary() *Summary { return d.summary.Load() }
 
 func (d *Driver) publishSummary(now time.Duration) {
 	summary := &Summary{Term: d.leadership.term, Tuning: d.tuning, InitialShards: d.initial.wanted}
+	if d.plan.HasHome() {
+		summary.Home = d.home.stored.Nodes
+	}
 	index := make(map[shard.NodeID]int, len(d.nodes.byID))
 	for _, id := range d.nodes.ids() {
 		n := d.nodes.byID[id]

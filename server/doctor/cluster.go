@@ -11,6 +11,7 @@ import (
 	"github.com/kiloraft/kiloraft/internal/describe"
 	"github.com/kiloraft/kiloraft/internal/describe/upgrade"
 	"github.com/kiloraft/kiloraft/internal/words"
+	"github.com/kiloraft/kiloraft/placement"
 	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -138,6 +139,9 @@ func checkBalance(s *clusterState) (found []Finding) {
 			if !n.GetLive() || n.GetState() != shard.Serving.String() || kind.leaders && n.GetSlowSeconds() > 0 {
 				continue
 			}
+			if home := s.now.GetHome(); len(home) > 0 && slices.Contains(home, n.GetId()) != kind.leaders {
+				continue // only nodes at home lead, and they may have more replicas for that
+			}
 			if least == nil || kind.count(n) < kind.count(least) {
 				least = n
 			}
@@ -160,6 +164,18 @@ func checkBalance(s *clusterState) (found []Finding) {
 		found = append(found, f)
 	}
 	return found
+}
+
+// checkHome finds a locality in placement.leaders that no node has.
+func checkHome(s *clusterState) *Finding {
+	for _, listed := range placement.LeaderPolicy(s.setting(catalog.PlacementLeaders)).Localities() {
+		inside := func(n *pb.NodeInfo) bool { return placement.InLocality(shard.Locality(n.GetLocality()), listed) }
+		if !slices.ContainsFunc(s.now.GetNodeInfos(), inside) {
+			return &Finding{Severity: Note, What: fmt.Sprintf("placement.leaders lists %s, and no node is there", listed),
+				Todo: "compare it with the localities in `kiloraft node list`"}
+		}
+	}
+	return nil
 }
 
 func checkNodeCount(s *clusterState) *Finding {

@@ -53,6 +53,7 @@ var rules = []rule{
 	checkBusyShards,
 	eachLiveNode(checkOldVersions),
 	checkBalance,
+	wholeCluster(checkHome),
 	wholeCluster(checkNodeCount),
 	wholeCluster(checkEncryption),
 }

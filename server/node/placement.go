@@ -8,6 +8,7 @@ import (
 	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 	"github.com/kiloraft/kiloraft/internal/clusterversion"
 	"github.com/kiloraft/kiloraft/placement"
+	"github.com/kiloraft/kiloraft/placement/catalog"
 	"github.com/kiloraft/kiloraft/placement/driver"
 	"github.com/kiloraft/kiloraft/shard"
 )
@@ -40,6 +41,14 @@ func (n *Node) supervisePlacement() {
 	n.quotas.tick() // it follows the same leadership, and so needs no timer of its own
 	n.periodically(supervisionInterval, n.supervisePlacement)
 }
+
+// homeRecord implements driver.HomeRecord.
+type homeRecord struct {
+	*catalog.Catalog
+	gate *clusterversion.Gate
+}
+
+func (h homeRecord) Supported() bool { return h.gate.IsActive(clusterversion.V8) }
 
 // driverCluster implements driver.Cluster.
 type driverCluster Node
@@ -85,6 +94,10 @@ func toReport(r *pb.NodeReportResponse) driver.Report {
 		Capacity: r.GetNode().GetCapacityBytes(), Available: r.GetNode().GetAvailableBytes(), StoreBytes: r.GetNode().GetBytes(), Processors: ToProcessors(r.GetNode().GetProcessors())}
 	for _, peer := range r.SlowPeers {
 		out.SlowPeers = append(out.SlowPeers, driver.SlowPeer{Node: shard.NodeID(peer.Node), Since: time.Duration(peer.Seconds * float64(time.Second))})
+	}
+	out.RoundTrips = make(map[shard.NodeID]time.Duration, len(r.RoundTrips))
+	for _, peer := range r.RoundTrips {
+		out.RoundTrips[shard.NodeID(peer.Node)] = time.Duration(peer.Nanoseconds)
 	}
 	for _, info := range r.Replicas {
 		d, err := api.ToDescriptor(info.Descriptor_)

@@ -95,6 +95,7 @@ func (n *Node) Report(q ReportQuery) *pb.NodeReportResponse {
 	id, engine, stalled := n.cfg.Identity, n.disks.figures(), n.cfg.Engine.DiskStall() > 0
 	report := &pb.NodeReportResponse{ClusterId: id.Cluster[:], Node: n.nodeInfo(engine), SlowPeers: n.prober.slowPeers(),
 		Stopping: n.stopping.Load() || stalled || n.disks.spared.Load(), Indexing: n.store.UnindexedKeys() > indexingKeysMin}
+	report.RoundTrips = n.prober.roundTrips()
 	report.ReplicasSetting = uint32(n.members.replicas())
 	if !q.isPoll() {
 		n.addMetrics(report.Node, engine)
@@ -165,6 +166,9 @@ func (n *Node) Explain(q ReportQuery, report *pb.NodeReportResponse, done func(*
 func describePlacement(s *driver.Summary) *pb.PlacementReport {
 	r := &pb.PlacementReport{Term: s.Term, Paused: s.Tuning.Paused, Rebalance: s.Tuning.Rebalance, DeadAfterSeconds: s.Tuning.DeadAfter.Seconds(),
 		LowSpace: uint32(s.Tuning.LowSpace), FullSpace: uint32(s.Tuning.FullSpace), InitialShards: uint64(s.InitialShards)}
+	for _, id := range s.Home {
+		r.Home = append(r.Home, uint64(id))
+	}
 	for _, n := range s.Nodes {
 		r.Nodes = append(r.Nodes, &pb.PlacementNode{
 			Id: uint64(n.ID), State: n.State.String(), Live: n.Live, Dead: n.Dead, SilentSeconds: n.Silence.Seconds(), SlowSeconds: n.Slow.Seconds(),

@@ -3,6 +3,8 @@ package node
 import (
 	"cmp"
 	"time"
+
+	pb "github.com/kiloraft/kiloraft/api/kiloraftpb"
 )
 
 // distanceAnswers is the number of a node's answers in half a minute.
@@ -24,6 +26,21 @@ func (d *distance) add(delay time.Duration) {
 }
 
 func (d *distance) roundTrip() time.Duration { return min(d.newer, cmp.Or(d.older, d.newer)) }
+
+// distanceAnswersMin is the number of answers from which on a distance is reported. The first ones wait for a connection.
+const distanceAnswersMin = 6
+
+// roundTrips returns the distances that are known.
+func (p *prober) roundTrips() (known []*pb.PeerRoundTrip) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, id := range sortedNodes(p.peers) {
+		if d := &p.peers[id].distance; d.older > 0 || d.answers >= distanceAnswersMin {
+			known = append(known, &pb.PeerRoundTrip{Node: uint64(id), Nanoseconds: uint64(d.roundTrip())})
+		}
+	}
+	return known
+}
 
 // farthest returns the round-trip time to the farthest node.
 func (p *prober) farthest() (longest time.Duration) {

@@ -59,12 +59,19 @@ type settings struct {
 	after func(d time.Duration, step func())
 	log   *slog.Logger
 
-	setters map[string]func(int64) // by name of the setting
-	applied map[string]int64
-	invalid map[string]string // errors that were logged, by name of the setting
+	setters     map[string]func(int64)  // by name of the setting
+	textSetters map[string]func(string) // likewise, for texts
+	applied     map[string]settingValue
+	invalid     map[string]string // errors that were logged, by name of the setting
 
 	placement placementSettings
 	replicas  atomic.Int64 // the value of placement.replicas; 0: it has none, or was not read yet
+}
+
+// settingValue is the value of a setting of any kind.
+type settingValue struct {
+	number int64
+	text   string
 }
 
 // replication returns the number of voters that shards should have. It is safe for concurrent use.
@@ -124,10 +131,17 @@ func newSettings(parts tunables, list func(func([]catalog.SettingValue, error)),
 				placement.Tune(func(t *driver.Tuning) { t.Merging.SplitSize = uint64(v) })
 			},
 		},
-		applied: make(map[string]int64),
+		textSetters: map[string]func(string){
+			catalog.PlacementLeaders: func(v string) { s.setLeaders(v) },
+		},
+		applied: make(map[string]settingValue),
 		invalid: make(map[string]string),
 	}
 	return s
+}
+
+func (s *settings) setLeaders(policy string) {
+	s.placement.Tune(func(t *driver.Tuning) { t.Leaders = placement.LeaderPolicy(policy) })
 }
 
 // listSettings also renews the node's copies of the cutoffs and of the backup's record, which change with the meta shard as settings do.
@@ -202,17 +216,21 @@ func (s *settings) applySetting(v *catalog.SettingValue) {
 		return
 	}
 	delete(s.invalid, v.Name)
-	value := v.Value
+	value := settingValue{v.Value, v.Text}
 	if v.Name == catalog.PlacementReplicas && !v.Set {
-		value = 0 // unlike a 3 that was set, the default lets shards keep further voters
+		value.number = 0 // unlike a 3 that was set, the default lets shards keep further voters
 	}
 	applied, known := s.applied[v.Name]
 	if known && applied == value {
 		return
 	}
-	s.setters[v.Name](value)
+	if v.Kind == catalog.SettingText {
+		s.textSetters[v.Name](value.text)
+	} else {
+		s.setters[v.Name](value.number)
+	}
 	s.applied[v.Name] = value
-	if known || v.Value != v.Default {
-		s.log.Info("setting applied", "name", v.Name, "value", v.Format(v.Value))
+	if known || v.Canonical() != v.Format(v.Default) {
+		s.log.Info("setting applied", "name", v.Name, "value", v.Canonical())
 	}
 }

@@ -106,12 +106,12 @@ func storedValue(name string, value int64) catalog.SettingValue {
 func TestEverySettingReachesTheNode(t *testing.T) {
 	f := newSettingsTest()
 	for _, s := range catalog.Settings() {
-		if f.setters[s.Name] == nil {
+		if f.setters[s.Name] == nil && f.textSetters[s.Name] == nil {
 			t.Errorf("setting %s has no setter", s.Name)
 		}
 	}
-	if len(f.setters) != len(catalog.Settings()) {
-		t.Errorf("%d settings have setters, want %d", len(f.setters), len(catalog.Settings()))
+	if setters := len(f.setters) + len(f.textSetters); setters != len(catalog.Settings()) {
+		t.Errorf("%d settings have setters, want %d", setters, len(catalog.Settings()))
 	}
 }
 

@@ -38,7 +38,7 @@ func settingsTable() string {
 	table := "\n| setting | default | allowed | meaning |\n|---|---|---|---|\n"
 	for _, s := range catalog.Settings() {
 		allowed := s.Format(s.Min) + " to " + s.Format(s.Max)
-		if s.Kind == catalog.SettingBoolean {
+		if s.Kind == catalog.SettingBoolean || s.Kind == catalog.SettingText {
 			allowed = s.Allowed()
 		} else if s.Off {
 			allowed = "0, or " + allowed

@@ -106,7 +106,7 @@ func (c *Cluster) undrainAll() {
 // placementReport returns the report of the current placement driver, or nil if there is none.
 func (c *Cluster) placementReport() (p *pb.PlacementReport) {
 	for _, n := range c.nodes {
-		if n.staysDown {
+		if n.staysDown || !n.Serving() {
 			continue
 		}
 		if r := n.node.Report(node.ReportQuery{Placement: true}).Placement; r != nil && (p == nil || r.Term > p.Term) {

@@ -69,7 +69,7 @@ func (s *Service) awaitPlacement(ctx context.Context, applied func(*clusterView)
 
 func toSetting(v *catalog.SettingValue) *pb.Setting {
 	m := &pb.Setting{
-		Name: v.Name, Kind: string(v.Kind), Value: v.Format(v.Value), Default: v.Format(v.Default), Min: v.Format(v.Min), Max: v.Format(v.Max),
+		Name: v.Name, Kind: string(v.Kind), Value: v.Canonical(), Default: v.Format(v.Default), Min: v.Format(v.Min), Max: v.Format(v.Max),
 		Doc: v.Doc, Set: v.Set, ZeroAllowed: v.Off,
 	}
 	if v.Err != nil {

@@ -25,7 +25,7 @@ import (
 type settingRecord struct {
 	Name        string `json:"name"`
 	Value       any    `json:"value"`
-	Kind        string `json:"kind"` // "duration", "integer", "bytes" or "boolean"
+	Kind        string `json:"kind"` // "duration", "integer", "bytes", "boolean" or "text"
 	Default     any    `json:"default"`
 	Min         any    `json:"min"`
 	Max         any    `json:"max"`
@@ -98,6 +98,8 @@ func writeSettingTable(w io.Writer, records []settingRecord) error {
 		switch {
 		case r.Kind == "boolean":
 			allowed = fmt.Sprintf("%v or %v", r.Min, r.Max)
+		case r.Kind == "text":
+			allowed = "see the description"
 		case r.zeroAllowed:
 			allowed = "0, or " + allowed
 		}
@@ -143,8 +145,8 @@ func settingName(text string) string { return strings.ToLower(input.Clean(text))
 func newSetSettingRequest(name, text string) *kiloraftpb.SetSettingRequest {
 	q := &kiloraftpb.SetSettingRequest{Name: settingName(name), Value: input.Clean(text)}
 	if s, err := catalog.FindSetting(q.Name); err == nil {
-		if v, err := s.Parse(text); err == nil {
-			q.Value = s.Format(v)
+		if v, err := s.ParseValue(text); err == nil {
+			q.Value = v.Canonical()
 		}
 	}
 	return q

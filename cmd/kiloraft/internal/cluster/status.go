@@ -49,6 +49,7 @@ type statusRecord struct {
 	ShardsWithoutRevisions uint64         `json:"shards_without_revisions"`
 	Replicas               uint64         `json:"replicas"` // the setting placement.replicas
 	MayFail                *mayFailRecord `json:"may_fail"` // null if the node is too old to tell
+	Home                   []uint64       `json:"home"`     // the nodes on which leaders are to be; empty: all
 }
 
 // mayFailRecord is what may fail now, so that every shard keeps its majority.
@@ -78,6 +79,7 @@ func newStatusRecord(s *kiloraftpb.StatusResponse) statusRecord {
 	r.PrefixRestores = output.ConvertAll(s.GetBackup().GetPrefixRestores(), newPrefixRestoreRecord)
 	r.Limits = output.ConvertAll(s.GetLimits(), newLimitUseRecord)
 	r.ShardsWithoutRevisions = s.GetShardsWithoutRevisions()
+	r.Home = append([]uint64{}, s.GetHome()...)
 	r.Replicas = max(s.GetReplicas(), placement.ReplicationFactor)
 	if t := s.GetMayFail(); t != nil {
 		r.MayFail = &mayFailRecord{Nodes: t.GetNodes(), Localities: append([]string{}, t.GetLocalities()...)}
@@ -165,6 +167,9 @@ func writeHealth(cc *cli.Context, w io.Writer, r *statusRecord, backup *kiloraft
 	}
 	if r.MayFail != nil {
 		fmt.Fprintf(&b, "may fail  %s\n", r.MayFail.text())
+	}
+	if len(r.Home) > 0 {
+		fmt.Fprintf(&b, "home      leaders are kept on %s\n", words.IDs("node", r.Home))
 	}
 	revisions := output.Decimal(r.Revision)
 	if r.CompactedRevision != nil {

@@ -19,11 +19,11 @@ import (
 const BalanceTimeout = 5 * time.Second
 
 // LeadersBalanced reports whether the numbers of shards that the live nodes lead differ by 1 at most, or by a
-// tenth.
+// tenth. If leaders have a home, only its nodes count.
 func LeadersBalanced(s *kiloraftpb.StatusResponse) bool {
 	least, most := uint64(math.MaxUint64), uint64(0)
 	for _, n := range s.GetNodeInfos() {
-		if n.GetLive() {
+		if n.GetLive() && (len(s.GetHome()) == 0 || slices.Contains(s.GetHome(), n.GetId())) {
 			least, most = min(least, n.GetLeaders()), max(most, n.GetLeaders())
 		}
 	}

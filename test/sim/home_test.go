@@ -1,0 +1,69 @@
+package sim
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kiloraft/kiloraft/internal/testkit/cputest"
+	"github.com/kiloraft/kiloraft/shard"
+)
+
+// home returns the only node of the home, or nil.
+func (d *distant) home() *Node {
+	ids := d.run.cluster.placementReport().GetHome()
+	for _, n := range d.nodes {
+		if slices.Equal(ids, []uint64{uint64(n.ID)}) {
+			return n
+		}
+	}
+	return nil
+}
+
+// untilLeadersAtHome returns the home when placement has brought all leaders there.
+func (d *distant) untilLeadersAtHome() *Node {
+	for {
+		home := d.home()
+		away := func(s shard.Descriptor) bool { return d.Leader(s.ID) != home }
+		if home != nil && !slices.ContainsFunc(d.run.cluster.shards(), away) {
+			return home
+		}
+		d.Sleep(200 * ms)
+	}
+}
+
+func (d *distant) otherThan(n *Node) *Node { return d.nodes[(slices.Index(d.nodes, n)+1)%len(d.nodes)] }
+
+func TestRoundTripsWithLeadersAtHome(t *testing.T) {
+	cputest.Long(t)
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		home := d.untilLeadersAtHome()
+		d.Fill(shard.UserSpan())
+		d.load()
+		d.expect("an update", home, 1.3, updateOf(d.key(0)))
+		d.expect("an update", d.otherThan(home), 2.3, updateOf(d.key(1)))
+	})
+}
+
+func TestHomeOutlastsElectionsAndReturns(t *testing.T) {
+	runDistant(t, usualRoundTrip, func(d *distant) {
+		first := d.untilLeadersAtHome()
+		for range 2 {
+			d.lead(shard.MetaID, d.otherThan(first))
+			d.Require(d.untilLeadersAtHome() == first, "an election moves the home")
+		}
+
+		first.Crash(false, 0)
+		crashed := d.run.loop.now
+		d.Sleep(time.Second)
+		second := d.untilLeadersAtHome()
+		took := d.run.loop.now - crashed
+		d.Require(took < 15*time.Second, "leaders have another home %v after the loss of theirs", took)
+
+		first.Start()
+		for range 70 {
+			d.Sleep(time.Second)
+			d.Require(d.home() == second && d.Leader(shard.MetaID) == second, "the home moves when a node returns")
+		}
+	})
+}
