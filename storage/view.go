@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -26,6 +27,7 @@ type View struct {
 	openErr error
 	excised []keyBounds // spans that it may see without content; reads of them return ErrReplaced
 	bounded bool        // the iterator has the bounds of a span
+	timed   bool        // DiskWait may depend on the real clock
 	key     []byte
 
 	dead     *deadSpans // nil if the iterator may lack versions
@@ -45,7 +47,7 @@ func (e *Engine) NewView() *View {
 			return &View{openErr: err}
 		}
 		if spans, known := e.excises.excisedSince(ended); known {
-			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark}
+			return &View{it: it, excised: spans, dead: &e.dead, deadMark: mark, timed: !e.cfg.Simulated}
 		}
 		if err := it.Close(); err != nil {
 			return &View{openErr: err}
@@ -65,6 +67,14 @@ func (v *View) prepareSpan(span shard.Span) error {
 	v.it.SetBounds(lower, upper)
 	v.bounded = true
 	return nil
+}
+
+// DiskWait returns how long the view has spent reading blocks that were not cached. It is 0 in a simulated engine.
+func (v *View) DiskWait() time.Duration {
+	if !v.timed || v.it == nil {
+		return 0
+	}
+	return v.it.Stats().InternalStats.BlockReadDuration
 }
 
 // Close closes the view. It may be called twice.

@@ -27,8 +27,13 @@ import (
 	"github.com/kiloraft/kiloraft/storage"
 )
 
-// readWorkers is the number of reads that may wait for the disk at the same time, and again that of pages of scans.
-const readWorkers = 2
+// A worker that waits for the disk takes a thread and no core. Cloud disks reach their rate with some dozens of reads
+// in flight.
+const (
+	diskWorkersMin     = 256
+	diskWorkersPerCore = 16
+	maintenanceWorkers = 2
+)
 
 // requestTimeout bounds the requests of the node's router that name no timeout: those on behalf of etcd's clients. It is etcd's.
 const requestTimeout = 7 * time.Second
@@ -67,6 +72,8 @@ type Config struct {
 	MemberCaller MemberCaller
 	// Raft configures the host. Zero fields take its defaults.
 	Raft RaftConfig
+	// Cores is the number of cores that the pools are sized for; 0: two.
+	Cores int
 	// AdvanceBoundBy is revision.OracleConfig.AdvanceBy.
 	AdvanceBoundBy uint64
 	// FeedBytes is feed.Config.MemoryBytes.
@@ -216,10 +223,13 @@ func New(cfg Config) (*Node, error) {
 	n.lessor = lessor.New(lessor.Config{Env: cfg.Env, Gate: n.gate(), Meta: func() (lessor.Meta, bool) { return lessor.MetaIn(n.store) }, KV: n.router, Nodes: n.addresses.Nodes, Logger: cfg.Logger,
 		BeforeEnd: n.oracle.NoteLeaseEnd, Policy: n.policy.View, Restore: n.appliedRestorePhase, NamedKeysMax: cfg.NamedLeaseKeysMax})
 	n.leases = lessor.NewRememberingClient(n.router, n.revisions)
+	cores := max(cfg.Cores, 2)
+	diskWorkers := max(diskWorkersMin, diskWorkersPerCore*cores)
 	n.store = replica.NewStore(replica.Config{
 		Node: cfg.Identity.Node, Incarnation: cfg.Identity.Incarnation, Env: cfg.Env, Engine: cfg.Engine, Revisions: n.revisions, Shards: n.router, Router: n.router, Oracle: n.cutoffs, Cutoffs: n.cutoffs.Known,
-		DiskPool: cfg.Env.NewPool("reads", readWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
-		ScanPool: cfg.Env.NewPool("scans", readWorkers), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
+		DiskPool: cfg.Env.NewPool("reads", diskWorkers), Address: n.addresses.Lookup, FeedBytes: cfg.FeedBytes, RowCacheBytes: cfg.RowCacheBytes,
+		DiskWorkers: diskWorkers, ReadConcurrency: cores, MaintenancePool: cfg.Env.NewPool("maintenance", maintenanceWorkers),
+		ScanPool: cfg.Env.NewPool("scans", cores), Counts: cfg.Counts, Sweeps: cfg.Sweeps, Rates: n.rates, WriteBytesMax: cfg.WriteBytesMax,
 		Lessor: n.lessor, Leases: n.leases, LeasesKnownAlive: n.leases.KnownAlive, MetaRecovered: n.metaRecovered, CommandVersion: cfg.CommandVersion,
 		DescriptorChanged: n.descriptorChanged, MetaLeaderChanged: n.metaLeaderChanged, RoundTrip: &n.roundTrip, Logger: cfg.Logger,
 	})

@@ -53,6 +53,8 @@ type Config struct {
 	Oracle      RevisionOracle // nil if this node never allocates revisions for others
 	DiskPool    env.Queue      // a pool whose steps may read the disk
 	ScanPool    env.Queue      // another one, for pages of scans and counts; nil: DiskPool
+	// MaintenancePool is a third one, for garbage collection, digests and other background work; nil: DiskPool.
+	MaintenancePool env.Queue
 	// LeasesKnownAlive reports whether all of some leases are known to have been alive at or after the allocation of a
 	// revision. Then Leases is not asked. nil: none is known.
 	LeasesKnownAlive func(ids []shard.LeaseID, allocated shard.Revision) bool
@@ -80,9 +82,11 @@ type Config struct {
 	// shard.Command.ClusterVersion.
 	CommandVersion func(shard.Command) clusterversion.Version
 
-	// ReadConcurrency is the number of steps that serve gets at the same time; default 2.
-	// More than DiskPool has workers gain nothing.
+	// ReadConcurrency is the number of steps that serve gets at the same time while these are cached; default 2.
 	ReadConcurrency int
+	// DiskWorkers is the number of DiskPool's workers; default 128. Half as many gets may wait for the disk at the same
+	// time, and again that many writes.
+	DiskWorkers int
 	// Bounds of the requests between Execute and their reply, on the whole node. Past them
 	// requests get ErrBusy. Bytes are those of the encoded commands.
 	ReadsMax      int64 // default 65,536
@@ -124,6 +128,12 @@ func (c *Config) setDefaults() {
 	if c.ReadConcurrency == 0 {
 		c.ReadConcurrency = 2
 	}
+	if c.DiskWorkers == 0 {
+		c.DiskWorkers = 128
+	}
+	if c.MaintenancePool == nil {
+		c.MaintenancePool = c.DiskPool
+	}
 	if c.Cutoffs == nil {
 		c.Cutoffs = func() (Cutoffs, bool) { return Cutoffs{Requested: shard.MaxRevision}, true }
 	}
@@ -160,6 +170,7 @@ type group interface {
 // view is a consistent view of the engine; *storage.View is one.
 type view interface {
 	machine.Reader
+	DiskWait() time.Duration
 	Row(key []byte, at shard.Revision) (row shard.Row, found bool, err error)
 	RowWithoutValue(key []byte) (row shard.Row, found bool, err error)
 	Count(span shard.Span, at shard.Revision) (keys uint64, resume []byte, err error)

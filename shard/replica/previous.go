@@ -3,9 +3,8 @@ package replica
 import (
 	"bytes"
 	"slices"
-	"sync"
+	"sync/atomic"
 
-	"github.com/kiloraft/kiloraft/internal/env"
 	"github.com/kiloraft/kiloraft/shard"
 )
 
@@ -31,26 +30,21 @@ import (
 // recentKeys stands in for the view where it has the key. So does what was read before the allocation (guard.go), if the
 // replica has published no entry since.
 //
-// One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for scans.
-// Each replica is in the queue at most once.
+// One view serves many shards, as in readQueue. The pool is not DiskPool, where writes would wait for reads.
 type previousReader struct {
-	store  *Store
 	recent recentKeys
-	pool   env.Queue
-	onStep func() // step, bound once
-
-	mu      sync.Mutex
-	waiting []*revisionAllocator
-	writes  int // that are unread in waiting
-	steps   int // submitted or running; not 0 while something waits
+	lookupQueue[previousLookup]
 }
 
-// previousStepsMax bounds the steps that read at the same time. There is one for each getsPerView writes that
-// wait: few large steps are cheapest, and several help when the disk is read.
-const previousStepsMax = 8
+// previousLookup is a write that waits for previousReader.
+type previousLookup struct {
+	w *write
+	a *revisionAllocator
+}
 
 func (p *previousReader) init(s *Store) {
-	p.store, p.pool, p.onStep = s, s.cfg.Env.NewPool("previous values", previousStepsMax), p.step
+	p.lookupQueue.init(lookupConfig[previousLookup]{store: s, pool: s.cfg.Env.NewPool("previous values", s.cfg.DiskWorkers),
+		perStepMax: getsPerView, stepsMax: max(s.cfg.DiskWorkers/2, 1), lookUp: previousLookup.read, served: advanceRead})
 }
 
 // previousValue is what the leader has found out about the key of a write.
@@ -62,9 +56,9 @@ type previousValue struct {
 
 // previousRead is the state of an allocator's readPrevious.
 type previousRead struct {
-	byKey     []*write // the writes of single keys at the start of batch, by key, and then in the order of batch
-	unread    []*write // those that wait for previousReader
-	applied   uint64   // the published index when readPrevious was called
+	byKey     []*write     // the writes of single keys at the start of batch, by key, and then in the order of batch
+	unread    atomic.Int32 // how many of them wait for previousReader
+	applied   uint64       // the published index when readPrevious was called
 	parts     []*shard.Part
 	restoring bool
 }
@@ -82,7 +76,7 @@ func (p *previousRead) reset() {
 // taken to write any key.
 func (a *revisionAllocator) readPrevious() {
 	published, _ := a.r.State()
-	a.applied, a.parts, a.restoring, a.unread = published.Applied, published.Parts, published.Restoring(), nil
+	a.applied, a.parts, a.restoring = published.Applied, published.Parts, published.Restoring()
 	singles := a.batch
 	if other := slices.IndexFunc(singles, func(w *write) bool { return w.key == nil }); other >= 0 {
 		singles = singles[:other]
@@ -90,6 +84,7 @@ func (a *revisionAllocator) readPrevious() {
 	a.byKey = append(a.byKey[:0], singles...)
 	// Descending: before a seek forward Pebble tries a few steps, which rarely reach the key.
 	slices.SortStableFunc(a.byKey, func(a, b *write) int { return bytes.Compare(b.key, a.key) })
+	unread := make([]previousLookup, 0, 16)
 	for i, w := range a.byKey {
 		if w.previous.known && w.previous.applied == a.applied {
 			continue
@@ -101,77 +96,35 @@ func (a *revisionAllocator) readPrevious() {
 		if revision, meta, known := a.r.recent.Get(w.key); known && !w.guard.needsValue() {
 			w.learn(shard.Row{Revision: revision, KeyMeta: meta}, a.applied)
 		} else {
-			a.unread = append(a.unread, w)
+			unread = append(unread, previousLookup{w, a})
 		}
 	}
-	if len(a.unread) == 0 {
+	if len(unread) == 0 {
 		a.advance()
 		return
 	}
-	p := &a.r.store.previous
-	p.mu.Lock()
-	p.waiting = append(p.waiting, a)
-	p.writes += len(a.unread)
-	p.unlockAndSubmit()
+	a.unread.Store(int32(len(unread)))
+	a.r.store.previous.add(unread...)
 }
 
-// unlockAndSubmit submits another step if the writes that wait call for one.
-func (p *previousReader) unlockAndSubmit() {
-	submit := p.steps < previousStepsMax && p.writes > p.steps*getsPerView
-	if submit {
-		p.steps++
-	}
-	p.mu.Unlock()
-	if submit {
-		p.pool.Submit(p.onStep)
+func (l previousLookup) read(v view) {
+	switch row, found, err := l.w.readPrevious(v); {
+	case err != nil: // it is left to the machine, which reads the key again
+	case found:
+		l.w.learn(row, l.a.applied)
+	default:
+		l.w.learn(shard.Row{}, l.a.applied)
 	}
 }
 
-// step serves about getsPerView writes from one view.
-func (p *previousReader) step() {
-	if taken := p.take(make([]*revisionAllocator, 0, getsPerView)); len(taken) > 0 {
-		p.serve(taken)
-	}
-	p.mu.Lock()
-	p.steps--
-	p.unlockAndSubmit()
-}
-
-func (p *previousReader) serve(taken []*revisionAllocator) {
-	v := p.store.openView()
-	for _, a := range taken {
-		for _, w := range a.unread {
-			switch row, found, err := w.readPrevious(v); {
-			case err != nil: // it is left to the machine, which reads the key again
-			case found:
-				w.learn(row, a.applied)
-			default:
-				w.learn(shard.Row{}, a.applied)
-			}
+// advanceRead goes on with the batches whose last lookups a step has served. Proposals that arrive together share a
+// round of the workers, its sync and its messages.
+func advanceRead(served []previousLookup) {
+	for _, l := range served {
+		if l.a.unread.Add(-1) == 0 {
+			l.a.advance()
 		}
-		a.unread = nil
 	}
-	if err := v.Close(); err != nil {
-		p.store.cfg.Logger.Error("closing a view of the store", "error", err)
-	}
-	// Proposals that arrive together share a round of the workers, its sync and its messages.
-	for _, a := range taken {
-		a.advance()
-	}
-}
-
-// take appends the work of one step to taken.
-func (p *previousReader) take(taken []*revisionAllocator) []*revisionAllocator {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	writes := 0
-	for writes < getsPerView && len(taken) < len(p.waiting) {
-		a := p.waiting[len(taken)]
-		taken, writes = append(taken, a), writes+len(a.unread)
-	}
-	p.waiting = slices.Delete(p.waiting, 0, len(taken))
-	p.writes -= writes
-	return taken
 }
 
 func (p *previousRead) followsSameKey(i int) bool {

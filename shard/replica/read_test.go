@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/kiloraft/kiloraft/raftgroup"
 	"github.com/kiloraft/kiloraft/shard"
@@ -354,7 +355,7 @@ func (brokenView) RangeCost(shard.Span, shard.Revision, int) (int, error) { retu
 func (brokenView) Close() error                                           { return errBroken }
 
 func TestFifo(t *testing.T) {
-	var f fifo
+	var f fifo[*read]
 	pushed, taken := 0, 0
 	items := make([]*read, 5000)
 	for i := range items {
@@ -369,8 +370,7 @@ func TestFifo(t *testing.T) {
 			}
 		}
 		for range 2 {
-			n := f.take(into)
-			for _, rd := range into[:n] {
+			for _, rd := range f.take(into[:0], len(into)) {
 				if rd.id != uint64(taken) {
 					t.Fatalf("%d was taken as number %d", rd.id, taken)
 				}
@@ -387,9 +387,11 @@ func TestFifo(t *testing.T) {
 	}
 	for range 100_000 {
 		f.push(items[0])
-		f.take(into[:1])
+		f.take(into[:0], 1)
 	}
 	if cap(f.items) > 2048 {
 		t.Errorf("grew to %d", cap(f.items))
 	}
 }
+
+func (brokenView) DiskWait() time.Duration { return 0 }

@@ -96,7 +96,7 @@ func (n *node) start() {
 			n.t.Fatal(err)
 		}
 	}
-	n.store = NewStore(Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{}, DiskPool: n.env.NewPool("reads", 2), Retention: n.retention, GCRate: 1 << 30,
+	n.store = NewStore(Config{Node: 1, Env: n.env, Engine: n.engine, Revisions: &n.revisions, Leases: everyLeaseAlive{}, DiskPool: n.env.NewPool("reads", 128), Retention: n.retention, GCRate: 1 << 30,
 		DescriptorChanged: func(d shard.Descriptor, leading bool, _ uint64) {
 			if leading {
 				n.leads <- d.ID

@@ -60,19 +60,20 @@ func (e *Env) Uint64() uint64 { return rand.Uint64() }
 // NewQueue returns a queue with its own goroutine.
 func (e *Env) NewQueue(name string) env.Queue {
 	q := newQueue()
-	e.start(q, name, 1, q.run)
+	e.add(q, func() { e.running.Go(func() { runWithLabel(name, q.run) }) })
 	return q
 }
 
-// NewPool returns a queue with as many goroutines as workers, at least one.
+// NewPool returns a queue with up to as many goroutines as workers, at least one.
 func (e *Env) NewPool(name string, workers int) env.Queue {
-	p := newPool()
-	e.start(p, name, max(workers, 1), p.run)
+	p := new(pool)
+	p.start = func() { e.running.Go(func() { runWithLabel(name, p.run) }) }
+	e.add(p, func() { p.mu.unstarted = max(workers, 1) })
 	return p
 }
 
-// start starts the goroutines of a runner, unless the environment is closed.
-func (e *Env) start(r runner, name string, goroutines int, run func()) {
+// add opens a runner, unless the environment is closed.
+func (e *Env) add(r runner, open func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if e.mu.closed {
@@ -80,9 +81,7 @@ func (e *Env) start(r runner, name string, goroutines int, run func()) {
 		return
 	}
 	e.mu.runners = append(e.mu.runners, r)
-	for range goroutines {
-		e.running.Go(func() { runWithLabel(name, run) })
-	}
+	open()
 }
 
 // Close stops every queue after the step that it is running, and returns when no step runs any

@@ -120,11 +120,11 @@ func TestPoolNeverExceedsItsWorkers(t *testing.T) {
 }
 
 func TestMemoryOfABusyPoolIsBounded(t *testing.T) {
-	p := newPool()
+	p := new(pool)
 	p.Submit(func() {})
 	for range 100_000 {
 		p.Submit(func() {})
-		if p.take() == nil {
+		if p.take(nil) == nil {
 			t.Fatal("no step")
 		}
 	}

@@ -5,23 +5,21 @@ import "sync"
 // pool runs steps on several goroutines. Each takes one step at a time: a step may wait for a
 // disk, and must not hold up those after it.
 //
-// Invariant: idle is the number of goroutines that wait on wake. A goroutine waits only if no
-// step is pending, both under mu.
+// A goroutine starts when a step finds none idle, and the one that was idle last is woken first. So a large pool that is
+// little used keeps few stacks, and these in the CPU's caches.
+//
+// Invariant: a goroutine becomes idle only if no step is pending, both under mu.
 type pool struct {
+	start func() // starts a goroutine that calls run; called under mu
+
 	mu struct {
 		sync.Mutex
-		closed  bool
-		pending []func() // those before head are taken
-		head    int
-		idle    int
+		closed    bool
+		pending   []func() // those before head are taken
+		head      int
+		idle      []chan struct{} // each wakes one goroutine
+		unstarted int
 	}
-	wake sync.Cond // on mu
-}
-
-func newPool() *pool {
-	p := &pool{}
-	p.wake.L = &p.mu.Mutex
-	return p
 }
 
 // Submit implements env.Queue.
@@ -32,16 +30,23 @@ func (p *pool) Submit(step func()) {
 		return
 	}
 	p.mu.pending = append(p.mu.pending, step)
-	wake := p.mu.idle > 0
+	var wake chan struct{}
+	if n := len(p.mu.idle); n > 0 {
+		wake, p.mu.idle = p.mu.idle[n-1], p.mu.idle[:n-1]
+	} else if p.mu.unstarted > 0 {
+		p.mu.unstarted--
+		p.start()
+	}
 	p.mu.Unlock()
-	if wake {
-		p.wake.Signal()
+	if wake != nil {
+		wake <- struct{}{}
 	}
 }
 
 func (p *pool) run() {
+	wake := make(chan struct{}, 1)
 	for {
-		step := p.take()
+		step := p.take(wake)
 		if step == nil {
 			return
 		}
@@ -50,13 +55,14 @@ func (p *pool) run() {
 }
 
 // take waits for a step and returns it, or nil once the pool is closed.
-func (p *pool) take() func() {
+func (p *pool) take(wake chan struct{}) func() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for p.mu.head == len(p.mu.pending) && !p.mu.closed {
-		p.mu.idle++
-		p.wake.Wait()
-		p.mu.idle--
+		p.mu.idle = append(p.mu.idle, wake)
+		p.mu.Unlock()
+		<-wake
+		p.mu.Lock()
 	}
 	if p.mu.closed {
 		return nil
@@ -88,8 +94,10 @@ func (p *pool) compact() {
 
 func (p *pool) close() {
 	p.mu.Lock()
-	p.mu.closed = true
+	defer p.mu.Unlock()
+	for _, wake := range p.mu.idle {
+		wake <- struct{}{}
+	}
+	p.mu.closed, p.mu.idle = true, nil
 	p.mu.pending, p.mu.head = nil, 0
-	p.mu.Unlock()
-	p.wake.Broadcast()
 }
